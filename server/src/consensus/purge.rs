@@ -15,11 +15,14 @@ use super::{
 };
 use crate::{
     storage::{EntryHead, EntryKind, Search},
-    types::LogIndex,
+    types::{LogIndex, Offset},
 };
 
 /// Entry heads that one step reads. A head describes up to some thousand batches.
 const STEP_ENTRIES: usize = 64;
+/// Fewer entries before a partition's first record stay. Every new partition has two, and a commit for each of thousands of
+/// partitions keeps a core busy for half a minute.
+const FIRST_ENTRIES_KEPT: u64 = 16;
 /// How long a snapshot and a purge may take.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -38,7 +41,8 @@ impl PartitionGroup {
         let Some(target) = self.last_unneeded(&now).await? else {
             return Ok(false);
         };
-        if self.group().purged().is_some_and(|purged| purged >= target) {
+        let frees_little = now.view.log_start == Offset(0) && target.0 < FIRST_ENTRIES_KEPT;
+        if frees_little || self.group().purged().is_some_and(|purged| purged >= target) {
             *nothing_at = Some(now);
             return Ok(false);
         }
@@ -206,14 +210,29 @@ mod tests {
         *partition.machine().purging().await == Some(partition.extent())
     }
 
-    #[tokio::test]
-    async fn storage_is_asked_again_once_something_was_applied_and_after_a_failure() {
+    async fn partition() -> (Storage, PartitionGroup) {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
         let groups = Groups::new(storage.clone(), Peers::alone());
         let founders = [groups.node()];
         let opened = groups.open_partition(GroupId(1), &founders).await;
-        let partition = opened.expect("opened");
+        (storage, opened.expect("opened"))
+    }
 
+    #[tokio::test]
+    async fn a_partition_without_records_is_purged_only_after_many_entries() {
+        let (_storage, partition) = partition().await;
+        let nothing = || propose(&partition, Kind::Append(Append::default()), Vec::new());
+        nothing().await;
+        assert!(!partition.purge().await.expect("looked"));
+        for _ in 0..2 * FIRST_ENTRIES_KEPT {
+            nothing().await;
+        }
+        assert!(partition.purge().await.expect("purged"));
+    }
+
+    #[tokio::test]
+    async fn storage_is_asked_again_once_something_was_applied_and_after_a_failure() {
+        let (storage, partition) = partition().await;
         append(&partition).await;
         while partition.purge().await.expect("looked") {}
         assert!(rests(&partition).await, "a record is kept");
