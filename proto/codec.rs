@@ -45,8 +45,9 @@ fn check_items(
 ) -> Result<(), &'static str> {
     match nested_items(encoded, path) {
         Ok(items) if items > items_max => Err(refusal),
-        // The decoder says what is malformed.
-        Ok(_) | Err(_) => Ok(()),
+        Ok(_) => Ok(()),
+        // The decoder would refuse it too, but only after it has allocated everything before the bad byte.
+        Err(_) => Err("a field is malformed"),
     }
 }
 
@@ -220,10 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_is_left_to_the_decoder() {
-        for encoded in [&b"\x1a\xff"[..], b"\xff\xff\xff", b"\x12\x02\x1a\x05", b""] {
-            assert_eq!(ProduceRequest::guard(encoded), Ok(()));
-            assert_eq!(ProduceStreamRequest::guard(encoded), Ok(()));
+    fn a_malformed_end_does_not_get_a_long_list_past_the_guard() {
+        let list = b"\x12\x00".repeat(ITEMS_MAX + 1);
+        for end in [&b"\x1a\xff"[..], b"\xff\xff\xff", b"\x12\x05"] {
+            let encoded = [&list, end].concat();
+            assert!(ConsumeRequest::guard(&encoded).is_err());
+            assert!(ProduceStreamRequest::guard(&encoded).is_err());
         }
     }
 }
