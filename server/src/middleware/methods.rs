@@ -12,6 +12,8 @@ pub struct Method {
     pub name: Arc<str>,
     /// Whether either side sends a stream of messages.
     pub streaming: bool,
+    /// Whether the client does.
+    pub client_streaming: bool,
     /// Whether it watches the node, which must be able to say that it is alive while it is busy.
     pub probe: bool,
 }
@@ -37,6 +39,7 @@ impl Methods {
                         let known = Method {
                             name: Arc::from(name.as_str()),
                             streaming: method.client_streaming() || method.server_streaming(),
+                            client_streaming: method.client_streaming(),
                             probe: !package.starts_with("kelda."),
                         };
                         by_path.insert(format!("/{name}"), known);
@@ -50,6 +53,7 @@ impl Methods {
             unknown: Method {
                 name: Arc::from("_OTHER"),
                 streaming: false,
+                client_streaming: false,
                 probe: false,
             },
         })

@@ -3,7 +3,7 @@
 //! Room is taken by what has come, not by what a message announces, or a few announcements that nothing follows would
 //! keep everybody else out. Nothing waits for room: requests that are half here could wait for each other for ever.
 //!
-//! A unary request keeps its room until its [`Received`] is dropped, which is among its extensions: a handler may hold
+//! A single request keeps its room until its [`Received`] is dropped, which is among its extensions: a handler may hold
 //! on to it until something else bounds the bytes. A stream gives back the room of its messages when it is read
 //! further, for its handler is done with them then. A client that stops half-way loses the room after a minute.
 
@@ -106,7 +106,7 @@ impl Received {
 
 /// What a client is told that has stopped in the middle of a request.
 fn stopped() -> Reply {
-    let message = "the rest of the request did not come within a minute: send it without a pause";
+    let message = "less than 1 MiB of the request came within a minute: send smaller requests, or fewer at once";
     Reply::new(ErrorReason::DeadlineExceeded, message)
 }
 
@@ -166,7 +166,7 @@ where
             metrics,
             room,
         } = &self.layer;
-        let streaming = methods.get(request.uri().path()).streaming;
+        let streaming = methods.get(request.uri().path()).client_streaming;
         let received = Arc::new(Received {
             taken: Taken::new(room, &Client::of(request.extensions())),
             metrics: Arc::clone(metrics),

@@ -207,6 +207,20 @@ async fn a_request_that_stops_half_way_is_given_up_with_its_room() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_whole_request_that_is_never_ended_counts_until_it_is_given_up() {
+    for path in [PRODUCE, "/kelda.v1.ConsumeService/Consume"] {
+        let mut fixture = Fixture::new();
+        let mut call = fixture.call(path, &Arc::default()).await;
+        call.receive(message(30 * KIB)).await.unwrap();
+        // tonic keeps the message while it waits for the end.
+        call.read_on();
+        assert!(fixture.taken() > 0, "{path}");
+        let status = trickled(&mut call).await.expect("it is given up");
+        assert_eq!(status.code(), Code::DeadlineExceeded);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stream_may_be_silent_between_its_messages() {
     let mut fixture = Fixture::new();
     let mut call = fixture.call(PRODUCE_STREAM, &Arc::default()).await;
