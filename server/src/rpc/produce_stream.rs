@@ -3,7 +3,7 @@
 //! It has no task of its own: what tonic polls for responses drives it. So a client that does not read its acks is
 //! not read from either.
 
-use std::{pin::Pin, time::Duration};
+use std::{pin::Pin, task::Poll, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -16,7 +16,10 @@ use kelda_proto::v1::{
     produce_stream_request::Message,
     produce_stream_response::{self as response},
 };
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio_util::{
+    sync::{CancellationToken, WaitForCancellationFutureOwned},
+    task::AbortOnDropHandle,
+};
 use tonic::{Status, Streaming};
 
 use super::{
@@ -215,10 +218,24 @@ impl Open {
             Err(error) => return Some(ack(id, Err(error))),
         };
         let broker = self.broker.clone();
-        let queueing = async move { (id, broker.begin_produce(call).await) };
-        self.queueing = Some(queueing.boxed());
+        let queueing = driven(async move { broker.begin_produce(call).await }.boxed());
+        self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());
         None
     }
+}
+
+/// Gives work that has to wait a task of its own, which ends when this is dropped. Nothing polls a stream whose client does
+/// not read, and a waiter that is not polled keeps the permits that it is handed, while other clients wait for them.
+async fn driven<T: Send + 'static>(
+    mut work: BoxFuture<'static, Result<T, Error>>,
+) -> Result<T, Error> {
+    if let Poll::Ready(done) = futures::poll!(&mut work) {
+        return done;
+    }
+    let done = AbortOnDropHandle::new(tokio::spawn(work)).await;
+    done.map_err(|error| Error::Internal {
+        detail: error.to_string(),
+    })?
 }
 
 /// Names fields as the messages of a stream have them.
@@ -255,5 +272,24 @@ async fn wait_for<T>(future: &mut Option<BoxFuture<'static, T>>) -> T {
     match future {
         Some(future) => future.await,
         None => futures::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::{sync::Semaphore, time::timeout};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_append_of_a_stream_that_nobody_reads_keeps_no_permit_from_others() {
+        let room = Arc::new(Semaphore::new(0));
+        let append = Arc::clone(&room).acquire_owned().map(|_permit| Ok(()));
+        let mut unread = Box::pin(driven(append.boxed()));
+        assert!(futures::poll!(&mut unread).is_pending());
+        room.add_permits(1);
+        assert!(timeout(HELLO_WAIT, room.acquire()).await.is_ok());
     }
 }
