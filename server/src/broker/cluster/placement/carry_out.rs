@@ -118,6 +118,11 @@ impl Broker {
                 after,
                 leader,
             } => {
+                // A silent node counts as alive for a while, but a move to it would only keep others waiting.
+                let mut added = after.iter().filter(|node| !before.contains(node));
+                if added.any(|node| self.shared.groups.is_lost(*node)) {
+                    return false;
+                }
                 // Whoever has the log takes over without an election. If it does not, the group elects somebody.
                 if let Some(next) = leader.filter(|next| before.contains(next))
                     && let Err(error) = hand_over(next).await
