@@ -5,6 +5,7 @@ mod fields;
 pub(super) mod forward;
 pub(super) mod pending;
 pub(super) mod validate;
+pub(super) mod wide;
 
 use std::{sync::Arc, time::Instant};
 
@@ -170,6 +171,7 @@ impl Broker {
         let here = targets.iter().filter_map(|(target, _)| target.here());
         self.check_room(here, bytes.into())?;
         let permit = Arc::new(permit);
+        let pace = self.shared.turns.pace(targets.len());
         let queue_share = |(target, share): (Target, Share)| {
             let (sender, answer) = oneshot::channel();
             let number = share.partition;
@@ -193,7 +195,7 @@ impl Broker {
             match target {
                 Target::Here(partition, term) => partition.accumulator.submit(pending, term),
                 Target::Cluster(here) => {
-                    self.enqueue((&topic.topic, number), here.as_deref(), pending);
+                    self.enqueue((&topic.topic, number), here.as_deref(), pending, pace);
                 }
             }
             pending_share

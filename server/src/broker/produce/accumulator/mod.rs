@@ -13,7 +13,10 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use kelda_proto::v1::Compression;
 use tokio::{runtime::Handle, sync::Notify};
 
-use super::pending::{Key, Pending};
+use super::{
+    pending::{Key, Pending},
+    wide::Pace,
+};
 use crate::{consensus::PartitionGroup, machine::times, types::lock::Locked as _};
 use entry::{End, Entry};
 use refusals::Refusals;
@@ -105,7 +108,7 @@ impl Accumulator {
     /// batches hold.
     pub(in crate::broker) fn submit(&self, pending: Pending, term: u64) {
         let wake = self.push([pending], term);
-        self.wake(wake);
+        self.wake(wake, Pace::AtOnce);
     }
 
     /// As [`Accumulator::submit`] for some batches, of which nothing comes before [`Accumulator::wake`] is called: what
@@ -125,9 +128,10 @@ impl Accumulator {
         }
     }
 
-    pub(in crate::broker) fn wake(&self, Wake { is_idle }: Wake) {
+    pub(in crate::broker) fn wake(&self, Wake { is_idle }: Wake, pace: Pace<'_>) {
         if is_idle {
-            self.runtime.spawn(Arc::clone(&self.inner).propose_all());
+            let inner = Arc::clone(&self.inner);
+            pace.spawn(&self.runtime, || inner.propose_all());
         } else {
             self.inner.more.notify_one();
         }

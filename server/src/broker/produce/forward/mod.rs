@@ -17,7 +17,10 @@ use kelda_proto::{
 };
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::pending::{Failure, Key, Pending, Placed};
+use super::{
+    pending::{Failure, Key, Pending, Placed},
+    wide::Pace,
+};
 use crate::{
     broker::{
         Broker, Error,
@@ -60,6 +63,7 @@ impl Broker {
         (topic, number): (&Topic, PartitionNumber),
         here: Option<&Partition>,
         pending: Pending,
+        pace: Pace<'_>,
     ) {
         // The term first: if the lead is lost and won again in between, what came in the old one is refused.
         let led = here.map(|it| (it, it.group.group().term(), it.may_lead()));
@@ -70,7 +74,7 @@ impl Broker {
         if !is_forwarded && let Some((partition, term, _)) = led() {
             let wake = partition.accumulator.push([pending], term);
             drop(queues);
-            partition.accumulator.wake(wake);
+            partition.accumulator.wake(wake, pace);
             return;
         }
         drop(queues);
@@ -84,7 +88,7 @@ impl Broker {
             queues.insert(key.clone(), VecDeque::from([pending]));
             drop(queues);
             let broker = self.clone();
-            self.shared.runtime.spawn(broker.forward_queue(key));
+            pace.spawn(&self.shared.runtime, || broker.forward_queue(key));
         }
     }
 
@@ -144,7 +148,7 @@ impl Broker {
                     batches.extend(queues.remove(&key).unwrap_or_default());
                     let wake = partition.accumulator.push(batches, term);
                     drop(queues);
-                    partition.accumulator.wake(wake);
+                    partition.accumulator.wake(wake, Pace::AtOnce);
                     return;
                 }
                 Ok(Place::There(node)) if !batches.is_empty() => {

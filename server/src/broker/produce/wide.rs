@@ -1,0 +1,115 @@
+//! Wide produces: those with records for hundreds of partitions.
+//!
+//! Each partition costs an entry, so one small request can put a second of work in front of everybody else's commits. Its
+//! batches are queued at once, which fixes their order, but the tasks that propose or forward them start a few at a time.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{runtime::Handle, sync::Semaphore, time::timeout};
+
+use crate::broker::route::ROUTE_TIMEOUT;
+
+/// A produce for more partitions is wide.
+const NARROW_MAX: usize = 256;
+/// Tasks of wide produces that have a turn at a time: their entries make a commit of a few milliseconds.
+const TURNS: usize = 32;
+/// A task that takes longer waits for a leader or a slow link. It goes on, and the next one gets its turn.
+const TURN_MAX: Duration = Duration::from_millis(20);
+/// After this long a task starts without a turn, so that it has time left to find a leader.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+const _: () = assert!(WAIT_MAX.as_millis() * 2 <= ROUTE_TIMEOUT.as_millis());
+
+/// The turns that all wide produces of a node share.
+pub(in crate::broker) struct Turns(Arc<Semaphore>);
+
+/// When the tasks of a produce start.
+#[derive(Clone, Copy)]
+pub(in crate::broker) enum Pace<'a> {
+    AtOnce,
+    InTurn(&'a Turns),
+}
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(TURNS)))
+    }
+}
+
+impl Turns {
+    /// The pace of a produce with records for so many partitions.
+    pub(super) fn pace(&self, partitions: usize) -> Pace<'_> {
+        if partitions > NARROW_MAX {
+            Pace::InTurn(self)
+        } else {
+            Pace::AtOnce
+        }
+    }
+}
+
+impl Pace<'_> {
+    /// Runs the task that `make` returns to its end. It takes its memory only when it starts.
+    pub(super) fn spawn<F>(self, runtime: &Handle, make: impl FnOnce() -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let Self::InTurn(Turns(turns)) = self else {
+            runtime.spawn(make());
+            return;
+        };
+        let turns = Arc::clone(turns);
+        runtime.spawn(async move {
+            let turn = timeout(WAIT_MAX, turns.acquire()).await;
+            let mut task = Box::pin(make());
+            if timeout(TURN_MAX, &mut task).await.is_err() {
+                drop(turn);
+                task.await;
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::try_join_all;
+    use tokio::{
+        sync::oneshot,
+        time::{Instant, sleep},
+    };
+
+    use super::*;
+
+    /// When each task of a produce started, after all have ended.
+    async fn starts(turns: &Turns, partitions: usize, each: Duration) -> Vec<Duration> {
+        let begun = Instant::now();
+        let ends = (0..partitions).map(|_| {
+            let (end, ended) = oneshot::channel();
+            let task = move || async move {
+                let start = begun.elapsed();
+                sleep(each).await;
+                end.send(start).unwrap();
+            };
+            turns.pace(partitions).spawn(&Handle::current(), task);
+            ended
+        });
+        try_join_all(ends).await.unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_wide_produce_starts_a_few_partitions_at_a_time_and_a_narrow_one_passes_it() {
+        let (turns, commit) = (Turns::default(), Duration::from_millis(2));
+        let wide = starts(&turns, 100 * TURNS, commit);
+        let (wide, narrow) = tokio::join!(wide, starts(&turns, NARROW_MAX, commit));
+        assert_eq!(wide.iter().filter(|it| it.is_zero()).count(), TURNS);
+        assert_eq!(wide.into_iter().max(), Some(commit * 99));
+        assert!(narrow.iter().all(Duration::is_zero));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn partitions_without_a_leader_delay_the_others_by_a_bounded_time() {
+        for (partitions, last) in [(100 * TURNS, TURN_MAX * 99), (1000 * TURNS, WAIT_MAX)] {
+            let starts = starts(&Turns::default(), partitions, ROUTE_TIMEOUT).await;
+            assert_eq!(starts.into_iter().max(), Some(last));
+        }
+    }
+}
