@@ -191,8 +191,8 @@ impl Broker {
             stored: Arc::default(),
         };
         let mut tasks = JoinSet::new();
-        let follower = (&mut tasks, &threads.metadata);
-        let directory = upkeep::reconcile::follow(opener, catalog.watch(), &storage, follower);
+        let reconciler = (&mut tasks, &threads.metadata);
+        let directory = upkeep::reconcile::follow(opener, catalog.watch(), &storage, reconciler);
         let directory = directory.await;
         let interval = config.members_interval;
         keep_groups(

@@ -35,7 +35,7 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
     // The groups run here; connections have the threads that the server starts.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.worker_count())
-        .thread_name("kelda-groups")
+        .thread_name("kelda-raft")
         .enable_all()
         .build()?;
     runtime.block_on(async {

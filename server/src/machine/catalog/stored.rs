@@ -127,11 +127,11 @@ impl Catalog {
     ) -> Result<Partition, Invalid> {
         ensure(
             (1..self.next_group_id).contains(&stored.group),
-            "group that was never given",
+            "Raft group that was never given",
         )?;
         let group = GroupId(stored.group);
         let before = self.groups.insert(group, (Arc::clone(topic), number));
-        ensure(before.is_none(), "two partitions with the same group")?;
+        ensure(before.is_none(), "two partitions with the same Raft group")?;
         let replicas: Vec<NodeId> = stored.replicas.iter().copied().map(NodeId).collect();
         let founders = match stored.founders.as_slice() {
             [] => replicas.clone(),

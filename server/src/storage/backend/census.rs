@@ -67,10 +67,10 @@ impl Census {
         match row {
             Some(row) if *row == self.encode() => Ok(()),
             Some(_) => Err(Error::damaged(
-                "rows that say which groups there are have gone or changed",
+                "rows that say which Raft groups there are have gone or changed",
             )),
             None => Err(Error::damaged(
-                "the row that says how many groups there are has gone",
+                "the row that says how many Raft groups there are has gone",
             )),
         }
     }

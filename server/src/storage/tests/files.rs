@@ -212,7 +212,7 @@ async fn a_database_that_has_lost_its_census_is_refused() {
     });
     let error = refusal(dir.path());
     assert!(
-        matches!(&error, OpenError::Corrupt { detail, .. } if detail.contains("how many groups")),
+        matches!(&error, OpenError::Corrupt { detail, .. } if detail.contains("how many Raft groups")),
         "{error}"
     );
 }

@@ -230,7 +230,7 @@ fn leftovers(groups: &[GroupId], catalog: &CatalogView) -> Vec<GroupId> {
     leftovers
 }
 
-struct Follower {
+struct Reconciler {
     opener: Opener,
     catalog: watch::Receiver<CatalogView>,
     directory: watch::Sender<Arc<Directory>>,
@@ -278,15 +278,15 @@ pub(in crate::broker) async fn follow(
     let leftovers = leftovers(&stored, &view);
     opener.stored = Arc::new(stored.into_iter().collect());
     let first = opener.build(&view, &Directory::default(), |_| false).await;
-    let mut follower = Follower::new(opener, catalog);
-    let receiver = follower.directory.subscribe();
-    follower.publish(first);
-    follower.delete(leftovers.into_iter().map(|group| (group, None)).collect());
-    tasks.spawn_on(follower.run(), thread);
+    let mut reconciler = Reconciler::new(opener, catalog);
+    let receiver = reconciler.directory.subscribe();
+    reconciler.publish(first);
+    reconciler.delete(leftovers.into_iter().map(|group| (group, None)).collect());
+    tasks.spawn_on(reconciler.run(), thread);
     receiver
 }
 
-impl Follower {
+impl Reconciler {
     fn new(opener: Opener, catalog: watch::Receiver<CatalogView>) -> Self {
         Self {
             ends: opener.groups.ends(),

@@ -1,4 +1,4 @@
-//! The follower against a real catalog and storage, with groups that fail to open.
+//! The reconciler against a real catalog and storage, with groups that fail to open.
 
 use kelda_proto::internal::v1::{
     CatalogCommand, ReplicaSet,
@@ -78,19 +78,19 @@ impl Fixture {
         }
     }
 
-    /// A follower of the topic "broken", the only one, whose partition failed to open.
-    async fn with_broken(&self) -> Follower {
+    /// A reconciler of the topic "broken", the only one, whose partition failed to open.
+    async fn with_broken(&self) -> Reconciler {
         self.create("broken").await;
-        let mut follower = Follower::new(self.opener(), self.catalog.watch());
+        let mut reconciler = Reconciler::new(self.opener(), self.catalog.watch());
         let view = self.catalog.view();
         let mut topics = view.topics_from(TopicRange::default());
         let topic = Arc::clone(topics.next().expect("created"));
         let handle = TopicHandle::new(topic, vec![Err(NotOpen::Failed)], None);
-        follower.publish(Directory {
+        reconciler.publish(Directory {
             version: view.version(),
             topics: HashMap::from([("broken".to_owned(), Arc::new(handle))]),
         });
-        follower
+        reconciler
     }
 }
 
@@ -111,9 +111,9 @@ fn slot<'a>(directory: &'a Directory, name: &str) -> Option<&'a Slot> {
 #[tokio::test]
 async fn a_partition_that_failed_to_open_is_tried_again() {
     let fixture = Fixture::new().await;
-    let follower = fixture.with_broken().await;
-    let mut directory = follower.directory.subscribe();
-    let follower = tokio::spawn(follower.run());
+    let reconciler = fixture.with_broken().await;
+    let mut directory = reconciler.directory.subscribe();
+    let reconciler = tokio::spawn(reconciler.run());
     fixture.create("sound").await;
     let all = until(&mut directory, |now| {
         let open = |name| slot(now, name).is_some_and(Result::is_ok);
@@ -126,7 +126,7 @@ async fn a_partition_that_failed_to_open_is_tried_again() {
         let handles = [&before, &after].map(|now| now.topic(name).expect("there"));
         assert!(Arc::ptr_eq(handles[0], handles[1]), "{name} is unchanged");
     }
-    follower.abort();
+    reconciler.abort();
 }
 
 #[tokio::test]
@@ -153,7 +153,7 @@ async fn a_topic_from_before_there_were_machines_is_a_log() {
 #[tokio::test]
 async fn what_a_topic_has_stored_that_is_deleted_while_it_is_being_opened_goes_too() {
     let fixture = Fixture::new().await;
-    let mut follower = fixture.with_broken().await;
+    let mut reconciler = fixture.with_broken().await;
     let opened = fixture
         .groups
         .open_partition(GroupId(1), &[NodeId(1)])
@@ -164,8 +164,8 @@ async fn what_a_topic_has_stored_that_is_deleted_while_it_is_being_opened_goes_t
         groups.contains(&GroupId(1))
     };
     assert!(is_stored());
-    sleep_until(follower.retries.next().expect("it failed")).await;
-    follower.reopen();
+    sleep_until(reconciler.retries.next().expect("it failed")).await;
+    reconciler.reopen();
     fixture
         .apply(DeleteTopic(command::DeleteTopic {
             name: "broken".to_owned(),
@@ -173,12 +173,12 @@ async fn what_a_topic_has_stored_that_is_deleted_while_it_is_being_opened_goes_t
             only_unopened: false,
         }))
         .await;
-    follower.catch_up().await;
-    assert!(follower.directory.borrow().topic("broken").is_err());
-    assert!(follower.chores.is_empty(), "it is being opened");
-    let reopened = follower.reopened.join_next().await;
-    follower.take(reopened.expect("one task").expect("no panic"));
-    let deleted = follower.chores.join_next().await;
+    reconciler.catch_up().await;
+    assert!(reconciler.directory.borrow().topic("broken").is_err());
+    assert!(reconciler.chores.is_empty(), "it is being opened");
+    let reopened = reconciler.reopened.join_next().await;
+    reconciler.take(reopened.expect("one task").expect("no panic"));
+    let deleted = reconciler.chores.join_next().await;
     deleted.expect("one task").expect("no panic");
     assert!(!is_stored());
 }

@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{Closed, Follower, Opener};
+use super::{Closed, Opener, Reconciler};
 use crate::{
     broker::{
         partition::Partition,
@@ -55,7 +55,7 @@ impl Opener {
     }
 }
 
-impl Follower {
+impl Reconciler {
     /// Finds out which partitions of a directory are not as they are to be here.
     pub(super) fn find_unwell(&mut self, directory: &Directory) {
         self.failed.clear();
