@@ -1,6 +1,8 @@
 //! Nodes whose data directory is put back to an older state, and copies of directories that are in use: what was
 //! acknowledged stays, and the node says what to do.
 
+use kelda_server::storage::{read_marker, write_marker};
+
 use super::ask::{self, TOPIC};
 use crate::support::{
     cluster::{Cluster, Node, Options, Ports},
@@ -124,4 +126,34 @@ async fn a_founder_that_lost_its_directory_does_not_serve_a_second_cluster() {
     cluster[0].options.seeds = seeds.into();
     cluster[0].start();
     cluster[0].ready(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_cluster_that_was_used_stops_when_the_first_is_back_and_keeps_its_records() {
+    let mut cluster = three().await;
+    cluster.nodes().iter_mut().for_each(Node::kill);
+    cluster[0].wipe();
+    cluster[0].start();
+    cluster[0].ready(1).await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    write(&cluster, 0, "of the second").await;
+    cluster[1].start();
+    cluster[2].start();
+    assert!(!cluster[0].ended().await.success());
+    let log = cluster[0].log();
+    assert!(log.contains("To keep the new cluster"), "{log}");
+    // A supervisor that restarts it changes nothing.
+    cluster[0].start();
+    assert!(!cluster[0].ended().await.success());
+    // As the message says, but with the first cluster gone from its ports.
+    cluster[1].kill();
+    cluster[2].kill();
+    let directory = cluster[0].directory().to_owned();
+    let mut marker = read_marker(&directory).expect("read").expect("written");
+    marker.retired = None;
+    write_marker(&directory, &marker).expect("written");
+    cluster[0].start();
+    cluster[0].ready(1).await;
+    let values = ask::all_values(cluster.addresses()[0], 1).await;
+    assert_eq!(values, ["of the second"]);
 }

@@ -346,13 +346,7 @@ impl Start {
         let following = (&groups, &catalog);
         let following = following::begin(&identity, following, &self.gossip, &self.threads, book);
         let mut following = following.await;
-        let mut standing = Standing::new(
-            peers,
-            self.storage.clone(),
-            &self.config,
-            catalog.watch(),
-            others,
-        );
+        let mut standing = Standing::new(peers, self.storage.clone(), &self.config, others);
         let path = self.config.data_dir.display().to_string();
         let entered = async {
             // Before the catalog hears where this node is: it may not be the one that is meant.

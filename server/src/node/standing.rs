@@ -12,8 +12,6 @@ use tokio::{
 
 use crate::{
     config::Config,
-    consensus::CatalogView,
-    machine::catalog::TopicRange,
     peers::{self, Peers},
     storage::{self, Storage},
     types::NodeId,
@@ -60,7 +58,7 @@ pub enum Disowned {
     },
     /// It has founded a second cluster in the place of its first.
     #[error(
-        "cluster {elder} has a node at this address, and this one has just founded another cluster: its data directory {path} was empty, and it has no --seeds. Empty the directory again, and start with the --seeds that the other nodes have"
+        "cluster {elder} has a node at this address, and this one has just founded another cluster: its data directory {path} was empty, and it has no --seeds. Empty the directory again, and start with the --seeds that the other nodes have. To keep the new cluster and its records instead, remove the key `retired` from its kelda.marker, and start it on other ports"
     )]
     Founded {
         /// The older cluster.
@@ -95,7 +93,6 @@ struct Founded {
     at: Instant,
     /// Another cluster that looks for one of its nodes here.
     others: watch::Receiver<Option<String>>,
-    catalog: watch::Receiver<CatalogView>,
 }
 
 impl Standing {
@@ -104,14 +101,12 @@ impl Standing {
         peers: Peers,
         storage: Storage,
         config: &Config,
-        catalog: watch::Receiver<CatalogView>,
         others: Option<watch::Receiver<Option<String>>>,
     ) -> Self {
         Self {
             founded: others.map(|others| Founded {
                 at: Instant::now(),
                 others,
-                catalog,
             }),
             news: peers.roll().news(),
             peers,
@@ -132,7 +127,7 @@ impl Standing {
         checked
     }
 
-    /// Waits for an older cluster; for ever, if this one is not young, is used, or others have joined it.
+    /// Waits for an older cluster; for ever, if this one is not young or others have joined it.
     async fn elder(&mut self) -> Disowned {
         let path = self.path();
         let Some(founded) = &mut self.founded else {
@@ -143,10 +138,7 @@ impl Standing {
         let found = found.ok().and_then(|found| found.ok()?.clone());
         let is_young = founded.at.elapsed() < YOUNG;
         let is_alone = self.peers.book().borrow().peer_addresses().count() <= 1;
-        // What somebody has put here is not given up for who had this address before.
-        let catalog = founded.catalog.borrow().clone();
-        let is_unused = catalog.topics_from(TopicRange::default()).next().is_none();
-        match found.filter(|_| is_young && is_alone && is_unused) {
+        match found.filter(|_| is_young && is_alone) {
             Some(elder) => Disowned::Founded { elder, path },
             None => pending().await,
         }
