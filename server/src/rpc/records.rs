@@ -23,6 +23,8 @@ const MESSAGE_BYTES_MAX: usize = 128;
 /// Batches of up to this many bytes are unpacked where they are; more would hold up the other connections of the
 /// worker.
 const INLINE_BYTES_MAX: usize = 64 << 10;
+/// Bytes that its offset, its time and their framing add to a record, about.
+const RECORD_EXTRA_BYTES: usize = 24;
 
 /// Which records of what was read a client wants.
 #[derive(Clone, Copy, Debug)]
@@ -71,6 +73,7 @@ pub(super) async fn outgoing(
     if bytes <= INLINE_BYTES_MAX && batches.iter().all(|batch| batch.compression == plain) {
         return unpacked(batches, wanted);
     }
+    // Uncompressed ones take turns too, or one client could keep all cores busy.
     let batches = batches.to_vec();
     let unpacking = broker.decompress(move || unpacked(&batches, wanted));
     unpacking.await.ok()?
@@ -104,7 +107,10 @@ fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
 fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
     let bytes_max = wanted.bytes_max.saturating_sub(MESSAGE_BYTES_MAX);
     let (mut messages, mut in_all) = (Vec::new(), 0);
-    let mut records: Vec<u8> = Vec::new();
+    // A buffer that grows step by step leaves as much again to the allocator, which frees it late.
+    let about =
+        |batch: &ReadBatch| batch.records.len() + batch.record_count as usize * RECORD_EXTRA_BYTES;
+    let mut records = Vec::with_capacity(bytes_max.min(batches.iter().map(about).sum()));
     let mut next_offset = wanted.from;
     'batches: for batch in batches {
         let compression = Compression::try_from(batch.compression).ok()?;

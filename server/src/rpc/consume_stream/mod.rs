@@ -79,10 +79,12 @@ pub(super) async fn events(
     let mut stream = Stream::new(plan, (sender, answer), share, broker.clone());
     let starts = readers.into_iter().map(|reader| {
         let start = stream.plan.partitions.get(&reader.partition()).copied();
-        let start = start.unwrap_or(stream.plan.start);
-        async move { (reader.resolve(start).await, reader) }
+        (start.unwrap_or(stream.plan.start), reader)
     });
-    let mut starts = futures::stream::iter(starts.collect::<Vec<_>>()).buffered(STARTS_AT_ONCE);
+    // Each future takes kilobytes, so it is made only when its turn comes.
+    let mut starts = futures::stream::iter(starts.collect::<Vec<_>>())
+        .map(|(start, reader)| async move { (reader.resolve(start).await, reader) })
+        .buffered(STARTS_AT_ONCE);
     while let Some((start, reader)) = starts.next().await {
         stream.add(reader, start)?;
     }
