@@ -2,7 +2,7 @@
 
 mod support;
 
-#[path = "../bench/src/attacks.rs"]
+#[path = "../bench/src/attacks/mod.rs"]
 mod attacks;
 
 mod faults {

@@ -5,19 +5,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kelda_proto::v1::{
-    CreateTopicRequest, produce_service_client::ProduceServiceClient,
-    topic_service_client::TopicServiceClient,
-};
-use tonic::transport::Channel;
+use kelda_proto::v1::{ProduceRequest, produce_service_client::ProduceServiceClient};
+use tokio::{runtime::Builder, task::spawn_blocking};
 
 use super::overload::assert_healthy;
 use crate::{
-    attacks::{Attack, REST_MAX, SLOWER_MAX, WHOLE, until_rest},
+    attacks::{Attack, HONEST_TOPIC, REST_MAX, SLOWER_MAX, WHOLE, until_rest},
     support::{
-        orders::{self, Orders, TOPIC},
+        cluster::Cluster,
+        connect,
+        orders::{self, Orders},
         pages,
-        process::{self, Start},
     },
 };
 
@@ -32,7 +30,9 @@ const VAST: [Attack; 3] = [
     Attack::Idlers,
 ];
 /// A test has one of so many parts of them.
-const PARTS: usize = 200;
+const PARTS: usize = 20;
+/// Lines that a node may log during its start and one attack.
+const LOG_LINES_MAX: usize = 100;
 /// What a call takes now and then on a machine that others use too, attack or not.
 const BUSY: Duration = Duration::from_millis(20);
 
@@ -53,13 +53,25 @@ async fn an_honest_client_gets_what_it_asks_for_whatever_others_do() {
     }
 }
 
-/// The 99th percentile of an honest client's calls, none of which may fail.
-async fn honest(channel: &Channel) -> Duration {
-    let mut client = ProduceServiceClient::new(channel.clone());
+/// The 99th percentile of an honest client's calls, none of which may fail. It shares no thread with the attackers.
+async fn honest(address: SocketAddr) -> Duration {
+    let apart = move || {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        runtime.expect("a runtime").block_on(measure(address))
+    };
+    spawn_blocking(apart).await.expect("no call has failed")
+}
+
+async fn measure(address: SocketAddr) -> Duration {
+    let mut client = ProduceServiceClient::new(connect(address).await);
     let mut took = Vec::with_capacity(MEASURED);
     for _ in 0..MEASURED {
+        let request = ProduceRequest {
+            topic: HONEST_TOPIC.to_owned(),
+            ..orders::good()
+        };
         let begun = Instant::now();
-        let produced = client.produce(orders::good()).await;
+        let produced = client.produce(request).await;
         produced.expect("an honest client gets what it asks for");
         took.push(begun.elapsed());
     }
@@ -77,33 +89,34 @@ async fn rested(node: SocketAddr) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_honest_client_stays_quick_and_the_node_is_soon_at_rest_again() {
-    for attack in VAST {
-        eprintln!("one of {PARTS} parts of {}", attack.name());
-        let directory = tempfile::tempdir().expect("a directory");
-        // Of its own, since only a process can say how busy it is.
-        let Start::Serves(node) = process::start(directory.path(), 1 << 20).await else {
-            panic!("it must start");
-        };
-        let create = CreateTopicRequest {
-            name: TOPIC.to_owned(),
-            ..Default::default()
-        };
-        let mut topics = TopicServiceClient::new(node.channel.clone());
-        topics.create_topic(create).await.expect("created");
-        let prepared = attack.prepare(node.address, PARTS).await;
-        prepared.expect("a topic");
-        rested(node.address).await;
+async fn an_honest_client_stays_quick_memory_is_bounded_and_the_node_comes_to_rest() {
+    for attack in Attack::ALL {
+        let parts = if VAST.contains(&attack) { PARTS } else { WHOLE };
+        eprintln!("1/{parts} of {}", attack.name());
+        // A process of its own, since only a process can say how busy and how large it is.
+        let cluster = Cluster::single().await;
+        cluster.create_topic(HONEST_TOPIC, 1, 1).await;
+        let address = cluster[0].address();
+        attack.prepare(address, parts).await.expect("a topic");
+        rested(address).await;
+        let before = honest(address).await;
+        let resident = cluster[0].memory_mib("VmRSS:");
 
-        let before = honest(&node.channel).await;
-        let running = attack.begin(node.address, PARTS).await;
-        let running = running.expect("connections");
-        let during = honest(&node.channel).await;
+        let running = attack.begin(address, parts).await.expect("connections");
+        let during = honest(address).await;
+        if matches!(attack, Attack::UnreadStreams | Attack::UnreadBombs) {
+            // Only then has the node read all that it is willing to.
+            rested(address).await;
+        }
+        let grown = cluster[0].memory_mib("VmHWM:").saturating_sub(resident);
         drop(running);
-        let slowest = before.max(BUSY) * SLOWER_MAX;
-        assert!(during <= slowest, "{during:?}, and {before:?} before");
-        let rest = rested(node.address).await;
-        assert!(rest <= REST_MAX, "{rest:?}");
-        assert!(node.stop().await.in_order());
+        let rest = rested(address).await;
+
+        eprintln!("p99 {during:?} ({before:?} before), {grown} MiB, at rest after {rest:?}");
+        assert!(during <= before.max(BUSY) * SLOWER_MAX);
+        assert!(grown <= attack.memory_mib_max());
+        assert!(rest <= REST_MAX);
+        let log = cluster[0].log();
+        assert!(log.lines().count() < LOG_LINES_MAX, "{log}");
     }
 }

@@ -8,17 +8,11 @@ use tokio::runtime::Runtime;
 use super::MIB;
 use crate::{
     Plan,
-    attacks::{Attack, REST_MAX, SLOWER_MAX, WHOLE, until_rest},
+    attacks::{Attack, HONEST_TOPIC, REST_MAX, SLOWER_MAX, WHOLE, until_rest},
     broker::Broker,
     client::Client,
     report::{Goal, Measure},
 };
-
-/// What answers and, for produces, also requests and records in flight may take, as the broker comes.
-const BUDGET_MIB: f64 = 256.0;
-/// Beyond the budgets.
-const BESIDE_MIB: f64 = 100.0;
-const TOPIC: &str = "honest";
 
 /// For each attack: latency of the honest producer against that before, its errors, memory, and time to rest.
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
@@ -35,7 +29,7 @@ fn measure_one(plan: &Plan, attack: Attack) -> Result<Vec<Measure>> {
         let directory = plan.workspace.directory()?;
         let broker = Broker::start(&plan.workspace, directory.path())?;
         let client = broker.client(&plan.workspace);
-        client.create_topic(TOPIC)?;
+        client.create_topic(HONEST_TOPIC)?;
         runtime.block_on(attack.prepare(broker.address(), WHOLE))?;
         let wait_for_rest = || runtime.block_on(until_rest(async || broker.cpu()));
         wait_for_rest()?;
@@ -53,10 +47,6 @@ fn measure_one(plan: &Plan, attack: Attack) -> Result<Vec<Measure>> {
         memory.push(peak.saturating_sub(resident) as f64 / MIB as f64);
         rest.push(wait_for_rest()?.as_secs_f64());
     }
-    let budgets = match attack {
-        Attack::ScatteredRecords => 2.0,
-        _ => 1.0,
-    };
     let name = attack.name();
     Ok(vec![
         Measure::new(
@@ -67,7 +57,7 @@ fn measure_one(plan: &Plan, attack: Attack) -> Result<Vec<Measure>> {
         .goal(Goal::AtMost(SLOWER_MAX.into())),
         Measure::new(format!("{name}: its errors"), "", errors).goal(Goal::AtMost(0.0)),
         Measure::new(format!("{name}: memory"), "MiB", memory)
-            .goal(Goal::AtMost(budgets * BUDGET_MIB + BESIDE_MIB)),
+            .goal(Goal::AtMost(attack.memory_mib_max().into())),
         Measure::new(format!("{name}: until at rest after it"), "s", rest)
             .goal(Goal::AtMost(REST_MAX.as_secs_f64())),
     ])
@@ -75,7 +65,7 @@ fn measure_one(plan: &Plan, attack: Attack) -> Result<Vec<Measure>> {
 
 /// The 99th percentile in milliseconds, and errors. Who gets nothing waits all the time.
 fn honest(client: &Client<'_>, run: Duration) -> (f64, f64) {
-    let load = client.honest(TOPIC, run);
+    let load = client.honest(HONEST_TOPIC, run);
     let figures = load.and_then(|load| Ok((load.latency()?.p99, load.errors as f64)));
     figures.unwrap_or((run.as_secs_f64() * 1000.0, 1.0))
 }

@@ -173,6 +173,15 @@ impl Node {
         self.child = Some(command.spawn().expect("the binary starts"));
     }
 
+    /// Memory of its process, by a line of `/proc/PID/status`: `VmRSS:` now, or `VmHWM:` at its peak.
+    pub(crate) fn memory_mib(&self, line: &str) -> u32 {
+        let child = self.child.as_ref().expect("it runs");
+        let status = fs::read_to_string(format!("/proc/{}/status", child.id())).expect("it runs");
+        let mut words = status.split_whitespace().skip_while(|word| *word != line);
+        let kib: u32 = words.nth(1).and_then(|it| it.parse().ok()).expect("listed");
+        kib >> 10
+    }
+
     /// The names of its threads.
     pub(crate) fn threads(&self) -> Vec<String> {
         let child = self.child.as_ref().expect("it runs");

@@ -1,6 +1,8 @@
 //! Clients that take all they can get, or make a node work for nothing. `kelda-bench overload` measures what an honest client
 //! beside them has to bear; `tests/faults` sees that it gets what it asks for.
 
+mod raw;
+
 use std::{
     future::{pending, poll_fn},
     net::SocketAddr,
@@ -30,6 +32,8 @@ pub(crate) const SLOWER_MAX: u32 = 20;
 pub(crate) const REST_MAX: Duration = Duration::from_secs(10);
 /// For an attack in full size, see [`Attack::begin`].
 pub(crate) const WHOLE: usize = 1;
+/// The topic of the honest client.
+pub(crate) const HONEST_TOPIC: &str = "honest";
 
 const MIB: usize = 1 << 20;
 /// Window of clients that read what they get.
@@ -67,6 +71,10 @@ pub(crate) enum Attack {
     UnreadPages,
     /// SETTINGS that change the window of all streams again and again.
     Settings,
+    /// Connections that reset all their streams, each of which makes the HTTP/2 library log a warning.
+    Resets,
+    /// Pages of another origin that try to delete the honest client's topic.
+    ForeignPages,
 }
 
 /// An attack that is under way, until it is dropped.
@@ -78,7 +86,7 @@ pub(crate) struct Running {
 
 impl Attack {
     /// All kinds.
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::UnreadStreams,
         Self::UnreadBombs,
         Self::EmptyRecords,
@@ -87,6 +95,8 @@ impl Attack {
         Self::Idlers,
         Self::UnreadPages,
         Self::Settings,
+        Self::Resets,
+        Self::ForeignPages,
     ];
 
     /// What it is, with its figures.
@@ -100,6 +110,19 @@ impl Attack {
             Self::Idlers => "1,200 idle streams and 10,000 silent connections",
             Self::UnreadPages => "20,000 unread pages and 20,000 unread health watches",
             Self::Settings => "8 connections with 250 streams that change their windows",
+            Self::Resets => "4 clients that connect and reset 100 streams, again and again",
+            Self::ForeignPages => "4 pages of another origin that delete the honest topic",
+        }
+    }
+
+    /// How many MiB a node with default settings may grow by: the budgets that the attack uses, and 100 MB.
+    pub(crate) fn memory_mib_max(self) -> u32 {
+        const BUDGET_MIB: u32 = 256;
+        const BESIDE_MIB: u32 = 95;
+        match self {
+            // Records in flight, and their answers.
+            Self::ScatteredRecords => 2 * BUDGET_MIB + BESIDE_MIB,
+            _ => BUDGET_MIB + BESIDE_MIB,
         }
     }
 
@@ -193,6 +216,8 @@ impl Attack {
                     running.churn(address, 250, &consume).await?;
                 }
             }
+            Self::Resets => running.flood(address, 4, &raw::resets()),
+            Self::ForeignPages => running.flood(address, 4, &foreign_delete()),
         }
         Ok(running)
     }
@@ -217,6 +242,20 @@ const FETCH: &str = "/kelda.v1.ConsumeService/Fetch";
 const CONSUME: &str = "/kelda.v1.ConsumeService/Consume";
 const WATCH: &str = "/grpc.health.v1.Health/Watch";
 const METRICS: &str = "/metrics";
+
+fn foreign_delete() -> Vec<u8> {
+    let delete = v1::DeleteTopicRequest {
+        name: HONEST_TOPIC.to_owned(),
+        ..Default::default()
+    };
+    raw::foreign_call("/kelda.v1.TopicService/DeleteTopic", &framed(&delete))
+}
+
+/// A message as gRPC sends it.
+fn framed(message: &impl Message) -> Vec<u8> {
+    let length = u32::try_from(message.encoded_len()).expect("no attack is that large");
+    [&[0][..], &length.to_be_bytes(), &message.encode_to_vec()].concat()
+}
 
 fn value(bytes: usize) -> LogRecord {
     LogRecord {
@@ -284,11 +323,7 @@ async fn send(
         return Some(sender.send_request(request, true).ok()?.0);
     }
     let (response, mut body) = sender.send_request(request, false).ok()?;
-    let mut framed = vec![0];
-    let length = u32::try_from(message.encoded_len()).ok()?;
-    framed.extend(length.to_be_bytes());
-    framed.extend(message.encode_to_vec());
-    body.send_data(framed.into(), true).ok()?;
+    body.send_data(framed(message).into(), true).ok()?;
     Some(response)
 }
 
@@ -315,6 +350,13 @@ async fn prepare_by(sender: &SendRequest<Bytes>, path: &str, message: &impl Mess
 }
 
 impl Running {
+    /// Lets each client send `bytes` on one connection after the other.
+    fn flood(&mut self, address: SocketAddr, clients: usize, bytes: &[u8]) {
+        for _ in 0..clients {
+            self.tasks.spawn(raw::repeat(address, bytes.to_vec()));
+        }
+    }
+
     /// Calls on many streams, none of which lets anything of its answer come.
     async fn stall(
         &mut self,
