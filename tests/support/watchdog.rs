@@ -1,7 +1,11 @@
 //! Ends a process that hangs, and says at what: nobody else would.
 
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
-use std::{process, thread, time::Duration};
+use std::{
+    io::{self, Write as _},
+    process, thread,
+    time::Duration,
+};
 
 /// Watches until it is dropped.
 pub(crate) struct Watchdog {
@@ -15,7 +19,9 @@ impl Watchdog {
         let (watched, end) = sync_channel::<()>(0);
         thread::spawn(move || {
             if end.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {
-                eprintln!(
+                // The test harness captures `eprintln!`, and the abort would lose it.
+                let _ = writeln!(
+                    io::stderr(),
                     "{name} hangs: it has not ended within {limit:?}. {}",
                     known()
                 );

@@ -1,7 +1,10 @@
 //! openraft's own test suite of logs and state machines, on the real storage.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -40,6 +43,8 @@ enum Kind {
 struct Builder {
     kind: Kind,
     on_disk: bool,
+    /// Stores so far: each case of the suite begins with a new one.
+    built: Arc<AtomicU32>,
 }
 
 struct Guard {
@@ -49,6 +54,7 @@ struct Guard {
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
     async fn build(&self) -> Result<(Guard, LogStore, StateMachine), StorageError<TypeConfig>> {
+        self.built.fetch_add(1, Relaxed);
         let directory = self
             .on_disk
             .then(|| tempfile::tempdir().expect("a directory"));
@@ -86,34 +92,29 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
     }
 }
 
-async fn run(builder: Builder) {
-    let _watchdog = watchdog::Watchdog::watch(LIMIT, String::new);
+async fn run(kind: Kind, on_disk: bool) {
+    let built = Arc::<AtomicU32>::default();
+    let builder = Builder {
+        kind,
+        on_disk,
+        built: Arc::clone(&built),
+    };
+    let known = move || format!("Case {} of `Suite::test_all` waits.", built.load(Relaxed));
+    let _watchdog = watchdog::Watchdog::watch(LIMIT, known);
     Suite::test_all(builder).await.expect("the suite passes");
 }
 
 #[tokio::test]
 async fn a_partition_on_disk_passes_the_suite() {
-    run(Builder {
-        kind: Kind::Partition,
-        on_disk: true,
-    })
-    .await;
+    run(Kind::Partition, true).await;
 }
 
 #[tokio::test]
 async fn a_partition_in_memory_passes_the_suite() {
-    run(Builder {
-        kind: Kind::Partition,
-        on_disk: false,
-    })
-    .await;
+    run(Kind::Partition, false).await;
 }
 
 #[tokio::test]
 async fn the_catalog_passes_the_suite() {
-    run(Builder {
-        kind: Kind::Catalog,
-        on_disk: false,
-    })
-    .await;
+    run(Kind::Catalog, false).await;
 }
