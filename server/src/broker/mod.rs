@@ -7,6 +7,7 @@ mod blocking;
 mod calls;
 mod cluster;
 mod error;
+mod log;
 mod partition;
 mod produce;
 mod read;
@@ -266,9 +267,7 @@ impl Broker {
     /// Hands the groups that this node leads to others, so that nobody has to wait for an election.
     pub async fn hand_over(&self) {
         let directory = self.shared.directory.borrow().clone();
-        let groups = directory
-            .partitions()
-            .map(|partition| partition.group.group());
+        let groups = directory.partitions().map(|partition| &partition.group);
         let groups = groups.chain([self.shared.catalog.group()]);
         let handing_over = stream::iter(groups).for_each_concurrent(HAND_OVER_AT_ONCE, |group| {
             group.hand_over(HAND_OVER_PATIENCE)
@@ -281,6 +280,7 @@ impl Broker {
     pub fn stop_taking_calls(&self) {
         self.shared.is_stopping.store(true, Ordering::Relaxed);
         self.shared.ready.send_replace(false);
+        self.shared.turns.end();
     }
 
     /// Stops all groups.

@@ -1,219 +1,90 @@
-//! A partition that runs on this node.
+//! A partition that runs on this node, whichever state machine it has. Routing, placement, moves and healing need no more.
 
-use std::{sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc};
 
-use kelda_proto::internal::v1::{PartitionCommand, partition_command};
-use tokio::{runtime::Handle, sync::watch, time::timeout};
+use kelda_proto::internal::v1::MachineKind;
+use tokio::{runtime::Handle, sync::watch};
 
 use super::{
-    Bounds, Error,
-    produce::{accumulator::Accumulator, pending::Key},
+    Error,
+    log::{Log, Stopped},
+    produce::pending::Key,
 };
 use crate::{
-    consensus::{PartitionGroup, PartitionView, ProposeError},
+    consensus::{Group, Groups, OpenError},
     machine::catalog::Topic,
-    storage::{self, Damage},
-    types::{Offset, PartitionNumber},
+    types::{GroupId, NodeId, PartitionNumber},
 };
 
-/// How long a trim may take: a replica that is needed for it may have no room for the records in front of it.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The kind of a machine that only tests have.
+#[cfg(test)]
+pub(super) const COUNTER: i32 = -1;
 
 pub(super) struct Partition {
     pub(super) topic: String,
     pub(super) number: PartitionNumber,
-    pub(super) group: PartitionGroup,
-    pub(super) accumulator: Accumulator,
-    runtime: Handle,
+    pub(super) group: Group,
+    machine: AnyMachine,
     stopped: watch::Sender<Stopped>,
 }
 
-/// Why a partition does not run here any more.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Stopped {
-    /// It runs.
-    #[default]
-    No,
-    /// It is deleted, or the node stops.
-    Gone,
-    /// Its replicas are on other nodes.
-    Elsewhere,
+/// The handle through which the broker's verbs use a state machine.
+type AnyMachine = Box<dyn Any + Send + Sync>;
+
+fn any((group, machine): (Group, impl Any + Send + Sync)) -> (Group, AnyMachine) {
+    (group, Box::new(machine))
 }
 
 impl Partition {
-    pub(super) fn new(
-        topic: &Topic,
-        number: PartitionNumber,
-        group: PartitionGroup,
+    /// Opens the group `id` with the machine of its topic. If the group is new, `founders` found it.
+    pub(super) async fn open(
+        groups: &Groups,
+        (topic, number): (&Topic, PartitionNumber),
+        id: GroupId,
+        founders: &[NodeId],
         runtime: Handle,
-    ) -> Arc<Self> {
-        let key = Key::new(topic, number);
-        let accumulator = Accumulator::new(group.clone(), key, runtime.clone());
-        Arc::new(Self {
+    ) -> Result<Arc<Self>, OpenError> {
+        let stopped = watch::Sender::default();
+        // Every state machine is registered here.
+        let (group, machine) = match MachineKind::try_from(topic.machine) {
+            Ok(MachineKind::Log | MachineKind::Unspecified) => {
+                let opened = groups.open_partition(id, founders).await?;
+                let log = Log::new(Key::new(topic, number), opened, runtime, stopped.clone());
+                any((log.group.group().clone(), log))
+            }
+            #[cfg(test)]
+            _ if topic.machine == COUNTER => any(groups.open_counter(id, founders).await?),
+            Err(_) => return Err(OpenError::UnknownMachine(topic.machine)),
+        };
+        Ok(Arc::new(Self {
             topic: topic.name.clone(),
             number,
             group,
-            accumulator,
-            runtime,
-            stopped: watch::channel(Stopped::No).0,
-        })
+            machine,
+            stopped,
+        }))
     }
 
-    pub(super) fn bounds(&self) -> Bounds {
-        bounds(&self.group.view())
+    /// Its machine, if that has this type.
+    pub(super) fn machine<M: Any>(&self) -> Option<&M> {
+        self.machine.downcast_ref()
     }
 
-    /// Whether this node leads it, or did when it fell quiet.
-    pub(super) fn may_lead(&self) -> bool {
-        self.group.group().may_lead()
-    }
-
-    /// Whether this node leads it.
-    pub(super) async fn confirm_lead(&self) -> bool {
-        self.group.group().confirm_lead().await
-    }
-
-    /// Changes once, when the partition stops.
-    pub(super) fn stopped(&self) -> watch::Receiver<Stopped> {
-        self.stopped.subscribe()
+    /// Its records. Fails if it has another machine.
+    pub(super) fn log(&self) -> Result<&Arc<Log>, Error> {
+        let refusal = || Error::invalid("topic", "must be a topic of records");
+        self.machine().ok_or_else(refusal)
     }
 
     /// Stops the group; readers and producers that wait are told.
     pub(super) async fn stop(&self) {
         self.stopped.send_replace(Stopped::Gone);
-        self.group.group().stop().await;
+        self.group.stop().await;
     }
 
     /// As [`Partition::stop`], where other nodes have the partition: whoever waits goes on there.
     pub(super) async fn move_away(&self) {
         self.stopped.send_replace(Stopped::Elsewhere);
-        self.group.group().stop().await;
-    }
-
-    /// What readers are told that find the partition stopped.
-    pub(super) fn gone(&self) -> Option<Error> {
-        match *self.stopped.borrow() {
-            Stopped::No => None,
-            Stopped::Gone => Some(Error::unknown_topic(&self.topic).needs_topic()),
-            Stopped::Elsewhere => Some(Error::NotLeader {
-                leader: None,
-                address: None,
-            }),
-        }
-    }
-
-    /// The error for records that are damaged on this disk. If there are other replicas, one of them answers, and this one is
-    /// replaced.
-    pub(super) fn condemn(&self, damage: Damage) -> Error {
-        self.group.store().blame();
-        if self.group.group().members().voters.len() > 1 {
-            return Error::NotLeader {
-                leader: None,
-                address: None,
-            };
-        }
-        self.corrupt(damage)
-    }
-
-    /// The error for records that no replica can give.
-    pub(super) fn corrupt(&self, damage: Damage) -> Error {
-        tracing::error!(topic = self.topic, partition = self.number.0, %damage, "stored records are damaged");
-        Error::CorruptData {
-            topic: self.topic.clone(),
-            partition: self.number,
-            damage,
-        }
-    }
-
-    pub(super) fn storage_error(&self, error: &storage::Error) -> Error {
-        match error {
-            // Its data is being deleted.
-            _ if *self.stopped.borrow() == Stopped::Elsewhere => Error::NotLeader {
-                leader: None,
-                address: None,
-            },
-            _ => match error.damage() {
-                Some(damage) => self.condemn(damage),
-                None => Error::NotReady,
-            },
-        }
-    }
-
-    /// Takes records below `before` out of sight, on all replicas.
-    pub(super) async fn trim(&self, before: Offset) -> Result<(), Error> {
-        let trim = partition_command::Trim {
-            log_start_offset: before.into(),
-        };
-        self.carry_out(partition_command::Command::Trim(trim)).await
-    }
-
-    /// Forgets the producer sessions that are idle longest, until the others take so much memory, on all replicas.
-    pub(super) async fn forget_sessions(&self, session_bytes_max: u64) -> Result<(), Error> {
-        let append = partition_command::Append {
-            append_time_ms: self.group.group().now_ms(),
-            batches: Vec::new(),
-            session_bytes_max: Some(session_bytes_max),
-        };
-        let command = partition_command::Command::Append(append);
-        self.carry_out(command).await
-    }
-
-    /// Waits until a command without records is applied.
-    pub(super) async fn carry_out(&self, command: partition_command::Command) -> Result<(), Error> {
-        let command = PartitionCommand {
-            command: Some(command),
-        };
-        let unavailable = |error| unavailable((&self.topic, self.number), &error);
-        let proposal = self.group.propose(&command, Vec::new()).await;
-        let applied = timeout(APPLY_TIMEOUT, proposal.map_err(unavailable)?.wait()).await;
-        // It stays in the log, and may be applied later.
-        let applied = applied.map_err(|_| Error::DeadlineExceeded)?;
-        applied.map(drop).map_err(unavailable)
-    }
-
-    /// Frees the space of records that are out of sight. What fails here is tried again by retention.
-    /// Whether that went well.
-    pub(super) async fn purge(&self) -> bool {
-        let purged = self.group.purge().await;
-        if let Err(error) = &purged
-            && *self.stopped.borrow() == Stopped::No
-        {
-            tracing::warn!(topic = self.topic, partition = self.number.0, %error, "cannot delete old records yet");
-        }
-        purged.is_ok()
-    }
-
-    /// As [`Partition::purge`], in the background: away from the threads that serve connections. It ends with the
-    /// group.
-    pub(super) fn purge_soon(self: &Arc<Self>) {
-        let partition = Arc::clone(self);
-        self.runtime.spawn(async move { partition.purge().await });
-    }
-}
-
-pub(super) fn bounds(view: &PartitionView) -> Bounds {
-    Bounds {
-        log_start: view.log_start,
-        end: view.end,
-        end_bytes: view.end_bytes,
-    }
-}
-
-/// What a proposal's failure means for a partition of a topic.
-pub(super) fn unavailable((topic, number): (&str, PartitionNumber), error: &ProposeError) -> Error {
-    match error {
-        ProposeError::NotLeader { leader } => Error::NotLeader {
-            leader: *leader,
-            address: None,
-        },
-        // No client can bring this about.
-        ProposeError::Rejected(rejection) => Error::Internal {
-            detail: rejection.to_string(),
-        },
-        ProposeError::Indefinite => Error::NoLeader {
-            topic: topic.to_owned(),
-            partition: number,
-        },
-        ProposeError::Stopped => Error::NotReady,
+        self.group.stop().await;
     }
 }

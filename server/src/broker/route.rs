@@ -110,7 +110,7 @@ impl Broker {
         let directory = self.directory();
         let handle = directory.topic_of(topic, topic_id)?;
         match handle.slot(number)? {
-            Ok(partition) if partition.confirm_lead().await => {
+            Ok(partition) if partition.group.confirm_lead().await => {
                 Ok(Place::Here(Arc::clone(partition)))
             }
             // A replica that is moved away hears of later leaders only by chance.
@@ -118,7 +118,7 @@ impl Broker {
                 Ok(self.place_elsewhere(handle, number))
             }
             Ok(partition) => {
-                let group = partition.group.group();
+                let group = &partition.group;
                 let leader = group.leader().filter(|leader| *leader != self.node());
                 Ok(leader.map_or(Place::Nowhere, Place::There))
             }
@@ -163,7 +163,7 @@ impl Broker {
             return;
         };
         if let Ok(Ok(partition)) = handle.slot(number) {
-            partition.group.group().doubt();
+            partition.group.doubt();
         }
         let next = leader.filter(|leader| *leader != asked).or_else(|| {
             let at = placed.replicas.iter().position(|node| *node == asked);
@@ -240,7 +240,7 @@ impl Broker {
         let Ok(Ok(partition)) = slot else {
             return std::future::pending().await;
         };
-        let group = partition.group.group();
+        let group = &partition.group;
         loop {
             let leader = group.leader();
             if leader.is_some_and(|leader| leader != node) {
@@ -263,7 +263,7 @@ impl Broker {
     pub(super) fn not_led(&self, topic: &TopicHandle, number: PartitionNumber) -> Error {
         let slot = topic.slot(number);
         let partition = slot.ok().and_then(|slot| slot.as_ref().ok());
-        let leader = partition.and_then(|partition| partition.group.group().leader());
+        let leader = partition.and_then(|partition| partition.group.leader());
         let book = self.shared.groups.peers().book();
         let address = leader.and_then(|node| book.borrow().client_address(node).map(str::to_owned));
         Error::NotLeader { leader, address }

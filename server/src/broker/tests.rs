@@ -6,12 +6,14 @@ use kelda_proto::internal::v1::{
     CatalogCommand, MachineKind, ReplicaSet,
     catalog_command::{AddPartitions, Command, CreateTopic, DeleteTopic, OpenTopic, RegisterNode},
 };
+use prost::Message as _;
 
 use super::*;
 use crate::{
+    consensus::{self, Reply},
     peers::Peers,
     storage::{self, Hooks},
-    types::{GroupId, NodeId},
+    types::{GroupId, NodeId, PartitionNumber},
 };
 
 pub(crate) const TOPIC: &str = "orders";
@@ -149,4 +151,42 @@ async fn partitions_of_a_deleted_topic_are_not_taken_for_those_of_the_new_one() 
     }
     let gone = broker.wait_for_added(&before, true).await;
     assert!(matches!(gone, Err(Error::UnknownTopic { .. })), "{gone:?}");
+}
+
+#[tokio::test]
+async fn a_third_machine_is_opened_found_described_and_deleted_as_a_log_is() {
+    let (broker, _tasks) = broker().await;
+    let create = CreateTopic {
+        name: TOPIC.to_owned(),
+        partitions: on(1),
+        config: None,
+        machine: partition::COUNTER,
+    };
+    let open = OpenTopic {
+        name: TOPIC.to_owned(),
+        topic_id: 1,
+    };
+    for command in [Command::CreateTopic(create), Command::OpenTopic(open)] {
+        broker.change(TOPIC, command).await.expect("carried out");
+    }
+    let place = broker.place_of(TOPIC, None, PartitionNumber(0)).await;
+    let Ok(route::Place::Here(partition)) = place else {
+        panic!("this node leads it");
+    };
+    let command = consensus::Command {
+        header: "one more".into(),
+        parts: Vec::new(),
+    };
+    let proposal = partition.group.propose(command).await.expect("proposed");
+    let one = Reply::Encoded(1_u64.encode_to_vec().into());
+    assert_eq!(proposal.wait().await, Ok(one));
+    let count = partition.machine::<watch::Receiver<u64>>();
+    assert_eq!(*count.expect("a counter").borrow(), 1);
+
+    let topic = broker.get_topic(TOPIC, None).await.expect("described");
+    assert_eq!(topic.partitions[0].leader_id, Some(1));
+    assert_eq!(topic.partitions[0].end_offset, None);
+    let readers = broker.readers(TOPIC, None, &[], true).await;
+    assert!(matches!(readers, Err(Error::InvalidFields(_))));
+    broker.delete_topic(TOPIC, None).await.expect("deleted");
 }

@@ -60,11 +60,11 @@ async fn in_catalog(broker: &Broker) -> Result<(), Error> {
 
 async fn in_partition(broker: &Broker) -> Result<(), Error> {
     let directory = broker.directory();
-    let led = directory.partitions().find(|it| it.may_lead());
+    let led = directory.partitions().find(|it| it.group.may_lead());
     let led = led.ok_or(Error::NotLeader {
         leader: None,
         address: None,
     })?;
     let note = partition_command::Command::Note(NOTE.to_owned());
-    led.carry_out(note).await
+    led.log()?.carry_out(note).await
 }

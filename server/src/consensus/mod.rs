@@ -127,6 +127,8 @@ pub enum Reply {
     Partition(Vec<partition::Outcome>),
     /// The change of the catalog.
     Catalog(Result<catalog_machine::Change, catalog_machine::Rejection>),
+    /// An encoded message of any other machine's proto.
+    Encoded(Bytes),
 }
 
 impl fmt::Display for Reply {

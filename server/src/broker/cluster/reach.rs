@@ -35,7 +35,7 @@ impl Broker {
             return Duration::MAX;
         };
         match (handle.slot(number), self.place_elsewhere(handle, number)) {
-            (Ok(Ok(partition)), _) => partition.group.group().age(),
+            (Ok(Ok(partition)), _) => partition.group.age(),
             (_, Place::There(node)) => self.shared.groups.silence(node),
             _ => Duration::MAX,
         }

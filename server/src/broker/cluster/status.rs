@@ -95,7 +95,7 @@ impl Broker {
             .topics()
             .flat_map(|handle| handle.topic.partitions.iter().zip(handle.slots()));
         let leaderless = places.filter(|(placed, slot)| match slot {
-            Ok(partition) => partition.group.group().leader_in_touch().is_none(),
+            Ok(partition) => partition.group.leader_in_touch().is_none(),
             Err(_) => !self.most_others_are_heard(&placed.replicas),
         });
         leaderless.count()
@@ -115,7 +115,7 @@ impl Broker {
         let directory = self.directory();
         let partitions = directory.partitions();
         partitions
-            .filter(|partition| partition.group.group().is_quiet())
+            .filter(|partition| partition.group.is_quiet())
             .count()
     }
 
@@ -124,7 +124,7 @@ impl Broker {
         let directory = self.directory();
         let slots = directory.topics().flat_map(|topic| topic.slots());
         let open = slots.filter_map(|slot| slot.as_ref().ok());
-        open.map(|partition| partition.group.group().term()).sum()
+        open.map(|partition| partition.group.term()).sum()
     }
 
     /// What this broker accepts.

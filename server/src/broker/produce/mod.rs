@@ -21,7 +21,7 @@ use validate::Share;
 use super::{
     Acks, Broker, Error, OpenStream, PartitionProduced, Produce, Produced, StreamTerms, Violation,
     cluster::status::count,
-    partition::{Partition, unavailable},
+    log::{Log, unavailable},
     route::ROUTE_TIMEOUT,
     topics::{
         demand::undemanded,
@@ -71,9 +71,9 @@ struct PendingShare {
 /// Where a batch is queued.
 enum Target {
     /// In front of the group of a partition that this node led in this term.
-    Here(Arc<Partition>, u64),
+    Here(Arc<Log>, u64),
     /// Decided when it is queued: in front of the group of this partition if it is led here, otherwise it is forwarded.
-    Cluster(Option<Arc<Partition>>),
+    Cluster(Option<Arc<Log>>),
 }
 
 impl Broker {
@@ -193,7 +193,7 @@ impl Broker {
                 broker: (origin == Origin::Client).then(|| self.clone()),
             };
             match target {
-                Target::Here(partition, term) => partition.accumulator.submit(pending, term),
+                Target::Here(log, term) => log.accumulator.submit(pending, term),
                 Target::Cluster(here) => {
                     self.enqueue((&topic.topic, number), here.as_deref(), pending, pace);
                 }
@@ -216,11 +216,11 @@ impl Broker {
         origin: Origin,
     ) -> Result<Target, Error> {
         let here = match topic.slot(number)? {
-            Ok(partition) => Some(Arc::clone(partition)),
+            Ok(partition) => Some(Arc::clone(partition.log()?)),
             Err(NotOpen::Elsewhere) => None,
             // With other replicas the partition may be led by one of them.
             Err(_) if topic.replica_count(number) > 1 => None,
-            Err(_) => Some(Arc::clone(topic.partition(number)?)),
+            Err(_) => Some(Arc::clone(topic.partition(number)?.log()?)),
         };
         if origin == Origin::Client {
             return Ok(Target::Cluster(here));
@@ -274,9 +274,9 @@ fn check(violations: Vec<Violation>) -> Result<(), Error> {
 
 impl Target {
     /// The partition if it is led here, as it seems.
-    fn here(&self) -> Option<&Partition> {
+    fn here(&self) -> Option<&Log> {
         match self {
-            Self::Here(partition, _) => Some(partition),
+            Self::Here(log, _) => Some(log),
             Self::Cluster(here) => here.as_deref().filter(|it| it.may_lead()),
         }
     }

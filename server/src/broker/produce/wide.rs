@@ -2,6 +2,7 @@
 //!
 //! Each partition costs an entry, so one small request can put a second of work in front of everybody else's commits. Its
 //! batches are queued at once, which fixes their order, but the tasks that propose or forward them start a few at a time.
+//! Later batches for the same partitions wait behind them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,6 +38,11 @@ impl Default for Turns {
 }
 
 impl Turns {
+    /// Starts all tasks now and from now on: a node that stops has no time for turns.
+    pub(in crate::broker) fn end(&self) {
+        self.0.close();
+    }
+
     /// The pace of a produce with records for so many partitions.
     pub(super) fn pace(&self, partitions: usize) -> Pace<'_> {
         if partitions > NARROW_MAX {
@@ -96,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wide_produce_starts_a_few_partitions_at_a_time_and_a_narrow_one_passes_it() {
+    async fn a_wide_produce_starts_a_few_partitions_at_a_time_and_other_partitions_pass_it() {
         let (turns, commit) = (Turns::default(), Duration::from_millis(2));
         let wide = starts(&turns, 100 * TURNS, commit);
         let (wide, narrow) = tokio::join!(wide, starts(&turns, NARROW_MAX, commit));

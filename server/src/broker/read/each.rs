@@ -79,7 +79,7 @@ impl Broker {
     fn leader_elsewhere(&self, handle: &TopicHandle, partition: PartitionNumber) -> Option<NodeId> {
         match handle.slot(partition) {
             Ok(Ok(here)) if handle.is_replica(partition, self.node()) => {
-                let leader = here.group.group().leader();
+                let leader = here.group.leader();
                 leader.filter(|leader| *leader != self.node())
             }
             _ => match self.place_elsewhere(handle, partition) {

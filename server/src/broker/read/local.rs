@@ -16,7 +16,7 @@ use crate::{
     broker::{
         Bounds, Error, More, ReadBatch, Start,
         blocking::Decompression,
-        partition::{self, Partition, Stopped},
+        log::{self, Log, Stopped},
     },
     consensus::PartitionView,
     storage::{BatchRead, Damage, EntryHead, EntryKind, Search},
@@ -29,30 +29,30 @@ const SEARCH_HEADS: usize = 64;
 /// Reads one partition from its replica on this node. Clones are independent readers.
 #[derive(Clone)]
 pub(in crate::broker) struct LocalReader {
-    partition: Arc<Partition>,
+    log: Arc<Log>,
     view: watch::Receiver<PartitionView>,
     stopped: watch::Receiver<Stopped>,
     decompression: Decompression,
 }
 
 impl LocalReader {
-    pub(in crate::broker) fn new(partition: Arc<Partition>, decompression: Decompression) -> Self {
+    pub(in crate::broker) fn new(log: Arc<Log>, decompression: Decompression) -> Self {
         Self {
-            view: partition.group.watch(),
-            stopped: partition.stopped(),
-            partition,
+            view: log.group.watch(),
+            stopped: log.stopped(),
+            log,
             decompression,
         }
     }
 
     /// What there is to read, now.
     pub(in crate::broker) fn bounds(&self) -> Bounds {
-        partition::bounds(&self.view.borrow())
+        log::bounds(&self.view.borrow())
     }
 
     /// How old at most is what is known of the end.
     pub(in crate::broker) fn age(&self) -> Duration {
-        self.partition.group.group().age()
+        self.log.group.group().age()
     }
 
     /// The offset that a start means.
@@ -88,11 +88,11 @@ impl LocalReader {
         if from >= to {
             return Ok(Vec::new());
         }
-        let store = self.partition.group.store();
+        let store = self.log.group.store();
         let batches = store
             .read_batches(from, to, bytes_max)
             .await
-            .map_err(|error| self.partition.storage_error(&error))?;
+            .map_err(|error| self.log.storage_error(&error))?;
         let gap = batches
             .first()
             .is_none_or(|first| first.row.base_offset > from);
@@ -102,11 +102,11 @@ impl LocalReader {
         }
         if !continuous(from, &batches) {
             // What is being deleted may be half there.
-            let missing = || self.partition.condemn(Damage::Missing);
-            return Err(self.partition.gone().unwrap_or_else(missing));
+            let missing = || self.log.condemn(Damage::Missing);
+            return Err(self.log.gone().unwrap_or_else(missing));
         }
         // Their checksums are right, so all replicas have the same.
-        decode(batches).ok_or_else(|| self.partition.corrupt(Damage::Changed))
+        decode(batches).ok_or_else(|| self.log.corrupt(Damage::Changed))
     }
 
     /// Waits until there is more. Safe to cancel.
@@ -115,16 +115,16 @@ impl LocalReader {
         let stopped = &mut self.stopped;
         // All only watch: dropping them loses nothing.
         tokio::select! {
-            changed = view.wait_for(|view| more.is_there(partition::bounds(view))) => {
-                changed.map(|view| partition::bounds(&view)).map_err(|_| Error::NotReady)
+            changed = view.wait_for(|view| more.is_there(log::bounds(view))) => {
+                changed.map(|view| log::bounds(&view)).map_err(|_| Error::NotReady)
             }
             _ = stopped.wait_for(|stopped| *stopped != Stopped::No) => {
-                Err(self.partition.gone().unwrap_or(Error::NotReady))
+                Err(self.log.gone().unwrap_or(Error::NotReady))
             }
             // What is committed elsewhere does not come here: whoever waits had better wait at another node.
-            () = self.partition.group.group().lose_leader() => Err(Error::NoLeader {
-                topic: self.partition.topic.clone(),
-                partition: self.partition.number,
+            () = self.log.group.group().lose_leader() => Err(Error::NoLeader {
+                topic: self.log.topic.clone(),
+                partition: self.log.number,
             }),
         }
     }
@@ -135,7 +135,7 @@ impl LocalReader {
     /// record it owes that to was deleted. From there on the headers of the entries name the next batch to look into.
     async fn offset_at_time(&self, timestamp_ms: i64) -> Result<Offset, Error> {
         let bounds = self.bounds();
-        let since = self.partition.group.timestamp_since(timestamp_ms);
+        let since = self.log.group.timestamp_since(timestamp_ms);
         let Some(row) = self.find(since).await? else {
             return Ok(bounds.end);
         };
@@ -174,13 +174,13 @@ impl LocalReader {
         let Some(row) = self.find(Search::Contains(from)).await? else {
             return Ok(None);
         };
-        let store = self.partition.group.store();
+        let store = self.log.group.store();
         let mut next = (row.index, row.part);
         loop {
             let heads = store
                 .read_heads(next.0, LogIndex(u64::MAX), SEARCH_HEADS)
                 .await
-                .map_err(|error| self.partition.storage_error(&error))?;
+                .map_err(|error| self.log.storage_error(&error))?;
             if heads.is_empty() {
                 // Behind the end of the log, or overtaken by retention: the batch that is first now will do.
                 return Ok(self
@@ -211,9 +211,9 @@ impl LocalReader {
     }
 
     async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
-        let store = self.partition.group.store();
+        let store = self.log.group.store();
         let found = store.find(search).await;
-        found.map_err(|error| self.partition.storage_error(&error))
+        found.map_err(|error| self.log.storage_error(&error))
     }
 
     /// Offset of the first record that is late enough. The first batch may begin before `from`, with records that
@@ -242,7 +242,7 @@ impl LocalReader {
             Ok::<_, batch::Error>(None)
         };
         let found = self.decompression.run(search).await?;
-        found.map_err(|_| self.partition.corrupt(Damage::Changed))
+        found.map_err(|_| self.log.corrupt(Damage::Changed))
     }
 
     fn out_of_range(&self, offset: i64) -> Error {

@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     Bounds, Broker, Error, Fetch, Fetched, More, ReadBatch, Start,
-    partition::Partition,
+    log::Log,
     route::Place,
     topics::{demand::undemanded, directory::Directory},
 };
@@ -112,7 +112,7 @@ impl Broker {
     ) -> Result<PartitionReader, Error> {
         let place = self.place_of(&topic.name, Some(topic.id), number);
         let source = match place.await? {
-            Place::Here(partition) => Source::Here(self.local_reader(partition)),
+            Place::Here(partition) => Source::Here(self.local_reader(partition.log()?)),
             Place::There(..) | Place::Nowhere => {
                 Source::There(RemoteReader::open(self.clone(), topic, number).await?)
             }
@@ -126,8 +126,8 @@ impl Broker {
     }
 
     /// A reader of the replica here.
-    pub(super) fn local_reader(&self, partition: Arc<Partition>) -> LocalReader {
-        LocalReader::new(partition, self.decompression.clone())
+    pub(super) fn local_reader(&self, log: &Arc<Log>) -> LocalReader {
+        LocalReader::new(Arc::clone(log), self.decompression.clone())
     }
 
     /// Decompresses batches, of which only so many are at a time. `work` gives back nothing of what comes out of them

@@ -7,7 +7,7 @@ use kelda_proto::v1;
 
 use super::remote::LEADERS_AT_ONCE;
 use crate::{
-    broker::{Bounds, Broker, Error, Start, partition::Partition},
+    broker::{Bounds, Broker, Error, Start, log::Log},
     machine::catalog::Topic,
     types::{Offset, PartitionNumber, TopicId},
 };
@@ -108,7 +108,7 @@ fn partition_offset(
     }
 }
 
-impl Partition {
+impl Log {
     /// Takes records below an offset that a client named out of sight, and answers what is left.
     pub(in crate::broker) async fn trim_checked(
         self: &Arc<Self>,

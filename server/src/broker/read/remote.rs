@@ -210,7 +210,7 @@ impl Ask for TrimRequest {
     }
 
     async fn here(&self, _: &Broker, partition: &Arc<Partition>) -> Result<Bounds, Error> {
-        partition.trim_checked(self.before_offset).await
+        partition.log()?.trim_checked(self.before_offset).await
     }
 
     async fn there(
@@ -251,14 +251,15 @@ impl Broker {
         partition: &Arc<Partition>,
         request: &ReadRequest,
     ) -> Result<ReadResponse, Error> {
-        let mut reader = self.local_reader(Arc::clone(partition));
+        let log = partition.log()?;
+        let mut reader = self.local_reader(log);
         let mut answer = ReadResponse::default();
         match &request.question {
             Some(Question::Start(start)) => {
                 answer.offset = reader.resolve(from_position(start)).await?.into();
             }
             Some(Question::Session(session)) => {
-                let reached = partition.group.session_epoch(&session.id);
+                let reached = log.group.session_epoch(&session.id);
                 if let Some(current_epoch) = reached.filter(|reached| *reached > session.epoch) {
                     return Err(Error::ProducerFenced {
                         session: session.id.clone(),
@@ -266,7 +267,7 @@ impl Broker {
                         current_epoch,
                     });
                 }
-                answer.last_sequence = partition.group.last_sequence(&session.id, session.epoch);
+                answer.last_sequence = log.group.last_sequence(&session.id, session.epoch);
             }
             Some(Question::Fetch(fetch)) => {
                 let from = reader.resolve(Start::Offset(fetch.offset)).await?;
@@ -312,7 +313,7 @@ impl Broker {
     /// Trims for another node, if this one leads the partition.
     pub async fn trim_here(&self, request: &TrimRequest) -> Result<TrimResponse, Error> {
         let partition = self.led_here(request).await?;
-        let bounds = partition.trim_checked(request.before_offset).await?;
+        let bounds = partition.log()?.trim_checked(request.before_offset).await?;
         Ok(TrimResponse {
             log_start_offset: bounds.log_start.into(),
             end_offset: bounds.end.into(),

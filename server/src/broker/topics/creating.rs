@@ -114,7 +114,7 @@ impl Broker {
         let mut deadline = Instant::now() + PATIENCE;
         loop {
             let (before, begun) = (waiting.len(), Instant::now());
-            waiting.retain(|(_, it)| it.group.group().leader_in_touch().is_none());
+            waiting.retain(|(_, it)| it.group.leader_in_touch().is_none());
             let Some((first, _)) = waiting.first() else {
                 return Ok(());
             };

@@ -71,15 +71,16 @@ struct Told {
 
 fn here(partition: &Partition, handle: &TopicHandle, overview: &Overview) -> v1::PartitionInfo {
     let number = partition.number;
-    let view = partition.group.view();
-    let leader = partition.group.group().leader_in_touch();
+    let log = partition.log().ok();
+    let bounds = log.map(|log| log.bounds());
+    let leader = partition.group.leader_in_touch();
     v1::PartitionInfo {
         partition: number.0,
         leader_id: leader.map(|id| id.0),
         replicas: replicas(number, handle, overview),
-        log_start_offset: Some(view.log_start.into()),
-        end_offset: Some(view.end.into()),
-        size_bytes: Some(partition.group.stored_bytes().cast_signed()),
+        log_start_offset: bounds.map(|it| it.log_start.into()),
+        end_offset: bounds.map(|it| it.end.into()),
+        size_bytes: log.map(|log| log.group.stored_bytes().cast_signed()),
     }
 }
 

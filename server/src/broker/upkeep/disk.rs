@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep_until;
 
 use crate::{
-    broker::{Broker, Error, partition::Partition},
+    broker::{Broker, Error, log::Log},
     consensus::Groups,
     storage::{Status, Storage},
 };
@@ -42,7 +42,7 @@ impl Broker {
     /// replicas that they could not be committed.
     pub(in crate::broker) fn check_room<'p>(
         &self,
-        partitions: impl Iterator<Item = &'p Partition>,
+        partitions: impl Iterator<Item = &'p Log>,
         bytes: u64,
     ) -> Result<(), Error> {
         let mut partitions = partitions.peekable();

@@ -29,7 +29,7 @@ impl Opener {
     /// it stays.
     pub(in crate::broker) async fn leave(self, closed: Closed, slot: Slot) -> (Closed, Slot) {
         let running = slot.as_ref().ok();
-        let leader = running.and_then(|partition| partition.group.group().leader());
+        let leader = running.and_then(|partition| partition.group.leader());
         if self.ask_left_out(&closed, leader, false).await.is_none() {
             return (closed, slot);
         }
@@ -118,7 +118,7 @@ impl Broker {
         let topic = directory.topic(topic).ok()?;
         let is_replica = topic.is_replica(number, node);
         let partition = topic.slot(number).ok()?.as_ref().ok()?;
-        let found = partition.group.group().clone();
+        let found = partition.group.clone();
         // A directory that is behind the catalog may still have a deleted topic of this name. A node that the group of that one
         // has left out may have the only records of the new one.
         let group = (found.id() == group).then_some(found)?;

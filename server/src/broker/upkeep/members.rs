@@ -163,7 +163,7 @@ impl Keeper {
         for topic in now.topics() {
             for (placed, slot) in topic.topic.partitions.iter().zip(topic.slots()) {
                 let Ok(partition) = slot else { continue };
-                let group = partition.group.group();
+                let group = &partition.group;
                 if group.is_of(&placed.replicas) {
                     continue;
                 }

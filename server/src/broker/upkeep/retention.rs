@@ -10,7 +10,7 @@ use tokio::{
 use super::age::AgeClock;
 use crate::{
     broker::{
-        partition::{Partition, Stopped},
+        log::{Log, Stopped},
         route::Leaders,
         topics::directory::{Directory, TopicHandle},
     },
@@ -141,63 +141,64 @@ async fn look(
 
 async fn check_topic(topic: &TopicHandle, clock: &AgeClock) -> Outlook {
     let mut outlook = Outlook::NOTHING;
-    for partition in topic.slots().iter().flatten() {
-        if *partition.stopped().borrow() == Stopped::No {
-            outlook = outlook.and(check(partition, &topic.config, clock).await);
+    let partitions = topic.slots().iter().flatten();
+    for log in partitions.filter_map(|partition| partition.log().ok()) {
+        if *log.stopped().borrow() == Stopped::No {
+            outlook = outlook.and(check(log, &topic.config, clock).await);
         }
     }
     outlook
 }
 
-async fn check(partition: &Partition, config: &Effective, clock: &AgeClock) -> Outlook {
+async fn check(log: &Log, config: &Effective, clock: &AgeClock) -> Outlook {
     let mut outlook = Outlook::NOTHING;
     // What the leader deletes is deleted here too, once it is applied.
-    if partition.may_lead() {
-        if let Some(bytes_max) = partition.group.session_bytes_max() {
+    if log.may_lead() {
+        if let Some(bytes_max) = log.group.session_bytes_max() {
             outlook.settled = false;
-            if let Err(error) = partition.forget_sessions(bytes_max).await {
-                tracing::warn!(topic = partition.topic, partition = partition.number.0, %error, "producer sessions still take too much memory");
+            if let Err(error) = log.forget_sessions(bytes_max).await {
+                tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
             }
         }
-        match first_kept(partition, config, clock).await {
-            Ok((kept, _)) if kept > partition.bounds().log_start => {
+        match first_kept(log, config, clock).await {
+            Ok((kept, _)) if kept > log.bounds().log_start => {
                 outlook.settled = false;
-                if let Err(error) = partition.trim(kept).await {
-                    tracing::warn!(topic = partition.topic, partition = partition.number.0, %error, "retention failed");
+                if let Err(error) = log.trim(kept).await {
+                    tracing::warn!(topic = log.topic, partition = log.number.0, %error, "retention failed");
                     return outlook;
                 }
-                tracing::info!(topic = partition.topic, partition = partition.number.0, log_start = %kept, "deleted old records");
+                tracing::info!(topic = log.topic, partition = log.number.0, log_start = %kept, "deleted old records");
             }
             Ok((_, expires_ms)) => outlook.expires_ms = expires_ms,
             Err(error) => {
                 outlook.settled = false;
-                tracing::error!(topic = partition.topic, partition = partition.number.0, %error, "retention failed");
+                tracing::error!(topic = log.topic, partition = log.number.0, %error, "retention failed");
             }
         }
     }
-    outlook.settled &= partition.purge().await;
+    outlook.settled &= log.purge().await;
     outlook
 }
 
 /// Offset of the first batch that is to be kept, since whole batches are deleted or none of their records; and when that
 /// one becomes too old.
 async fn first_kept(
-    partition: &Partition,
+    log: &Log,
     config: &Effective,
     clock: &AgeClock,
 ) -> Result<(Offset, i64), storage::Error> {
-    let view = partition.group.view();
+    let view = log.group.view();
     let mut kept = view.log_start;
     let mut expires_ms = i64::MAX;
     if view.log_start == view.end {
         return Ok((kept, expires_ms));
     }
-    let store = partition.group.store();
+    let store = log.group.store();
     if let Some(retention_ms) = config.retention_ms {
-        let opened_with = partition.group.opened_with();
+        let opened_with = log.group.opened_with();
         let now_ms = clock.now_since(opened_with.append_time_ms);
         let oldest = now_ms.saturating_sub(retention_ms);
-        let group = &partition.group;
+        let group = &log.group;
         let row = store.find(group.appended_since(oldest, now_ms)).await?;
         if let Some(row) = &row {
             let appended_ms = group.appended_at(row, now_ms);

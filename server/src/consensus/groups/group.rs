@@ -125,7 +125,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// Proposes a command of the catalog; for a partition there is [`PartitionGroup::propose`]. When this returns, its position
+    /// Proposes a command; for a log of records there is [`PartitionGroup::propose`]. When this returns, its position
     /// behind earlier proposals of the same caller is fixed.
     pub async fn propose(&self, command: Command) -> Result<Proposal, ProposeError> {
         self.write(command, None).await
@@ -161,6 +161,11 @@ impl Group {
     /// The leader that this node knows did not answer as one: asks it whether it still leads.
     pub fn doubt(&self) {
         self.seat.doubt();
+    }
+
+    /// Its storage.
+    pub fn store(&self) -> &GroupStore {
+        &self.store
     }
 
     /// Id.

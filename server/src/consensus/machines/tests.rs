@@ -6,10 +6,10 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::{
-    consensus::{Groups, encode::whole},
+    consensus::{Group, Groups, OpenError, encode::whole},
     peers::Peers,
     storage::{Config, Hooks, Storage},
-    types::GroupId,
+    types::{GroupId, NodeId},
 };
 
 /// Counts its commands. It is saved only when the count is even, so that a snapshot may be newer.
@@ -19,9 +19,14 @@ struct Counter {
     view: watch::Sender<u64>,
 }
 
-impl Counter {
-    fn watch(&self) -> watch::Receiver<u64> {
-        self.view.subscribe()
+impl Groups {
+    pub(crate) async fn open_counter(
+        &self,
+        id: GroupId,
+        founders: &[NodeId],
+    ) -> Result<(Group, watch::Receiver<u64>), OpenError> {
+        self.open(id, founders, |it: &Counter| it.view.subscribe())
+            .await
     }
 }
 
@@ -34,7 +39,7 @@ impl Machine for Counter {
 
     fn apply(&mut self, _: LogIndex, _: &Command, _: &mut Applied) -> Result<Reply, Invalid> {
         self.count += 1;
-        Ok(Reply::Nothing)
+        Ok(Reply::Encoded(self.count.encode_to_vec().into()))
     }
 
     fn state_to_save(&mut self, _: u64) -> Option<Bytes> {
@@ -73,7 +78,7 @@ async fn a_third_machine_comes_back_from_its_snapshot_its_state_and_its_log() {
     let groups = Groups::new(storage, Peers::alone());
     let founders = [groups.node()];
     for count in 0..4 {
-        let opened = groups.open(GroupId(1), &founders, Counter::watch).await;
+        let opened = groups.open_counter(GroupId(1), &founders).await;
         let (group, view) = opened.expect("opened");
         assert_eq!(*view.borrow(), count);
         let command = Command {

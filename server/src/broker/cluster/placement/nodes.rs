@@ -63,7 +63,7 @@ impl Broker {
         let directory = self.directory();
         let led = directory
             .partitions()
-            .filter(|partition| partition.may_lead());
+            .filter(|partition| partition.group.may_lead());
         Some(v1::Node {
             alive: true,
             ready: self.seems_ready(me),

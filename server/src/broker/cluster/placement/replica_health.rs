@@ -67,7 +67,7 @@ struct Goal {
 impl Watched {
     /// Looks at a partition that this node leads. Returns the replicas that have lacked records for long.
     pub(super) async fn look(&mut self, partition: &Partition) -> Vec<Lagging> {
-        let group = partition.group.group();
+        let group = &partition.group;
         let Some((end, members)) = group.replication() else {
             return Vec::new();
         };
@@ -99,7 +99,8 @@ impl Watched {
 
 /// Payload behind an entry. What cannot be read is not known to be there.
 async fn bytes_behind(partition: &Partition, matched: Option<LogIndex>) -> u64 {
-    let store = partition.group.store();
+    let Ok(log) = partition.log() else { return 0 };
+    let store = log.group.store();
     let next = Search::Part {
         index: LogIndex(matched.map_or(0, |matched| matched.0 + 1)),
         part: 0,
@@ -114,12 +115,8 @@ async fn bytes_behind(partition: &Partition, matched: Option<LogIndex>) -> u64 {
     let before = before.ok().flatten();
     let before = before.filter(|row| row.base_offset < first.base_offset);
     match before {
-        Some(row) => partition
-            .group
-            .view()
-            .end_bytes
-            .saturating_sub(row.end_bytes),
-        None => partition.group.stored_bytes(),
+        Some(row) => log.bounds().end_bytes.saturating_sub(row.end_bytes),
+        None => log.group.stored_bytes(),
     }
 }
 

@@ -62,7 +62,7 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
     let mut due = Instant::now() + interval;
     loop {
         let running = directory.borrow_and_update().clone();
-        let groups = running.partitions().map(|it| it.group.group());
+        let groups = running.partitions().map(|it| &it.group);
         let all = groups.chain([broker.shared.catalog.group()]);
         let mut changes = stream::select_all(all.map(|group| group.changes().boxed()));
         loop {
@@ -103,8 +103,8 @@ impl Reporting {
         self.lags.clear();
         let mut led = HashSet::new();
         for partition in directory.partitions() {
-            let group = partition.group.group().id();
-            if partition.group.group().led().is_some() {
+            let group = partition.group.id();
+            if partition.group.led().is_some() {
                 led.insert(group);
                 let lagging = self.watched.look(partition).await;
                 if !lagging.is_empty() {
@@ -130,7 +130,7 @@ impl Reporting {
         let directory = broker.directory();
         let led = directory
             .partitions()
-            .filter_map(|it| Some((it, it.group.group().led()?)));
+            .filter_map(|it| Some((it, it.group.led()?)));
         let partitions: Vec<_> = led
             .map(|(it, led)| self.describe(it, &led, measure))
             .collect();
@@ -157,9 +157,10 @@ impl Reporting {
     }
 
     fn describe(&mut self, partition: &Partition, led: &Led, measure: bool) -> PartitionReport {
-        let group = partition.group.group();
+        let group = &partition.group;
         let members = &led.members;
-        let end_bytes = partition.group.view().end_bytes;
+        let log = partition.log().ok();
+        let end_bytes = log.map_or(0, |log| log.bounds().end_bytes);
         let now = Instant::now();
         let measured = self.measured.entry(group.id()).or_insert(Measured {
             at: now,
@@ -182,7 +183,7 @@ impl Reporting {
             voters: members.voters.iter().map(|id| id.0).collect(),
             learners: members.learners.iter().map(|id| id.0).collect(),
             bytes_per_second: measured.per_second,
-            stored_bytes: partition.group.stored_bytes(),
+            stored_bytes: log.map_or(0, |log| log.group.stored_bytes()),
             term: led.term,
             membership_index: led.membership_index.0,
             lagging: lagging.copied().map(Into::into).collect(),

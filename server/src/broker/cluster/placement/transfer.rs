@@ -60,7 +60,7 @@ impl Ask for HandOver<'_> {
 
 impl Partition {
     async fn hand_over_to(&self, to: NodeId, patience: Duration) -> Result<(), Error> {
-        let group = self.group.group();
+        let group = &self.group;
         if !group.confirm_lead().await {
             return Err(Error::NotLeader {
                 leader: group.leader(),

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     broker::{
         Broker, Error,
-        partition::Partition,
+        log::Log,
         route::{LOOK_AGAIN, Place, is_passing, not_leader},
     },
     consensus::ProposeError,
@@ -61,7 +61,7 @@ impl Broker {
     pub(in crate::broker) fn enqueue(
         &self,
         (topic, number): (&Topic, PartitionNumber),
-        here: Option<&Partition>,
+        here: Option<&Log>,
         pending: Pending,
         pace: Pace<'_>,
     ) {
@@ -71,10 +71,10 @@ impl Broker {
         let led = || led.filter(|(it, _, may_lead)| *may_lead || it.accumulator.is_busy());
         let queues = self.shared.forwarding.read();
         let is_forwarded = !queues.is_empty() && queues.contains_key(&Key::new(topic, number));
-        if !is_forwarded && let Some((partition, term, _)) = led() {
-            let wake = partition.accumulator.push([pending], term);
+        if !is_forwarded && let Some((log, term, _)) = led() {
+            let wake = log.accumulator.push([pending], term);
             drop(queues);
-            partition.accumulator.wake(wake, pace);
+            log.accumulator.wake(wake, pace);
             return;
         }
         drop(queues);
@@ -82,8 +82,10 @@ impl Broker {
         let mut queues = self.shared.forwarding.write();
         if let Some(queue) = queues.get_mut(&key) {
             queue.push_back(pending);
-        } else if let Some((partition, term, _)) = led() {
-            partition.accumulator.submit(pending, term);
+        } else if let Some((log, term, _)) = led() {
+            let wake = log.accumulator.push([pending], term);
+            drop(queues);
+            log.accumulator.wake(wake, pace);
         } else {
             queues.insert(key.clone(), VecDeque::from([pending]));
             drop(queues);
@@ -133,24 +135,13 @@ impl Broker {
                 };
             }
             give_up_late_ones(&mut batches);
-            match self
-                .place_of(&key.topic, Some(key.topic_id), key.number)
-                .await
-            {
-                Err(error) => {
-                    let failure = Failure::Broker(Box::new(error));
-                    batches.drain(..).for_each(|it| it.fail(failure.clone()));
-                }
-                Ok(Place::Here(partition)) => {
-                    // Nothing was waited for since the lead was confirmed.
-                    let term = partition.group.group().term();
-                    let mut queues = self.shared.forwarding.write();
-                    batches.extend(queues.remove(&key).unwrap_or_default());
-                    let wake = partition.accumulator.push(batches, term);
-                    drop(queues);
-                    partition.accumulator.wake(wake, Pace::AtOnce);
-                    return;
-                }
+            let place = self.place_of(&key.topic, Some(key.topic_id), key.number);
+            match place.await {
+                Err(error) => fail_all(&mut batches, error),
+                Ok(Place::Here(partition)) => match partition.log() {
+                    Ok(log) => return self.take_back(&key, log, batches),
+                    Err(error) => fail_all(&mut batches, error),
+                },
                 Ok(Place::There(node)) if !batches.is_empty() => {
                     self.send(&key, node, &mut batches).await;
                 }
@@ -161,6 +152,16 @@ impl Broker {
                 sleep(LOOK_AGAIN).await;
             }
         }
+    }
+
+    /// Gives `batches` and the rest of their queue to the log here. Its lead must have been confirmed just now.
+    fn take_back(&self, key: &Key, log: &Log, mut batches: VecDeque<Pending>) {
+        let term = log.group.group().term();
+        let mut queues = self.shared.forwarding.write();
+        batches.extend(queues.remove(key).unwrap_or_default());
+        let wake = log.accumulator.push(batches, term);
+        drop(queues);
+        log.accumulator.wake(wake, Pace::AtOnce);
     }
 
     /// Fails what no leader can be found for from here, so that its clients go to another node at once.
@@ -232,6 +233,11 @@ impl Forwarding {
         let count = fits.count();
         Some(queue.drain(..count).collect())
     }
+}
+
+fn fail_all(batches: &mut VecDeque<Pending>, error: Error) {
+    let failure = Failure::Broker(Box::new(error));
+    batches.drain(..).for_each(|it| it.fail(failure.clone()));
 }
 
 fn give_up_late_ones(batches: &mut VecDeque<Pending>) {

@@ -10,7 +10,6 @@ use std::{
 };
 
 use futures::{StreamExt, future, stream};
-use kelda_proto::internal::v1::MachineKind;
 use retries::Retries;
 use tokio::{
     runtime::Handle,
@@ -74,18 +73,15 @@ impl Opener {
             self.is_still_here(*group, founders).await
         };
         let opened = match is_here {
-            // Every state machine is registered here.
-            Ok(true) => match MachineKind::try_from(topic.machine) {
-                Ok(MachineKind::Log | MachineKind::Unspecified) => {
-                    self.groups.open_partition(*group, founders).await
-                }
-                Err(_) => Err(OpenError::UnknownMachine(topic.machine)),
-            },
+            Ok(true) => {
+                let runtime = self.runtime.clone();
+                Partition::open(&self.groups, (topic, *number), *group, founders, runtime).await
+            }
             Ok(false) => return (closed, Err(NotOpen::Elsewhere)),
             Err(error) => Err(error),
         };
         let slot = match opened {
-            Ok(opened) => Ok(Partition::new(topic, *number, opened, self.runtime.clone())),
+            Ok(partition) => Ok(partition),
             Err(error) => {
                 tracing::error!(topic = topic.name, partition = number.0, raft_group = %group, %error, "partition cannot be opened");
                 Err(error.damage().map_or(NotOpen::Failed, NotOpen::Corrupt))

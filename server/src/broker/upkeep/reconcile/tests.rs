@@ -1,7 +1,7 @@
 //! The reconciler against a real catalog and storage, with groups that fail to open.
 
 use kelda_proto::internal::v1::{
-    CatalogCommand, ReplicaSet,
+    CatalogCommand, MachineKind, ReplicaSet,
     catalog_command::{self as command, Command::*},
 };
 

@@ -27,7 +27,7 @@ impl Opener {
     /// Gives a damaged replica up, if its group can do without it, and opens it again with nothing.
     async fn heal(self, closed: Closed, slot: Slot) -> (Closed, Slot) {
         if let Ok(partition) = &slot {
-            let group = partition.group.group();
+            let group = &partition.group;
             // No leader leaves itself out.
             group.hand_over(HAND_OVER_PATIENCE).await;
             // Until it is left out, the others may need it.
@@ -101,7 +101,7 @@ impl Reconciler {
     fn hand_over_damaged(&mut self) {
         for (closed, slot) in &self.damaged {
             let Ok(partition) = slot else { continue };
-            let group = partition.group.group().clone();
+            let group = partition.group.clone();
             if self.condemned.insert(closed.group) {
                 let damage = partition.group.store().damage();
                 let damage = damage.map(tracing::field::display);
@@ -122,7 +122,7 @@ impl Reconciler {
         for handle in directory.topics() {
             for (number, (group, slot)) in (0..).map(PartitionNumber).zip(handle.groups()) {
                 let Ok(partition) = slot else { continue };
-                if !partition.group.group().has_ended() || !self.leaving_groups.insert(group) {
+                if !partition.group.has_ended() || !self.leaving_groups.insert(group) {
                     continue;
                 }
                 let closed = Closed {
@@ -147,8 +147,8 @@ impl Reconciler {
         let (me, directory) = (self.opener.groups.node(), self.directory.borrow().clone());
         let copies = |group| {
             let mut partitions = directory.partitions();
-            let partition = partitions.find(|it| it.group.group().id() == group);
-            partition.is_some_and(|it| !it.group.group().members().voters.contains(&me))
+            let partition = partitions.find(|it| it.group.id() == group);
+            partition.is_some_and(|it| !it.group.members().voters.contains(&me))
         };
         let leaving = &self.leaving_groups;
         self.healing

@@ -1,0 +1,201 @@
+//! The log of a partition: the state machine that takes records and serves them.
+
+use std::{sync::Arc, time::Duration};
+
+use kelda_proto::internal::v1::{PartitionCommand, partition_command};
+use tokio::{runtime::Handle, sync::watch, time::timeout};
+
+use super::{
+    Bounds, Error,
+    produce::{accumulator::Accumulator, pending::Key},
+};
+use crate::{
+    consensus::{PartitionGroup, PartitionView, ProposeError},
+    storage::{self, Damage},
+    types::{Offset, PartitionNumber},
+};
+
+/// How long a trim may take: a replica that is needed for it may have no room for the records in front of it.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The records of a partition that runs on this node.
+pub(super) struct Log {
+    pub(super) topic: String,
+    pub(super) number: PartitionNumber,
+    pub(super) group: PartitionGroup,
+    pub(super) accumulator: Accumulator,
+    runtime: Handle,
+    stopped: watch::Sender<Stopped>,
+}
+
+/// Why a partition does not run here any more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Stopped {
+    /// It runs.
+    #[default]
+    No,
+    /// It is deleted, or the node stops.
+    Gone,
+    /// Its replicas are on other nodes.
+    Elsewhere,
+}
+
+impl Log {
+    /// `stopped` is shared with its partition.
+    pub(super) fn new(
+        key: Key,
+        group: PartitionGroup,
+        runtime: Handle,
+        stopped: watch::Sender<Stopped>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            topic: key.topic.clone(),
+            number: key.number,
+            accumulator: Accumulator::new(group.clone(), key, runtime.clone()),
+            group,
+            runtime,
+            stopped,
+        })
+    }
+
+    pub(super) fn bounds(&self) -> Bounds {
+        bounds(&self.group.view())
+    }
+
+    /// Whether this node leads it, or did when it fell quiet.
+    pub(super) fn may_lead(&self) -> bool {
+        self.group.group().may_lead()
+    }
+
+    /// Changes once, when the partition stops.
+    pub(super) fn stopped(&self) -> watch::Receiver<Stopped> {
+        self.stopped.subscribe()
+    }
+
+    /// What readers are told that find the partition stopped.
+    pub(super) fn gone(&self) -> Option<Error> {
+        match *self.stopped.borrow() {
+            Stopped::No => None,
+            Stopped::Gone => Some(Error::unknown_topic(&self.topic).needs_topic()),
+            Stopped::Elsewhere => Some(Error::NotLeader {
+                leader: None,
+                address: None,
+            }),
+        }
+    }
+
+    /// The error for records that are damaged on this disk. If there are other replicas, one of them answers, and this one is
+    /// replaced.
+    pub(super) fn condemn(&self, damage: Damage) -> Error {
+        self.group.store().blame();
+        if self.group.group().members().voters.len() > 1 {
+            return Error::NotLeader {
+                leader: None,
+                address: None,
+            };
+        }
+        self.corrupt(damage)
+    }
+
+    /// The error for records that no replica can give.
+    pub(super) fn corrupt(&self, damage: Damage) -> Error {
+        tracing::error!(topic = self.topic, partition = self.number.0, %damage, "stored records are damaged");
+        Error::CorruptData {
+            topic: self.topic.clone(),
+            partition: self.number,
+            damage,
+        }
+    }
+
+    pub(super) fn storage_error(&self, error: &storage::Error) -> Error {
+        match error {
+            // Its data is being deleted.
+            _ if *self.stopped.borrow() == Stopped::Elsewhere => Error::NotLeader {
+                leader: None,
+                address: None,
+            },
+            _ => match error.damage() {
+                Some(damage) => self.condemn(damage),
+                None => Error::NotReady,
+            },
+        }
+    }
+
+    /// Takes records below `before` out of sight, on all replicas.
+    pub(super) async fn trim(&self, before: Offset) -> Result<(), Error> {
+        let trim = partition_command::Trim {
+            log_start_offset: before.into(),
+        };
+        self.carry_out(partition_command::Command::Trim(trim)).await
+    }
+
+    /// Forgets the producer sessions that are idle longest, until the others take so much memory, on all replicas.
+    pub(super) async fn forget_sessions(&self, session_bytes_max: u64) -> Result<(), Error> {
+        let append = partition_command::Append {
+            append_time_ms: self.group.group().now_ms(),
+            batches: Vec::new(),
+            session_bytes_max: Some(session_bytes_max),
+        };
+        let command = partition_command::Command::Append(append);
+        self.carry_out(command).await
+    }
+
+    /// Waits until a command without records is applied.
+    pub(super) async fn carry_out(&self, command: partition_command::Command) -> Result<(), Error> {
+        let command = PartitionCommand {
+            command: Some(command),
+        };
+        let unavailable = |error| unavailable((&self.topic, self.number), &error);
+        let proposal = self.group.propose(&command, Vec::new()).await;
+        let applied = timeout(APPLY_TIMEOUT, proposal.map_err(unavailable)?.wait()).await;
+        // It stays in the log, and may be applied later.
+        let applied = applied.map_err(|_| Error::DeadlineExceeded)?;
+        applied.map(drop).map_err(unavailable)
+    }
+
+    /// Frees the space of records that are out of sight. What fails here is tried again by retention.
+    /// Whether that went well.
+    pub(super) async fn purge(&self) -> bool {
+        let purged = self.group.purge().await;
+        if let Err(error) = &purged
+            && *self.stopped.borrow() == Stopped::No
+        {
+            tracing::warn!(topic = self.topic, partition = self.number.0, %error, "cannot delete old records yet");
+        }
+        purged.is_ok()
+    }
+
+    /// As [`Log::purge`], in the background: away from the threads that serve connections. It ends with the
+    /// group.
+    pub(super) fn purge_soon(self: &Arc<Self>) {
+        let log = Arc::clone(self);
+        self.runtime.spawn(async move { log.purge().await });
+    }
+}
+
+pub(super) fn bounds(view: &PartitionView) -> Bounds {
+    Bounds {
+        log_start: view.log_start,
+        end: view.end,
+        end_bytes: view.end_bytes,
+    }
+}
+
+/// What a proposal's failure means for a partition of a topic.
+pub(super) fn unavailable((topic, number): (&str, PartitionNumber), error: &ProposeError) -> Error {
+    match error {
+        ProposeError::NotLeader { leader } => Error::NotLeader {
+            leader: *leader,
+            address: None,
+        },
+        // No client can bring this about.
+        ProposeError::Rejected(rejection) => Error::Internal {
+            detail: rejection.to_string(),
+        },
+        ProposeError::Indefinite => Error::NoLeader {
+            topic: topic.to_owned(),
+            partition: number,
+        },
+        ProposeError::Stopped => Error::NotReady,
+    }
+}
