@@ -27,12 +27,21 @@ const PATHS_MAX: usize = 1000;
 
 /// A message that may refuse to be decoded.
 pub trait Guard: Message + Default {
-    /// Looks at the encoded message. One that is malformed is the decoder's business.
+    /// Looks at the encoded message.
     ///
     /// # Errors
-    /// In words for the client, if decoding would take far more memory than the message.
+    /// In words for the client, if decoding would take far more memory than the message, or if it is too malformed to tell.
     fn guard(_encoded: &[u8]) -> Result<(), &'static str> {
         Ok(())
+    }
+
+    /// Decodes a message that [`Guard::guard`] lets through.
+    ///
+    /// # Errors
+    /// In words for the client.
+    fn decode_guarded(encoded: bytes::Bytes) -> Result<Self, String> {
+        Self::guard(&encoded)?;
+        Self::decode(encoded).map_err(|error| error.to_string())
     }
 }
 
@@ -139,9 +148,9 @@ impl<D: Guard> Decoder for GuardedDecoder<D> {
         // A slice of the received buffer, as are the `Bytes` fields decoded from it: no copy.
         let encoded = buffer.copy_to_bytes(buffer.remaining());
         // INTERNAL is what tonic's own decoder answers; brokers translate both.
-        D::guard(&encoded).map_err(Status::internal)?;
-        let message = D::decode(encoded).map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Some(message))
+        D::decode_guarded(encoded)
+            .map(Some)
+            .map_err(Status::internal)
     }
 }
 

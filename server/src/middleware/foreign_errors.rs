@@ -43,23 +43,12 @@ pub fn from_decoder(status: &Status) -> Option<Reply> {
     match status.code() {
         Code::OutOfRange => {
             let (size_bytes, limit_bytes) = sizes(status.message());
-            let limit_bytes = limit_bytes.unwrap_or(REQUEST_BYTES_MAX);
-            let message =
-                format!("request is larger than {limit_bytes} bytes: send fewer records at once");
-            let reply = Reply::new(ErrorReason::BatchTooLarge, message);
-            let reply = match size_bytes {
-                Some(size_bytes) => reply.with("size_bytes", &size_bytes),
-                None => reply,
-            };
-            Some(reply.with("limit_bytes", &limit_bytes))
+            Some(too_large(
+                size_bytes,
+                limit_bytes.unwrap_or(REQUEST_BYTES_MAX),
+            ))
         }
-        Code::Internal => {
-            let message = format!("request cannot be decoded: {}", status.message());
-            Some(
-                Reply::new(ErrorReason::MalformedRecords, message)
-                    .with("detail", &status.message()),
-            )
-        }
+        Code::Internal => Some(undecodable(status.message())),
         Code::Unimplemented if status.metadata().contains_key(ENCODINGS_HEADER) => {
             let message = format!("{}: send it without compression", status.message());
             Some(Reply::new(ErrorReason::Unimplemented, message))
@@ -70,6 +59,23 @@ pub fn from_decoder(status: &Status) -> Option<Reply> {
         }
         _ => None,
     }
+}
+
+/// For a request above the limit of its service.
+pub fn too_large(size_bytes: Option<usize>, limit_bytes: usize) -> Reply {
+    let message = format!("request is larger than {limit_bytes} bytes: send fewer records at once");
+    let reply = Reply::new(ErrorReason::BatchTooLarge, message);
+    let reply = match size_bytes {
+        Some(size_bytes) => reply.with("size_bytes", &size_bytes),
+        None => reply,
+    };
+    reply.with("limit_bytes", &limit_bytes)
+}
+
+/// For bytes that are not the request of their method.
+pub fn undecodable(detail: &str) -> Reply {
+    let message = format!("request cannot be decoded: {detail}");
+    Reply::new(ErrorReason::MalformedRecords, message).with("detail", &detail)
 }
 
 /// An error that came before any message: tonic has refused the request.

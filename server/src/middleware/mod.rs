@@ -28,7 +28,7 @@ pub use answer::{Answer, Room, is_unread};
 pub use browsers::BrowserConfig;
 pub use deadline::{Deadline, DeadlineConfig};
 pub use events::{Event, Unheard, Validate};
-pub use foreign_errors::from_decoder;
+pub use foreign_errors::{from_decoder, too_large, undecodable};
 pub use keys::Keys;
 pub use methods::{Method, Methods};
 pub use peer_identity::{

@@ -8,20 +8,21 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt as _, future::BoxFuture, stream::BoxStream};
-use kelda_proto::{
-    limits::REQUEST_BYTES_MAX,
-    v1::{
-        ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse, GetRecordRequest,
-        GetRecordResponse,
-    },
+use futures::{
+    FutureExt as _, TryStreamExt as _,
+    future::BoxFuture,
+    stream::{Empty, empty},
 };
+use kelda_proto::v1::{
+    ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse, GetRecordRequest,
+    GetRecordResponse,
+};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Request, Response, Status,
     body::Body,
-    codec::Codec,
-    server::{Grpc, ServerStreamingService, UnaryService},
+    server::{ServerStreamingService, UnaryService},
 };
 use tower::Service;
 
@@ -30,6 +31,7 @@ use super::{
     consume_stream::{self, Share},
     convert::{self, Format},
     encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
+    framing::{Single, grpc, responses},
     records::{Outgoing, Wanted, outgoing},
     status::{status, unimplemented},
 };
@@ -66,6 +68,7 @@ impl Service<::http::Request<ReceiveBody<Body>>> for Consume {
             stopping: self.stopping.clone(),
             partitions: Arc::clone(&self.partitions),
         };
+        let request = request.map(Single::new);
         match request.uri().path() {
             "/kelda.v1.ConsumeService/Fetch" => async move {
                 let codec = EncodedCodec::<FetchResponse, FetchRequest>::default();
@@ -79,7 +82,11 @@ impl Service<::http::Request<ReceiveBody<Body>>> for Consume {
             .boxed(),
             "/kelda.v1.ConsumeService/Consume" => async move {
                 let codec = EncodedCodec::<ConsumeResponse, ConsumeRequest>::default();
-                Ok(grpc(codec).server_streaming(service, request).await)
+                let (sender, mut body) = mpsc::channel(1);
+                let response = grpc(codec)
+                    .server_streaming(Opening(service, sender), request)
+                    .await;
+                Ok(response.map(|refusal| body.try_recv().unwrap_or(refusal)))
             }
             .boxed(),
             _ => future::ready(Ok(unimplemented().into_http())).boxed(),
@@ -117,31 +124,38 @@ impl UnaryService<GetRecordRequest> for Consume {
     }
 }
 
-impl ServerStreamingService<ConsumeRequest> for Consume {
+/// Opens a consume stream for tonic, which decodes the request and makes the headers. The body goes past it to the sender,
+/// see `framing.rs`.
+struct Opening(Consume, mpsc::Sender<Body>);
+
+impl ServerStreamingService<ConsumeRequest> for Opening {
     type Response = Encoded<ConsumeResponse>;
-    type ResponseStream = BoxStream<'static, Result<Self::Response, Status>>;
+    type ResponseStream = Empty<Result<Self::Response, Status>>;
     type Future = BoxFuture<'static, Result<Response<Self::ResponseStream>, Status>>;
 
     fn call(&mut self, request: Request<ConsumeRequest>) -> Self::Future {
-        let Self {
-            broker,
-            stopping,
-            partitions,
-        } = self.clone();
+        let (
+            Consume {
+                broker,
+                stopping,
+                partitions,
+            },
+            body,
+        ) = (self.0.clone(), self.1.clone());
         async move {
             let answer = room_of(&request);
             let share = Share::new(&partitions, &Client::of(request.extensions()));
             let request = request.into_inner();
             let events = consume_stream::events(&broker, stopping, request, answer, share).await;
-            events.map(Response::new).map_err(|error| status(&error))
+            let messages = events
+                .map_err(|error| status(&error))?
+                .map_ok(Encoded::framed);
+            // It has room for the one.
+            let _ = body.try_send(responses(Box::pin(messages)));
+            Ok(Response::new(empty()))
         }
         .boxed()
     }
-}
-
-/// As GetStatus says to all clients; tonic would take less.
-fn grpc<C: Codec>(codec: C) -> Grpc<C> {
-    Grpc::new(codec).max_decoding_message_size(REQUEST_BYTES_MAX)
 }
 
 impl Consume {

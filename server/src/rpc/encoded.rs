@@ -16,6 +16,8 @@ use tonic::{
     codec::{Codec, EncodeBuf, Encoder},
 };
 
+use super::framing::PREFIX_BYTES;
+
 /// Field of [`FetchResponse`] that has the records, and of [`GetRecordResponse`] that has the one.
 pub(super) const FETCHED_RECORDS: u32 = 1;
 /// Field of `ConsumeRecords` that has the records.
@@ -32,6 +34,22 @@ pub(super) struct Encoded<M> {
     pub(super) message: M,
     /// One after the other, each with the key of its field.
     pub(super) records: Bytes,
+}
+
+impl<M: WithRecords> Encoded<M> {
+    /// The message with its gRPC prefix, in a buffer of its own.
+    pub(super) fn framed(self) -> Bytes {
+        let mut buffer = Vec::with_capacity(PREFIX_BYTES + self.bytes_max());
+        buffer.put_bytes(0, PREFIX_BYTES);
+        self.message.encode_with(self.records, &mut buffer);
+        let length = u32::try_from(buffer.len() - PREFIX_BYTES).expect("answers have limits");
+        buffer[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+        buffer.into()
+    }
+
+    fn bytes_max(&self) -> usize {
+        self.message.encoded_len() + self.records.len() + FRAME_BYTES_MAX
+    }
 }
 
 impl<M> From<M> for Encoded<M> {
@@ -109,7 +127,7 @@ impl<M: WithRecords, D> Encoder for EncodedCodec<M, D> {
     type Error = Status;
 
     fn encode(&mut self, item: Encoded<M>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(item.message.encoded_len() + item.records.len() + FRAME_BYTES_MAX);
+        buffer.reserve(item.bytes_max());
         item.message.encode_with(item.records, buffer);
         Ok(())
     }

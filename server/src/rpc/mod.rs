@@ -11,6 +11,7 @@ mod consume_stream;
 mod convert;
 mod dispatch;
 mod encoded;
+mod framing;
 mod health;
 mod http;
 mod listener;

@@ -1,57 +1,82 @@
 //! `kelda.v1.ProduceService`.
 
-use std::sync::Arc;
+use std::{convert::Infallible, future, sync::Arc};
 
-use futures::stream::BoxStream;
-use kelda_proto::v1::{
-    ProduceRequest, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse,
-    produce_service_server::ProduceService,
+use futures::{FutureExt as _, future::BoxFuture};
+use kelda_proto::{
+    codec::GuardedCodec,
+    v1::{ProduceRequest, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, body::Body};
+use tower::service_fn;
 
-use super::{produce_messages, produce_stream, status::status};
+use super::{
+    framing::{Requests, Single, grpc},
+    produce_messages, produce_stream,
+    status::{status, unimplemented},
+};
 use crate::{
     broker::Broker,
-    middleware::{Client, Received},
+    middleware::{Client, ReceiveBody, Received},
 };
 
 /// Appends records.
+///
+/// Served without the generated server, whose streams keep their buffers: see `framing.rs`.
 pub(super) struct Produce {
     pub(super) broker: Broker,
     pub(super) stopping: CancellationToken,
 }
 
-#[tonic::async_trait]
-impl ProduceService for Produce {
-    async fn produce(
-        &self,
-        mut request: Request<ProduceRequest>,
-    ) -> Result<Response<ProduceResponse>, Status> {
-        let received = request.extensions_mut().remove::<Arc<Received>>();
+type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+impl Produce {
+    pub(super) fn call(&self, request: http::Request<ReceiveBody<Body>>) -> Answering {
         let broker = self.broker.for_client(Client::of(request.extensions()));
-        let call =
-            produce_messages::request(request.into_inner()).map_err(|error| status(&error))?;
-        let pending = broker.begin_produce(call).await;
-        // From here on the broker's own limit bounds the records.
-        drop(received);
-        let produced = pending.map_err(|error| status(&error))?.wait().await;
-        let produced = produced.map_err(|error| status(&error))?;
-        Ok(Response::new(produce_messages::produced(produced)))
+        match request.uri().path() {
+            "/kelda.v1.ProduceService/Produce" => {
+                let service = service_fn(move |request| produce(broker.clone(), request));
+                let codec = GuardedCodec::<ProduceResponse, ProduceRequest>::default();
+                async move { Ok(grpc(codec).unary(service, request.map(Single::new)).await) }
+                    .boxed()
+            }
+            "/kelda.v1.ProduceService/ProduceStream" => self.stream(broker, request),
+            _ => future::ready(Ok(unimplemented().into_http())).boxed(),
+        }
     }
 
-    type ProduceStreamStream = BoxStream<'static, Result<ProduceStreamResponse, Status>>;
-
-    async fn produce_stream(
-        &self,
-        request: Request<Streaming<ProduceStreamRequest>>,
-    ) -> Result<Response<Self::ProduceStreamStream>, Status> {
+    fn stream(&self, broker: Broker, request: http::Request<ReceiveBody<Body>>) -> Answering {
+        let (head, body) = request.into_parts();
+        let requests = Requests::new(Body::new(body));
         // The hello is awaited in the stream: a client may wait for the response's headers before it says anything.
-        let responses = produce_stream::responses(
-            self.broker.for_client(Client::of(request.extensions())),
+        let mut responses = Some(produce_stream::responses(
+            broker,
             self.stopping.clone(),
-            request.into_inner(),
-        );
-        Ok(Response::new(responses))
+            requests,
+        ));
+        // tonic checks the headers and encodes the responses.
+        let service = service_fn(move |_| {
+            let responses = responses.take().expect("tonic calls it once");
+            future::ready(Ok(Response::new(responses)))
+        });
+        let codec = GuardedCodec::<ProduceStreamResponse, ProduceStreamRequest>::default();
+        let request = http::Request::from_parts(head, Body::empty());
+        let response = grpc(codec).streaming(service, request).now_or_never();
+        future::ready(Ok(response.expect("nothing in it waits"))).boxed()
     }
+}
+
+async fn produce(
+    broker: Broker,
+    mut request: Request<ProduceRequest>,
+) -> Result<Response<ProduceResponse>, Status> {
+    let received = request.extensions_mut().remove::<Arc<Received>>();
+    let call = produce_messages::request(request.into_inner()).map_err(|error| status(&error))?;
+    let pending = broker.begin_produce(call).await;
+    // From here on the broker's own limit bounds the records.
+    drop(received);
+    let produced = pending.map_err(|error| status(&error))?.wait().await;
+    let produced = produced.map_err(|error| status(&error))?;
+    Ok(Response::new(produce_messages::produced(produced)))
 }

@@ -20,10 +20,12 @@ use tokio_util::{
     sync::{CancellationToken, WaitForCancellationFutureOwned},
     task::AbortOnDropHandle,
 };
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::{
-    convert, produce_messages,
+    convert,
+    framing::Requests,
+    produce_messages,
     status::{item, received, status},
 };
 use crate::broker::{Broker, Error, OpenStream, PendingProduce, Produced, Violation};
@@ -35,7 +37,7 @@ const HELLO_WAIT: Duration = Duration::from_secs(10);
 pub(super) fn responses(
     broker: Broker,
     stopping: CancellationToken,
-    requests: Streaming<ProduceStreamRequest>,
+    requests: Requests,
 ) -> BoxStream<'static, Result<ProduceStreamResponse, Status>> {
     let opening = Phase::Opening(Box::new(Opening {
         broker,
@@ -68,14 +70,14 @@ enum Phase {
 /// A stream that has not said hello.
 struct Opening {
     broker: Broker,
-    requests: Streaming<ProduceStreamRequest>,
+    requests: Requests,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 /// A stream that takes appends.
 struct Open {
     broker: Broker,
-    requests: Streaming<ProduceStreamRequest>,
+    requests: Requests,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     /// With the id of the topic that it writes to.
     call: OpenStream,
@@ -95,7 +97,7 @@ impl Opening {
     async fn welcome(mut self) -> Result<(ProduceStreamResponse, Open), Status> {
         // Nothing is lost whichever branch is dropped: the stream ends if it is not the first.
         let first = tokio::select! {
-            first = self.requests.message() => first.map_err(received)?,
+            first = self.requests.message::<ProduceStreamRequest>() => first.map_err(received)?,
             () = tokio::time::sleep(HELLO_WAIT) => {
                 let rule = format!("must come within {} seconds", HELLO_WAIT.as_secs());
                 return Err(status(&Error::invalid("hello", rule)));
@@ -158,7 +160,7 @@ impl Open {
             }
             let reading = self.closed.is_none() && self.queueing.is_none();
             // Whichever branch comes first, the others lose nothing: what they wait for is kept in `self`, and
-            // `Streaming` keeps the part of a message that has arrived.
+            // `Requests` keeps the part of a message that has arrived.
             let ack = tokio::select! {
                 biased;
                 Some((id, produced)) = self.committing.next() => Some(ack(id, produced)),

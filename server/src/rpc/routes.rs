@@ -16,8 +16,7 @@ use kelda_proto::{
     limits::REQUEST_BYTES_MAX,
     v1::{
         cluster_service_server::{self, ClusterServiceServer},
-        consume_service_server,
-        produce_service_server::{self, ProduceServiceServer},
+        consume_service_server, produce_service_server,
         topic_service_server::{self, TopicServiceServer},
     },
 };
@@ -29,6 +28,7 @@ use tower::Service;
 use super::{
     cluster::Cluster,
     consume::Consume,
+    framing::Single,
     health::HealthService,
     produce::Produce,
     reflection::{self, Boxed},
@@ -51,7 +51,7 @@ pub(super) struct Routes {
 }
 
 struct Services {
-    produce: ProduceServiceServer<Produce>,
+    produce: Produce,
     consume: Consume,
     topics: TopicServiceServer<Topics>,
     cluster: ClusterServiceServer<Cluster>,
@@ -94,10 +94,9 @@ impl Routes {
         };
         Self {
             services: Arc::new(Services {
-                // As GetStatus says to all clients; tonic would take less.
-                produce: ProduceServiceServer::new(produce)
-                    .max_decoding_message_size(REQUEST_BYTES_MAX),
+                produce,
                 consume,
+                // As GetStatus says to all clients; tonic would take less.
                 topics: TopicServiceServer::new(topics)
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
                 cluster: ClusterServiceServer::new(cluster)
@@ -123,9 +122,11 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
     fn call(&mut self, request: Request<ReceiveBody<Body>>) -> Self::Future {
         let services = &self.services;
         match service_name(request.uri().path()) {
-            produce_service_server::SERVICE_NAME => services.produce.clone().call(request),
+            produce_service_server::SERVICE_NAME => services.produce.call(request),
             consume_service_server::SERVICE_NAME => services.consume.clone().call(request),
-            topic_service_server::SERVICE_NAME => services.topics.clone().call(request),
+            topic_service_server::SERVICE_NAME => {
+                services.topics.clone().call(request.map(Single::new))
+            }
             cluster_service_server::SERVICE_NAME => services.cluster.clone().call(request),
             health_server::SERVICE_NAME => services.health.clone().call(request),
             REFLECTION_V1 => services.reflection_v1.clone().call(request),

@@ -166,7 +166,7 @@ where
             metrics,
             room,
         } = &self.layer;
-        let streaming = methods.get(request.uri().path()).client_streaming;
+        let method = methods.get(request.uri().path());
         let received = Arc::new(Received {
             taken: Taken::new(room, &Client::of(request.extensions())),
             metrics: Arc::clone(metrics),
@@ -178,7 +178,8 @@ where
             held: 0,
             came: 0,
             patience: None,
-            messages: streaming.then(Messages::default),
+            messages: method.client_streaming.then(Messages::default),
+            keeps_buffer: method.probe,
         }))
     }
 }
@@ -197,6 +198,8 @@ pin_project! {
         patience: Option<Pin<Box<Sleep>>>,
         // Of streams only.
         messages: Option<Messages>,
+        // Whether its handler keeps the memory of a large message, as reflection does.
+        keeps_buffer: bool,
     }
 }
 
@@ -211,6 +214,7 @@ impl<Q: Body<Data = Bytes, Error = Status>> Body for ReceiveBody<Q> {
         let this = self.project();
         if let Some(messages) = this.messages
             && *this.held != messages.begun
+            && !(*this.keeps_buffer && *this.held > FREE_BYTES)
         {
             *this.held = messages.begun;
             this.received.fit(*this.held)?;

@@ -36,6 +36,16 @@ pub(super) fn received(status: Status) -> Status {
     from_decoder(&status).map_or(status, Reply::into_status)
 }
 
+/// The trailers that end a stream with an error, or with OK.
+pub(super) fn trailers(error: Option<Status>) -> http::HeaderMap {
+    let mut trailers = http::HeaderMap::new();
+    // It cannot fail: message and details are encoded.
+    let _ = error
+        .unwrap_or_else(|| Status::ok(""))
+        .add_header(&mut trailers);
+    trailers
+}
+
 /// For a service that health does not know, as the health protocol has it.
 pub(super) fn unknown_service() -> Status {
     Status::not_found("no such service")

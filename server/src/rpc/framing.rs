@@ -1,0 +1,211 @@
+//! gRPC messages in the body of a call, where tonic would keep memory that no limit counts.
+//!
+//! tonic gives each stream one buffer for each direction, which stays as large as its largest message. Here each message has
+//! a buffer of its own. tonic also decodes a single request before it waits for the end of the body: see [`Single`].
+
+use std::{
+    mem,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
+use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX};
+use tonic::{Status, body::Body, codec::Codec, server::Grpc};
+
+use super::status::trailers;
+use crate::middleware::{too_large, undecodable};
+
+/// Bytes before each message: a flag and the length.
+pub(super) const PREFIX_BYTES: usize = 5;
+
+/// tonic's part of a call that is served without a generated server.
+pub(super) fn grpc<C: Codec>(codec: C) -> Grpc<C> {
+    Grpc::new(codec).max_decoding_message_size(REQUEST_BYTES_MAX)
+}
+
+/// The length that a message announces, after its prefix has come.
+fn length(begun: &[u8]) -> Option<usize> {
+    Some(begun.get(1..PREFIX_BYTES)?.get_u32() as usize)
+}
+
+/// The messages that a client streams.
+pub(super) struct Requests {
+    body: Body,
+    /// The part of the last frame that is not in `begun`.
+    rest: Bytes,
+    /// The next message with its prefix, as far as it has come.
+    begun: BytesMut,
+}
+
+impl Requests {
+    pub(super) fn new(body: Body) -> Self {
+        Self {
+            body,
+            rest: Bytes::new(),
+            begun: BytesMut::new(),
+        }
+    }
+
+    /// The next message, or `None` after the last. Safe to cancel.
+    pub(super) async fn message<M: Guard>(&mut self) -> Result<Option<M>, Status> {
+        while let missing @ 1.. = self.missing()? {
+            if self.rest.is_empty() {
+                match self.body.frame().await {
+                    Some(frame) => self.rest = frame?.into_data().unwrap_or_default(),
+                    None if self.begun.is_empty() => return Ok(None),
+                    None => return Err(undecodable("it ends in a message").into_status()),
+                }
+            }
+            self.begun.reserve(missing);
+            let came = self.rest.split_to(missing.min(self.rest.len()));
+            self.begun.extend_from_slice(&came);
+        }
+        let encoded = mem::take(&mut self.begun).freeze().slice(PREFIX_BYTES..);
+        let decoded = M::decode_guarded(encoded).map(Some);
+        decoded.map_err(|detail| undecodable(&detail).into_status())
+    }
+
+    /// Bytes that the prefix lacks, and after that the message.
+    fn missing(&self) -> Result<usize, Status> {
+        if self.begun.first().is_some_and(|flag| *flag != 0) {
+            return Err(undecodable("its compression flag is set").into_status());
+        }
+        let length = length(&self.begun).unwrap_or(0);
+        if length > REQUEST_BYTES_MAX {
+            return Err(too_large(Some(length), REQUEST_BYTES_MAX).into_status());
+        }
+        Ok(PREFIX_BYTES + length - self.begun.len())
+    }
+}
+
+/// The body that streams `messages`, each with its prefix, and ends with the first error or with OK.
+pub(super) fn responses(messages: BoxStream<'static, Result<Bytes, Status>>) -> Body {
+    let frames = stream::unfold(Some(messages), |messages| async move {
+        let mut messages = messages?;
+        Some(match messages.next().await.transpose() {
+            Ok(Some(message)) => (Frame::data(message), Some(messages)),
+            end => (Frame::trailers(trailers(end.err())), None),
+        })
+    });
+    Body::new(StreamBody::new(frames.map(Ok::<_, Status>).fuse()))
+}
+
+/// The body of a call with a single request, whose last bytes come only after the client has ended it. Decoded, a request
+/// can take sixty times its bytes, and a client could make it wait.
+pub(super) struct Single<B> {
+    /// `None` after its end.
+    body: Option<B>,
+    prefix: [u8; PREFIX_BYTES],
+    seen: usize,
+    last: Option<Bytes>,
+}
+
+impl<B> Single<B> {
+    pub(super) fn new(body: B) -> Self {
+        Self {
+            body: Some(body),
+            prefix: [0; PREFIX_BYTES],
+            seen: 0,
+            last: None,
+        }
+    }
+
+    /// If the request is whole with these bytes, how many of them come after it.
+    fn surplus(&mut self, data: &[u8]) -> Option<usize> {
+        let unknown = self.prefix.iter_mut().skip(self.seen);
+        unknown.zip(data).for_each(|(byte, came)| *byte = *came);
+        self.seen += data.len();
+        self.seen.checked_sub(PREFIX_BYTES + length(&self.prefix)?)
+    }
+}
+
+impl<B: http_body::Body<Data = Bytes> + Unpin> http_body::Body for Single<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        while let Some(body) = &mut self.body {
+            match ready!(Pin::new(body).poll_frame(cx)?).map(Frame::into_data) {
+                // Bytes after the request are ignored.
+                Some(Ok(_)) if self.last.is_some() => {}
+                Some(Ok(data)) => match self.surplus(&data) {
+                    Some(surplus) => self.last = Some(data.slice(..data.len() - surplus)),
+                    None => return Poll::Ready(Some(Ok(Frame::data(data)))),
+                },
+                Some(Err(_)) | None => self.body = None,
+            }
+        }
+        Poll::Ready(self.last.take().map(|last| Ok(Frame::data(last))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt as _, executor::block_on};
+    use kelda_proto::v1::ProduceRequest;
+    use tonic::Code;
+
+    use super::*;
+
+    /// A request for the topic `ab`.
+    const REQUEST: &[u8] = b"\0\0\0\0\x04\x0a\x02ab";
+
+    /// A body with frames of this size.
+    fn body(bytes: &[u8], size: usize, ends: bool) -> Body {
+        let frames = bytes.chunks(size).map(Bytes::copy_from_slice);
+        let frames: Vec<Result<_, Status>> = frames.map(Frame::data).map(Ok).collect();
+        let end = stream::pending().take(usize::from(!ends));
+        Body::new(StreamBody::new(stream::iter(frames).chain(end)))
+    }
+
+    #[test]
+    fn a_stream_keeps_nothing_of_its_messages_however_they_are_cut() {
+        let bytes = [REQUEST, &[0; PREFIX_BYTES], REQUEST].concat();
+        for size in 1..=bytes.len() {
+            let mut requests = Requests::new(body(&bytes, size, true));
+            for topic in [Some("ab"), Some(""), Some("ab"), None] {
+                let request: Option<ProduceRequest> = block_on(requests.message()).unwrap();
+                assert_eq!(request.map(|it| it.topic).as_deref(), topic);
+                assert!(!requests.begun.try_reclaim(1));
+            }
+        }
+    }
+
+    #[test]
+    fn a_message_that_is_cut_off_compressed_too_large_or_malformed_is_refused() {
+        for (bytes, ends) in [
+            (&REQUEST[..7], true),
+            (b"\x01", false),
+            (b"\0\x01\0\0\x01", false),
+            (b"\0\0\0\0\x01\xff", false),
+        ] {
+            let mut requests = Requests::new(body(bytes, 2, ends));
+            let refused = requests.message::<ProduceRequest>().now_or_never().unwrap();
+            assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
+        }
+    }
+
+    #[test]
+    fn a_single_request_is_whole_only_after_its_client_has_ended_it() {
+        let bytes = [REQUEST, b"more"].concat();
+        for size in 1..=bytes.len() {
+            for ends in [false, true] {
+                let (mut single, mut came) = (Single::new(body(&bytes, size, ends)), Vec::new());
+                while let Some(Some(frame)) = single.frame().now_or_never() {
+                    came.extend(frame.unwrap().into_data().unwrap());
+                }
+                assert_eq!(came == REQUEST, ends, "{size}");
+            }
+        }
+    }
+}
