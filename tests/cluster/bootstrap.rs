@@ -273,3 +273,15 @@ async fn a_node_that_dies_between_joining_and_its_marker_is_no_second_node() {
     assert_eq!(ids, [1, 2]);
     assert!(!cluster[1].directory().join("kelda.joining").exists());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_topic_of_a_new_cluster_gets_a_replica_on_each_of_its_three_nodes() {
+    let mut cluster = three();
+    for node in cluster.nodes() {
+        // With the default gossip, the others join seconds after the founder.
+        node.options.arguments.drain(..QUICK.len());
+        node.start();
+    }
+    cluster.create_topic("first", 1, 0).await;
+    assert_eq!(cluster.topic(0, "first").await.replication_factor, 3);
+}

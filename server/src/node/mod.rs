@@ -316,7 +316,7 @@ impl Start {
         if self.marker.is_none() {
             identity::check_unclaimed(&self.config, &self.storage).await?;
         }
-        let marker = self.marker.take();
+        let marker = self.marker.clone();
         let is_founder = identity::founds_alone(&self.config, marker.as_ref());
         let others = is_founder.then(|| self.others.subscribe());
         let identity = identity::find(&self.config, marker, &self.this, &self.gossip).await?;
@@ -409,6 +409,10 @@ impl Start {
         api.set_broker(broker.clone());
         let telling = self.gossip.clone().tell_readiness(broker.readiness());
         tasks.spawn_on(telling, self.threads.metadata.handle());
+        // A founder that was restarted before the others joined leads at once.
+        if self.marker.is_none() || running.catalog.group().leads() {
+            bootstrap::wait_for_nodes(&running.catalog, &config).await;
+        }
         let options = rpc::Options {
             workers: config.worker_count(),
             connections_max: config.connections_max,

@@ -26,6 +26,8 @@ use super::{
     identity::{self, Identity},
 };
 use crate::{
+    config::Config,
+    consensus::CatalogGroup,
     membership::{Announcement, Founding, Membership, View},
     middleware::Keys,
     storage,
@@ -231,6 +233,25 @@ fn plan(view: &View, me: &str, own: Founding, agreed: Option<&str>) -> Result<St
     let mut rest = founders.iter().filter(|(name, _)| **name != me);
     let agreed = rest.all(|(_, (theirs, _))| theirs.consent == own.start);
     Ok(if agreed { Step::Found } else { Step::Ask })
+}
+
+/// Waits until the nodes that `--bootstrap-expect` names have joined. The founder is alone at first: a client would find a
+/// healthy cluster of one, and its topics would get one replica.
+pub(super) async fn wait_for_nodes(catalog: &CatalogGroup, config: &Config) {
+    /// Some rounds of gossip, by which the others hear of the new cluster.
+    const WAIT_MAX: Duration = Duration::from_secs(20);
+    let (mut catalog, expected) = (catalog.watch(), config.bootstrap_expect);
+    let joined = catalog.wait_for(|catalog| {
+        // Those that were removed since count too. Ids begin with 1.
+        let joining = catalog.nodes().filter(|node| !node.present).count();
+        catalog.next_node().0 > (expected + joining) as u64
+    });
+    if tokio::time::timeout(WAIT_MAX, joined).await.is_err() {
+        tracing::warn!(
+            expected,
+            "serving with fewer nodes than --bootstrap-expect: new topics may get fewer replicas"
+        );
+    }
 }
 
 #[cfg(test)]
