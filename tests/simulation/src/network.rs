@@ -61,6 +61,8 @@ struct Links {
     /// When the last message of each lane arrives: none overtakes another.
     arrivals: BTreeMap<(NodeId, NodeId, u8), Instant>,
     messages: u64,
+    /// Snapshots that reached a node which has not lived to answer.
+    installs_cut: u64,
     /// Groups for which a node is just asking another for its vote.
     votes: BTreeMap<(NodeId, NodeId), BTreeSet<u64>>,
     /// Most of them at once since somebody asked.
@@ -87,6 +89,7 @@ impl Network {
             doors: BTreeMap::new(),
             arrivals: BTreeMap::new(),
             messages: 0,
+            installs_cut: 0,
             votes: BTreeMap::new(),
             votes_max: 0,
         };
@@ -138,6 +141,11 @@ impl Network {
         self.links().messages
     }
 
+    /// Installs of a snapshot during which a node ended.
+    pub(crate) fn installs_cut(&self) -> u64 {
+        self.links().installs_cut
+    }
+
     /// Most groups for which one node asked another for its vote at a time, since this was asked last.
     pub(crate) fn votes_at_once(&self) -> usize {
         std::mem::take(&mut self.links().votes_max)
@@ -169,10 +177,13 @@ impl Network {
             let _ = answer.send(Err(refused));
             return;
         };
+        let installs = u64::from(matches!(request.message, Some(Message::Snapshot(_))));
+        self.links().installs_cut += installs;
         let answered = self.deliver(from, to, &groups, request).await;
         if !there.beats() {
             return;
         }
+        self.links().installs_cut -= installs;
         let fate = self.links().send(to, from, lane);
         self.note(to, from, &format!("answer to {what}"), &fate);
         let Some(answer) = wait(fate, answer).await else {

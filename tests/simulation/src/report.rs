@@ -80,7 +80,7 @@ impl Report {
         self.outcomes.iter().map(count).sum()
     }
 
-    fn numbers(&self) -> [(&'static str, u64); 17] {
+    fn numbers(&self) -> [(&'static str, u64); 18] {
         [
             ("seeds", self.outcomes.len() as u64),
             ("steps", self.sum(|it| it.steps)),
@@ -92,6 +92,7 @@ impl Report {
             ("hand_overs", self.sum(|it| it.counts.hand_overs)),
             ("member_changes", self.sum(|it| it.counts.member_changes)),
             ("purges", self.sum(|it| it.counts.purges)),
+            ("installs_cut", self.sum(|it| it.installs_cut)),
             ("damaged_rows", self.sum(|it| it.counts.damaged_rows)),
             ("disk_transactions", self.sum(|it| it.counts.commits)),
             ("messages", self.sum(|it| it.messages)),

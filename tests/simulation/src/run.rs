@@ -56,6 +56,8 @@ pub(crate) struct Outcome {
     pub(crate) simulated_ms: u64,
     pub(crate) counts: Counts,
     pub(crate) messages: u64,
+    /// Installs of a snapshot during which a node ended.
+    pub(crate) installs_cut: u64,
     /// Entries that were committed, of all groups.
     pub(crate) committed: u64,
     /// Values that were acknowledged.
@@ -73,6 +75,7 @@ pub(crate) fn run(seed: u64, plan: impl Into<Plan>, echo: bool) -> Outcome {
         simulated_ms: 0,
         counts: Counts::default(),
         messages: 0,
+        installs_cut: 0,
         committed: 0,
         acknowledged: 0,
         violations: Vec::new(),
@@ -98,6 +101,7 @@ pub(crate) fn run(seed: u64, plan: impl Into<Plan>, echo: bool) -> Outcome {
             outcome.simulated_ms = world.trace.elapsed_ms();
             outcome.counts = world.counts();
             outcome.messages = world.network.messages();
+            outcome.installs_cut = world.network.installs_cut();
             outcome.committed = world.invariants().committed();
             outcome.acknowledged = world.recorder.acknowledged();
             outcome.violations.append(&mut world.invariants().found);
@@ -272,8 +276,14 @@ async fn judge(world: &Arc<World>) {
             return world.violation(violation);
         }
     }
-    let report = check(world.recorder.history());
-    if !world.retains && !report.violations.is_empty() {
+    let mut report = check(world.recorder.history());
+    if world.retains {
+        use crate::checker::Rule::{LostWrite, OffsetGap, PollSkip, Unseen, Vanished};
+        // Deleted records are missing. All others must still be there once, at one offset and in order.
+        let missing = [LostWrite, Unseen, Vanished, OffsetGap, PollSkip];
+        report.violations.retain(|it| !missing.contains(&it.rule));
+    }
+    if !report.violations.is_empty() {
         world.violation(report.to_string());
     }
     for partition in world.partitions() {

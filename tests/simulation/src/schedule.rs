@@ -26,7 +26,7 @@ pub(crate) enum Faults {
     Far,
     /// Damage to single rows of what is stored.
     Rows,
-    /// The death of a node that leads hundreds of groups, and nothing else.
+    /// Hundreds of groups on nodes that get a tenth of their time, then the death of the node that leads most.
     Storm,
 }
 
@@ -84,7 +84,10 @@ impl Schedule {
                     let nodes = self.shuffled();
                     rows::strike(&self.world, &nodes, &mut self.random).await;
                 }
-                Faults::Storm => return storm::strike(&self.world).await,
+                Faults::Storm => {
+                    self.starve().await;
+                    return storm::strike(&self.world).await;
+                }
                 Faults::Mixed => self.something().await,
             }
         }

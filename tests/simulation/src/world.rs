@@ -80,7 +80,7 @@ impl From<Faults> for Plan {
 pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) plan: Plan,
-    /// Old records are deleted; then the histories of clients are not judged, for they end in gaps.
+    /// Old records are deleted; then the histories of clients may have gaps.
     pub(crate) retains: bool,
     pub(crate) trace: Trace,
     pub(crate) network: Network,
