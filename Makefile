@@ -21,6 +21,8 @@ CHAOS ?=
 STEP = @printf '\n== %s\n'
 # Makes target/debug/kelda as the tests do: another set of packages would have other features, and build them anew.
 BINARY = cargo test --workspace --locked --no-run --quiet
+# One release build for benchmarks and faults, for the same reason.
+RELEASE = cargo build --release --locked -p kelda-cli -p kelda-bench
 
 .PHONY: help run test verify fmt lint doc unit deny buf baseline grpcurl h2spec examples python languages browser test_cluster rolling simulation fuzz bench chaos tools
 
@@ -34,7 +36,11 @@ run: ## Builds the release binary and runs a broker on this machine, with its da
 	@echo "running target/release/kelda dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
 	@exec target/release/kelda dev $(ARGS)
 
-test: verify grpcurl h2spec examples python languages browser test_cluster rolling simulation fuzz ## Sets up what it needs and runs every check and every test.
+# Tests of clusters mostly wait, so the simulation is built beside them at the lowest priority. Its own step reports errors.
+test: tools ## Sets up what it needs and runs every check and every test.
+	@(cd tests/simulation && exec nice -n 19 cargo build --locked --all-targets) >/dev/null 2>&1 & \
+	trap 'jobs -rp | xargs -r kill' EXIT; \
+	$(MAKE) --no-print-directory verify grpcurl h2spec examples python languages browser test_cluster rolling fuzz simulation
 
 verify: tools ## Runs what every change must pass: format, lints, contract, dependencies, docs, unit and integration tests.
 	$(STEP) "format"
@@ -143,9 +149,9 @@ fuzz: tools ## Fuzzes every decoder for FUZZ_SECONDS each, where a nightly toolc
 	tools/fuzz $(FUZZ_SECONDS)
 
 bench: tools ## Measures Kelda beside the raw disk and writes bench/results/ (BENCH=name for one of them).
-	cargo build --release --locked -p kelda-cli -p kelda-bench
+	$(RELEASE)
 	target/release/kelda-bench $(BENCH)
 
 chaos: tools ## Injects faults into clusters under load, some twenty minutes of them, and writes bench/results/ (CHAOS="--scale 0.1" for less).
-	cargo build --release --locked -p kelda-cli
-	KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda cargo test --locked --test chaos -- inject-faults $(CHAOS)
+	$(RELEASE)
+	KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda cargo test --workspace --locked --test chaos -- inject-faults $(CHAOS)
