@@ -15,6 +15,9 @@ pub(crate) const SETTLE_MAX: Duration = Duration::from_millis(500);
 /// When the process ends although the command has not. It may hang in any of its outputs, whose reader stands still.
 const END_AFTER: Duration = Duration::from_millis(800);
 
+// Ctrl-C ends a command within a second.
+const _: () = assert!(SETTLE_MAX.as_millis() < END_AFTER.as_millis() && END_AFTER.as_secs() < 1);
+
 /// Tells of the first Ctrl-C; soon after it the process ends in any case.
 pub(crate) fn listen() -> io::Result<oneshot::Receiver<()>> {
     let runtime = Builder::new_current_thread().enable_io().build()?;

@@ -180,7 +180,7 @@ async fn a_stream_that_is_overtaken_by_deletion_says_so() {
 #[tokio::test]
 async fn deleting_outside_of_the_log_deletes_nothing_anywhere() {
     let mut orders = trimmed().await;
-    for offset in [i64::MIN, -2, 5, i64::MAX] {
+    for offset in [i64::MIN, -2, -1, 5, i64::MAX] {
         let trim = |partition, before_offset| v1::PartitionTrim::before(partition, before_offset);
         let request = v1::DeleteRecordsRequest {
             topic: TOPIC.to_owned(),

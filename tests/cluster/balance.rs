@@ -1,8 +1,13 @@
 //! Where replicas and leaders are put, and put again when an operator asks for it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use kelda_proto::v1::{AssignmentReason, RebalanceRequest, TransferLeadershipRequest};
+use kelda_proto::v1::{
+    AssignmentReason, DrainNodeRequest, RebalanceRequest, TransferLeadershipRequest,
+};
 use tonic::Code;
 
 use crate::support::{
@@ -102,4 +107,27 @@ async fn leaders_are_evened_out_when_an_operator_asks_for_it() {
         even.then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_replica_is_moved_to_a_node_that_has_fallen_silent() {
+    let mut cluster = Cluster::start(4).await;
+    cluster.create_topic("orders", 1, 3).await;
+    let held = settled(&cluster, 0, 3).await.remove(0).replica_ids;
+    let ids = cluster.ids().await;
+    let empty = ids.iter().position(|id| !held.contains(id));
+    let empty = empty.expect("there are three replicas");
+    let asked = (empty + 1) % 4;
+    cluster[empty].pause();
+    // No call shows that a node is out of touch, which it is after three seconds.
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    let mut service = service(&cluster, asked).await;
+    let drain = DrainNodeRequest {
+        node_id: held[0],
+        undo: false,
+    };
+    service.drain_node(drain).await.expect("marked");
+    let begun = service.rebalance(RebalanceRequest::default()).await;
+    let begun = begun.expect("answered").into_inner();
+    assert_eq!(begun.moving_partition_count, 0, "{begun:?}");
 }

@@ -18,6 +18,8 @@ use crate::support::{cluster::Cluster, connect, pages, wait::eventually};
 
 /// A node looks for a leader for five seconds, and then says that there is none. The rest is for a busy machine.
 const REFUSED_WITHIN: Duration = Duration::from_secs(10);
+/// Less than a look for a leader takes.
+const AT_ONCE: Duration = Duration::from_secs(4);
 /// By default a command repeats for ten seconds what is refused. The rest is for its start and its end.
 const COMMAND_MAX: Duration = Duration::from_secs(12);
 
@@ -135,6 +137,10 @@ async fn a_node_without_a_majority_says_so_and_refuses_soon() {
 
     calls_are_refused_soon(cluster.addresses()[left]).await;
     commands_end_soon_and_say_why(&cluster, left).await;
+    // By now it has been out of touch for long, and does not look for a leader before it refuses.
+    let produce = ask::produce(cluster.addresses()[left], "refused");
+    let answer = tokio::time::timeout(AT_ONCE, produce).await;
+    answer.expect("at once").expect_err("it needs a majority");
 
     for other in others {
         cluster[other].start();

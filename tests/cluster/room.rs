@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use kelda_proto::{
     payload,
     v1::{
-        DeleteRecordsRequest, ErrorReason, PartitionTrim, ProduceRequest,
+        DeleteRecordsRequest, ErrorReason, PartitionTrim, ProduceRequest, ReplicaState,
         produce_service_client::ProduceServiceClient, topic_service_client::TopicServiceClient,
     },
 };
@@ -32,6 +32,32 @@ async fn id(cluster: &Cluster, at: usize) -> u64 {
     let all = nodes(cluster, 0).await.expect("listed");
     let node = all.iter().find(|it| it.name == name);
     node.expect("it is in the cluster").id
+}
+
+/// Waits until the first node, which leads, says by how much and since when the replica of a node lags.
+async fn is_behind(cluster: &Cluster, at: usize) {
+    let id = id(cluster, at).await;
+    let replica = eventually("the replica is shown as behind", async || {
+        let mut replicas = cluster
+            .topic(0, TOPIC)
+            .await
+            .partitions
+            .pop()?
+            .replicas
+            .into_iter();
+        replicas.find(|it| it.node_id == id && it.state() == ReplicaState::Behind)
+    })
+    .await;
+    assert!(
+        replica.behind_bytes > Some(MIB.cast_signed()),
+        "{replica:?}"
+    );
+    assert!(replica.behind_ms >= Some(10_000), "{replica:?}");
+    eventually("the metric counts it", async || {
+        let shown = pages::metric(cluster.addresses()[0], "kelda_lagging_replicas").await;
+        (shown == Some(1.0)).then_some(())
+    })
+    .await;
 }
 
 /// Waits until the others know whether the disk of a node lacks room, and its own metric says the same.
@@ -137,6 +163,7 @@ async fn a_follower_whose_disk_fills_up_lives_and_comes_back_once_records_are_de
     }
     lacks_room(&cluster, 2, true).await;
     assert!(cluster[2].runs(), "a full disk must not end it");
+    is_behind(&cluster, 2).await;
     cluster[2].kill();
     cluster[2].start();
     cluster.ready().await;

@@ -144,3 +144,18 @@ fn produce_sends_a_line_before_the_next_is_there() {
     assert_eq!(wait(producer).code, 0);
     assert_eq!(broker.ok(&["consume", "chat"]), "hello\nbye\n");
 }
+
+#[test]
+fn the_id_of_a_deleted_topic_is_refused_by_the_next_one_of_its_name() {
+    let broker = Broker::ephemeral();
+    numbers(&broker, "numbers", 1);
+    assert_eq!(broker.ok(&["consume", "numbers", "--topic-id", "1"]), "0\n");
+    broker.ok(&["topic", "delete", "numbers", "--yes"]);
+    numbers(&broker, "numbers", 2);
+    for command in ["consume", "produce"] {
+        let ended = broker.kelda_with(&[command, "numbers", "--topic-id", "1"], b"late\n");
+        assert_ne!(ended.code, 0, "{command}");
+        assert!(ended.stderr.contains("deleted"), "{}", ended.stderr);
+    }
+    assert_eq!(broker.ok(&["consume", "numbers"]), "0\n1\n");
+}
