@@ -49,7 +49,11 @@ async fn assert_out_of_order(orders: &Orders, epoch: i32, sequence: i64, expecte
             ("sequence", &sequence.to_string()),
             ("expected_sequence", &expected.to_string()),
         ],
-        "start at 0",
+        if sequence < expected {
+            "written already"
+        } else {
+            "start at 0"
+        },
     );
 }
 
