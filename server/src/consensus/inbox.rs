@@ -252,6 +252,9 @@ impl Inbox {
                     self.may_elect(from, seat).await?;
                 }
                 let answer = raft.vote(vote).await.map_err(|error| failed(&error))?;
+                if answer.vote_granted {
+                    seat.note_vote();
+                }
                 Ok(wire::vote_response(&answer))
             }
             request::Message::PreVote(vote) => {

@@ -141,7 +141,7 @@ impl Network {
         self.links().messages
     }
 
-    /// Installs of a snapshot during which a node ended.
+    /// Installs of a snapshot during which a node ended, and those that are under way.
     pub(crate) fn installs_cut(&self) -> u64 {
         self.links().installs_cut
     }

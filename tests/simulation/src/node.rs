@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -27,7 +27,7 @@ use crate::{
 /// The one topic.
 pub(crate) const TOPIC: &str = "events";
 /// Longest that a healthy disk takes for a transaction.
-const DISK_MS: u64 = 12;
+pub(crate) const DISK_MS: u64 = 12;
 
 /// Whether a life still goes on. What a dead one does is never heard of.
 #[derive(Clone)]
@@ -61,8 +61,8 @@ pub(crate) struct Life {
     pub(crate) number: u64,
     pub(crate) pulse: Pulse,
     pub(crate) disk: Disk,
-    /// Makes the disk slow.
-    pub(crate) is_slow: AtomicBool,
+    /// Longest time that a commit takes.
+    pub(crate) disk_ms: AtomicU64,
     pub(crate) groups: Groups,
     /// What only ends when it is told to.
     background: Mutex<Vec<AbortHandle>>,
@@ -113,7 +113,7 @@ impl Life {
             number,
             pulse,
             disk,
-            is_slow: AtomicBool::new(false),
+            disk_ms: AtomicU64::new(DISK_MS),
             groups,
             background: Mutex::default(),
             catalog: OnceLock::new(),
@@ -203,8 +203,7 @@ fn config() -> Config {
 async fn write(world: Arc<World>, life: Arc<Life>, mut steps: Steps) {
     let mut random = Random::new(world.seed ^ (life.node.0 << 40) ^ (life.number << 20));
     while life.pulse.beats() {
-        let slow = life.is_slow.load(Ordering::Relaxed);
-        let longest = if slow { 1000 } else { DISK_MS };
+        let longest = life.disk_ms.load(Ordering::Relaxed);
         sleep(Duration::from_millis(1 + random.below(longest))).await;
         if life.pulse.beats() && steps.step() {
             let calls = life.disk.calls();

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::{
     disk::{Fault, Random},
     network::Weather,
-    node::End,
+    node::{DISK_MS, End},
     rows, storm,
     world::World,
 };
@@ -166,6 +166,15 @@ impl Schedule {
         self.cut(between(&[late], &nodes));
         self.pause(2000, 8000).await;
         self.world.network.cut(BTreeSet::new());
+        // Chance alone hit an install in one run of fifty.
+        let network = &self.world.network;
+        let before = network.installs_cut();
+        let begun = async {
+            while network.installs_cut() == before {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        let _ = tokio::time::timeout(CALL_PATIENCE, begun).await;
         self.arm(late).await;
         self.world.end(late, End::PowerCut);
         self.restart(&[late]).await;
@@ -338,9 +347,9 @@ impl Schedule {
             .trace
             .note(format_args!("{node} has a slow disk"));
         self.world.count(|counts| counts.slow_disks += 1);
-        life.is_slow.store(true, Ordering::Relaxed);
+        life.disk_ms.store(1000, Ordering::Relaxed);
         self.pause(500, 5000).await;
-        life.is_slow.store(false, Ordering::Relaxed);
+        life.disk_ms.store(DISK_MS, Ordering::Relaxed);
     }
 
     async fn hand_over(&mut self) {

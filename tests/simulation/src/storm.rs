@@ -1,15 +1,23 @@
-//! A node dies that leads hundreds of groups. All of them get another leader, by about one election each, and each node holds
+//! A node dies that leads hundreds of groups. All of them get another leader, by one election each, and each node holds
 //! a few at a time: otherwise elections make each other late, and late ones are repeated.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use kelda_server::{consensus::ELECTIONS_AT_ONCE, types::NodeId};
+use kelda_server::{
+    consensus::ELECTIONS_AT_ONCE,
+    types::{CATALOG_GROUP, NodeId},
+};
 use tokio::time::sleep;
 
 use crate::{node::End, run::eventually, world::World};
 
 /// By then nobody begins another election who was only late.
 const AFTERWARDS: Duration = Duration::from_secs(5);
+/// Longest commit of one survivor. The elections take longer than a turn then, so that two survivors want the same groups.
+const DISK_MS: u64 = 150;
 
 /// Kills the node that leads most partitions.
 pub(crate) async fn strike(world: &Arc<World>) {
@@ -22,6 +30,10 @@ pub(crate) async fn strike(world: &Arc<World>) {
     };
     let (lost, before) = (led(&node), elections(world));
     world.network.votes_at_once();
+    let survivor = world.nodes().into_iter().find(|it| *it != node);
+    if let Some(life) = survivor.and_then(|it| world.life(it)) {
+        life.disk_ms.store(DISK_MS, Ordering::Relaxed);
+    }
     world.end(node, End::Kill);
     if !eventually(async || world.are_led()).await {
         world.violation(format!("not all of {lost} groups have another leader"));
@@ -32,8 +44,8 @@ pub(crate) async fn strike(world: &Arc<World>) {
     world.trace.note(format_args!(
         "{held} elections for {lost} groups, {at_once} at once"
     ));
-    // A few are held twice, as two nodes find out at the same time that it is their turn.
-    if held > lost + lost / 4 {
+    // A second one deposes the winner of the first.
+    if held > lost {
         world.violation(format!("{lost} groups took {held} elections"));
     }
     if at_once > ELECTIONS_AT_ONCE {
@@ -41,7 +53,9 @@ pub(crate) async fn strike(world: &Arc<World>) {
     }
 }
 
-/// Elections of all groups so far: each begins a term.
+/// Elections of all partitions so far: each begins a term.
 fn elections(world: &World) -> u64 {
-    world.terms().values().sum()
+    let mut terms = world.terms();
+    terms.remove(&CATALOG_GROUP);
+    terms.values().sum()
 }

@@ -286,7 +286,7 @@ fn turn(group: GroupId, me: NodeId, voters: &[NodeId], signs: &Signs) -> u32 {
 async fn elect(seat: &Seat) {
     {
         let _promising = seat.promise().await;
-        if seat.promised_to().is_some() {
+        if seat.promised_to().is_some() || seat.has_just_voted() {
             return;
         }
         seat.end_lease().await;
@@ -361,4 +361,44 @@ async fn led_by_another(seat: &Seat, before: Option<NodeId>) {
     };
     // Safe to cancel: it only watches.
     let _ = timeout(ATTEMPT, changed).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use kelda_proto::internal::v1::{RaftRequest, raft_request, raft_response::Message};
+    use openraft::raft::VoteRequest;
+
+    use super::*;
+    use crate::{
+        consensus::{Vote, timing::LEASE, wire},
+        peers::Peers,
+        storage::{Config, Hooks, Storage},
+    };
+
+    #[tokio::test]
+    async fn a_node_that_has_just_voted_for_another_does_not_stand() {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
+        let groups = Groups::new(storage, Peers::alone());
+        let catalog = groups.open_catalog(true).await.expect("opened");
+        tokio::time::pause();
+        // A node that has just started gives no votes.
+        sleep(LEASE).await;
+        let vote = VoteRequest::new(Vote::new(1, NodeId(2)), None);
+        let request = RaftRequest {
+            group: CATALOG_GROUP.0,
+            message: Some(raft_request::Message::Vote(wire::vote_request(&vote))),
+            ..RaftRequest::default()
+        };
+        let answer = groups.receive(NodeId(2), request).await.message;
+        assert!(
+            matches!(&answer, Some(Message::Vote(it)) if it.granted),
+            "{answer:?}"
+        );
+        // An attempt waits for its outcome.
+        let stands = || elect(&catalog.group().seat).now_or_never().is_none();
+        assert!(!stands());
+        sleep(GRACE).await;
+        assert!(stands());
+    }
 }

@@ -9,7 +9,11 @@ use tokio::time::Instant;
 
 use super::stir::Stir;
 use crate::{
-    consensus::{Raft, Vote, groups::leaving, timing::LEASE},
+    consensus::{
+        Raft, Vote,
+        groups::leaving,
+        timing::{GRACE, LEASE},
+    },
     types::{GroupId, LogIndex, NodeId, lock::Locked as _},
 };
 
@@ -21,6 +25,8 @@ pub(in crate::consensus) struct Seat {
     left: Option<LogIndex>,
     /// The leader whose entries or heartbeats were taken last, and when.
     followed: Mutex<Option<(NodeId, Instant)>>,
+    /// When this node last gave its vote to another.
+    voted: Mutex<Option<Instant>>,
     /// Held while this node votes or begins to stand, and while it promises a leader to do neither.
     promising: tokio::sync::Mutex<()>,
     /// The vote of a leader that has handed over, or says that it does not lead. It holds until there is another vote, so
@@ -51,6 +57,7 @@ impl Seat {
             raft,
             left,
             followed: Mutex::new(None),
+            voted: Mutex::new(None),
             promising: tokio::sync::Mutex::default(),
             resigned: Mutex::new(None),
             // What its log says of a leader is of an earlier life.
@@ -104,6 +111,17 @@ impl Seat {
     pub(in crate::consensus) fn promised_to(&self) -> Option<NodeId> {
         let (leader, when) = (*self.followed())?;
         (when.elapsed() < LEASE).then_some(leader)
+    }
+
+    /// This node has given its vote to another.
+    pub(in crate::consensus) fn note_vote(&self) {
+        *self.voted.locked() = Some(Instant::now());
+    }
+
+    /// Whether the candidate that this node voted for may be about to lead. To stand now would depose it, and could not win
+    /// without its first entry: the group would have no leader for seconds.
+    pub(in crate::consensus) fn has_just_voted(&self) -> bool {
+        self.voted.locked().is_some_and(|at| at.elapsed() < GRACE)
     }
 
     /// Ends the lease that openraft gives every leader. Whether a vote may be given to another is for this room to say: see
