@@ -179,14 +179,15 @@ async fn calls_of_strangers_are_refused_before_they_are_read() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_are_not_told_the_cluster_id_by_which_nodes_without_keys_know_each_other() {
-    let cluster = Cluster::start(1).await;
+    // A young cluster of one would stop when it hears of another.
+    let cluster = Cluster::start(2).await;
     let (id, address) = (cluster[0].cluster_id(), cluster.addresses()[0]);
     let mut service = ClusterServiceClient::new(connect(address).await);
     let status = service.get_status(GetStatusRequest {}).await;
     let status = status.expect("it is ready").into_inner();
-    assert_eq!((status.node_count, status.cluster_id), (1, None));
+    assert_eq!((status.node_count, status.cluster_id), (2, None));
     let page = pages::get(address, "/cluster/status").await.text();
-    assert!(page.contains("\"node_count\":1"), "{page}");
+    assert!(page.contains("\"node_count\":2"), "{page}");
     assert!(!page.contains(&id), "{page}");
     let raft = cluster[0].peer_address().expect("it may get others");
     for guess in ["another", ""] {
