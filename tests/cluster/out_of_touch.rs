@@ -12,7 +12,7 @@ use super::{
 use crate::support::{
     cluster::{
         Cluster,
-        operator::{at_rest, nodes, settled},
+        operator::{at_rest, nodes, remove, settled},
     },
     connect,
     reader::{Reader, follow},
@@ -226,4 +226,18 @@ async fn commands_that_need_to_know_all_partitions_ask_the_next_node_too() {
         settled(&cluster, order[1], 3).await;
         assert_answered(&cluster, &servers, &["cluster", "remove", empty]).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_of_the_catalog_is_removed_although_its_successor_is_frozen() {
+    let mut cluster = Cluster::start(3).await;
+    // The first three vote.
+    let successor = cluster.join("node4");
+    cluster.ready().await;
+    let voter = cluster.ids().await[2];
+    cluster[successor].pause();
+    eventually("the voter is removed", async || {
+        remove(&cluster, voter, false).await.ok()
+    })
+    .await;
 }

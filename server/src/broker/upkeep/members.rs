@@ -57,6 +57,13 @@ pub(in crate::broker) async fn keep_catalog(
         if group.may_lead() {
             let since: &mut Instant = leading_since.get_or_insert_with(Instant::now);
             let mut members = catalog_members(&wanted, group, since.elapsed() > GRACE);
+            let is_lost = |node| groups.is_lost(node);
+            let_leave(
+                &mut members,
+                &group.members().voters,
+                &staying(&wanted),
+                is_lost,
+            );
             settled = !say_farewell(&mut members, group, &mut leaving);
             settled &= settle(group, &members).await;
             settled &= raise_protocol(&catalog, &wanted).await;
@@ -237,6 +244,22 @@ fn catalog_members(catalog: &CatalogView, group: &Group, replace_silent: bool) -
     }
 }
 
+/// Lets voters that do not stay give up their votes although a node that is to replace them is lost: it cannot begin to vote,
+/// and they would wait for it for ever. It gets its vote when it is back.
+fn let_leave(
+    wanted: &mut Members,
+    voters: &BTreeSet<NodeId>,
+    staying: &BTreeSet<NodeId>,
+    is_lost: impl Fn(NodeId) -> bool,
+) {
+    let kept = voters & staying;
+    let is_held_up = wanted.voters.difference(voters).any(|node| is_lost(*node));
+    if is_held_up && !kept.is_empty() && kept != *voters {
+        wanted.learners = &(&wanted.learners | &wanted.voters) - &kept;
+        wanted.voters = kept;
+    }
+}
+
 /// Keeps nodes that were just removed as learners for a while; whether there are any. `leaving` has since when.
 fn say_farewell(
     members: &mut Members,
@@ -319,6 +342,19 @@ mod tests {
         assert_eq!(members.learners, set(&[1]));
         let members = choose(&both, &set(&[]), &set(&[1]), &both);
         assert_eq!(members.voters, set(&[1]), "somebody has to");
+    }
+
+    #[test]
+    fn a_voter_leaves_without_a_successor_only_if_that_is_lost() {
+        let (all, voters, staying) = (set(&[1, 2, 3, 4]), set(&[1, 2, 3]), set(&[1, 2, 4]));
+        let mut wanted = choose(&all, &staying, &voters, &all);
+        let_leave(&mut wanted, &voters, &staying, |node| node == NodeId(2));
+        assert_eq!(wanted.voters, staying);
+        let_leave(&mut wanted, &voters, &staying, |node| node == NodeId(4));
+        assert_eq!(
+            (wanted.voters, wanted.learners),
+            (set(&[1, 2]), set(&[3, 4]))
+        );
     }
 
     #[test]
