@@ -217,7 +217,7 @@ pub enum Error {
         partition: PartitionNumber,
     },
     #[error(
-        "node {node} lacks records of partition {partition} of topic {topic} or does not answer: try again"
+        "node {node} lacks records of partition {partition} of topic {topic}, has damaged ones, or does not answer: try again"
     )]
     ReplicaBehind {
         topic: String,

@@ -393,7 +393,8 @@ async fn leads(seat: &Seat) -> response::Message {
     if leads {
         seat.tell_members().await;
     }
-    response::Message::Lead(response::LeadResponse { leads })
+    let damaged = seat.is_damaged();
+    response::Message::Lead(response::LeadResponse { leads, damaged })
 }
 
 fn speaks_for_itself(from: NodeId, claimed: NodeId) -> Result<(), Refusal> {

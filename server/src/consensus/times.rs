@@ -6,7 +6,7 @@ use crate::{storage::Search, types::OffsetRow};
 impl Group {
     /// What time it is, as most nodes say.
     pub fn now_ms(&self) -> i64 {
-        self.clocks.now_ms()
+        self.peers.clocks().now_ms()
     }
 }
 

@@ -29,7 +29,7 @@ use crate::{
         timing::{HEARTBEAT_TIMEOUT, VOTE_TIMEOUT, WRITE_LEASE},
     },
     machine::{catalog::Rejection, protocol},
-    peers::Clocks,
+    peers::Peers,
     storage::{self, Applied, GroupState, GroupStore, Part},
     types::{GroupId, LogIndex, NodeId},
 };
@@ -121,7 +121,7 @@ pub struct Group {
     pub(in crate::consensus) life: Arc<Life>,
     /// See [`Home`].
     pub(in crate::consensus) missing: watch::Sender<u64>,
-    pub(in crate::consensus) clocks: Clocks,
+    pub(in crate::consensus) peers: Peers,
 }
 
 impl Group {
@@ -238,7 +238,7 @@ impl Group {
             Err(error) => return Err(explain(&store, state, &error).await),
         };
         let seat = Arc::new(Seat::new(
-            id,
+            store.clone(),
             raft.clone(),
             left,
             Arc::clone(home.inbox.stir()),
@@ -252,7 +252,7 @@ impl Group {
             inbox: home.inbox.clone(),
             life: Arc::default(),
             missing: home.missing.clone(),
-            clocks: home.peers.clocks().clone(),
+            peers: home.peers.clone(),
         };
         if let Err(error) = group.take_part(home, founders, left).await {
             group.stop().await;

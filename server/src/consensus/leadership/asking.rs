@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::{
     consensus::{home::Home, quiet::seat::Seat},
-    peers::Lane,
+    peers::{Lane, Peers},
     types::NodeId,
 };
 
@@ -29,14 +29,14 @@ pub(in crate::consensus) async fn ask_for_leader(home: &Home, seat: &Seat) {
     let leader = leader.filter(|leader| *leader != me && home.inbox.signs().lives(*leader));
     let Some(leader) = leader else {
         for node in others(home, seat) {
-            if ask(home, seat, node).await == Some(Answer::Leads) {
+            if ask(&home.peers, seat, node).await == Some(Answer::Leads) {
                 return;
             }
         }
         return;
     };
-    match ask(home, seat, leader).await {
-        Some(Answer::DoesNotLead | Answer::HasNoGroup) => seat.resign(vote),
+    match ask(&home.peers, seat, leader).await {
+        Some(Answer::DoesNotLead | Answer::IsDamaged | Answer::HasNoGroup) => seat.resign(vote),
         Some(Answer::Leads) | None => {}
     }
 }
@@ -45,13 +45,21 @@ pub(in crate::consensus) async fn ask_for_leader(home: &Home, seat: &Seat) {
 pub(in crate::consensus) async fn wait_for_quorum(home: &Home, seat: &Seat, members: &[NodeId]) {
     let others = members.iter().copied().filter(|node| *node != seat.node());
     let opened = others.map(|node| async move {
-        while matches!(ask(home, seat, node).await, None | Some(Answer::HasNoGroup)) {
+        while matches!(
+            ask(&home.peers, seat, node).await,
+            None | Some(Answer::HasNoGroup)
+        ) {
             sleep(ASK_AGAIN).await;
         }
     });
     let opened: FuturesUnordered<_> = opened.collect();
     // With this node they are a majority.
     opened.take(members.len() / 2).collect::<Vec<()>>().await;
+}
+
+/// Whether another member says that its replica runs and is not damaged. A damaged one is not replaced while it leads.
+pub(super) async fn can_lead(peers: &Peers, seat: &Seat, node: NodeId) -> bool {
+    ask(peers, seat, node).await == Some(Answer::DoesNotLead)
 }
 
 /// The other members, as the group's log and the catalog have them: a new replica has no log yet.
@@ -71,24 +79,26 @@ fn others(home: &Home, seat: &Seat) -> BTreeSet<NodeId> {
 enum Answer {
     Leads,
     DoesNotLead,
+    /// It does not lead, and should not.
+    IsDamaged,
     /// It has none that runs.
     HasNoGroup,
 }
 
 /// Asks a node whether it leads the group; none if it does not answer.
-async fn ask(home: &Home, seat: &Seat, node: NodeId) -> Option<Answer> {
+async fn ask(peers: &Peers, seat: &Seat, node: NodeId) -> Option<Answer> {
     let request = RaftRequest {
         call: 0,
         group: seat.id.0,
         message: Some(request::Message::Lead(request::Lead {})),
         ..RaftRequest::default()
     };
-    let answer = home
-        .peers
+    let answer = peers
         .raft(node, Lane::Control, request, ANSWER_TIMEOUT)
         .await;
     match answer {
         Ok(response::Message::Lead(answer)) if answer.leads => Some(Answer::Leads),
+        Ok(response::Message::Lead(answer)) if answer.damaged => Some(Answer::IsDamaged),
         Ok(response::Message::Lead(_)) => Some(Answer::DoesNotLead),
         Ok(response::Message::Error(_)) => Some(Answer::HasNoGroup),
         _ => None,

@@ -10,7 +10,10 @@ use futures::{Stream, future::pending, stream};
 use openraft::{ChangeMembers, Instant as _, ServerState, async_runtime::WatchReceiver};
 use tokio::time::{Instant, sleep};
 
-use super::elections::{self, has_majority};
+use super::{
+    asking::can_lead,
+    elections::{self, has_majority},
+};
 use crate::{
     consensus::{
         Group, Member, Membership,
@@ -244,7 +247,7 @@ impl Group {
         }
     }
 
-    /// Hands leadership to a voter that has the log and answers, if this node leads. Returns whether that one leads now.
+    /// Hands leadership to a sound voter that has the log and answers, if this node leads. Returns whether that one leads now.
     pub async fn transfer_to(&self, next: NodeId, patience: Duration) -> bool {
         if !self.confirm_lead().await || !self.members().voters.contains(&next) {
             return false;
@@ -252,7 +255,10 @@ impl Group {
         if next == *self.raft.node_id() {
             return true;
         }
-        if !self.is_heard(next) || !self.keep_pace(&BTreeSet::from([next])).await {
+        let is_fit = self.is_heard(next)
+            && can_lead(&self.peers, &self.seat, next).await
+            && self.keep_pace(&BTreeSet::from([next])).await;
+        if !is_fit {
             return false;
         }
         self.transfer(next, patience).await;

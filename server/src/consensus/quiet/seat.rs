@@ -14,6 +14,7 @@ use crate::{
         groups::leaving,
         timing::{GRACE, LEASE},
     },
+    storage::GroupStore,
     types::{GroupId, LogIndex, NodeId, lock::Locked as _},
 };
 
@@ -21,6 +22,7 @@ use crate::{
 pub(in crate::consensus) struct Seat {
     pub(in crate::consensus) id: GroupId,
     pub(in crate::consensus) raft: Raft,
+    store: GroupStore,
     /// The entry that once left this node out of the group.
     left: Option<LogIndex>,
     /// The leader whose entries or heartbeats were taken last, and when.
@@ -47,14 +49,15 @@ pub(in crate::consensus) struct Seat {
 
 impl Seat {
     pub(in crate::consensus) fn new(
-        id: GroupId,
+        store: GroupStore,
         raft: Raft,
         left: Option<LogIndex>,
         stir: Arc<Stir>,
     ) -> Self {
         Self {
-            id,
+            id: store.id(),
             raft,
+            store,
             left,
             followed: Mutex::new(None),
             voted: Mutex::new(None),
@@ -81,6 +84,11 @@ impl Seat {
     /// This node.
     pub(in crate::consensus) fn node(&self) -> NodeId {
         *self.raft.node_id()
+    }
+
+    /// Whether damage was found in this replica.
+    pub(in crate::consensus) fn is_damaged(&self) -> bool {
+        self.store.damage().is_some()
     }
 
     /// Whether this node may take part in elections: see `groups/leaving.rs`.

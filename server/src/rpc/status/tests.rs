@@ -105,7 +105,7 @@ fn errors() -> Vec<(Error, &'static str)> {
         (Error::QuorumLost { topic: topic(), partition: PartitionNumber(1) },
             "most replicas of partition 1 of topic orders are on silent nodes: start these nodes, or delete the topic"),
         (Error::ReplicaBehind { topic: topic(), partition: PartitionNumber(1), node: NodeId(2) },
-            "node 2 lacks records of partition 1 of topic orders or does not answer: try again"),
+            "node 2 lacks records of partition 1 of topic orders, has damaged ones, or does not answer: try again"),
         (Error::InPart(Box::new(Error::Overloaded { limit: "bytes" })),
             "too much is in flight (bytes): wait and try again; other records of the request may have been written"),
         (Error::Internal { detail: "bug".to_owned() },
