@@ -252,11 +252,11 @@ fn let_leave(
     staying: &BTreeSet<NodeId>,
     is_lost: impl Fn(NodeId) -> bool,
 ) {
-    let kept = voters & staying;
-    let is_held_up = wanted.voters.difference(voters).any(|node| is_lost(*node));
-    if is_held_up && !kept.is_empty() && kept != *voters {
-        wanted.learners = &(&wanted.learners | &wanted.voters) - &kept;
-        wanted.voters = kept;
+    let new = wanted.voters.difference(voters).copied();
+    let lost: BTreeSet<NodeId> = new.filter(|node| is_lost(*node)).collect();
+    if !voters.is_subset(staying) && lost != wanted.voters {
+        wanted.voters = &wanted.voters - &lost;
+        wanted.learners.extend(lost);
     }
 }
 
@@ -355,6 +355,14 @@ mod tests {
             (wanted.voters, wanted.learners),
             (set(&[1, 2]), set(&[3, 4]))
         );
+    }
+
+    #[test]
+    fn a_successor_that_is_lost_holds_up_no_other() {
+        let (all, voters, staying) = (set(&[1, 2, 3, 4, 5]), set(&[1, 2, 3]), set(&[1, 4, 5]));
+        let mut wanted = choose(&all, &staying, &voters, &all);
+        let_leave(&mut wanted, &voters, &staying, |node| node == NodeId(5));
+        assert_eq!(wanted.voters, set(&[1, 4]));
     }
 
     #[test]
