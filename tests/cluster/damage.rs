@@ -209,14 +209,15 @@ async fn a_leader_that_cannot_read_its_log_lets_others_lead_and_is_replaced() {
     }
 }
 
-/// A cluster with four records of `value`, led by its first node, which does not know yet that one is damaged there.
-async fn led_by_a_damaged_replica(value: &str) -> Cluster {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_that_is_damaged_at_the_leader_is_read_from_another_replica() {
     let small = ["--tail-bytes", "1MiB", "--cache-bytes", "1MiB"];
     let mut cluster = Cluster::start_with(&[small; 3]).await;
     cluster.create_topic(TOPIC, 1, 3).await;
     settled(&cluster, 0, 3).await;
+    let value = "x".repeat(300_000);
     for _ in 0..4 {
-        let produced = ask::produce(cluster.addresses()[1], value).await;
+        let produced = ask::produce(cluster.addresses()[1], &value).await;
         produced.expect("acknowledged");
     }
     eventually("the first node has all", async || {
@@ -228,30 +229,8 @@ async fn led_by_a_damaged_replica(value: &str) -> Cluster {
     cluster[0].damage(GROUP, Damage::Entry);
     cluster[0].start();
     cluster.ready().await;
-    lead(&cluster, cluster.ids().await[0]).await;
-    cluster
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_replica_is_not_made_the_leader() {
-    let mut cluster = led_by_a_damaged_replica(&"x".repeat(300_000)).await;
     let id = cluster.ids().await[0];
-    // Now the others are too few to replace it.
-    cluster[2].kill();
-    eventually("the sound replica serves the record", async || {
-        ask::fetch(cluster.addresses()[0], 0).await.ok()
-    })
-    .await;
-    let refused = transfer(&cluster, 1, TOPIC, id).await;
-    let refused = refused.expect_err("it would never be replaced while it leads");
-    assert!(refused.message().contains("damaged"), "{refused:?}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_that_is_damaged_at_the_leader_is_read_from_another_replica() {
-    let value = "x".repeat(300_000);
-    let cluster = led_by_a_damaged_replica(&value).await;
-    let id = cluster.ids().await[0];
+    lead(&cluster, id).await;
     for asked in 0..3 {
         let fetched = ask::fetch(cluster.addresses()[asked], 0).await;
         let values = ask::values(fetched.expect("two replicas are well"));

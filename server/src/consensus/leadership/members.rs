@@ -6,9 +6,13 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, future::pending, stream};
+use futures::{
+    Stream,
+    future::{join_all, pending},
+    stream,
+};
 use openraft::{ChangeMembers, Instant as _, ServerState, async_runtime::WatchReceiver};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     asking::can_lead,
@@ -31,6 +35,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a leader that leaves waits for the next one: meanwhile nobody leads.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a leader that hands over waits for members to say whether they are sound.
+const SOUND_PATIENCE: Duration = Duration::from_millis(100);
 
 /// The members of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -138,7 +144,7 @@ impl Group {
         self.seat.tell_members().await;
         let confirmed = async { while !self.leads() && data.changed().await.is_ok() {} };
         // Safe to cancel: it only watches.
-        let _ = tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await;
+        let _ = timeout(CONFIRM_TIMEOUT, confirmed).await;
         self.leads()
     }
 
@@ -242,7 +248,7 @@ impl Group {
             return;
         }
         let voters = self.members().voters;
-        if let Some(next) = self.successor(&voters) {
+        if let Some(next) = self.successor(&voters).await {
             self.transfer(next, patience).await;
         }
     }
@@ -295,10 +301,20 @@ impl Group {
         }
     }
 
-    /// The living one of `voters` that has most of the log, but for this node, if this node leads.
-    fn successor(&self, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
-        let leads = self.leads();
-        leads.then(|| elections::successor(&self.seat, self.inbox.signs(), voters))?
+    /// The living one of `voters` that has most of the log, but for this node, if this node leads. Those that say soon that
+    /// they are sound come first, or two damaged replicas would hand over to each other.
+    async fn successor(&self, voters: &BTreeSet<NodeId>) -> Option<NodeId> {
+        let others = voters
+            .iter()
+            .filter(|node| **node != self.seat.node() && self.is_heard(**node));
+        let asked = others.map(|node| async move {
+            let answer = timeout(SOUND_PATIENCE, can_lead(&self.peers, &self.seat, *node)).await;
+            (answer == Ok(true)).then_some(*node)
+        });
+        let sound = join_all(asked).await.into_iter().flatten().collect();
+        let best = |nodes| elections::successor(&self.seat, self.inbox.signs(), nodes);
+        let leads = self.confirm_lead().await;
+        leads.then(|| best(&sound).or_else(|| best(voters)))?
     }
 
     /// The members that were heard of lately: this node too.
@@ -396,7 +412,7 @@ impl Group {
             let stay = now.voters.intersection(&voters);
             let stay: BTreeSet<NodeId> =
                 stay.filter(|node| fresh.contains(node)).copied().collect();
-            if let Some(next) = self.successor(&stay) {
+            if let Some(next) = self.successor(&stay).await {
                 self.transfer(next, HAND_OVER_PATIENCE).await;
                 return Ok(());
             }
@@ -419,7 +435,7 @@ impl Group {
         }
         // Voters that are left out stay as learners until the next step removes them: they hear that they vote no more.
         let changed = self.raft.change_membership(change, true);
-        let changed = tokio::time::timeout(CHANGE_TIMEOUT, changed).await?;
+        let changed = timeout(CHANGE_TIMEOUT, changed).await?;
         let changed = changed.map_err(io::Error::other)?;
         Ok(LogIndex(changed.log_id.index))
     }
