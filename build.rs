@@ -10,11 +10,12 @@ use std::{
 
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
     "kelda/v1/topic.proto",
+    "kelda/v1/quota.proto",
     "kelda/v1/errors.proto",
     "kelda/v1/produce_service.proto",
     "kelda/v1/consume_service.proto",

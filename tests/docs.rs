@@ -23,15 +23,14 @@ see [clients.md](clients.md).
 |---|---|---|---|---|---|
 ";
 
-/// What the contract says above each value of an enum, on one line, by the number's place in it.
-fn comments(file: &str) -> Vec<String> {
+/// What the contract says above each value of an enum, on one line, with its number, in the order of the file.
+fn comments(file: &str) -> Vec<(i32, String)> {
     // The first enum of the file, and its values: see descriptor.proto.
     const VALUES: [i32; 3] = [5, 0, 2];
     let set = FileDescriptorSet::decode(DESCRIPTORS).expect("descriptors");
     let file = set.file.into_iter().find(|it| it.name() == file);
-    let source = file
-        .and_then(|file| file.source_code_info)
-        .expect("comments");
+    let file = file.expect("it is of the contract");
+    let source = file.source_code_info.expect("comments");
     let of_values = source.location.iter().filter_map(|location| {
         let [value] = location.path.strip_prefix(&VALUES[..])? else {
             return None;
@@ -41,7 +40,9 @@ fn comments(file: &str) -> Vec<String> {
     });
     let mut comments: Vec<_> = of_values.collect();
     comments.sort_unstable();
-    comments.into_iter().map(|(_, text)| text).collect()
+    let numbers = file.enum_type[0].value.iter().map(|it| it.number());
+    let texts = comments.into_iter().map(|(_, text)| text);
+    numbers.zip(texts).collect()
 }
 
 /// A code as gRPC writes it: `INVALID_ARGUMENT`.
@@ -59,8 +60,8 @@ fn code(code: Code) -> String {
 #[test]
 fn the_table_of_errors_is_that_of_the_contract() {
     let mut text = HEAD.to_owned();
-    for (number, comment) in (0..).zip(comments("kelda/v1/errors.proto")).skip(1) {
-        let reason = ErrorReason::try_from(number).expect("they have no gaps");
+    for (number, comment) in comments("kelda/v1/errors.proto").into_iter().skip(1) {
+        let reason = ErrorReason::try_from(number).expect("it is of the enum");
         let meaning = reason.meaning();
         let metadata: Vec<_> = meaning
             .metadata

@@ -95,7 +95,7 @@ async fn the_status_page_says_what_the_rpc_says() {
     .await;
     let storage = told.storage.expect("the storage is told of");
     assert!(storage.writable && storage.used_bytes > 0);
-    assert!(storage.free_bytes > storage.floor_bytes);
+    assert!(storage.free_bytes > Some(storage.floor_bytes));
     assert_eq!(status["storage"]["writable"], true);
     assert_eq!(status["storage"]["floor_bytes"], storage.floor_bytes);
     let limits = told.limits.expect("limits are told");

@@ -18,6 +18,7 @@ use crate::v1::{Compression, LogRecord, RecordBatch, RecordSet};
 
 pub use codec::decompress;
 pub use records::{Records, scan};
+pub use wire::header_of;
 pub(crate) use wire::nested_items;
 
 /// What is wrong with a batch.

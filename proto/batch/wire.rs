@@ -43,6 +43,29 @@ pub(crate) fn nested_items(message: &[u8], path: &[u32]) -> Result<usize, Error>
     Ok(items)
 }
 
+/// The value of the first header with this key in an encoded `LogRecord`, without decoding the rest of it.
+pub fn header_of<'a>(record: &'a [u8], key: &str) -> Option<&'a [u8]> {
+    const HEADER: u32 = 3;
+    const KEY: u32 = 1;
+    const VALUE: u32 = 2;
+
+    let is_meant = |header: &&[u8]| values(header, KEY).last() == Some(key.as_bytes());
+    values(values(record, HEADER).find(is_meant)?, VALUE).last()
+}
+
+/// The values of a field of bytes, as far as the message is well-formed.
+fn values(message: &[u8], wanted: u32) -> impl Iterator<Item = &[u8]> {
+    let mut fields = Fields(message);
+    std::iter::from_fn(move || {
+        loop {
+            match fields.key().ok()? {
+                (tag, BYTES) if tag == wanted => return fields.bytes(BYTES).ok(),
+                (tag, wire_type) => fields.skip(tag, wire_type, DEPTH_MAX).ok()?,
+            }
+        }
+    })
+}
+
 /// Checks the fields of an encoded record, the `index`th, and returns its timestamp.
 pub(super) fn scan_record(
     record: &[u8],

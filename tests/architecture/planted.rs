@@ -100,7 +100,7 @@ fn a_library_outside_its_room_is_found() {
         ("redb", "server/src/storage/backend/redb/mod.rs"),
         ("memberlist", "server/src/membership/mod.rs"),
         ("opentelemetry_sdk", "server/src/telemetry/metrics.rs"),
-        ("tracing_opentelemetry", "server/src/telemetry/metrics.rs"),
+        ("pprof", "server/src/telemetry/metrics.rs"),
         ("prometheus", "server/src/telemetry/metrics.rs"),
         ("tonic", "server/src/rpc/produce.rs"),
     ] {

@@ -15,8 +15,8 @@ const HOMES: [(&str, &[&str]); 9] = [
     ("redb", &["server/src/storage"]),
     ("memberlist", &["server/src/membership"]),
     ("opentelemetry", &["server/src/telemetry"]),
-    ("tracing_opentelemetry", &["server/src/telemetry"]),
     ("prometheus", &["server/src/telemetry"]),
+    ("pprof", &["server/src/telemetry"]),
     ("clap", &["server/src/config", "cli/"]),
     ("toml", &["server/src/config"]),
     (
@@ -26,6 +26,7 @@ const HOMES: [(&str, &[&str]); 9] = [
             "server/src/middleware",
             "server/src/peers",
             "server/src/node",
+            "server/src/telemetry/otlp",
             "server/tests/rpc",
             "cli/",
             "clients/",

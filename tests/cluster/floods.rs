@@ -119,7 +119,6 @@ fn old_append(from: u64) -> RaftRequest {
     RaftRequest {
         call: 1,
         group: 1,
-        aside: None,
         message: Some(Message::Append(AppendRequest {
             vote: Some(Vote {
                 term: 0,
@@ -130,6 +129,7 @@ fn old_append(from: u64) -> RaftRequest {
             entries: vec![entry],
             commit: None,
         })),
+        ..Default::default()
     }
 }
 

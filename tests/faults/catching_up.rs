@@ -11,7 +11,7 @@ use kelda_proto::internal::v1::{
 use kelda_server::{
     consensus::{Command, Groups, Members, PartitionGroup, Reply},
     machine::protocol::PROTOCOL,
-    middleware::{Keys, PeerIdentity},
+    middleware::{Keys, PeerIdentity, PeerRates},
     peers::{AddressBook, Peers},
     rpc,
     storage::{Config, Hooks, Part, Storage},
@@ -34,9 +34,9 @@ const ENTRIES: usize = 60;
 const ENTRY_BYTES: usize = 1 << 20;
 
 /// Lets nodes hear of each other while they have nothing to say.
-async fn keep_pulse(groups: &Groups) {
+pub(super) async fn keep_pulse(groups: &Groups, nodes: &[NodeId]) {
     let catalog = groups.open_catalog(false).await.expect("opened");
-    for node in [LEADER, NEW] {
+    for node in nodes {
         let register = RegisterNode {
             name: node.to_string(),
             address: format!("127.0.0.1:{node}"),
@@ -57,13 +57,13 @@ async fn keep_pulse(groups: &Groups) {
 }
 
 /// A node that has nothing but groups.
-struct Node {
-    groups: Groups,
-    address: SocketAddr,
+pub(super) struct Node {
+    pub(super) groups: Groups,
+    pub(super) address: SocketAddr,
     _server: rpc::Server,
 }
 
-fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
+pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
     let config = Config {
         data_dir: None,
         free_floor_bytes: 0,
@@ -90,7 +90,11 @@ fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
         others: watch::Sender::default(),
     };
     let api = rpc::PeerApi::new(groups.clone());
-    let server = rpc::Server::start_peers(listener, api, identity, metrics);
+    let unlimited = PeerRates {
+        messages: u64::MAX,
+        bytes: u64::MAX,
+    };
+    let server = rpc::Server::start_peers(listener, api, identity, unlimited, metrics);
     Node {
         groups,
         address,
@@ -133,7 +137,7 @@ async fn a_member_votes_once_it_lacks_nothing_that_others_would_wait_for() {
     ]));
     let partition = old.groups.open_partition(GROUP, &[LEADER]).await;
     let partition = partition.expect("opened");
-    keep_pulse(&old.groups).await;
+    keep_pulse(&old.groups, &[LEADER, NEW]).await;
     for _ in 0..ENTRIES {
         append(&partition).await;
     }

@@ -174,6 +174,7 @@ fn between_nodes(call: &str, next: u64, topic_id: u64) -> Vec<u8> {
         }),
         "Forward" => framed(&ForwardRequest {
             appends: vec![produce(Some(0))],
+            ..Default::default()
         }),
         // For records that never come.
         "Read" => framed(&read(read_request::Question::Wait(read_request::Wait {

@@ -9,7 +9,10 @@ use crate::support::{
 };
 
 /// Metrics that a node shows from their first value on, so there must be one.
-const SHOWN_ONCE_USED: [&str; 5] = [
+const SHOWN_ONCE_USED: [&str; 8] = [
+    "kelda_append_queue_duration_seconds",
+    "kelda_storage_commit_size_bytes",
+    "kelda_storage_fsync_duration_seconds",
     "kelda_produce_duration_seconds",
     "kelda_fetch_duration_seconds",
     "kelda_storage_commit_duration_seconds",
@@ -36,10 +39,7 @@ fn documented(document: &str) -> BTreeMap<&str, &str> {
     rows.filter_map(|row| {
         let mut cells = row.strip_prefix("| `")?.split(" | ");
         let name = cells.next()?.strip_suffix('`')?;
-        let kind = cells.next()?;
-        // Other tables have expressions and what they mean.
-        let is_type = ["counter", "gauge", "histogram"].contains(&kind);
-        is_type.then_some((name, kind))
+        Some((name, cells.next()?))
     })
     .collect()
 }

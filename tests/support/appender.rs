@@ -82,7 +82,15 @@ impl Appender {
 
     /// The next ack; `None` if the stream ended with OK.
     pub(crate) async fn ack(&mut self) -> Result<Option<ProduceAck>, Status> {
-        let answer = soon("an ack", self.answers.message()).await?;
+        let answer = soon("an ack", async {
+            loop {
+                match self.answers.message().await {
+                    Ok(Some(it)) if matches!(it.message, Some(Answer::Throttled(_))) => {}
+                    answer => break answer,
+                }
+            }
+        })
+        .await?;
         Ok(answer.map(|answer| match answer.message {
             Some(Answer::Ack(ack)) => ack,
             other => panic!("not an ack: {other:?}"),

@@ -1,5 +1,6 @@
 // Stands in front of the C library. Notes in the file SYNCS what is synced and renamed, by path and in order. Lets reads of
-// the database fail that touch one of the bytes whose places are in UNREADABLE, separated by commas.
+// the database fail that touch one of the bytes whose places are in UNREADABLE, separated by commas. Lets syncs last as
+// long as the file STALLED exists.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -26,6 +27,7 @@ static void note_synced(int file) {
     if (length < 0) abort();
     path[length] = 0;
     note("sync", path);
+    while (getenv("STALLED") && access(getenv("STALLED"), F_OK) == 0) usleep(10000);
 }
 
 int fsync(int file) {

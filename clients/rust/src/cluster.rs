@@ -1,9 +1,10 @@
-//! Telling about the cluster, and changing where partitions are.
+//! Telling about the cluster, changing where partitions are, and quotas.
 
 use kelda_proto::v1::{
-    DrainNodeRequest, ErrorReason, GetAssignmentPlanRequest, GetAssignmentPlanResponse,
-    GetStatusRequest, GetStatusResponse, ListNodesRequest, Node, RebalanceRequest,
-    RebalanceResponse, RemoveNodeRequest, RemoveNodeResponse, TransferLeadershipRequest,
+    DeleteQuotaRequest, DrainNodeRequest, ErrorReason, GetAssignmentPlanRequest,
+    GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse, ListNodesRequest,
+    ListQuotasRequest, Node, Quota, QuotaInfo, QuotaKey, RebalanceRequest, RebalanceResponse,
+    RemoveNodeRequest, RemoveNodeResponse, SetQuotaRequest, TransferLeadershipRequest,
     WatchClusterRequest, WatchClusterResponse,
 };
 use tonic::{Request, Streaming};
@@ -102,6 +103,35 @@ impl Cluster {
         let called = self.client.call(|channel| {
             let request = self.client.request(request.clone());
             async move { cluster_service(channel).transfer_leadership(request).await }
+        });
+        called.await.result.map(drop)
+    }
+
+    /// The quotas in force on the node that answers, in ascending order of scope, name and kind.
+    pub async fn quotas(&self) -> Result<Vec<QuotaInfo>, Error> {
+        let called = self.client.call(|channel| {
+            let request = self.client.request(ListQuotasRequest {});
+            async move { cluster_service(channel).list_quotas(request).await }
+        });
+        Ok(called.await.result?.quotas)
+    }
+
+    /// Sets a quota, or changes its rate.
+    pub async fn set_quota(&self, quota: Quota) -> Result<(), Error> {
+        let request = SetQuotaRequest { quota: Some(quota) };
+        let called = self.client.call(|channel| {
+            let request = self.client.request(request.clone());
+            async move { cluster_service(channel).set_quota(request).await }
+        });
+        called.await.result.map(drop)
+    }
+
+    /// Deletes a quota. Succeeds also if there is none.
+    pub async fn delete_quota(&self, key: QuotaKey) -> Result<(), Error> {
+        let request = DeleteQuotaRequest { key: Some(key) };
+        let called = self.client.call(|channel| {
+            let request = self.client.request(request.clone());
+            async move { cluster_service(channel).delete_quota(request).await }
         });
         called.await.result.map(drop)
     }

@@ -55,6 +55,18 @@ impl ClusterService for Server {
         Err(Status::unimplemented("no test needs it"))
     }
 
+    async fn set_quota(&self, _: Request<SetQuotaRequest>) -> Answer<SetQuotaResponse> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
+    async fn delete_quota(&self, _: Request<DeleteQuotaRequest>) -> Answer<DeleteQuotaResponse> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
+    async fn list_quotas(&self, _: Request<ListQuotasRequest>) -> Answer<ListQuotasResponse> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
     async fn rebalance(&self, _: Request<RebalanceRequest>) -> Answer<RebalanceResponse> {
         Err(Status::unimplemented("no test needs it"))
     }

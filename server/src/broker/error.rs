@@ -4,6 +4,7 @@ use kelda_proto::rpc;
 
 use crate::{
     consensus::ChangeError,
+    middleware::Exceeded,
     storage::Damage,
     types::{NodeId, Offset, PartitionNumber, TopicId},
 };
@@ -174,6 +175,10 @@ pub enum Error {
     },
     #[error("the limit of {limit} topics or partitions is reached: delete some first")]
     LimitReached { limit: usize },
+    #[error("the limit of {limit} quotas is reached: delete some first")]
+    TooManyQuotas { limit: usize },
+    #[error(transparent)]
+    QuotaExceeded(Exceeded),
     #[error(
         "replication factor {replication_factor} needs {replication_factor} nodes, but the cluster has {nodes}: ask for fewer replicas, or add nodes"
     )]
@@ -314,6 +319,7 @@ impl Error {
                 | Self::ChangeUnknown
                 | Self::NotReady
                 | Self::Overloaded { .. }
+                | Self::QuotaExceeded(_)
                 | Self::DiskFull { .. }
                 | Self::ReplicasFull { .. }
                 | Self::DeadlineExceeded

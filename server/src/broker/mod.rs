@@ -10,6 +10,7 @@ mod error;
 mod log;
 mod partition;
 mod produce;
+mod quotas;
 mod read;
 mod route;
 mod to_the_end;
@@ -19,9 +20,11 @@ mod topics;
 mod upkeep;
 
 use std::{
+    collections::BTreeSet,
+    net::IpAddr,
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
@@ -37,7 +40,8 @@ use crate::{
     consensus::{CatalogGroup, Groups},
     middleware::Client,
     storage::Storage,
-    telemetry::Metrics,
+    telemetry::{Budget, Metrics},
+    types::{GroupId, NodeId, quota::Quota},
 };
 
 pub use calls::{
@@ -47,6 +51,7 @@ pub use calls::{
 pub use cluster::{liveness::Liveness, placement::ClusterChanges};
 pub use error::{Error, Violation};
 pub use produce::PendingProduce;
+pub use quotas::{Cost, Throttled};
 pub use read::PartitionReader;
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
@@ -69,6 +74,8 @@ pub struct Config {
     pub members_interval: Duration,
     /// Whether clients are told the id of the cluster. Nodes without keys know each other by nothing else.
     pub tells_cluster_id: bool,
+    /// Quotas that count where the catalog has none with the same key.
+    pub quotas: Vec<Quota>,
 }
 
 impl Default for Config {
@@ -80,6 +87,7 @@ impl Default for Config {
             load_report_interval: Duration::from_secs(60),
             members_interval: Duration::from_secs(30),
             tells_cluster_id: true,
+            quotas: Vec::new(),
         }
     }
 }
@@ -118,6 +126,8 @@ pub struct Threads {
 pub struct Broker {
     shared: Arc<Shared>,
     decompression: blocking::Decompression,
+    /// Where its client is, for quotas.
+    site: Option<IpAddr>,
 }
 
 struct Shared {
@@ -127,6 +137,7 @@ struct Shared {
     storage: Storage,
     metrics: Arc<Metrics>,
     liveness: Liveness,
+    quotas: quotas::Quotas,
     in_flight: Arc<Semaphore>,
     forwarded_in_flight: Arc<Semaphore>,
     changes: Arc<Semaphore>,
@@ -138,7 +149,7 @@ struct Shared {
     told: cluster::placement::LastTold,
     last_look: cluster::status::LastLook,
     /// Replicas of partitions led here that lack records, as of the last look.
-    lagging_replicas: AtomicUsize,
+    lagging_replicas: Mutex<BTreeSet<(GroupId, NodeId)>>,
     /// Carries what outlives the call that began it.
     runtime: Handle,
     ready: watch::Sender<bool>,
@@ -148,6 +159,17 @@ struct Shared {
     is_stopping: AtomicBool,
     start_time_ms: i64,
     tells_cluster_id: bool,
+}
+
+/// A permit for each byte of a budget for produced records.
+fn in_flight(budget: Budget, config: &Config, metrics: &Metrics) -> Arc<Semaphore> {
+    let size = config.in_flight_bytes_max;
+    let permits = Arc::new(Semaphore::new(size));
+    let read = Arc::clone(&permits);
+    budget.observe(metrics.instruments(), size, move || {
+        size - read.available_permits()
+    });
+    permits
 }
 
 /// Keeps the groups of this node as they are to be.
@@ -211,14 +233,15 @@ impl Broker {
         let reports = cluster::placement::Reports::new(groups.node());
         let broker = Self {
             shared: Arc::new(Shared {
+                quotas: quotas::Quotas::new(config.quotas.clone(), &catalog.view()),
+                in_flight: in_flight(Budget::InFlight, &config, &metrics),
+                forwarded_in_flight: in_flight(Budget::Forwarded, &config, &metrics),
                 groups,
                 catalog,
                 directory,
                 storage,
                 metrics,
                 liveness,
-                in_flight: Arc::new(Semaphore::new(config.in_flight_bytes_max)),
-                forwarded_in_flight: Arc::new(Semaphore::new(config.in_flight_bytes_max)),
                 changes: Arc::new(Semaphore::new(to_the_end::CHANGES_MAX)),
                 leaders,
                 forwarding: produce::forward::Forwarding::default(),
@@ -227,7 +250,7 @@ impl Broker {
                 overview: cluster::placement::Lately::default(),
                 told: cluster::placement::LastTold::default(),
                 last_look: cluster::status::LastLook::default(),
-                lagging_replicas: AtomicUsize::new(0),
+                lagging_replicas: Mutex::default(),
                 runtime: Handle::current(),
                 ready: watch::channel(leads).0,
                 has_catalog: AtomicBool::new(leads),
@@ -236,6 +259,7 @@ impl Broker {
                 tells_cluster_id: config.tells_cluster_id,
             }),
             decompression: blocking::Decompression::default(),
+            site: None,
         };
         cluster::gauges::register(&broker);
         tasks.spawn_on(retention, &threads.background);
@@ -249,6 +273,7 @@ impl Broker {
     pub fn for_client(&self, client: Arc<Client>) -> Self {
         Self {
             shared: Arc::clone(&self.shared),
+            site: client.site(),
             decompression: self.decompression.for_client(client),
         }
     }
@@ -257,6 +282,7 @@ impl Broker {
         let report = cluster::placement::report(self.clone(), config.load_report_interval);
         let balance = cluster::placement::balance(self.clone(), config.rebalance_interval);
         tasks.spawn_on(self.clone().keep_ready(), &threads.metadata);
+        tasks.spawn_on(self.clone().follow_catalog(), &threads.metadata);
         tasks.spawn_on(report, &threads.metadata);
         tasks.spawn_on(balance, &threads.background);
         tasks.spawn_on(topics::creating::finish(self.clone()), &threads.background);

@@ -176,6 +176,7 @@ async fn a_third_machine_is_opened_found_described_and_deleted_as_a_log_is() {
     let command = consensus::Command {
         header: "one more".into(),
         parts: Vec::new(),
+        trace: Default::default(),
     };
     let proposal = partition.group.propose(command).await.expect("proposed");
     let one = Reply::Encoded(1_u64.encode_to_vec().into());

@@ -18,6 +18,11 @@ const BOOTSTRAP_EXPECT_MAX: usize = 9;
 /// Shorter intervals only burn a core; longer ones make gossip blind.
 const GOSSIP_INTERVALS: RangeInclusive<Duration> =
     Duration::from_millis(10)..=Duration::from_secs(3600);
+/// Each has four series.
+const METRICS_TOPICS_MAX: usize = 10_000;
+/// At lower rates appends would time out before their turn.
+const PEER_MESSAGES_MIN: u64 = 100;
+const PEER_BYTES_MIN: u64 = 16 << 20;
 const GOSSIP_NODES_MAX: usize = 100;
 /// What a node tells of itself must fit, encrypted, and UDP carries no more.
 const GOSSIP_PACKET_BYTES: RangeInclusive<usize> = 1024..=65_000;
@@ -189,6 +194,21 @@ impl Config {
         require(self.connections_max > 0, "--connections-max must not be 0");
         require(self.calls_max > 0, "--calls-max must not be 0");
         require(self.streams_max > 0, "--streams-max must not be 0");
+        require(
+            self.metrics_topics_max <= METRICS_TOPICS_MAX,
+            "--metrics-topics-max must be at most 10000",
+        );
+        require(
+            self.peer_messages_per_second >= PEER_MESSAGES_MIN,
+            "--peer-messages-per-second must be at least 100",
+        );
+        require(
+            self.peer_bytes_per_second >= PEER_BYTES_MIN,
+            "--peer-bytes-per-second must be at least 16 MiB, the size of one request",
+        );
+        if let Err(Error(found)) = self.otlp() {
+            mistakes.extend(found);
+        }
         if let Err(error) = logging::check(&self.log) {
             mistakes.push(format!("--log: {error}"));
         }

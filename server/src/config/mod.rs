@@ -3,6 +3,7 @@
 mod check;
 pub mod duration;
 mod gossip;
+pub mod quota;
 pub mod size;
 mod sources;
 
@@ -12,7 +13,11 @@ use clap::{Arg, ArgAction, Args, ValueEnum, builder::BoolishValueParser};
 
 pub use sources::{Flags, unknown_variables};
 
-use crate::{broker, middleware, storage, types::Address};
+use crate::{
+    broker, middleware, storage,
+    telemetry::otlp,
+    types::{Address, quota::Quota},
+};
 
 /// Port of the cluster where nothing is said.
 pub const CLUSTER_PORT: &str = "7946";
@@ -86,6 +91,29 @@ pub struct Config {
     /// Format of the log; json writes one object per line
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub log_format: LogFormat,
+    /// Collector that gets traces and metrics over OTLP/gRPC, such as http://collector:4317
+    ///
+    /// Overrides OTEL_EXPORTER_OTLP_ENDPOINT. The other OTEL_ variables set headers, sampler, service name and timeouts.
+    /// With OTEL_LOGS_EXPORTER=otlp the collector gets the log too.
+    #[arg(long, value_name = "URL", help_heading = TELEMETRY)]
+    pub otlp_endpoint: Option<String>,
+    /// Maximum number of topics with metrics of their own; further topics are counted together
+    #[arg(long, value_name = "N", default_value = "100", help_heading = TELEMETRY)]
+    pub metrics_topics_max: usize,
+    /// Serve CPU profiles and heap statistics under /debug/pprof, to loopback clients only
+    #[arg(long, help_heading = TELEMETRY)]
+    pub profiling: bool,
+    /// Default quotas per second, separated by commas, such as address:requests=1000,topic/orders:bytes-in=10MiB
+    ///
+    /// Give every node the same ones. `kelda quota set` overrides them, and its help explains subjects and kinds.
+    #[arg(long, value_name = "SUBJECT:KIND=RATE", value_parser = quota::quota, value_delimiter = ',', help_heading = LIMITS)]
+    pub quotas: Vec<Quota>,
+    /// Maximum rate of appends, forwarded calls and reads from each other node; more wait, but votes and heartbeats do not
+    #[arg(long, value_name = "N", default_value = "200000", help_heading = LIMITS)]
+    pub peer_messages_per_second: u64,
+    /// Maximum rate of the bytes of those messages
+    #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "4GiB", help_heading = LIMITS)]
+    pub peer_bytes_per_second: u64,
     /// Threads that serve connections; 0: one per core
     #[arg(long, value_name = "N", default_value = "0", help_heading = LIMITS)]
     pub workers: usize,
@@ -181,6 +209,7 @@ pub struct Config {
     pub gossip_key_file: Option<PathBuf>,
 }
 
+const TELEMETRY: &str = "Telemetry";
 const LIMITS: &str = "Limits";
 const MEMORY: &str = "Memory";
 const BACKGROUND: &str = "Background work";
@@ -241,8 +270,21 @@ impl Config {
             rebalance_interval: self.rebalance_interval,
             load_report_interval: self.load_report_interval,
             members_interval: self.members_interval,
+            quotas: self.quotas.clone(),
             tells_cluster_id: self.cluster_port == 0 || self.gossip_key_file.is_some(),
         }
+    }
+
+    pub(crate) fn peer_rates(&self) -> middleware::PeerRates {
+        middleware::PeerRates {
+            messages: self.peer_messages_per_second,
+            bytes: self.peer_bytes_per_second,
+        }
+    }
+
+    /// What the flag and the `OTEL_…` variables of the process say, if anything is to be exported.
+    pub(crate) fn otlp(&self) -> Result<Option<otlp::Settings>, Error> {
+        otlp::Settings::of_process(self.otlp_endpoint.as_deref()).map_err(Error)
     }
 
     pub(crate) fn browsers(&self) -> middleware::BrowserConfig {

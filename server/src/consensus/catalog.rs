@@ -110,6 +110,7 @@ mod tests {
         let later = Command {
             header: header.into(),
             parts: Vec::new(),
+            trace: Default::default(),
         };
         let proposal = catalog.group().propose(later).await.expect("proposed");
         assert_eq!(proposal.wait().await, Err(ProposeError::Stopped));

@@ -137,7 +137,9 @@ mod tests {
         let machine = PartitionMachine::new(partition, point, SessionShare::of(Arc::default()));
         let machine = Box::new(machine);
         let before = AppliedState::default();
-        let mut machine = StateMachine::new(store.clone(), machine, &before, Arc::default());
+        let observer = crate::consensus::observer::Observer::new(Peers::alone());
+        let mut machine =
+            StateMachine::new(store.clone(), machine, &before, Arc::default(), observer);
         let AppliedState {
             applied,
             membership,

@@ -20,6 +20,7 @@ use tokio::{sync::watch, time::timeout};
 use super::{
     CatalogView, Raft, TypeConfig, encode,
     leadership::loss::{Loss, Losses},
+    observer::Traces,
     quiet::{seat::Seat, signs::Signs, stir::Stir},
     wire::{self, Known},
 };
@@ -123,7 +124,12 @@ impl Inbox {
     }
 
     /// Delivers a message to its group.
-    pub(super) async fn receive(&self, from: NodeId, request: RaftRequest) -> response::Message {
+    pub(super) async fn receive(
+        &self,
+        from: NodeId,
+        request: RaftRequest,
+        traces: Traces,
+    ) -> response::Message {
         let group = GroupId(request.group);
         if !self.knows(from) {
             // Not even its pulse is answered: it was removed, and must not take itself for one of us.
@@ -136,7 +142,7 @@ impl Inbox {
             return response::Message::Pulse(response::Pulse {});
         }
         self.signs.hear(from);
-        match self.deliver(from, group, request.message).await {
+        match self.deliver(from, group, request.message, traces).await {
             Ok(answer) => answer,
             Err(refusal) => {
                 self.log(from, group, &refusal);
@@ -184,6 +190,7 @@ impl Inbox {
         from: NodeId,
         group: GroupId,
         message: Option<request::Message>,
+        traces: Traces,
     ) -> Result<response::Message, Refusal> {
         let message = message.ok_or(wire::Malformed("content"))?;
         let seat = match message {
@@ -212,7 +219,7 @@ impl Inbox {
         if asks {
             seat.touch();
         }
-        let answer = self.carry_out(from, &seat, message).await;
+        let answer = self.carry_out(from, &seat, message, traces).await;
         if elects {
             // The group may be without a leader now.
             self.stir.stir();
@@ -239,6 +246,7 @@ impl Inbox {
         from: NodeId,
         seat: &Seat,
         message: request::Message,
+        traces: Traces,
     ) -> Result<response::Message, Refusal> {
         let raft = &seat.raft;
         let known = Known::of(&raft.server_metrics().borrow_watched().vote);
@@ -265,7 +273,8 @@ impl Inbox {
                 Ok(wire::vote_response(&answer))
             }
             request::Message::Append(append) => {
-                let append = wire::from_append_request(append, known)?;
+                let mut append = wire::from_append_request(append, known)?;
+                traces.give_to(&mut append.entries);
                 speaks_for_itself(from, append.vote.leader_id().node_id)?;
                 self.losses.check_append(seat, &append).await?;
                 let answer = follow(from, seat, append).await?;

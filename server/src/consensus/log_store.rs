@@ -14,7 +14,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
 };
 
-use super::{LogId, RaftEntry, TypeConfig, Vote, encode};
+use super::{LogId, RaftEntry, TypeConfig, Vote, encode, observer::Observer};
 use crate::{
     storage::{self, GroupState, GroupStore},
     types::{LogIndex, lock::Locked as _},
@@ -50,6 +50,7 @@ pub(super) struct LogStore {
     store: GroupStore,
     ends: Arc<Mutex<Ends>>,
     snapshot: SnapshotSlot,
+    observer: Observer,
 }
 
 impl LogStore {
@@ -57,6 +58,7 @@ impl LogStore {
         store: GroupStore,
         state: &GroupState,
         snapshot: SnapshotSlot,
+        observer: Observer,
     ) -> Result<Self, encode::Invalid> {
         let vote = state.vote.as_ref().map(encode::decode_vote).transpose()?;
         let ends = Ends {
@@ -70,6 +72,7 @@ impl LogStore {
             store,
             ends: Arc::new(Mutex::new(ends)),
             snapshot,
+            observer,
         })
     }
 
@@ -168,6 +171,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let stored = encode::encode_vote(vote, left);
         self.store.save_vote(stored).await?;
         self.ends().vote = Some(*vote);
+        self.observer.voted(vote);
         Ok(())
     }
 
@@ -180,14 +184,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = RaftEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut last = None;
+        let (mut last, mut spans) = (None, Vec::new());
         let entries: Vec<_> = entries
             .into_iter()
             .inspect(|entry| last = Some(entry.log_id))
+            .inspect(|entry| spans.extend(self.observer.appended(entry)))
             .map(|entry| encode::encode_entry(&entry))
             .collect();
         let first = entries.first().map_or(0, |entry| entry.id.index.0);
         let done = Box::new(move |result: Result<(), storage::Error>| {
+            drop(spans);
             callback.io_completed(result.map_err(io::Error::from));
         });
         self.store.append(entries, done).await?;

@@ -17,6 +17,7 @@ mod machines;
 mod network;
 #[cfg(feature = "simulation")]
 mod observe;
+mod observer;
 mod purge;
 mod quiet;
 mod room;
@@ -50,6 +51,7 @@ pub(crate) use timing::LEADERLESS_MAX;
 use crate::{
     machine::{catalog as catalog_machine, partition},
     storage::Part,
+    telemetry::Trace,
     types::NodeId,
 };
 
@@ -91,6 +93,8 @@ pub struct Command {
     pub header: Bytes,
     /// One part for each batch of an append, otherwise none.
     pub parts: Vec<Part>,
+    /// Where its spans go. It is not stored.
+    pub trace: Trace,
 }
 
 impl Command {
@@ -99,6 +103,7 @@ impl Command {
         Self {
             header: command.encode_to_vec().into(),
             parts,
+            trace: Trace::current(),
         }
     }
 
@@ -107,6 +112,7 @@ impl Command {
         Self {
             header: command.encode_to_vec().into(),
             parts: Vec::new(),
+            trace: Trace::current(),
         }
     }
 }

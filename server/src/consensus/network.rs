@@ -19,11 +19,13 @@ use tokio::time::sleep;
 
 use super::{
     Member, TypeConfig, Vote, encode,
+    observer::Observer,
     quiet::stir::Stir,
     wire::{self, Known},
 };
 use crate::{
     peers::{Lane, PeerError, Peers},
+    telemetry::{Span, SpanKind},
     types::{GroupId, NodeId},
 };
 
@@ -43,6 +45,7 @@ pub(super) struct Network {
     pub(super) peers: Peers,
     pub(super) group: GroupId,
     pub(super) stir: Arc<Stir>,
+    pub(super) observer: Observer,
 }
 
 /// The way to one member.
@@ -50,7 +53,10 @@ pub(super) struct Way {
     peers: Peers,
     group: GroupId,
     stir: Arc<Stir>,
+    observer: Observer,
     to: NodeId,
+    /// Entries before this index are not traced again: they have failed, and are retried for as long as the member is away.
+    traced_from: u64,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -61,7 +67,9 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             peers: self.peers.clone(),
             group: self.group,
             stir: Arc::clone(&self.stir),
+            observer: self.observer.clone(),
             to,
+            traced_from: 0,
         }
     }
 }
@@ -73,10 +81,37 @@ impl Way {
         message: request::Message,
         timeout: Duration,
     ) -> Result<response::Message, RpcError> {
+        self.send_traced(lane, message, &[], timeout).await
+    }
+
+    /// A span for each entry that is traced, with its index.
+    fn spans(&self, append: &AppendEntriesRequest<TypeConfig>) -> Vec<(u64, Span)> {
+        let entries = append.entries.iter();
+        let entries = entries.filter(|entry| entry.log_id.index >= self.traced_from);
+        let spans = entries.filter_map(|entry| {
+            let trace = self.observer.trace(&entry.log_id)?;
+            let span = trace.span_of(SpanKind::Client, "replicate");
+            Some((
+                entry.log_id.index,
+                span.with_number("kelda.peer.id", self.to.0),
+            ))
+        });
+        spans.collect()
+    }
+
+    async fn send_traced(
+        &self,
+        lane: Lane,
+        message: request::Message,
+        spans: &[(u64, Span)],
+        timeout: Duration,
+    ) -> Result<response::Message, RpcError> {
+        let traceparent = |(index, span): &(u64, Span)| Some((*index, span.trace().traceparent()?));
         let request = RaftRequest {
             call: 0,
             group: self.group.0,
             message: Some(message),
+            traceparents: spans.iter().filter_map(traceparent).collect(),
             ..RaftRequest::default()
         };
         let answer = self.peers.raft(self.to, lane, request, timeout).await;
@@ -131,9 +166,16 @@ impl RaftNetworkV2<TypeConfig> for Way {
             Lane::Append | Lane::Bulk => APPEND_TIMEOUT,
         };
         let message = request::Message::Append(wire::append_request(&append));
-        let answer = self.send(lane, message, timeout).await?;
+        let spans = self.spans(&append);
+        let answer = self.send_traced(lane, message, &spans, timeout).await;
+        if let Err(error) = &answer {
+            for (index, span) in spans {
+                self.traced_from = index + 1;
+                span.fail(error);
+            }
+        }
         let answer =
-            wire::from_append_response(&answer, Known::of(&append.vote)).map_err(malformed)?;
+            wire::from_append_response(&answer?, Known::of(&append.vote)).map_err(malformed)?;
         if matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             // This node leads no more, and maybe nobody does.
             self.stir.stir();

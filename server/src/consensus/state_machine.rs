@@ -17,6 +17,7 @@ use super::{
     encode::{self, AppliedState},
     log_store::SnapshotSlot,
     machines::Machine,
+    observer::Observer,
 };
 use crate::{
     storage::{Applied, GroupStore},
@@ -35,6 +36,7 @@ pub(crate) struct StateMachine {
     applied: Option<LogId>,
     membership: StoredMembership,
     snapshot: SnapshotSlot,
+    observer: Observer,
 }
 
 impl StateMachine {
@@ -43,6 +45,7 @@ impl StateMachine {
         machine: Box<dyn Machine>,
         state: &AppliedState,
         snapshot: SnapshotSlot,
+        observer: Observer,
     ) -> Self {
         Self {
             store,
@@ -50,6 +53,7 @@ impl StateMachine {
             applied: state.applied,
             membership: state.membership.clone(),
             snapshot,
+            observer,
         }
     }
 
@@ -81,8 +85,11 @@ impl StateMachine {
         let changes = entries.len() as u64;
         let mut applied = Applied::default();
         let mut replies = Vec::with_capacity(entries.len());
+        let mut spans = Vec::new();
         for entry in entries {
             let (entry, responder) = entry?;
+            let trace = self.observer.trace(&entry.log_id);
+            spans.extend(trace.map(|trace| trace.span("apply")));
             let reply = match entry.payload {
                 EntryPayload::Blank => Reply::Nothing,
                 EntryPayload::Membership(membership) => {
@@ -104,6 +111,7 @@ impl StateMachine {
         // Readers find the rows before anybody hears of them.
         self.save(applied, changes).await?;
         self.machine.publish();
+        drop(spans);
         for (responder, reply) in replies {
             if let Some(responder) = responder {
                 responder.send(reply);

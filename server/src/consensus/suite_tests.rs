@@ -78,9 +78,16 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             )),
             Kind::Catalog => Box::new(CatalogMachine::new(Catalog::default())),
         };
-        let log =
-            LogStore::new(store.clone(), &state, Arc::clone(&snapshot)).expect("nothing to decode");
-        let machine = StateMachine::new(store, machine, &AppliedState::default(), snapshot);
+        let observer = super::observer::Observer::new(crate::peers::Peers::alone());
+        let log = LogStore::new(
+            store.clone(),
+            &state,
+            Arc::clone(&snapshot),
+            observer.clone(),
+        )
+        .expect("nothing to decode");
+        let machine =
+            StateMachine::new(store, machine, &AppliedState::default(), snapshot, observer);
         Ok((
             Guard {
                 _directory: directory,

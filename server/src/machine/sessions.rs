@@ -155,6 +155,10 @@ impl Sessions {
         self.bytes
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
     fn forget_most_idle(&mut self) -> Option<Arc<str>> {
         let (_, id) = self.by_idle.first()?.clone();
         self.remove(&id).map(|(id, _)| id)

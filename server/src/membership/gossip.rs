@@ -27,12 +27,17 @@ use super::{
     delegate::Delegate,
     gate::Gate,
     intake::{Intake, Queue},
-    peers::{Id, Members, Peers as _, Transport},
+    peers::{Id, Members, Peers as _},
     publish,
     seeds::Seeds,
+    transport::Transport,
     view::Board,
 };
-use crate::{machine::catalog::validate_node_name, telemetry::Metrics, types::lock::Locked as _};
+use crate::{
+    machine::catalog::validate_node_name,
+    telemetry::{Metrics, Plane, Traffic},
+    types::lock::Locked as _,
+};
 
 /// Set before everything that is sent, so that nothing else that speaks memberlist's protocol is taken for a node.
 const LABEL: &str = "kelda";
@@ -135,7 +140,7 @@ impl Gossip {
         gate.publish(metadata.clone());
         let gate = Arc::new(gate);
         let (queue, outlet) = Queue::new(Arc::clone(&metrics));
-        let members = listen(&mut config, &gate, &queue).await?;
+        let members = listen(&mut config, &gate, &queue, metrics.traffic(Plane::Gossip)).await?;
         let address = *members.advertise_address();
         let board = Board::new();
         let (claims, claim_outlet) = conflicts::Queue::new();
@@ -300,6 +305,7 @@ async fn listen(
     config: &mut Config,
     gate: &Arc<Gate>,
     queue: &Queue,
+    traffic: Traffic,
 ) -> Result<Members, StartError> {
     let any_port = config.bind.port() == 0;
     let mut tries = if any_port { FREE_PORT_TRIES } else { 1 };
@@ -310,7 +316,7 @@ async fn listen(
             config.bind
         };
         tries -= 1;
-        match open(config, bind, gate, queue).await {
+        match open(config, bind, gate, queue, traffic.clone()).await {
             Err(StartError::InUse(_)) if tries > 0 => {}
             opened => {
                 config.bind = bind;
@@ -333,6 +339,7 @@ async fn open(
     bind: SocketAddr,
     gate: &Arc<Gate>,
     queue: &Queue,
+    traffic: Traffic,
 ) -> Result<Members, StartError> {
     let mut advertise = config.advertise.unwrap_or(bind);
     if advertise.port() == 0 {
@@ -342,7 +349,7 @@ async fn open(
         return Err(StartError::NoAddress(advertise.ip()));
     }
     let name = Id::new(&config.name).map_err(|_| StartError::Name)?;
-    let mut transport = NetTransportOptions::new(name)
+    let mut transport = NetTransportOptions::with_stream_layer_options(name, traffic.clone())
         .with_advertise_address(advertise)
         .with_max_packet_size(config.packet_bytes)
         .with_packet_buffer_size(PACKETS_MAX);
@@ -353,7 +360,7 @@ async fn open(
         own: advertise,
         others: config.others.clone(),
     };
-    let opened = Members::with_delegate(delegate, transport, options(config)).await;
+    let opened = Members::with_delegate(delegate, (transport, traffic), options(config)).await;
     opened.map_err(|error: MemberlistError<Transport, Delegate>| match error {
         MemberlistError::Transport(
             NetTransportError::ListenPacket(address, error)

@@ -21,6 +21,7 @@ mod tcp;
 #[cfg(test)]
 mod tests;
 mod thread;
+mod transport;
 mod view;
 
 use std::{collections::BTreeSet, sync::Arc};

@@ -5,17 +5,14 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use memberlist::{
     Memberlist,
-    net::NetTransport,
     proto::{MaybeResolvedAddress, NodeState},
-    tokio::{TokioRuntime, TokioSocketAddrResolver},
     transport::Node,
 };
 
-use super::{delegate::Delegate, tcp::Tcp};
+use super::{delegate::Delegate, transport::Transport};
 
 /// Names, as memberlist has them. Longer ones do not get past its decoder.
 pub(super) type Id = memberlist::proto::NodeId<64>;
-pub(super) type Transport = NetTransport<Id, TokioSocketAddrResolver, Tcp, TokioRuntime>;
 pub(super) type Members = Memberlist<Transport, Delegate>;
 
 /// A member as memberlist has it.

@@ -21,6 +21,7 @@ use tokio::{
 };
 
 use super::{announcement::ANNOUNCEMENT_BYTES_MAX, gate::NAMES_MAX};
+use crate::telemetry::{Counted, Traffic};
 
 /// Connections that are served at a time; further ones are closed.
 const CONNECTIONS_MAX: usize = 64;
@@ -39,18 +40,19 @@ const CHECKSUMMED: u8 = 13;
 const ENCRYPTED: u8 = 15;
 
 /// See the module.
-pub(super) struct Tcp;
+pub(super) struct Tcp(Traffic);
 
 /// A port that is listened on.
 pub(super) struct Incoming {
     inner: TcpListener,
     address: SocketAddr,
     permits: Arc<Semaphore>,
+    traffic: Traffic,
 }
 
 /// A connection.
 pub(super) struct Stream {
-    reader: Reader<OwnedReadHalf>,
+    reader: Reader<Counted<OwnedReadHalf>>,
     writer: Writer,
     local: SocketAddr,
     peer: SocketAddr,
@@ -66,15 +68,19 @@ pub(super) struct Reader<R> {
 }
 
 /// The half of a connection that is written.
-pub(super) struct Writer(OwnedWriteHalf);
+pub(super) struct Writer(Counted<OwnedWriteHalf>);
 
 impl Stream {
-    fn new(stream: TcpStream, permit: Option<OwnedSemaphorePermit>) -> io::Result<Self> {
+    fn new(
+        stream: TcpStream,
+        traffic: &Traffic,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> io::Result<Self> {
         let (local, peer) = (stream.local_addr()?, stream.peer_addr()?);
         let (reader, writer) = stream.into_split();
         Ok(Self {
-            reader: Reader::new(reader, permit),
-            writer: Writer(writer),
+            reader: Reader::new(traffic.count(reader), permit),
+            writer: Writer(traffic.count(writer)),
             local,
             peer,
         })
@@ -85,14 +91,14 @@ impl StreamLayer for Tcp {
     type Runtime = TokioRuntime;
     type Listener = Incoming;
     type Stream = Stream;
-    type Options = ();
+    type Options = Traffic;
 
-    async fn new((): ()) -> io::Result<Self> {
-        Ok(Self)
+    async fn new(traffic: Traffic) -> io::Result<Self> {
+        Ok(Self(traffic))
     }
 
     async fn connect(&self, address: SocketAddr) -> io::Result<Stream> {
-        Stream::new(TcpStream::connect(address).await?, None)
+        Stream::new(TcpStream::connect(address).await?, &self.0, None)
     }
 
     async fn bind(&self, address: SocketAddr) -> io::Result<Incoming> {
@@ -102,6 +108,7 @@ impl StreamLayer for Tcp {
             inner,
             address,
             permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            traffic: self.0.clone(),
         })
     }
 
@@ -120,7 +127,7 @@ impl Listener for Incoming {
                 continue;
             };
             // One that is gone already is no reason to pause, as memberlist does after an error.
-            if let Ok(stream) = Stream::new(stream, Some(permit)) {
+            if let Ok(stream) = Stream::new(stream, &self.traffic, Some(permit)) {
                 return Ok((stream, peer));
             }
         }
@@ -148,7 +155,7 @@ impl PromisedStream for Stream {
 }
 
 impl Connection for Stream {
-    type Reader = Reader<OwnedReadHalf>;
+    type Reader = Reader<Counted<OwnedReadHalf>>;
     type Writer = Writer;
 
     fn split(self) -> (Self::Reader, Self::Writer) {

@@ -6,6 +6,7 @@
 
 mod answer;
 mod browsers;
+mod bucket;
 mod deadline;
 mod events;
 mod foreign_errors;
@@ -14,9 +15,11 @@ mod keys;
 mod methods;
 mod observe;
 mod observe_events;
+mod peer_caps;
 mod peer_identity;
 mod pool;
 mod protocol;
+mod quota;
 mod receive;
 pub mod reply;
 mod shed;
@@ -31,11 +34,13 @@ pub use events::{Event, Unheard, Validate};
 pub use foreign_errors::{from_decoder, too_large, undecodable};
 pub use keys::Keys;
 pub use methods::{Method, Methods};
+pub use peer_caps::{Cap, Caps, PeerRates};
 pub use peer_identity::{
     AGE_HEADER, BEGAN_HEADER, CLUSTER_HEADER, Caller, FROM_HEADER, JOIN, Known, PROOF_HEADER,
     PeerIdentity, REMOVED, START_HEADER, TO_HEADER, said,
 };
 pub use pool::{Client, Full, Held, Kind, Pool, TURNS_MAX, Taken, Turn};
 pub use protocol::Protocol;
+pub use quota::{Exceeded, Limiter, Usage};
 pub use receive::{ReceiveBody, Received};
 pub use shed::ShedConfig;

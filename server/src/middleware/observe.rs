@@ -2,7 +2,7 @@
 //!
 //! An RPC ends with its response body, not with the response's headers: its status is in the trailers, and a stream
 //! lives in its body. A body that is dropped before its end was given up by the client, which counts as CANCELLED.
-//! The span exists only where debug logging or a tracer wants it; there is never a span per record.
+//! There is never a span per record.
 
 use std::{
     pin::Pin,
@@ -15,13 +15,22 @@ use http::{HeaderMap, Request, Response};
 use pin_project_lite::pin_project;
 use tower::Service;
 use tower_layer::Layer;
-use tracing::Span;
 
 use super::{
     Method, Methods,
     guarded::{Guard, GuardedBody},
 };
-use crate::telemetry::{Metrics, trace_context};
+use crate::telemetry::{Metrics, Span, SpanKind, Trace, trace_context};
+
+/// Codes that make the span of a server an error, by the semantic conventions for gRPC.
+const SERVER_FAULTS: [&str; 6] = [
+    "UNKNOWN",
+    "DEADLINE_EXCEEDED",
+    "UNIMPLEMENTED",
+    "INTERNAL",
+    "UNAVAILABLE",
+    "DATA_LOSS",
+];
 
 /// Makes [`Observe`].
 #[derive(Clone, Debug)]
@@ -44,18 +53,17 @@ pub struct Call {
     began: Instant,
     code: Option<&'static str>,
     span: Span,
+    /// Where the spans of its work go.
+    trace: Trace,
+    log: tracing::Span,
 }
 
 impl Call {
     fn begin(layer: &ObserveLayer, path: &str, headers: &HeaderMap) -> Self {
         let method = layer.methods.get(path).clone();
-        let span = tracing::debug_span!(
-            "rpc",
-            rpc.method = &*method.name,
-            rpc.response.status_code = tracing::field::Empty,
-            trace_id = tracing::field::Empty,
-        );
-        trace_context::adopt_parent(&span, headers);
+        let traceparent = trace_context::from_headers(headers);
+        let (span, trace) = begin_span(layer.metrics.trace_root(), &method, traceparent);
+        let log = trace_context::log_span(&method.name, &trace, traceparent);
         layer.metrics.rpc().began();
         if method.streaming {
             layer.metrics.rpc().opened(&method.name);
@@ -66,6 +74,8 @@ impl Call {
             began: Instant::now(),
             code: None,
             span,
+            trace,
+            log,
         }
     }
 
@@ -79,7 +89,7 @@ impl Call {
 
 impl Guard for Call {
     fn run<T>(&mut self, make: impl FnOnce() -> T) -> T {
-        self.span.in_scope(make)
+        self.log.in_scope(|| self.trace.scope(make))
     }
 
     fn trailers(&mut self, trailers: &mut HeaderMap) {
@@ -95,13 +105,39 @@ impl Guard for Call {
 impl Drop for Call {
     fn drop(&mut self) {
         let code = self.code.unwrap_or("CANCELLED");
-        self.span.record("rpc.response.status_code", code);
+        if code != "OK" {
+            self.run(|| tracing::debug!(code, "call failed"));
+        }
+        let span = std::mem::take(&mut self.span).with("rpc.response.status_code", code);
+        if SERVER_FAULTS.contains(&code) {
+            span.with("error.type", code).fail(&code);
+        }
         if self.method.streaming {
             self.metrics.rpc().closed(&self.method.name);
         }
         let elapsed = self.began.elapsed();
         self.metrics.rpc().ended(&self.method.name, code, elapsed);
     }
+}
+
+/// The span of a call, and where the spans of its work go.
+fn begin_span(root: &Trace, method: &Method, traceparent: Option<&[u8]>) -> (Span, Trace) {
+    let caller = traceparent.and_then(|it| root.adopt(it));
+    let parent = match &caller {
+        Some(caller) => caller,
+        // Probes and other nodes begin no traces, or an idle cluster would.
+        None if !method.name.starts_with("kelda.v1.") => return Default::default(),
+        // It may last for days, so each of its messages begins one.
+        None if method.streaming => return (Span::default(), root.clone()),
+        None => root,
+    };
+    let span = parent
+        .span_of(SpanKind::Server, "call")
+        .named(&method.name)
+        .with("rpc.system.name", "grpc")
+        .with_text("rpc.method", &method.name);
+    let trace = span.trace();
+    (span, trace)
 }
 
 /// Name of a code that is sent as a number.
@@ -151,8 +187,8 @@ where
     }
 
     fn call(&mut self, request: Request<Q>) -> Self::Future {
-        let call = Call::begin(&self.layer, request.uri().path(), request.headers());
-        let inner = call.span.in_scope(|| self.inner.call(request));
+        let mut call = Call::begin(&self.layer, request.uri().path(), request.headers());
+        let inner = call.run(|| self.inner.call(request));
         ObserveFuture {
             inner,
             call: Some(call),
@@ -177,10 +213,8 @@ where
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let response = {
-            let _entered = this.call.as_ref().map(|call| call.span.enter());
-            ready!(this.inner.poll(cx))?
-        };
+        let call = this.call.as_mut().expect("it is not polled after its end");
+        let response = ready!(call.run(|| this.inner.poll(cx)))?;
         let mut call = this.call.take();
         if let Some(call) = &mut call {
             call.read_status(response.headers());

@@ -6,13 +6,21 @@
 //!
 //! Who waits for something in a line with others first takes a [`Turn`], so that the line is never full of one client.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use http::Extensions;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::{
+    telemetry::{Budget, Metrics},
+    types::quota::site,
+};
 
 /// Part of a pool that is only for addresses that hold little.
 const RESERVED_PART: usize = 8;
@@ -83,15 +91,27 @@ pub struct Turn {
 pub struct Client {
     connection: Held,
     address: Arc<Held>,
+    ip: Option<IpAddr>,
 }
 
 impl Client {
     /// A connection from an address.
-    pub fn new(address: Arc<Held>) -> Self {
+    pub fn new(ip: IpAddr, address: Arc<Held>) -> Self {
         Self {
             connection: Held::default(),
             address,
+            ip: Some(ip),
         }
+    }
+
+    /// Its address, as far as that tells parties apart; `None` for calls that came by no connection.
+    pub fn site(&self) -> Option<IpAddr> {
+        self.ip.map(site)
+    }
+
+    /// Whether it connects from a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        self.ip.is_some_and(|ip| ip.to_canonical().is_loopback())
     }
 
     /// Whether it is from the address that holds this.
@@ -154,8 +174,14 @@ impl Pool {
         Ok(taken)
     }
 
+    /// Shows a pool of bytes in the metrics.
+    pub(super) fn observed(self: Arc<Self>, budget: Budget, metrics: &Metrics) -> Arc<Self> {
+        let pool = Arc::clone(&self);
+        budget.observe(metrics.instruments(), self.size, move || pool.taken());
+        self
+    }
+
     /// How many are taken.
-    #[cfg(test)]
     pub(super) fn taken(&self) -> usize {
         self.taken.load(Relaxed)
     }
@@ -261,7 +287,7 @@ mod tests {
     use super::*;
 
     fn clients(count: usize, address: &Arc<Held>) -> Vec<Arc<Client>> {
-        let client = || Arc::new(Client::new(Arc::clone(address)));
+        let client = || Arc::new(Client::new([127, 0, 0, 1].into(), Arc::clone(address)));
         std::iter::repeat_with(client).take(count).collect()
     }
 

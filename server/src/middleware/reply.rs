@@ -114,8 +114,8 @@ impl Reply {
 
     /// Says what there is too much of (`google.rpc.QuotaFailure`).
     #[must_use]
-    pub fn with_quota(mut self, subject: &'static str) -> Self {
-        self.quota = Some(subject.to_owned());
+    pub fn with_quota(mut self, subject: impl Into<String>) -> Self {
+        self.quota = Some(subject.into());
         self
     }
 

@@ -8,13 +8,15 @@ use tower::ServiceBuilder;
 use tower_http::cors::{self, Cors, CorsLayer};
 
 use super::{
-    BrowserConfig, DeadlineConfig, Methods, ShedConfig,
+    BrowserConfig, DeadlineConfig, Limiter, Methods, PeerRates, ShedConfig,
     answer::{AnswerLayer, LimitAnswers},
     deadline::{DeadlineLayer, EnforceDeadline},
     foreign_errors::{ForeignErrors, ForeignErrorsLayer},
     observe::{Observe, ObserveLayer},
     observe_events::{ObserveEvents, ObserveEventsLayer},
+    peer_caps::{CapPeers, PeerCapsLayer},
     peer_identity::{IdentifyPeer, PeerIdentity, PeerIdentityLayer},
+    quota::{LimitRate, QuotaLayer},
     receive::{LimitReceived, ReceiveLayer},
     shed::{ShedLayer, ShedLoad},
     shed_events::{ShedEvents, ShedEventsLayer},
@@ -55,7 +57,7 @@ impl Default for ClientConfig {
 
 /// A service in the client stack.
 pub type Client<S> =
-    Observe<EnforceDeadline<ShedLoad<LimitReceived<LimitAnswers<ForeignErrors<S>>>>>>;
+    Observe<EnforceDeadline<LimitRate<ShedLoad<LimitReceived<LimitAnswers<ForeignErrors<S>>>>>>>;
 
 /// A service in the client stack as browsers reach it.
 pub type Web<S> = LimitAnswers<Cors<GrpcWebService<Client<S>>>>;
@@ -69,6 +71,7 @@ pub struct ClientStack {
     methods: Arc<Methods>,
     observe: ObserveLayer,
     deadline: DeadlineLayer,
+    quota: QuotaLayer,
     shed: ShedLayer,
     receive: ReceiveLayer,
     answer: AnswerLayer,
@@ -77,7 +80,12 @@ pub struct ClientStack {
 impl ClientStack {
     /// Makes the stack of a node. All its services belong in the one that is made here, or each would have limits of
     /// its own.
-    pub fn new(methods: Methods, metrics: Arc<Metrics>, config: ClientConfig) -> Self {
+    pub fn new(
+        methods: Methods,
+        metrics: Arc<Metrics>,
+        limiter: Arc<Limiter>,
+        config: ClientConfig,
+    ) -> Self {
         let methods = Arc::new(methods);
         Self {
             observe: ObserveLayer {
@@ -88,9 +96,14 @@ impl ClientStack {
                 methods: Arc::clone(&methods),
                 config: config.deadline,
             },
+            quota: QuotaLayer::new(Arc::clone(&methods), Arc::clone(&metrics), limiter),
             shed: ShedLayer::new(Arc::clone(&methods), Arc::clone(&metrics), config.shed),
-            receive: ReceiveLayer::new(Arc::clone(&methods), metrics, config.receive_bytes_max),
-            answer: AnswerLayer::new(config.answer_bytes_max),
+            receive: ReceiveLayer::new(
+                Arc::clone(&methods),
+                Arc::clone(&metrics),
+                config.receive_bytes_max,
+            ),
+            answer: AnswerLayer::new(metrics, config.answer_bytes_max),
             methods,
         }
     }
@@ -107,6 +120,8 @@ impl ClientStack {
             .layer(&self.observe)
             // Outside of the permits: a call that has run out of time must give its permit back.
             .layer(&self.deadline)
+            // Before the permits: a client over its quota takes none from others.
+            .layer(&self.quota)
             // Before any work, and before the request is read.
             .layer(&self.shed)
             // Behind the permits, which bound what it leaves uncounted.
@@ -138,19 +153,26 @@ impl ClientStack {
 }
 
 /// A service in the stack of nodes.
-pub type Peer<S> = Observe<IdentifyPeer<S>>;
+pub type Peer<S> = Observe<IdentifyPeer<CapPeers<S>>>;
 
 /// The stack around what nodes ask each other. It sheds nothing: a shed heartbeat is an election.
 #[derive(Clone, Debug)]
 pub struct PeerStack {
     observe: ObserveLayer,
     identity: PeerIdentityLayer,
+    caps: PeerCapsLayer,
 }
 
 impl PeerStack {
     /// Makes the stack of a node.
-    pub fn new(methods: Methods, metrics: Arc<Metrics>, identity: PeerIdentity) -> Self {
+    pub fn new(
+        methods: Methods,
+        metrics: Arc<Metrics>,
+        identity: PeerIdentity,
+        bulk: PeerRates,
+    ) -> Self {
         Self {
+            caps: PeerCapsLayer::new(bulk, Arc::clone(&metrics)),
             observe: ObserveLayer {
                 methods: Arc::new(methods),
                 metrics,
@@ -166,6 +188,8 @@ impl PeerStack {
             .layer(&self.observe)
             // Before the request is read: strangers have nothing to say here.
             .layer(&self.identity)
+            // After the identity, which says whose caps they are.
+            .layer(&self.caps)
             .service(service)
     }
 }

@@ -29,6 +29,7 @@ pub(super) async fn begin(
         metadata,
         background,
         pulse,
+        ..
     } = threads;
     let mut tasks = JoinSet::new();
     let gossip = gossip.clone().follow(identity.node, book.subscribe());

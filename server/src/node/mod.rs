@@ -2,6 +2,7 @@
 
 mod addresses;
 mod bootstrap;
+mod error;
 mod following;
 mod gossip;
 mod identity;
@@ -9,7 +10,6 @@ mod reach;
 mod standing;
 
 use std::{
-    io,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -20,16 +20,16 @@ use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
     broker::{self, Broker},
-    config::{self, Config},
-    consensus::{CatalogGroup, Groups, OpenError},
+    config::Config,
+    consensus::{CatalogGroup, Groups},
     machine::protocol::PROTOCOL,
-    membership,
     middleware::PeerIdentity,
     peers::{AddressBook, Peers, Roll},
     rpc,
     storage::{self, Hooks, Marker, Storage},
-    telemetry::{Metrics, Thread, clock},
+    telemetry::{Heap, Metrics, Thread, clock, otlp::Export},
 };
+pub use error::StartError;
 use gossip::Gossip;
 use identity::Identity;
 pub use standing::Disowned;
@@ -37,84 +37,6 @@ use standing::Standing;
 
 /// Version of this software.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// Why a node did not start. Each is one line that names the flag to change.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The configuration.
-    #[error(transparent)]
-    Config(#[from] config::Error),
-    /// The port.
-    #[error(transparent)]
-    Bind(#[from] rpc::BindError),
-    /// Gossip.
-    #[error(transparent)]
-    Gossip(#[from] membership::StartError),
-    /// The threads that serve.
-    #[error(transparent)]
-    Serve(#[from] rpc::StartError),
-    /// Threads for the background.
-    #[error("cannot start a thread: {0}: raise the resource limits of this process")]
-    Thread(io::Error),
-    /// The data directory.
-    #[error(transparent)]
-    Storage(#[from] storage::OpenError),
-    /// The data directory is another node's.
-    #[error(
-        "data directory {path} belongs to node {owner}: use --node-id {owner} or another --data-dir"
-    )]
-    OtherNode {
-        /// The directory.
-        path: String,
-        /// Whose it is.
-        owner: String,
-    },
-    /// The data directory is another cluster's.
-    #[error(
-        "data directory {path} belongs to cluster {cluster}: use another --data-dir or leave out --cluster-id"
-    )]
-    OtherCluster {
-        /// The directory.
-        path: String,
-        /// Which cluster's.
-        cluster: String,
-    },
-    /// The data directory does not say whose its data are.
-    #[error(
-        "data directory {path} has data but no file kelda.marker: restore that file, or use another --data-dir"
-    )]
-    NoMarker {
-        /// The directory.
-        path: String,
-    },
-    /// The data directory was found to be of the past, or its node to be another.
-    #[error("{0}")]
-    Retired(String),
-    /// The others do not take the node for the one that it says it is.
-    #[error(transparent)]
-    Disowned(#[from] Disowned),
-    /// A group.
-    #[error("{0}")]
-    Group(OpenError),
-    /// What this node has stored of the catalog.
-    #[error("the catalog of this node is damaged ({0}): {advice}", advice = storage::RECOVERY)]
-    CatalogDamaged(OpenError),
-    /// The catalog.
-    #[error("the catalog did not accept this node: {0}")]
-    Catalog(String),
-    /// The cluster does not want the node.
-    #[error("the cluster did not accept this node: {0}")]
-    Refused(String),
-}
-
-impl From<OpenError> for StartError {
-    fn from(error: OpenError) -> Self {
-        match error.damage() {
-            Some(_) => Self::CatalogDamaged(error),
-            None => Self::Group(error),
-        }
-    }
-}
 
 /// A running node.
 pub struct Node {
@@ -129,12 +51,17 @@ pub struct Node {
     cluster_id: String,
     disowned: watch::Receiver<Option<Disowned>>,
     /// Last, for the tasks on them.
-    _threads: Threads,
+    threads: Threads,
 }
 
 impl Node {
     /// Starts a node on the current runtime, which from then on carries its groups, and answers once it serves.
     pub async fn start(config: Config) -> Result<Self, StartError> {
+        Self::start_with(config, Heap::default()).await
+    }
+
+    /// As [`Node::start`], for a program whose allocator has statistics.
+    pub async fn start_with(config: Config, heap: Heap) -> Result<Self, StartError> {
         config.validate()?;
         let start_time_ms = clock::now_ms();
         // The port first: a second broker by mistake must not touch any data.
@@ -145,8 +72,9 @@ impl Node {
             None => None,
         };
         let marker = identity::claim(&config)?;
-        let metrics = Metrics::new(VERSION);
-        let threads = Threads::start()?;
+        let threads = Threads::start(&config)?;
+        let metrics = Metrics::with(VERSION, config.metrics_topics_max, threads.export.as_ref());
+        heap.register(metrics.instruments());
         let roll = Roll::new(gossip::start_number()?);
         let storage = open_storage(&config, &metrics, &roll).await?;
         standing::begin(&config, &storage).await;
@@ -172,6 +100,7 @@ impl Node {
                     this,
                     gossip: gossip.clone(),
                     metrics,
+                    heap,
                     storage: storage.clone(),
                     roll,
                     others,
@@ -179,7 +108,7 @@ impl Node {
                     start_time_ms,
                     threads,
                 };
-                let started = start.run().await;
+                let started = Box::pin(start.run()).await;
                 if started.is_err() {
                     gossip.leave().await;
                 }
@@ -257,6 +186,9 @@ impl Node {
         if let Err(error) = self.storage.close().await {
             tracing::error!(%error, "storage did not close cleanly");
         }
+        if let Some(export) = self.threads.export.take() {
+            export.end().await;
+        }
     }
 }
 
@@ -269,6 +201,7 @@ struct Start {
     this: RegisterNode,
     gossip: Gossip,
     metrics: Arc<Metrics>,
+    heap: Heap,
     storage: Storage,
     roll: Roll,
     others: watch::Sender<Option<String>>,
@@ -282,15 +215,18 @@ struct Threads {
     metadata: Thread,
     background: Thread,
     pulse: Thread,
+    export: Option<Export>,
 }
 
 impl Threads {
-    fn start() -> Result<Self, StartError> {
+    fn start(config: &Config) -> Result<Self, StartError> {
+        let export = |settings| Export::start(&settings, &config.node_id, VERSION);
         let start = |name| Thread::start(name).map_err(StartError::Thread);
         Ok(Self {
             metadata: start("metadata")?,
             background: start("background")?,
             pulse: start("pulse")?,
+            export: config.otlp()?.map(export).transpose()?,
         })
     }
 }
@@ -380,7 +316,13 @@ impl Start {
             others: self.others.clone(),
         };
         let metrics = Arc::clone(&self.metrics);
-        Ok(rpc::Server::start_peers(listener, api, identity, metrics)?)
+        Ok(rpc::Server::start_peers(
+            listener,
+            api,
+            identity,
+            self.config.peer_rates(),
+            metrics,
+        )?)
     }
 
     async fn serve_clients(
@@ -416,6 +358,7 @@ impl Start {
         let options = rpc::Options {
             workers: config.worker_count(),
             connections_max: config.connections_max,
+            profiling: config.profiling.then_some(self.heap),
             stack: config.client_stack(),
             ..rpc::Options::default()
         };
@@ -433,7 +376,7 @@ impl Start {
                 stop_timeout: config.stop_timeout,
                 cluster_id,
                 disowned: self.disowned.subscribe(),
-                _threads: self.threads,
+                threads: self.threads,
             }),
             Err(error) => {
                 drop(following);
@@ -477,7 +420,9 @@ async fn open_storage(
         notes: Arc::new(move || noting.notes()),
         on_commit: Arc::new(move |commit| {
             aging.set_age(commit.age);
-            metrics.storage_committed(commit.entries, commit.bytes, commit.duration);
+            let log = metrics.log();
+            log.committed(commit.entries, commit.bytes, commit.duration);
+            log.synced(commit.sync_duration);
         }),
         ..Hooks::default()
     };

@@ -57,6 +57,16 @@ impl Clocks {
         told.nodes.values().any(|(at, _)| at.elapsed() < COUNTS)
     }
 
+    /// How many milliseconds the clocks of other nodes are ahead of this machine's, less the time that a message travels.
+    pub fn skews_ms(&self) -> Vec<(NodeId, i64)> {
+        let told = self.0.locked();
+        let own = clock::now_ms().saturating_sub(told.elapsed_ms());
+        let nodes = told.nodes.iter();
+        let fresh = nodes.filter(|(_, (at, _))| at.elapsed() < COUNTS);
+        let skews = fresh.map(|(node, (_, ahead))| (*node, ahead.saturating_sub(own)));
+        skews.collect()
+    }
+
     fn correct(&self, own_ms: i64) -> i64 {
         let mut told = self.0.locked();
         let elapsed = told.elapsed_ms();

@@ -8,7 +8,7 @@ use tonic::{Request, Status, metadata::AsciiMetadataValue, service::Interceptor}
 use super::Roll;
 use crate::{
     middleware::{CLUSTER_HEADER, FROM_HEADER, JOIN, Keys, PROOF_HEADER, TO_HEADER, said},
-    telemetry::Metrics,
+    telemetry::{Metrics, Plane, Trace, Traffic, trace_context::TRACEPARENT},
     types::NodeId,
 };
 
@@ -65,6 +65,10 @@ impl Credentials {
         }
     }
 
+    pub(super) fn traffic(&self) -> Traffic {
+        self.metrics.traffic(Plane::Peer)
+    }
+
     pub(super) fn count_sent(&self) {
         self.metrics.peer_message_sent();
     }
@@ -79,6 +83,9 @@ impl Interceptor for Credentials {
         headers.insert(FROM_HEADER, self.from.clone());
         headers.insert(TO_HEADER, self.to.clone());
         self.roll.claim().write(headers);
+        if let Some(Ok(parent)) = Trace::current().traceparent().map(|it| it.parse()) {
+            headers.insert(TRACEPARENT, parent);
+        }
         self.count_sent();
         self.proof.call(request)
     }

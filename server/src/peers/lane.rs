@@ -13,7 +13,9 @@ use tonic::{
     Code, Status, Streaming, metadata::MetadataMap, service::interceptor::InterceptedService,
 };
 
-use super::{AddressBook, Asides, Claim, Credentials, Lane, PeerError, Presence, client, endpoint};
+use super::{
+    AddressBook, Asides, Claim, Credentials, Lane, PeerError, Presence, client, connector, endpoint,
+};
 use crate::{middleware::REMOVED, types::NodeId};
 
 /// Messages that may wait for the stream. Groups have one append and few votes under way each.
@@ -124,7 +126,8 @@ impl Stream {
         let address = self.book.borrow().peer_address(self.to).map(str::to_owned);
         let address = address.ok_or(PeerError::NoAddress(self.to))?;
         let endpoint = endpoint(&address).map_err(unreachable)?;
-        let channel = endpoint.connect().await;
+        let connector = connector(self.credentials.traffic());
+        let channel = endpoint.connect_with_connector(connector).await;
         let channel = channel.map_err(|error| unreachable(error.to_string()))?;
         let channel = InterceptedService::new(channel, self.credentials.clone());
         let (requests, stream) = mpsc::channel(STREAM_QUEUE);

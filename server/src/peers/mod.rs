@@ -6,6 +6,7 @@
 mod address_book;
 mod asides;
 mod clocks;
+mod connect;
 mod credentials;
 mod lane;
 mod links;
@@ -26,11 +27,7 @@ use tokio::{
     runtime::Handle,
     sync::{oneshot, watch},
 };
-use tonic::{
-    ConnectError, Status,
-    service::interceptor::InterceptedService,
-    transport::{Channel, Endpoint},
-};
+use tonic::{ConnectError, Status, service::interceptor::InterceptedService, transport::Channel};
 
 pub use address_book::AddressBook;
 pub use asides::Asides;
@@ -44,15 +41,12 @@ pub use room::Rooms;
 
 use crate::{
     middleware::Keys,
-    telemetry::Metrics,
+    telemetry::{Metrics, Plane, Traffic},
     types::{NodeId, lock::Locked as _},
 };
+use connect::{connector, endpoint};
 use lane::LaneSender;
 
-/// How long a connection may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a busy connection is checked, and how long the other side may take to answer.
-const KEEPALIVE: Duration = Duration::from_secs(3);
 /// Most bytes of a message between nodes: a request of a client, and what goes around it.
 pub const MESSAGE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 
@@ -286,6 +280,11 @@ impl Peers {
         self.shared.metrics.peer_message_sent();
     }
 
+    /// The metrics of this node.
+    pub fn metrics(&self) -> &Metrics {
+        &self.shared.metrics
+    }
+
     /// Which nodes lack room on their disks.
     pub fn rooms(&self) -> &Rooms {
         &self.shared.asides.rooms
@@ -318,7 +317,7 @@ impl Peers {
         // On the node's runtime, whichever worker calls first: connections outlive calls.
         let endpoint = endpoint.executor(credentials::On(runtime));
         Ok(InterceptedService::new(
-            endpoint.connect_lazy(),
+            endpoint.connect_with_connector_lazy(connector(self.metrics().traffic(Plane::Peer))),
             self.credentials(to),
         ))
     }
@@ -379,20 +378,7 @@ pub fn client(channel: PeerChannel) -> PeerClient {
 /// # Errors
 /// If the address makes no sense.
 pub fn stranger(address: &str, keys: &Keys) -> Result<PeerServiceClient<StrangerChannel>, String> {
-    let channel = endpoint(address)?.connect_lazy();
+    let channel = endpoint(address)?.connect_with_connector_lazy(connector(Traffic::default()));
     let channel = InterceptedService::new(channel, Proof::to_join(keys));
     Ok(PeerServiceClient::new(channel))
-}
-
-/// Large windows and frames, as measured for clients.
-fn endpoint(address: &str) -> Result<Endpoint, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|_| format!("{address} is not an address"))?;
-    Ok(endpoint
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
-        .initial_stream_window_size(4 << 20)
-        .initial_connection_window_size(16 << 20)
-        .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE))
 }

@@ -2,11 +2,12 @@
 
 use futures::stream::BoxStream;
 use kelda_proto::v1::{
-    DrainNodeRequest, DrainNodeResponse, GetAssignmentPlanRequest, GetAssignmentPlanResponse,
-    GetStatusRequest, GetStatusResponse, ListNodesRequest, ListNodesResponse, RebalanceRequest,
-    RebalanceResponse, RemoveNodeRequest, RemoveNodeResponse, TransferLeadershipRequest,
-    TransferLeadershipResponse, WatchClusterRequest, WatchClusterResponse,
-    cluster_service_server::ClusterService,
+    DeleteQuotaRequest, DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse,
+    GetAssignmentPlanRequest, GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse,
+    ListNodesRequest, ListNodesResponse, ListQuotasRequest, ListQuotasResponse, RebalanceRequest,
+    RebalanceResponse, RemoveNodeRequest, RemoveNodeResponse, SetQuotaRequest, SetQuotaResponse,
+    TransferLeadershipRequest, TransferLeadershipResponse, WatchClusterRequest,
+    WatchClusterResponse, cluster_service_server::ClusterService,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
@@ -101,6 +102,34 @@ impl ClusterService for Cluster {
             .broker
             .transfer(&topic, topic_id, partition, NodeId(node_id));
         answer(transferred.await.map(|()| TransferLeadershipResponse {}))
+    }
+
+    async fn set_quota(
+        &self,
+        request: Request<SetQuotaRequest>,
+    ) -> Result<Response<SetQuotaResponse>, Status> {
+        let quota = request.into_inner().quota.unwrap_or_default();
+        let set = self.broker.set_quota(&quota).await;
+        answer(set.map(|()| SetQuotaResponse {}))
+    }
+
+    async fn delete_quota(
+        &self,
+        request: Request<DeleteQuotaRequest>,
+    ) -> Result<Response<DeleteQuotaResponse>, Status> {
+        let key = request.into_inner().key.unwrap_or_default();
+        let deleted = self.broker.delete_quota(&key).await;
+        answer(deleted.map(|()| DeleteQuotaResponse {}))
+    }
+
+    async fn list_quotas(
+        &self,
+        request: Request<ListQuotasRequest>,
+    ) -> Result<Response<ListQuotasResponse>, Status> {
+        let count = self.broker.catalog().quotas().count();
+        let list = List::of(&request, count).await;
+        let quotas = self.broker.quotas();
+        list.made(Ok(ListQuotasResponse { quotas }))
     }
 
     type WatchClusterStream = BoxStream<'static, Result<WatchClusterResponse, Status>>;

@@ -4,7 +4,7 @@
 
 use std::{
     collections::HashMap,
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -14,7 +14,10 @@ use std::{
 
 use tokio::{sync::Notify, time::Instant};
 
-use crate::middleware::{Client, Full, Held, Kind, Pool, Taken};
+use crate::{
+    middleware::{Client, Full, Held, Kind, Pool, Taken},
+    types::quota::site,
+};
 
 /// Of this many connections one is closed at a time, at least: to look for them costs as much as there are.
 const CLOSED_PART: usize = 64;
@@ -76,7 +79,7 @@ impl Connections {
     /// Takes one in, if need be for others that are idle.
     pub(super) async fn admit(&mut self, address: IpAddr) -> Result<Arc<Connection>, Full> {
         let held = self.held_by(address);
-        let client = Arc::new(Client::new(Arc::clone(&held)));
+        let client = Arc::new(Client::new(address, Arc::clone(&held)));
         let mut permit = self.permits.take(&client, 1);
         // An address that has its share makes room among its own.
         let own = |full: &Full| (full.whose == "address").then_some(&held);
@@ -134,17 +137,6 @@ impl Connections {
         let held = Arc::default();
         self.addresses.insert(address, Arc::downgrade(&held));
         held
-    }
-}
-
-/// What one party can be taken to have: an IPv4 address, or an IPv6 network of 64 bits.
-fn site(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => {
-            let network = address.to_bits() >> 64 << 64;
-            IpAddr::V6(Ipv6Addr::from_bits(network))
-        }
-        address => address,
     }
 }
 

@@ -13,9 +13,12 @@ use futures::{
     future::BoxFuture,
     stream::{Empty, empty},
 };
-use kelda_proto::v1::{
-    ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse, GetRecordRequest,
-    GetRecordResponse,
+use kelda_proto::{
+    limits::TOPIC_NAME_BYTES_MAX,
+    v1::{
+        ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse, GetRecordRequest,
+        GetRecordResponse,
+    },
 };
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -36,9 +39,10 @@ use super::{
     status::{status, unimplemented},
 };
 use crate::{
-    broker::{Broker, Error, Fetch, Fetched, Start},
+    broker::{Broker, Cost, Error, Fetch, Fetched, Start},
     middleware::{Answer, Client, Pool, ReceiveBody},
     storage::Damage,
+    telemetry::Trace,
     types::{PartitionNumber, TopicId},
 };
 
@@ -218,18 +222,30 @@ impl Consume {
         format: Format,
         answer: &Answer,
     ) -> Result<(Fetched, Outgoing), Error> {
+        self.broker.admit(&call.topic, Cost::FirstRead)?;
+        let portion = self.broker.portion(&call.topic);
+        call.bytes_max = call.bytes_max.min(portion.bytes as usize);
+        // The name may be of any length here.
+        let is_name = call.topic.len() <= TOPIC_NAME_BYTES_MAX;
+        let topic = if is_name { &call.topic } else { "" };
+        let span = Trace::current()
+            .messaging("receive", topic)
+            .with_text("messaging.destination.partition.id", &call.partition);
+        let trace = span.trace();
         loop {
             let fetched = tokio::select! {
-                fetched = self.broker.fetch(&call, answer) => fetched?,
+                fetched = trace.clone().within(self.broker.fetch(&call, answer)) => fetched?,
                 // A long poll must not hold up the stop. A fetch that is dropped has changed nothing.
                 () = self.stopping.cancelled() => return Err(Error::NotReady),
             };
+            let _delivering = trace.span("deliver");
             let wanted = Wanted {
                 format,
                 from: fetched.from,
                 field: FETCHED_RECORDS,
                 bytes_max: fetched.room.limit(call.bytes_max),
                 in_all: 0,
+                records_max: portion.records,
             };
             let outgoing = outgoing(&fetched.batches, wanted, &self.broker).await;
             let outgoing = outgoing.and_then(|mut messages| messages.pop());
@@ -239,6 +255,9 @@ impl Consume {
                 damage: Damage::Changed,
             })?;
             if answer.keep(&fetched.room, outgoing.bytes()) {
+                let allowed = self.broker.deliver(&call.topic, outgoing.amount);
+                allowed.map_err(|exceeded| self.broker.refusal(exceeded))?;
+                drop(span.with_number("messaging.batch.message_count", outgoing.amount.records));
                 return Ok((fetched, outgoing));
             }
             // It has waited as long as its client wants, and there is something to tell.

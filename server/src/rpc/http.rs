@@ -66,12 +66,15 @@ impl MetricsPage {
 }
 
 /// All pages.
-pub(super) fn router(pages: Pages) -> Router {
+pub(super) fn router(pages: Pages, profiles: Router<Pages>) -> Router {
     Router::new()
         .route("/health", get(health))
+        .route("/health/live", get(live))
+        .route("/health/ready", get(health))
         .route("/cluster/status", get(cluster_status))
         .route("/admin/assignment-plan", get(assignment_plan))
         .route("/metrics", get(metrics))
+        .merge(profiles)
         .fallback(not_found)
         .method_not_allowed_fallback(not_allowed)
         .with_state(pages)
@@ -84,6 +87,11 @@ async fn health(State(pages): State<Pages>) -> impl IntoResponse {
         let status = json!({ "status": "not_serving" });
         (StatusCode::SERVICE_UNAVAILABLE, Json(status))
     }
+}
+
+/// A worker answers, so the process works. A node that has lost the others lives: a restart would not help it.
+async fn live() -> impl IntoResponse {
+    Json(json!({ "status": "live" }))
 }
 
 async fn metrics(State(pages): State<Pages>) -> impl IntoResponse {

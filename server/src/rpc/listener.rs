@@ -8,7 +8,7 @@ use tokio::{
 };
 
 use super::connections::{Connection, Connections};
-use crate::telemetry::{Metrics, Shed};
+use crate::telemetry::{Metrics, Plane, Shed, Traffic};
 
 /// Why a port cannot be listened on.
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +48,7 @@ pub enum BindError {
 pub(super) struct Accepted {
     pub(super) stream: std::net::TcpStream,
     pub(super) connection: Arc<Connection>,
+    pub(super) traffic: Traffic,
 }
 
 /// A port that is listened on. Taken before anything else is started, so that a port in use is found first.
@@ -95,6 +96,7 @@ pub(super) async fn accept(
     workers: Vec<mpsc::Sender<Accepted>>,
     mut connections: Connections,
     metrics: Arc<Metrics>,
+    plane: Plane,
 ) {
     for worker in workers.iter().cycle() {
         let (stream, address) = next(&listener, &mut connections).await;
@@ -109,8 +111,14 @@ pub(super) async fn accept(
         let stream = stream.set_nodelay(true).and_then(|()| stream.into_std());
         match stream {
             Ok(stream) => {
+                let traffic = metrics.traffic(plane);
+                let accepted = Accepted {
+                    stream,
+                    connection,
+                    traffic,
+                };
                 // A worker that is gone is one that has stopped, and then this is about to be dropped.
-                let _ = worker.send(Accepted { stream, connection }).await;
+                let _ = worker.send(accepted).await;
             }
             Err(error) => tracing::debug!(%error, "connection was lost while it was accepted"),
         }

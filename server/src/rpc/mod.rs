@@ -19,6 +19,7 @@ mod peer;
 mod produce;
 mod produce_messages;
 mod produce_stream;
+mod profiles;
 mod records;
 mod reflection;
 mod routes;

@@ -12,7 +12,9 @@ use kelda_proto::internal::v1::{
     forward_response::{Outcome, outcome},
     introduce_response,
     peer_service_server::{PeerService, PeerServiceServer},
+    raft_request,
 };
+use prost::Message;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +27,7 @@ use super::{
 use crate::{
     broker::{Broker, Error},
     consensus::Groups,
-    middleware::{Caller, Client},
+    middleware::{Caller, Cap, Caps, Client},
     peers::{Claim, Doubt, MESSAGE_BYTES_MAX, Presence},
     types::{GroupId, NodeId},
 };
@@ -72,8 +74,10 @@ impl PeerApi {
         self.broker.get().ok_or_else(|| status(&Error::NotReady))
     }
 
-    /// The broker for a call that decompresses batches.
-    fn broker_for<T>(&self, request: &Request<T>) -> Result<Broker, Status> {
+    /// The broker for a forwarded call, once the caller's cap allows it.
+    async fn broker_for<T: Message>(&self, request: &Request<T>) -> Result<Broker, Status> {
+        let caps: Arc<Caps> = of_caller(request)?;
+        caps.bulk.pace(request.get_ref().encoded_len()).await;
         let client = Client::of(request.extensions());
         Ok(self.broker()?.for_client(client))
     }
@@ -89,8 +93,12 @@ impl PeerApi {
 
 /// The node that calls; the stack has let nobody else in.
 fn caller<T>(request: &Request<T>) -> Result<NodeId, Status> {
-    let caller = request.extensions().get::<Caller>();
-    caller.map(|caller| caller.0).ok_or_else(|| {
+    of_caller(request).map(|Caller(node)| node)
+}
+
+/// What the stack has found out about the caller.
+fn of_caller<E: Clone + Send + Sync + 'static, T>(request: &Request<T>) -> Result<E, Status> {
+    request.extensions().get().cloned().ok_or_else(|| {
         status(&Error::Internal {
             detail: "a call between nodes does not name its caller".to_owned(),
         })
@@ -126,15 +134,24 @@ impl PeerService for PeerApi {
         &self,
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
-        let broker = self.broker_for(&request)?;
+        let broker = self.broker_for(&request).await?;
         // All are queued before the first is awaited, in their order, and become few entries of the log.
         let mut pending = Vec::new();
         let mut not_led = None;
-        for append in request.into_inner().appends {
+        let ForwardRequest {
+            appends,
+            traceparents,
+        } = request.into_inner();
+        let root = self.groups.peers().metrics().trace_root();
+        for (at, append) in (0..).zip(appends) {
+            let trace = traceparents
+                .get(&at)
+                .and_then(|it| root.adopt(it.as_bytes()));
+            let trace = trace.unwrap_or_default();
             let begun = match (&not_led, produce_messages::request(append)) {
                 // None behind one that was not taken is taken either, or they would change places.
                 (Some(error), _) => Err(Error::clone(error)),
-                (None, Ok(call)) => broker.begin_produce_here(call).await,
+                (None, Ok(call)) => trace.within(broker.begin_produce_here(call)).await,
                 (None, Err(error)) => Err(error),
             };
             if let Err(error @ Error::NotLeader { .. }) = &begun {
@@ -160,7 +177,7 @@ impl PeerService for PeerApi {
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {
-        let broker = self.broker_for(&request)?;
+        let broker = self.broker_for(&request).await?;
         let answer = broker.read_here(request.get_ref()).await;
         Ok(Response::new(
             answer.unwrap_or_else(|error| not_read(&error)),
@@ -171,7 +188,7 @@ impl PeerService for PeerApi {
         &self,
         request: Request<ReadEachRequest>,
     ) -> Result<Response<ReadEachResponse>, Status> {
-        let broker = self.broker_for(&request)?;
+        let broker = self.broker_for(&request).await?;
         let answers = broker.read_each_here(request.into_inner()).await;
         let responses = answers.into_iter();
         let responses = responses.map(|answer| answer.unwrap_or_else(|error| not_read(&error)));
@@ -181,7 +198,8 @@ impl PeerService for PeerApi {
     }
 
     async fn trim(&self, request: Request<TrimRequest>) -> Result<Response<TrimResponse>, Status> {
-        let answer = self.broker()?.trim_here(request.get_ref()).await;
+        let broker = self.broker_for(&request).await?;
+        let answer = broker.trim_here(request.get_ref()).await;
         Ok(Response::new(answer.unwrap_or_else(|error| TrimResponse {
             error: Some(item(&error)),
             ..TrimResponse::default()
@@ -266,6 +284,7 @@ impl PeerService for PeerApi {
         let (answers, stream) = mpsc::channel(LANE_ANSWERS);
         let lane = carry_out(
             (from, met),
+            of_caller(&request)?,
             self.groups.clone(),
             request.into_inner(),
             answers,
@@ -293,6 +312,7 @@ impl PeerService for PeerApi {
 /// need no order among each other. Ends when another start of the node takes the place of the one that sends.
 async fn carry_out(
     (from, met): (NodeId, Option<Presence>),
+    caps: Arc<Caps>,
     groups: Groups,
     mut messages: Streaming<RaftRequest>,
     answers: mpsc::Sender<Result<RaftResponse, Status>>,
@@ -311,13 +331,31 @@ async fn carry_out(
         let Ok(permit) = Arc::clone(&room).acquire_owned().await else {
             return;
         };
+        // Again: another start of the node may come while a message waits.
+        let running = tokio::select! {
+            biased;
+            () = Presence::replaced(met.as_ref()) => return,
+            running = cap_of(&caps, &message).admit(message.encoded_len()) => running,
+        };
         let (groups, answers) = (groups.clone(), answers.clone());
         tokio::spawn(async move {
             let answer = groups.receive(from, message).await;
+            // Before the answer: a stream that is dead must not hold up the next one of its node.
+            drop(running);
             groups.peers().count_sent();
             // The other side may have gone, and asks again.
             let _ = answers.send(Ok(answer)).await;
             drop(permit);
         });
+    }
+}
+
+/// By what a message is, whichever lane it came by.
+fn cap_of<'a>(caps: &'a Caps, request: &RaftRequest) -> &'a Cap {
+    match &request.message {
+        Some(raft_request::Message::Append(append)) if !append.entries.is_empty() => &caps.bulk,
+        Some(raft_request::Message::Snapshot(_)) => &caps.bulk,
+        Some(raft_request::Message::Pulse(_)) => &caps.pulse,
+        _ => &caps.control,
     }
 }

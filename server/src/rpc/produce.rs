@@ -17,7 +17,7 @@ use super::{
     status::{status, unimplemented},
 };
 use crate::{
-    broker::Broker,
+    broker::{Broker, Cost},
     middleware::{Client, ReceiveBody, Received},
 };
 
@@ -73,6 +73,8 @@ async fn produce(
 ) -> Result<Response<ProduceResponse>, Status> {
     let received = request.extensions_mut().remove::<Arc<Received>>();
     let call = produce_messages::request(request.into_inner()).map_err(|error| status(&error))?;
+    let admitted = broker.admit(&call.topic, Cost::Produce(&call.content));
+    admitted.map_err(|error| status(&error))?;
     let pending = broker.begin_produce(call).await;
     // From here on the broker's own limit bounds the records.
     drop(received);

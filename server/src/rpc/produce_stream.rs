@@ -3,7 +3,7 @@
 //! It has no task of its own: what tonic polls for responses drives it. So a client that does not read its acks is
 //! not read from either.
 
-use std::{pin::Pin, task::Poll, time::Duration};
+use std::{pin::Pin, sync::Arc, task::Poll, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -12,7 +12,7 @@ use futures::{
 };
 use kelda_proto::v1::{
     PartitionSequence, ProduceAck, ProduceAppend, ProduceHello, ProduceStreamRequest,
-    ProduceStreamResponse, ProduceWelcome, produce_ack,
+    ProduceStreamResponse, ProduceThrottled, ProduceWelcome, produce_ack,
     produce_stream_request::Message,
     produce_stream_response::{self as response},
 };
@@ -28,10 +28,16 @@ use super::{
     produce_messages,
     status::{item, received, status},
 };
-use crate::broker::{Broker, Error, OpenStream, PendingProduce, Produced, Violation};
+use crate::{
+    broker::{Broker, Error, OpenStream, PendingProduce, Produced, Throttled, Violation},
+    telemetry::StreamTrace,
+};
 
 /// How long a client may take to say hello.
 const HELLO_WAIT: Duration = Duration::from_secs(10);
+
+/// How often a silent stream looks whether it has waited for a quota meanwhile.
+const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
 /// The responses to a stream of requests.
 pub(super) fn responses(
@@ -82,6 +88,8 @@ struct Open {
     /// With the id of the topic that it writes to.
     call: OpenStream,
     window: usize,
+    trace: StreamTrace,
+    throttled: Arc<Throttled>,
     /// Why no more appends are read: the client has closed its side, or an error that is told behind the last ack.
     closed: Option<Result<(), Status>>,
     /// The append that is being queued. One at a time, or a later one could overtake it.
@@ -142,6 +150,8 @@ impl Opening {
                 ..call
             },
             window: terms.window,
+            trace: StreamTrace::current(),
+            throttled: Arc::default(),
             closed: None,
             queueing: None,
             committing: FuturesUnordered::new(),
@@ -151,7 +161,7 @@ impl Opening {
 }
 
 impl Open {
-    /// The next ack, or the end.
+    /// The next response, or the end.
     async fn next(&mut self) -> Result<Option<ProduceStreamResponse>, Status> {
         loop {
             let idle = self.committing.is_empty() && self.queueing.is_none();
@@ -180,8 +190,13 @@ impl Open {
                     self.closed = Some(Err(status(&Error::NotReady)));
                     None
                 }
+                () = stays_throttled(&self.throttled), if self.queueing.is_some() => {
+                    let message = Some(response::Message::Throttled(ProduceThrottled {}));
+                    return Ok(Some(ProduceStreamResponse { message }));
+                }
             };
-            if let Some(ack) = ack {
+            if let Some(mut ack) = ack {
+                ack.throttled_ms = self.throttled.take_ms();
                 let message = Some(response::Message::Ack(ack));
                 return Ok(Some(ProduceStreamResponse { message }));
             }
@@ -219,10 +234,23 @@ impl Open {
             Ok(call) => call,
             Err(error) => return Some(ack(id, Err(error))),
         };
-        let broker = self.broker.clone();
-        let queueing = driven(async move { broker.begin_produce(call).await }.boxed());
+        let (broker, throttled) = (self.broker.clone(), Arc::clone(&self.throttled));
+        let queueing = self.trace.next_message().within(async move {
+            // Meanwhile the stream is not read.
+            let call = broker.pace_append(call, &throttled).await?;
+            broker.begin_produce(call).await
+        });
+        let queueing = driven(queueing.boxed());
         self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());
         None
+    }
+}
+
+/// Waits until a stream has been silent for a while because of a quota, and not for another reason.
+async fn stays_throttled(throttled: &Throttled) {
+    let before = throttled.ms();
+    while throttled.ms() == before {
+        tokio::time::sleep(LOOK_AGAIN).await;
     }
 }
 
@@ -266,6 +294,7 @@ fn ack(correlation_id: u64, produced: Result<Produced, Error>) -> ProduceAck {
     ProduceAck {
         correlation_id,
         result: Some(result),
+        throttled_ms: 0,
     }
 }
 

@@ -15,7 +15,7 @@ use prost::{
 use super::convert::{self, Format};
 use crate::{
     broker::{Broker, ReadBatch},
-    types::Offset,
+    types::{Amount, Offset},
 };
 
 /// Bytes of a message beside its records.
@@ -39,6 +39,8 @@ pub(super) struct Wanted {
     /// More messages follow until there are so many bytes: to go on in a compressed batch later means to decompress it
     /// from its start again.
     pub(super) in_all: usize,
+    /// Records of all messages together, above 0. Only a packed batch may take them beyond it.
+    pub(super) records_max: u64,
 }
 
 /// A message on its way to a client.
@@ -49,6 +51,8 @@ pub(super) struct Outgoing {
     pub(super) batches: Vec<v1::StoredBatch>,
     /// Where to go on; may be before the end of what was read, if that did not all fit.
     pub(super) next_offset: Offset,
+    /// Its records, and their bytes without offsets and times.
+    pub(super) amount: Amount,
 }
 
 impl Outgoing {
@@ -82,6 +86,7 @@ pub(super) async fn outgoing(
 fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
     let mut left = wanted.bytes_max.saturating_sub(MESSAGE_BYTES_MAX);
     let mut next_offset = wanted.from;
+    let mut amount = Amount::default();
     let mut fitting = Vec::with_capacity(batches.len());
     for batch in batches {
         let stored = v1::StoredBatch {
@@ -90,16 +95,19 @@ fn packed(batches: &[ReadBatch], wanted: Wanted) -> Outgoing {
             batch: Some(batch.packed()),
         };
         let bytes = framed_len(stored.encoded_len());
-        if bytes > left && !fitting.is_empty() {
+        if (bytes > left && !fitting.is_empty()) || amount.records >= wanted.records_max {
             break;
         }
         left = left.saturating_sub(bytes);
         next_offset = batch.end_offset();
+        amount.records += u64::from(batch.record_count);
+        amount.bytes += batch.records.len() as u64;
         fitting.push(stored);
     }
     Outgoing {
         records: Bytes::new(),
         batches: fitting,
+        amount,
         next_offset,
     }
 }
@@ -112,6 +120,7 @@ fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
         |batch: &ReadBatch| batch.records.len() + batch.record_count as usize * RECORD_EXTRA_BYTES;
     let mut records = Vec::with_capacity(bytes_max.min(batches.iter().map(about).sum()));
     let mut next_offset = wanted.from;
+    let mut amount = Amount::default();
     'batches: for batch in batches {
         let compression = Compression::try_from(batch.compression).ok()?;
         let mut stored = Records::new(compression, &batch.records, &Rules::default()).ok()?;
@@ -127,26 +136,36 @@ fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
             };
             if records.len() + framed_len(consumed.len()) > bytes_max && !records.is_empty() {
                 in_all += records.len();
-                messages.push(plain(std::mem::take(&mut records), next_offset));
+                messages.push(plain(
+                    std::mem::take(&mut records),
+                    std::mem::take(&mut amount),
+                    next_offset,
+                ));
                 if in_all >= wanted.in_all {
                     break 'batches;
                 }
             }
             consumed.append_to(wanted.field, &mut records);
             next_offset.0 += 1;
+            amount.records += 1;
+            amount.bytes += framed_len(record.len()) as u64;
+            if next_offset.0 - wanted.from.0 >= wanted.records_max {
+                break 'batches;
+            }
         }
     }
     if !records.is_empty() || messages.is_empty() {
-        messages.push(plain(records, next_offset));
+        messages.push(plain(records, amount, next_offset));
     }
     Some(messages)
 }
 
-fn plain(records: Vec<u8>, next_offset: Offset) -> Outgoing {
+fn plain(records: Vec<u8>, amount: Amount, next_offset: Offset) -> Outgoing {
     Outgoing {
         // Without what it has grown by in advance.
         records: records.into_boxed_slice().into(),
         batches: Vec::new(),
+        amount,
         next_offset,
     }
 }
@@ -224,6 +243,7 @@ mod tests {
 
     fn wanted(from: u64, bytes_max: usize) -> Wanted {
         Wanted {
+            records_max: u64::MAX,
             format: Format::Records,
             from: Offset(from),
             field: FETCHED_RECORDS,

@@ -83,7 +83,11 @@ async fn serve_one<S>(
         + Sync
         + 'static,
 {
-    let Accepted { stream, connection } = accepted;
+    let Accepted {
+        stream,
+        connection,
+        traffic,
+    } = accepted;
     let stream = match TcpStream::from_std(stream) {
         Ok(stream) => stream,
         Err(error) => {
@@ -99,7 +103,7 @@ async fn serve_one<S>(
             .insert(Arc::clone(&connection.client));
         service.clone().call(request)
     });
-    let io = TokioIo::new(Socket::new(stream));
+    let io = TokioIo::new(traffic.count(Socket::new(stream)));
     let mut serving = pin!(protocol.serve_connection(io, answer));
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {
@@ -210,7 +214,12 @@ mod tests {
     /// Serves health on a connection within the process, where nothing takes time.
     async fn serve_health(connection: DuplexStream) {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS).unwrap();
-        let stack = ClientStack::new(methods, Metrics::new("1"), ClientConfig::default());
+        let stack = ClientStack::new(
+            methods,
+            Metrics::new("1"),
+            Arc::default(),
+            ClientConfig::default(),
+        );
         let (_ready, readiness) = watch::channel(true);
         let health = HealthService::server(vec![], readiness, CancellationToken::new());
         let pages = axum::Router::new();

@@ -40,7 +40,7 @@ pub use store::Storage;
 pub use token::{delete_token, read_token, write_token};
 pub use types::{
     Applied, BatchRead, CommitReport, Config, Done, Entry, EntryHead, EntryId, EntryKind,
-    GroupState, Hooks, Part, Search, Status,
+    GroupState, Hooks, Part, Search, Statistics, Status,
 };
 
 /// Version of everything on disk: the marker, the tables and the entries. The ones before it were never released.

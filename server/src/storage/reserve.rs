@@ -63,7 +63,8 @@ impl Reserve {
                 Ok(()) => self.held = true,
                 Err(error) => {
                     tracing::debug!(%error, "cannot reserve space on this disk");
-                    self.refused = true;
+                    // The signal of the profiler says nothing about the disk.
+                    self.refused = error.kind() != io::ErrorKind::Interrupted;
                     // It may be there in part, and whoever looks at it would take it for one.
                     let _ = fs::remove_file(self.file());
                 }

@@ -7,7 +7,7 @@ use std::{
 
 use tokio::sync::watch;
 
-use super::{Error, Status, Storage};
+use super::{Error, Statistics, Status, Storage};
 
 use crate::types::lock::Locked as _;
 
@@ -79,6 +79,11 @@ fn log(short: bool, status: &Status) {
 }
 
 impl Storage {
+    /// The file and the cache of the database, while it is open.
+    pub fn statistics(&self) -> Option<Statistics> {
+        self.handle.shared.backend.statistics()
+    }
+
     /// Room on the disk, a moment ago.
     pub fn room(&self) -> Result<Status, Error> {
         self.room_after(0)

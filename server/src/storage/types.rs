@@ -194,11 +194,24 @@ impl Search {
 /// Called once when an operation is durable, or failed. Runs on the writer thread: it must not block.
 pub type Done = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
+/// The database, for the metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Statistics {
+    /// Length of its file, with the holes in it.
+    pub file_bytes: u64,
+    /// Reads of pages that were in its cache, since it was opened.
+    pub cache_hits: u64,
+    /// Reads of pages that were not.
+    pub cache_misses: u64,
+}
+
 /// One commit, for the metrics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CommitReport {
     /// From the first change of the transaction until it was durable.
     pub duration: Duration,
+    /// The part of that in fsync.
+    pub sync_duration: Duration,
     /// Encoded bytes of the entries in it.
     pub bytes: u64,
     /// Entries in it.
@@ -259,6 +272,11 @@ pub struct Status {
 }
 
 impl Status {
+    /// The free bytes; `None` for data in memory, where they are counted down from `u64::MAX`.
+    pub fn free_on_disk(&self) -> Option<i64> {
+        i64::try_from(self.free_bytes).ok()
+    }
+
     /// What is left once so many bytes are written: first where old rows were.
     pub(super) fn without(self, bytes: u64) -> Self {
         let reused = bytes.min(self.reusable_bytes);

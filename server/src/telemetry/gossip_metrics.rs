@@ -1,16 +1,15 @@
 //! What gossip brings in and sends out.
 
-use opentelemetry::{
-    KeyValue,
-    metrics::{Counter, Meter},
-};
+use opentelemetry::{KeyValue, metrics::Counter};
+
+use super::Instruments;
 
 /// Metrics of a node's gossip.
 pub struct GossipMetrics {
-    events: Counter<u64>,
-    dropped: Counter<u64>,
-    refused: Counter<u64>,
-    announced: Counter<u64>,
+    events: Counter<f64>,
+    dropped: Counter<f64>,
+    refused: Counter<f64>,
+    announced: Counter<f64>,
 }
 
 /// What became of an event.
@@ -25,28 +24,28 @@ pub enum GossipOutcome {
 }
 
 impl GossipMetrics {
-    pub(super) fn new(meter: &Meter) -> Self {
+    pub(super) fn new(instruments: &Instruments) -> Self {
         let counter = |name: &'static str, help: &'static str| {
-            let counter = meter.u64_counter(name).with_description(help).build();
+            let counter = instruments.counter(name, help);
             // A series that starts at its first event hides that event from rate().
-            counter.add(0, &[]);
+            counter.add(0.0, &[]);
             counter
         };
         Self {
-            events: meter
-                .u64_counter("kelda_gossip_events")
-                .with_description("Number of events about nodes received by gossip.")
-                .build(),
+            events: instruments.counter(
+                "kelda.gossip.events",
+                "Number of events about nodes received by gossip.",
+            ),
             dropped: counter(
-                "kelda_gossip_events_dropped",
+                "kelda.gossip.events_dropped",
                 "Number of gossip events dropped because their queue was full; the node then reads the full state.",
             ),
             refused: counter(
-                "kelda_gossip_refused",
+                "kelda.gossip.refused",
                 "Number of gossip messages about a node that were refused: from another cluster, or invalid.",
             ),
             announced: counter(
-                "kelda_gossip_announcements",
+                "kelda.gossip.announcements",
                 "Number of times the node announced new metadata.",
             ),
         }
@@ -63,21 +62,21 @@ impl GossipMetrics {
             KeyValue::new("kind", kind),
             KeyValue::new("outcome", outcome),
         ];
-        self.events.add(1, &labels);
+        self.events.add(1.0, &labels);
     }
 
     /// An event found its queue full.
     pub fn dropped(&self) {
-        self.dropped.add(1, &[]);
+        self.dropped.add(1.0, &[]);
     }
 
     /// What was heard of a node was not believed.
     pub fn refused(&self) {
-        self.refused.add(1, &[]);
+        self.refused.add(1.0, &[]);
     }
 
     /// The node told others something new of itself.
     pub fn announced(&self) {
-        self.announced.add(1, &[]);
+        self.announced.add(1.0, &[]);
     }
 }

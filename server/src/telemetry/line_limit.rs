@@ -24,8 +24,12 @@ const TIME: Duration = Duration::from_secs(60);
 pub(super) struct LineLimit {
     lines: NonBlocking,
     format: Format,
-    kinds: Mutex<HashMap<Identifier, Kind>>,
+    kinds: Kinds,
 }
+
+/// Counts the lines of each kind.
+#[derive(Default)]
+pub(super) struct Kinds(Mutex<HashMap<Identifier, Kind>>);
 
 struct Kind {
     since: Instant,
@@ -37,27 +41,8 @@ impl LineLimit {
         Self {
             lines,
             format,
-            kinds: Mutex::default(),
+            kinds: Kinds::default(),
         }
-    }
-
-    /// Whether a line may be written, and how many like it were left out lately.
-    fn admit(&self, kind: Identifier, now: Instant) -> Option<u64> {
-        let mut kinds = self.kinds.locked();
-        let kind = kinds.entry(kind).or_insert(Kind {
-            since: now,
-            lines: 0,
-        });
-        let mut left_out = 0;
-        if now.saturating_duration_since(kind.since) >= TIME {
-            left_out = kind.lines.saturating_sub(LINES_MAX);
-            *kind = Kind {
-                since: now,
-                lines: 0,
-            };
-        }
-        kind.lines += 1;
-        (kind.lines <= LINES_MAX).then_some(left_out)
     }
 
     fn tell(&self, left_out: u64, level: &Level) {
@@ -74,6 +59,27 @@ impl LineLimit {
     }
 }
 
+impl Kinds {
+    /// Whether a line may be written, and how many like it were left out lately.
+    pub(super) fn admit(&self, kind: Identifier, now: Instant) -> Option<u64> {
+        let mut kinds = self.0.locked();
+        let kind = kinds.entry(kind).or_insert(Kind {
+            since: now,
+            lines: 0,
+        });
+        let mut left_out = 0;
+        if now.saturating_duration_since(kind.since) >= TIME {
+            left_out = kind.lines.saturating_sub(LINES_MAX);
+            *kind = Kind {
+                since: now,
+                lines: 0,
+            };
+        }
+        kind.lines += 1;
+        (kind.lines <= LINES_MAX).then_some(left_out)
+    }
+}
+
 impl<'a> MakeWriter<'a> for LineLimit {
     type Writer = OptionalWriter<NonBlocking>;
 
@@ -85,7 +91,7 @@ impl<'a> MakeWriter<'a> for LineLimit {
         if *metadata.level() > Level::INFO {
             return self.make_writer();
         }
-        match self.admit(metadata.callsite(), Instant::now()) {
+        match self.kinds.admit(metadata.callsite(), Instant::now()) {
             None => OptionalWriter::none(),
             Some(left_out) => {
                 if left_out > 0 {
@@ -147,9 +153,9 @@ mod tests {
         });
         let kind = || span.metadata().unwrap().callsite();
         let began = Instant::now();
-        let admitted = (0..LINES_MAX + 7).filter(|_| limit.admit(kind(), began).is_some());
+        let admitted = (0..LINES_MAX + 7).filter(|_| limit.kinds.admit(kind(), began).is_some());
         assert_eq!(admitted.count() as u64, LINES_MAX);
-        assert_eq!(limit.admit(kind(), began + TIME), Some(7));
-        assert_eq!(limit.admit(kind(), began + TIME), Some(0));
+        assert_eq!(limit.kinds.admit(kind(), began + TIME), Some(7));
+        assert_eq!(limit.kinds.admit(kind(), began + TIME), Some(0));
     }
 }

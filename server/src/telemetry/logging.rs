@@ -26,7 +26,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-use super::line_limit::LineLimit;
+use super::{line_limit::LineLimit, otlp::ToCollector};
 
 use crate::types::lock::Locked as _;
 
@@ -115,9 +115,17 @@ pub fn init(filter: &str, format: Format) -> Result<Guard, Error> {
         .with_writer(LineLimit::new(writer, format))
         .with_ansi(io::stderr().is_terminal());
     match format {
-        Format::Text => registry.with(lines.with_filter(targets)).try_init(),
+        Format::Text => registry
+            .with(lines.and_then(ToCollector::default()).with_filter(targets))
+            .try_init(),
         Format::Json => registry
-            .with(lines.json().flatten_event(true).with_filter(targets))
+            .with(
+                lines
+                    .json()
+                    .flatten_event(true)
+                    .and_then(ToCollector::default())
+                    .with_filter(targets),
+            )
             .try_init(),
     }
     .map_err(|_| Error::AlreadySet)?;

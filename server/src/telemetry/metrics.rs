@@ -1,4 +1,4 @@
-//! All metrics of a node, kept with the OpenTelemetry API and read as Prometheus text.
+//! All metrics of a node, kept with the OpenTelemetry API, read as Prometheus text, and pushed over OTLP.
 //!
 //! Durations are OpenTelemetry histograms: recording one was measured at 20 ns without labels and 80 ns with two,
 //! and at 160 and 240 ns when two threads do nothing but record into the same one. That is noise beside a request,
@@ -6,7 +6,6 @@
 //! scrape asks.
 
 use std::{
-    borrow::Cow,
     fmt,
     sync::{
         Arc,
@@ -15,103 +14,96 @@ use std::{
     time::Duration,
 };
 
-use opentelemetry::{
-    KeyValue,
-    metrics::{Histogram, Meter, MeterProvider as _},
-};
+use opentelemetry::metrics::{Histogram, MeterProvider as _};
 use opentelemetry_sdk::metrics::{Instrument, SdkMeterProvider, Stream};
 use prometheus::{Registry, TextEncoder};
 
-use super::{GossipMetrics, RpcMetrics, logging, process};
+use super::{
+    GossipMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics, TopicMetrics, Trace,
+    Traffic, logging, network,
+    otlp::{self, Export},
+    process,
+};
 
-/// Bounds of duration histograms in seconds: from a cached read to a hopeless wait.
-pub(super) const DURATION_BOUNDS: [f64; 16] = [
-    0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
-    5.0, 10.0,
-];
+/// Series that an instrument may have; more share one that is named so. It takes memory for all of them when it is made, so
+/// only those by method, status code or peer have many.
+const FEW_SERIES: usize = 24;
+const MANY_SERIES: usize = 512;
 
-/// Series that one instrument may have; more share one that is named so.
-const SERIES_MAX: usize = 512;
-
-/// The metrics of one node. Made once, passed to whoever counts something; recording never blocks and never fails.
+/// The metrics of one node, and the root of its traces. Made once, passed to whoever counts something; recording never
+/// blocks and never fails.
 pub struct Metrics {
     registry: Registry,
     /// Keeps the instruments' pipeline alive.
     _provider: SdkMeterProvider,
-    meter: Meter,
-    counts: Arc<Counts>,
+    instruments: Instruments,
+    trace_root: Trace,
+    produce_records: Arc<AtomicU64>,
+    produce_bytes: Arc<AtomicU64>,
     produce_duration: Histogram<f64>,
+    fetch_records: Arc<AtomicU64>,
+    fetch_bytes: Arc<AtomicU64>,
     fetch_duration: Histogram<f64>,
-    commit_duration: Histogram<f64>,
+    peer_messages: Arc<AtomicU64>,
+    traffic: [Traffic; 3],
+    topics: Arc<TopicMetrics>,
+    log: LogMetrics,
+    limits: LimitMetrics,
     rpc: RpcMetrics,
     gossip: GossipMetrics,
 }
 
-/// Counters that every request touches.
-#[derive(Default)]
-struct Counts {
-    produce_records: AtomicU64,
-    produce_bytes: AtomicU64,
-    fetch_records: AtomicU64,
-    fetch_bytes: AtomicU64,
-    commit_entries: AtomicU64,
-    commit_bytes: AtomicU64,
-    peer_messages: AtomicU64,
-}
-
 impl Metrics {
-    /// Makes the metrics of a node that runs this version of the software.
+    /// Makes the metrics of a node that runs this version of the software: without series by topic, and only for scrapes.
     pub fn new(version: &str) -> Arc<Self> {
+        Self::with(version, 0, None)
+    }
+
+    /// As [`Metrics::new`], with series for up to `topics_max` topics, and an export to a collector.
+    pub fn with(version: &str, topics_max: usize, export: Option<&Export>) -> Arc<Self> {
         let registry = Registry::new();
-        let exporter = opentelemetry_prometheus::exporter()
-            .with_registry(registry.clone())
-            .without_target_info()
-            .scope_info_enabled(false)
-            .without_units()
-            .build()
-            .expect("an empty registry takes a collector");
-        // An instrument takes memory for all its series when it is made; the default of 2,000 series each would be a
-        // tenth of an idle node. The most there are is one for each method and status code.
-        let few_series = |_: &Instrument| {
-            let stream = Stream::builder().with_cardinality_limit(SERIES_MAX);
-            stream.build().ok()
-        };
-        let provider = SdkMeterProvider::builder()
-            .with_reader(exporter)
-            .with_view(few_series)
-            .build();
-        let meter = provider.meter("kelda");
-        let counts = Arc::new(Counts::default());
-        register_counts(&meter, &counts);
-        register_dropped_lines(&meter);
-        register_build_info(&meter, version);
-        process::register(&meter);
-        let duration = |name: &'static str, help: &'static str| {
-            meter
-                .f64_histogram(name)
-                .with_description(help)
-                .with_boundaries(DURATION_BOUNDS.to_vec())
-                .build()
-        };
+        let provider = provider(&registry, topics_max, export);
+        let instruments = Instruments(provider.meter("kelda"));
+        register_log_and_version(&instruments, version.to_owned());
+        process::register(&instruments);
+        otlp::register(&instruments, export);
+        let tally = |name, help| instruments.tally(name, help);
         Arc::new(Self {
-            produce_duration: duration(
-                "kelda_produce_duration_seconds",
+            trace_root: export.map(|it| it.root.clone()).unwrap_or_default(),
+            produce_records: tally(
+                "kelda.produce.records",
+                "Number of records acknowledged to producers.",
+            ),
+            produce_bytes: tally(
+                "kelda.produce.bytes",
+                "Payload bytes acknowledged to producers.",
+            ),
+            produce_duration: instruments.histogram(
+                "kelda.produce.duration_seconds",
                 "Time from receiving records to acknowledging them.",
             ),
-            fetch_duration: duration(
-                "kelda_fetch_duration_seconds",
+            fetch_records: tally(
+                "kelda.fetch.records",
+                "Number of records sent to consumers.",
+            ),
+            fetch_bytes: tally("kelda.fetch.bytes", "Payload bytes sent to consumers."),
+            fetch_duration: instruments.histogram(
+                "kelda.fetch.duration_seconds",
                 "Time to answer a fetch, including the wait for records.",
             ),
-            commit_duration: duration(
-                "kelda_storage_commit_duration_seconds",
-                "Duration of a storage commit, including fsync.",
+            peer_messages: tally(
+                "kelda.peer.messages",
+                "Number of messages sent to other nodes: Raft messages, replies and calls.",
             ),
-            rpc: RpcMetrics::new(&meter),
-            gossip: GossipMetrics::new(&meter),
+            traffic: network::register(&instruments),
+            topics: TopicMetrics::new(&instruments, topics_max),
+            log: LogMetrics::new(&instruments),
+            limits: LimitMetrics::new(&instruments),
+            rpc: RpcMetrics::new(&instruments),
+            gossip: GossipMetrics::new(&instruments),
             registry,
             _provider: provider,
-            meter,
-            counts,
+            instruments,
         })
     }
 
@@ -125,15 +117,15 @@ impl Metrics {
 
     /// Records of one request were acknowledged, after `elapsed`.
     pub fn produced(&self, records: u64, bytes: u64, elapsed: Duration) {
-        self.counts.produce_records.fetch_add(records, Relaxed);
-        self.counts.produce_bytes.fetch_add(bytes, Relaxed);
+        self.produce_records.fetch_add(records, Relaxed);
+        self.produce_bytes.fetch_add(bytes, Relaxed);
         self.produce_duration.record(elapsed.as_secs_f64(), &[]);
     }
 
     /// Records were handed to a reader, by a fetch or a stream.
     pub fn fetched(&self, records: u64, bytes: u64) {
-        self.counts.fetch_records.fetch_add(records, Relaxed);
-        self.counts.fetch_bytes.fetch_add(bytes, Relaxed);
+        self.fetch_records.fetch_add(records, Relaxed);
+        self.fetch_bytes.fetch_add(bytes, Relaxed);
     }
 
     /// A fetch was answered after `elapsed`.
@@ -141,16 +133,29 @@ impl Metrics {
         self.fetch_duration.record(elapsed.as_secs_f64(), &[]);
     }
 
-    /// Storage made entries of this many bytes durable in one commit.
-    pub fn storage_committed(&self, entries: u64, bytes: u64, elapsed: Duration) {
-        self.counts.commit_entries.fetch_add(entries, Relaxed);
-        self.counts.commit_bytes.fetch_add(bytes, Relaxed);
-        self.commit_duration.record(elapsed.as_secs_f64(), &[]);
-    }
-
     /// A message to another node is on its way.
     pub fn peer_message_sent(&self) {
-        self.counts.peer_messages.fetch_add(1, Relaxed);
+        self.peer_messages.fetch_add(1, Relaxed);
+    }
+
+    /// Bytes and connections of a plane.
+    pub fn traffic(&self, plane: Plane) -> Traffic {
+        self.traffic[plane as usize].clone()
+    }
+
+    /// Records and bytes by topic.
+    pub fn topics(&self) -> &TopicMetrics {
+        &self.topics
+    }
+
+    /// The way of records into the log.
+    pub fn log(&self) -> &LogMetrics {
+        &self.log
+    }
+
+    /// Waits for budgets and quotas.
+    pub fn limits(&self) -> &LimitMetrics {
+        &self.limits
     }
 
     /// Rate, errors and durations of RPCs.
@@ -163,23 +168,14 @@ impl Metrics {
         &self.gossip
     }
 
-    /// Shows what `read` says at each scrape, and nothing where it says nothing. It must be quick and not block, and
-    /// must not keep a reference to whatever owns these metrics: give it a `Weak`.
-    pub fn observe_gauge(
-        &self,
-        name: impl Into<Cow<'static, str>>,
-        help: impl Into<Cow<'static, str>>,
-        read: impl Fn() -> Option<i64> + Send + Sync + 'static,
-    ) {
-        self.meter
-            .i64_observable_gauge(name)
-            .with_description(help)
-            .with_callback(move |observer| {
-                if let Some(value) = read() {
-                    observer.observe(value, &[]);
-                }
-            })
-            .build();
+    /// For metrics that are read from the state of another room.
+    pub fn instruments(&self) -> &Instruments {
+        &self.instruments
+    }
+
+    /// Where the traces of this node begin: nowhere without a collector.
+    pub fn trace_root(&self) -> &Trace {
+        &self.trace_root
     }
 }
 
@@ -189,72 +185,49 @@ impl fmt::Debug for Metrics {
     }
 }
 
-/// Shows the atomics as counters. The exporter adds `_total` to their names.
-fn register_counts(meter: &Meter, counts: &Arc<Counts>) {
-    let register = |name: &'static str, help: &'static str, read: fn(&Counts) -> &AtomicU64| {
-        let counts = Arc::clone(counts);
-        meter
-            .u64_observable_counter(name)
-            .with_description(help)
-            .with_callback(move |observer| observer.observe(read(&counts).load(Relaxed), &[]))
-            .build();
+fn provider(registry: &Registry, topics_max: usize, export: Option<&Export>) -> SdkMeterProvider {
+    let exporter = opentelemetry_prometheus::exporter()
+        .with_registry(registry.clone())
+        .without_target_info()
+        .scope_info_enabled(false)
+        .build()
+        .expect("an empty registry takes a collector");
+    let limit_series = move |instrument: &Instrument| {
+        let series = match instrument.name() {
+            // In and out.
+            "kelda.topic.records" | "kelda.topic.bytes" => 2 * topics_max + FEW_SERIES,
+            "kelda.rpc.duration"
+            | "kelda.clock_skew"
+            | "kelda.replica_lag.entries"
+            | "kelda.peer.silences" => MANY_SERIES,
+            _ => FEW_SERIES,
+        };
+        Stream::builder()
+            .with_cardinality_limit(series)
+            .build()
+            .ok()
     };
-    register(
-        "kelda_produce_records",
-        "Number of records acknowledged to producers.",
-        |c| &c.produce_records,
-    );
-    register(
-        "kelda_produce_bytes",
-        "Payload bytes acknowledged to producers.",
-        |c| &c.produce_bytes,
-    );
-    register(
-        "kelda_fetch_records",
-        "Number of records sent to consumers.",
-        |c| &c.fetch_records,
-    );
-    register(
-        "kelda_fetch_bytes",
-        "Payload bytes sent to consumers.",
-        |c| &c.fetch_bytes,
-    );
-    register(
-        "kelda_storage_commit_entries",
-        "Number of Raft log entries made durable.",
-        |c| &c.commit_entries,
-    );
-    register(
-        "kelda_storage_commit_bytes",
-        "Bytes of Raft log entries made durable.",
-        |c| &c.commit_bytes,
-    );
-    register(
-        "kelda_peer_messages",
-        "Number of messages sent to other nodes: Raft messages, replies and calls.",
-        |c| &c.peer_messages,
-    );
+    let provider = SdkMeterProvider::builder()
+        .with_reader(exporter)
+        .with_view(limit_series);
+    match export {
+        Some(export) => export.read(provider).build(),
+        None => provider.build(),
+    }
 }
 
-/// Shows how much of the log nobody took.
-fn register_dropped_lines(meter: &Meter) {
-    meter
-        .u64_observable_counter("kelda_log_lines_dropped")
-        .with_description(
-            "Number of log lines dropped because the log output was not read fast enough.",
-        )
-        .with_callback(|observer| observer.observe(logging::dropped(), &[]))
-        .build();
-}
-
-/// Shows the version as a label, the usual way to join it to other series.
-fn register_build_info(meter: &Meter, version: &str) {
-    let labels = [KeyValue::new("version", version.to_owned())];
-    meter
-        .u64_observable_gauge("kelda_build_info")
-        .with_description("Always 1; the label is the version.")
-        .with_callback(move |observer| observer.observe(1, &labels))
-        .build();
+fn register_log_and_version(instruments: &Instruments, version: String) {
+    instruments.observe_counters(
+        "kelda.log.lines_dropped",
+        "Number of log lines dropped because the log output was not read fast enough.",
+        |series| series.show(logging::dropped() as f64, &[]),
+    );
+    // A label is the usual way to join the version to other series.
+    instruments.observe_gauges(
+        "kelda.build_info",
+        "Always 1; the label is the version.",
+        move |series| series.show(1.0, &[("version", &version)]),
+    );
 }
 
 #[cfg(test)]
@@ -300,7 +273,7 @@ mod tests {
         metrics.produced(1, 50, Duration::from_secs(20));
         metrics.fetched(4, 350);
         metrics.fetch_answered(Duration::from_micros(90));
-        metrics.storage_committed(2, 4096, Duration::from_millis(1));
+        metrics.log().committed(2, 4096, Duration::from_millis(1));
         let text = metrics.render();
         for line in [
             "kelda_produce_records_total 4",
@@ -341,15 +314,24 @@ mod tests {
         let metrics = Metrics::new("1");
         let topics = Arc::new(AtomicU64::new(2));
         let weak = Arc::downgrade(&topics);
-        metrics.observe_gauge("kelda_topics", "Topics.", move || {
-            Some(weak.upgrade()?.load(Relaxed).cast_signed())
-        });
+        metrics
+            .instruments()
+            .observe_gauge("kelda.topics", "Topics.", move || {
+                Some(weak.upgrade()?.load(Relaxed).cast_signed())
+            });
         assert!(has_line(&metrics.render(), "kelda_topics 2"));
         topics.store(5, Relaxed);
         assert!(has_line(&metrics.render(), "kelda_topics 5"));
         assert!(has_line(&metrics.render(), "# HELP kelda_topics Topics."));
         drop(topics);
         assert!(!metrics.render().contains("kelda_topics"));
+    }
+
+    #[test]
+    fn quotes_backslashes_and_newlines_in_labels_are_escaped() {
+        let text = Metrics::new("a\"} 2\nb\\").render();
+        let line = r#"kelda_build_info{version="a\"} 2\nb\\"} 1"#;
+        assert!(has_line(&text, line), "{text}");
     }
 
     #[test]

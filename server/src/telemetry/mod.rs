@@ -1,20 +1,41 @@
-//! Telemetry: the clock, the log, metrics and trace context. OpenTelemetry is known only here.
+//! Telemetry: the clock, the log, metrics and traces. OpenTelemetry is known only here.
 //!
 //! An idle node spends nothing on being observable: the thread that writes the log sleeps while there are no lines, and
 //! those that carry other rooms' work under a name ([`Thread`]) do nothing else. Start reading at [`Metrics`], then
-//! [`logging`].
+//! [`Trace`] and [`logging`].
 
 pub mod clock;
 mod gossip_metrics;
+mod heap;
+mod instruments;
+mod limit_metrics;
 mod line_limit;
+mod log_metrics;
 pub mod logging;
 pub mod metrics;
+mod network;
+pub mod otlp;
 mod process;
+#[cfg(feature = "node")]
+pub mod profile;
 mod rpc_metrics;
+mod stream_trace;
 mod thread;
+mod topic_metrics;
+mod trace;
 pub mod trace_context;
+#[cfg(test)]
+mod trace_tests;
 
 pub use gossip_metrics::{GossipMetrics, GossipOutcome};
+pub use heap::{AllocatorBytes, Heap};
+pub use instruments::{Instruments, Series};
+pub use limit_metrics::{Budget, LimitMetrics, Waiting};
+pub use log_metrics::LogMetrics;
 pub use metrics::Metrics;
+pub use network::{Counted, Plane, Traffic};
 pub use rpc_metrics::{RpcMetrics, Shed};
+pub use stream_trace::StreamTrace;
 pub use thread::Thread;
+pub use topic_metrics::{Direction, TopicMetrics};
+pub use trace::{LINKS_MAX, Span, SpanKind, Trace, Within};

@@ -1,5 +1,5 @@
-//! Rate, errors and durations of RPCs. Names and labels follow OpenTelemetry's conventions for RPC servers
-//! (`rpc.method`, `rpc.response.status_code`) as Prometheus spells them.
+//! Rate, errors and durations of RPCs. Labels follow OpenTelemetry's conventions for RPC servers
+//! (`rpc.method`, `rpc.response.status_code`).
 
 use std::{
     sync::{
@@ -11,17 +11,17 @@ use std::{
 
 use opentelemetry::{
     KeyValue, StringValue, Value,
-    metrics::{Counter, Histogram, Meter, UpDownCounter},
+    metrics::{Counter, Histogram, UpDownCounter},
 };
 
-use super::metrics::DURATION_BOUNDS;
+use super::Instruments;
 
 /// Metrics of the RPCs that a node answers.
 pub struct RpcMetrics {
     duration: Histogram<f64>,
     in_flight: Arc<AtomicI64>,
     open_streams: UpDownCounter<i64>,
-    shed: Counter<u64>,
+    shed: Counter<f64>,
 }
 
 /// What was turned away because too much was going on.
@@ -61,35 +61,32 @@ impl Shed {
 }
 
 impl RpcMetrics {
-    pub(super) fn new(meter: &Meter) -> Self {
+    pub(super) fn new(instruments: &Instruments) -> Self {
         let in_flight = Arc::new(AtomicI64::new(0));
         let read = Arc::clone(&in_flight);
-        meter
-            .i64_observable_gauge("kelda_rpc_in_flight")
-            .with_description("Number of RPCs in progress, including streams.")
-            .with_callback(move |observer| observer.observe(read.load(Relaxed), &[]))
-            .build();
-        let shed = meter
-            .u64_counter("kelda_shed")
-            .with_description("Number of calls, streams, probes, connections and partly received requests refused by overload limits.")
-            .build();
+        instruments.observe_gauge(
+            "kelda.rpc.in_flight",
+            "Number of RPCs in progress, including streams.",
+            move || Some(read.load(Relaxed)),
+        );
+        let shed = instruments.counter(
+            "kelda.shed",
+            "Number of calls, streams, probes, connections and partly received requests refused by overload limits.",
+        );
         for kind in Shed::ALL {
             // A series that starts at its first event hides that event from rate().
-            shed.add(0, &[kind.label()]);
+            shed.add(0.0, &[kind.label()]);
         }
         Self {
-            duration: meter
-                .f64_histogram("kelda_rpc_duration_seconds")
-                .with_description(
-                    "Duration of an RPC, from its headers to the end of its response.",
-                )
-                .with_boundaries(DURATION_BOUNDS.to_vec())
-                .build(),
+            duration: instruments.histogram(
+                "kelda.rpc.duration_seconds",
+                "Duration of an RPC, from its headers to the end of its response.",
+            ),
             in_flight,
-            open_streams: meter
-                .i64_up_down_counter("kelda_open_streams")
-                .with_description("Number of streaming RPCs in progress.")
-                .build(),
+            open_streams: instruments.up_down_counter(
+                "kelda.open_streams",
+                "Number of streaming RPCs in progress.",
+            ),
             shed,
         }
     }
@@ -104,7 +101,7 @@ impl RpcMetrics {
         self.in_flight.fetch_sub(1, Relaxed);
         let labels = [
             method_label(method),
-            KeyValue::new("rpc_response_status_code", code),
+            KeyValue::new("rpc.response.status_code", code),
         ];
         self.duration.record(elapsed.as_secs_f64(), &labels);
     }
@@ -121,14 +118,14 @@ impl RpcMetrics {
 
     /// Something was turned away.
     pub fn shed(&self, kind: Shed) {
-        self.shed.add(1, &[kind.label()]);
+        self.shed.add(1.0, &[kind.label()]);
     }
 }
 
 /// Counts a reference, copies no text.
 fn method_label(method: &Arc<str>) -> KeyValue {
     let method = StringValue::from(Arc::clone(method));
-    KeyValue::new("rpc_method", Value::String(method))
+    KeyValue::new("rpc.method", Value::String(method))
 }
 
 #[cfg(test)]

@@ -4,12 +4,10 @@
 //! `tracestate` is not read: nothing here adds to it, and a span's parent is fully named without it.
 
 use http::HeaderMap;
-use opentelemetry::{
-    Context,
-    trace::{SpanContext, SpanId, TraceContextExt as _, TraceFlags, TraceId, TraceState},
-};
+use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
 use tracing::Span;
-use tracing_opentelemetry::OpenTelemetrySpanExt as _;
+
+use super::Trace;
 
 /// Name of the header.
 pub const TRACEPARENT: &str = "traceparent";
@@ -17,31 +15,32 @@ pub const TRACEPARENT: &str = "traceparent";
 /// Bytes of a `traceparent` of version 00, and of the part of later versions that is read.
 const LENGTH: usize = 55;
 
-/// Makes the caller's span, if it names one, the parent of `span`, and writes its trace id into the span's field
-/// `trace_id` so that the log carries it. Costs nothing if the span is disabled.
-pub fn adopt_parent(span: &Span, headers: &HeaderMap) {
-    if span.is_disabled() {
-        return;
+/// What log lines say of the call that they belong to. If it is traced, lines of every level carry its ids; otherwise only
+/// the debug log names it, with the ids of the caller's span.
+pub fn log_span(method: &str, trace: &Trace, traceparent: Option<&[u8]>) -> Span {
+    if let Some(own) = trace.context() {
+        return tracing::error_span!("rpc", rpc.method = method, trace_id = %own.trace_id(), span_id = %own.span_id());
     }
-    let Some(parent) = from_headers(headers) else {
-        return;
-    };
-    span.record("trace_id", tracing::field::display(parent.trace_id()));
-    // It fails only where no tracer listens, and then nobody misses the parent.
-    let _ = span.set_parent(Context::new().with_remote_span_context(parent));
+    let caller = || traceparent.and_then(parse);
+    tracing::debug_span!(
+        "rpc",
+        rpc.method = method,
+        trace_id = caller().map(|it| display(it.trace_id())),
+        span_id = caller().map(|it| display(it.span_id())),
+    )
 }
 
-/// The caller's span, if exactly one is named and well-formed.
-pub fn from_headers(headers: &HeaderMap) -> Option<SpanContext> {
+/// The caller's `traceparent`, if there is exactly one.
+pub fn from_headers(headers: &HeaderMap) -> Option<&[u8]> {
     let mut values = headers.get_all(TRACEPARENT).iter();
     match (values.next(), values.next()) {
-        (Some(value), None) => parse(value.as_bytes()),
+        (Some(value), None) => Some(value.as_bytes()),
         _ => None,
     }
 }
 
 /// Reads `version "-" trace-id "-" parent-id "-" flags`, all in lower-case hexadecimal.
-fn parse(value: &[u8]) -> Option<SpanContext> {
+pub(super) fn parse(value: &[u8]) -> Option<SpanContext> {
     let fields: &[u8; LENGTH] = value.first_chunk()?;
     let [version] = hex(&fields[..2])?;
     let well_formed_end = match version {
@@ -85,7 +84,6 @@ mod tests {
     use opentelemetry::trace::TracerProvider as _;
     use opentelemetry_sdk::trace::SdkTracerProvider;
     use proptest::prelude::*;
-    use tracing_subscriber::layer::SubscriberExt as _;
 
     use super::*;
 
@@ -140,16 +138,10 @@ mod tests {
     #[test]
     fn a_span_joins_the_trace_of_its_caller() {
         let provider = SdkTracerProvider::builder().build();
-        let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
-        let subscriber = tracing_subscriber::registry().with(layer);
-        let mut headers = HeaderMap::new();
-        headers.append(TRACEPARENT, HeaderValue::from_static(EXAMPLE));
-        tracing::subscriber::with_default(subscriber, || {
-            let span = tracing::info_span!("call", trace_id = tracing::field::Empty);
-            adopt_parent(&span, &headers);
-            let joined = span.context().span().span_context().trace_id();
-            assert_eq!(joined.to_string(), "0af7651916cd43dd8448eb211c80319c");
-        });
+        let caller = Trace::root(provider.tracer("test")).adopt(EXAMPLE.as_bytes());
+        let own = caller.unwrap().span("call").trace().traceparent().unwrap();
+        assert!(own.starts_with("00-0af7651916cd43dd8448eb211c80319c-"));
+        assert_ne!(own, EXAMPLE);
     }
 
     proptest! {

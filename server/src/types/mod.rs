@@ -2,10 +2,20 @@
 
 mod address;
 pub mod lock;
+pub mod quota;
 
 use std::fmt;
 
 pub use address::{Address, NotAnAddress};
+
+/// A number of records, and the bytes of their payload.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    /// Records.
+    pub records: u64,
+    /// Bytes as a batch has them: compressed, if they travel so.
+    pub bytes: u64,
+}
 
 /// Makes a newtype over an integer that orders, hashes and prints like it.
 macro_rules! id {

@@ -77,11 +77,11 @@ async fn metrics_count_what_clients_do() {
         "process_cpu_seconds_total",
         "process_resident_memory_bytes",
         "kelda_storage_used_bytes",
-        "kelda_storage_free_bytes",
         "kelda_storage_reusable_bytes",
     ] {
         assert!(body.contains(&format!("\n{name} ")), "{name}: {body}");
     }
+    assert!(!body.contains("kelda_storage_free_bytes"), "it has no disk");
     node.shutdown().await;
 }
 

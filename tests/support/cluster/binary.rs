@@ -49,6 +49,11 @@ fn newer_source(binary: &Path) -> io::Result<Option<PathBuf>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut paths: Vec<PathBuf> = SOURCES.iter().map(|source| root.join(source)).collect();
     while let Some(path) = paths.pop() {
+        // Unit tests are no part of the binary, so cargo does not build it again for them.
+        let name = path.file_stem().unwrap_or_default();
+        if name.to_string_lossy().ends_with("tests") {
+            continue;
+        }
         let metadata = fs::metadata(&path)?;
         if metadata.is_dir() {
             for entry in fs::read_dir(&path)? {

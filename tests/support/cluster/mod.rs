@@ -138,7 +138,8 @@ impl Cluster {
         Some(disk)
     }
 
-    async fn found(&mut self, nodes: Vec<Options>) {
+    /// Starts these nodes, of which the first is the seed of the others.
+    pub(crate) async fn found(&mut self, nodes: Vec<Options>) {
         for mut options in nodes {
             let seed = self.nodes.first().and_then(Node::cluster_address);
             options.seeds = seed.iter().map(ToString::to_string).collect();

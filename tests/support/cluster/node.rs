@@ -76,7 +76,8 @@ impl Options {
         };
         // The environment of who runs the tests configures nothing.
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("KELDA_") {
+            let text = name.to_string_lossy();
+            if text.starts_with("KELDA_") || text.starts_with("OTEL_") {
                 command.env_remove(name);
             }
         }
@@ -273,7 +274,7 @@ impl Node {
         copy_files(copy.path(), &self.directory);
     }
 
-    fn signal(&mut self, signal: Signal) {
+    pub(crate) fn signal(&mut self, signal: Signal) {
         assert!(self.runs(), "{} does not run", self.options.name);
         let child = self.child.as_ref().expect("it runs");
         // Its id is not another's, as nobody has waited for its end.

@@ -76,15 +76,13 @@ impl AppendStream {
 
     /// Waits for the next ack.
     pub(super) async fn ack(&mut self) -> Result<ProduceAck, Failure> {
-        match self
-            .answers
-            .message()
-            .await
-            .map_err(refused)?
-            .and_then(|answer| answer.message)
-        {
-            Some(produce_stream_response::Message::Ack(ack)) => Ok(ack),
-            _ => Err(Failure::failed("the broker ended the produce stream")),
+        loop {
+            let answer = self.answers.message().await.map_err(refused)?;
+            match answer.and_then(|answer| answer.message) {
+                Some(produce_stream_response::Message::Ack(ack)) => return Ok(ack),
+                Some(produce_stream_response::Message::Throttled(_)) => {}
+                _ => return Err(Failure::failed("the broker ended the produce stream")),
+            }
         }
     }
 }

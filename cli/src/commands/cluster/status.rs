@@ -75,7 +75,7 @@ fn description(status: &GetStatusResponse) -> String {
             "disk free",
             format!(
                 "{} (floor {})",
-                size::human(storage.free_bytes),
+                storage.free_bytes.map_or("-".to_owned(), size::human),
                 size::human(storage.floor_bytes)
             ),
         ),

@@ -104,6 +104,7 @@ pub struct Consumer {
     /// What a broker said last while it does.
     said: Option<Error>,
     finished: bool,
+    throttled: Duration,
 }
 
 impl Client {
@@ -128,6 +129,7 @@ impl Client {
             stuck_since: Some(Instant::now()),
             said: None,
             finished: false,
+            throttled: Duration::ZERO,
         };
         while let Err(error) = consumer.open().await {
             consumer.recover(error).await?;
@@ -158,6 +160,11 @@ impl Consumer {
         self.progress.positions()
     }
 
+    /// How long quotas have held its streams back, as of the last event.
+    pub fn throttled(&self) -> Duration {
+        self.throttled
+    }
+
     /// Takes one step: opens a stream or takes its next message, which may be no event.
     async fn advance(&mut self) -> Result<Option<Event>, Error> {
         let Some(stream) = &mut self.stream else {
@@ -177,6 +184,7 @@ impl Consumer {
                 detail: "the stream ended without an end".to_owned(),
             });
         };
+        self.throttled = self.throttled.saturating_add(throttled(&message));
         let event = self.progress.take(message)?;
         self.backoff.reset();
         self.stuck_since = None;
@@ -256,4 +264,14 @@ impl Consumer {
         tokio::time::sleep(pause).await;
         Ok(())
     }
+}
+
+/// How long a message says that its stream has waited for quotas.
+fn throttled(message: &ConsumeResponse) -> Duration {
+    let throttled_ms = match &message.event {
+        Some(Message::Records(records)) => records.throttled_ms,
+        Some(Message::Heartbeat(heartbeat)) => heartbeat.throttled_ms,
+        _ => 0,
+    };
+    Duration::from_millis(u64::try_from(throttled_ms).unwrap_or_default())
 }

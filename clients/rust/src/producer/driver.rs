@@ -2,6 +2,7 @@
 //! the old one breaks.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kelda_proto::batch;
 use kelda_proto::v1::ProduceAck;
@@ -13,7 +14,8 @@ use super::accumulator::Sealed;
 use super::delivery::{Outcome, RecordPosition};
 use super::doubt::Doubt;
 use super::outbox::{Entry, Outbox};
-use super::stream::{Session, Stream, Welcome};
+use super::stream::{Session, Stream};
+use super::target::Target;
 use super::{ProducerOptions, Shared};
 use crate::client::Client;
 use crate::connection::Pool;
@@ -21,7 +23,7 @@ use crate::error::Error;
 use crate::retry::Backoff;
 
 /// Longest time without a look at the clock: far beyond any deadline, near enough to add.
-const FAR: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
+const FAR: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Why a stream is no longer used.
 enum Leave {
@@ -126,7 +128,11 @@ impl Driver {
             tokio::select! {
                 ack = stream.ack() => {
                     let leave = match ack {
-                        Ok(ack) => self.take_ack(ack),
+                        Ok(Some(ack)) => self.take_ack(ack),
+                        Ok(None) => {
+                            self.throttled(Duration::ZERO);
+                            None
+                        }
                         Err(error) => Some(broken(error)),
                     };
                     if let Some(leave) = leave {
@@ -260,7 +266,17 @@ impl Driver {
         }
     }
 
+    /// A quota slows the stream, for so long as far as the broker has told: that is no reason to give anything up.
+    fn throttled(&mut self, told: Duration) {
+        self.outbox.renew(Instant::now());
+        let throttled = &mut self.shared.lock().summary.throttled;
+        *throttled = Some(throttled.unwrap_or_default().saturating_add(told));
+    }
+
     fn take_ack(&mut self, ack: ProduceAck) -> Option<Leave> {
+        if ack.throttled_ms > 0 {
+            self.throttled(Duration::from_millis(ack.throttled_ms.unsigned_abs()));
+        }
         let id = ack.correlation_id;
         match ack.result {
             Some(AckResult::Ok(response)) => {
@@ -284,7 +300,7 @@ impl Driver {
     }
 
     fn take_error(&mut self, correlation_id: u64, error: Error) -> Option<Leave> {
-        self.outbox.find(correlation_id)?;
+        self.outbox.find(correlation_id)?.refusals += 1;
         let missing_predecessor = error.reason() == Some(ErrorReason::SequenceOutOfOrder)
             && self.outbox.has_predecessor(correlation_id);
         if error.retryable() || missing_predecessor {
@@ -418,30 +434,6 @@ impl Driver {
         tokio::time::sleep_until(until.min(expiry)).await;
     }
 }
-
-/// Where streams are opened.
-struct Target {
-    client: Client,
-    topic: String,
-    options: ProducerOptions,
-}
-
-impl Target {
-    /// Opens a stream on the connections in use, or on new ones if those of generation `failed` still are. Says on
-    /// which it tried.
-    async fn open(&self, failed: Option<u64>, session: Session) -> Result<Attempt, Error> {
-        let pool = match failed {
-            Some(failed) => self.client.replace(failed).await?,
-            None => self.client.pool(),
-        };
-        let (client, on) = (&self.client, Arc::clone(&pool));
-        let opened = Stream::open(client, on, &self.topic, &self.options, session).await;
-        Ok((pool, opened))
-    }
-}
-
-/// Connections, and what opening a stream on them came to.
-type Attempt = (Arc<Pool>, Result<(Stream, Welcome), Error>);
 
 /// A stream is left for an error of its own.
 fn broken(error: Error) -> Leave {

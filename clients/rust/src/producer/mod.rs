@@ -9,6 +9,7 @@ mod doubt;
 mod driver;
 mod outbox;
 mod stream;
+mod target;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -52,6 +53,7 @@ pub struct ProducerOptions {
     /// lost connection may write records twice.
     pub session: Option<String>,
     /// How long a record may be on its way, repeats included, before it counts as failed. At most 12 hours.
+    /// It begins anew whenever the broker says that a quota slows the producer.
     pub delivery_timeout: Duration,
     /// Id that the topic must have. None: that of whichever topic has the name when the producer is made.
     pub topic_id: Option<u64>,
@@ -87,6 +89,8 @@ pub struct Summary {
     pub failed: u64,
     /// Why the first one failed.
     pub first_error: Option<Error>,
+    /// If a quota has slowed the producer: how long, as far as acks have told.
+    pub throttled: Option<Duration>,
 }
 
 /// Writes to a topic. Made by [`Client::producer`].

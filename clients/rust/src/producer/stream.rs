@@ -132,12 +132,16 @@ impl Stream {
     }
 
     /// Puts an append on the stream.
-    pub(super) fn append(&self, append: ProduceAppend) -> Result<(), Error> {
+    pub(super) fn append(&self, mut append: ProduceAppend) -> Result<(), Error> {
+        if self.session.id.is_empty() {
+            // The broker refuses a sequence without a session.
+            append.sequence = 0;
+        }
         hand_over(&self.appends, Request::Append(append))
     }
 
-    /// The next ack. Safe to cancel.
-    pub(super) async fn ack(&mut self) -> Result<ProduceAck, Error> {
+    /// The next ack; `None` if the broker says that a quota delays it. Safe to cancel.
+    pub(super) async fn ack(&mut self) -> Result<Option<ProduceAck>, Error> {
         let answer = self.answers.message().await?;
         let Some(answer) = answer else {
             return Err(Error::Disconnected {
@@ -145,7 +149,8 @@ impl Stream {
             });
         };
         match answer.message {
-            Some(Response::Ack(ack)) => Ok(ack),
+            Some(Response::Ack(ack)) => Ok(Some(ack)),
+            Some(Response::Throttled(_)) => Ok(None),
             _ => Err(Error::Protocol {
                 detail: "an answer on a produce stream is no ack",
             }),

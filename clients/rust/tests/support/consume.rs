@@ -106,6 +106,7 @@ fn two_records(base_offset: i64) -> Answer {
             batch: Some(batch),
         }],
         next_offset: base_offset + 2,
+        throttled_ms: 0,
         end_offset: 100,
         end_age_ms: 0,
     }))

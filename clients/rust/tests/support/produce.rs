@@ -137,6 +137,7 @@ impl Cluster {
         Ok(Some(ProduceAck {
             correlation_id,
             result: Some(result),
+            throttled_ms: 0,
         }))
     }
 

@@ -1,13 +1,20 @@
 //! What a scrape shows of the broker's state, read when it asks.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{collections::BTreeMap, sync::Arc};
 
-use crate::broker::{Broker, Shared};
+use crate::{
+    broker::Broker,
+    telemetry::Series,
+    types::{NodeId, lock::Locked as _},
+};
 
 /// Shows the broker's state in its metrics. It does not keep the broker alive.
 pub(in crate::broker) fn register(broker: &Broker) {
     cluster(broker);
+    replicas(broker);
+    peers(broker);
     storage(broker);
+    database(broker);
     sessions(broker);
 }
 
@@ -17,63 +24,81 @@ fn gauge(
     help: &'static str,
     read: fn(&Broker) -> Option<i64>,
 ) {
+    let read = reader(broker, move |broker, series| {
+        if let Some(value) = read(broker) {
+            series.show(value as f64, &[]);
+        }
+    });
+    broker
+        .shared
+        .metrics
+        .instruments()
+        .observe_gauges(name, help, read);
+}
+
+/// Calls `read` as long as the broker lives.
+fn reader<F>(broker: &Broker, read: F) -> impl Fn(&Series<'_>) + use<F>
+where
+    F: Fn(&Broker, &Series<'_>),
+{
     let shared = Arc::downgrade(&broker.shared);
     let decompression = broker.decompression.clone();
-    let read = move || {
-        let shared: Arc<Shared> = shared.upgrade()?;
-        let decompression = decompression.clone();
-        read(&Broker {
-            shared,
-            decompression,
-        })
-    };
-    broker.shared.metrics.observe_gauge(name, help, read);
+    move |series| {
+        if let Some(shared) = shared.upgrade() {
+            let broker = Broker {
+                shared,
+                decompression: decompression.clone(),
+                site: None,
+            };
+            read(&broker, series);
+        }
+    }
 }
 
 fn cluster(broker: &Broker) {
     let register = |name, help, read| gauge(broker, name, help, read);
     register(
-        "kelda_ready",
+        "kelda.ready",
         "1 if the node is ready to serve, otherwise 0.",
         |broker| Some(i64::from(*broker.shared.ready.borrow())),
     );
     register(
-        "kelda_topics",
+        "kelda.topics",
         "Number of topics in the cluster.",
         |broker| i64::try_from(broker.shared.catalog.view().topic_count()).ok(),
     );
     register(
-        "kelda_partitions",
+        "kelda.partitions",
         "Number of partitions in the cluster.",
         |broker| i64::try_from(broker.shared.catalog.view().partition_count()).ok(),
     );
     register(
-        "kelda_leaderless_partitions",
+        "kelda.leaderless_partitions",
         "Number of partitions without a leader, as far as this node knows.",
         |broker| i64::try_from(broker.leaderless_partitions()).ok(),
     );
     register(
-        "kelda_closed_replicas",
+        "kelda.closed_replicas",
         "Number of replicas on this node that are damaged or fail to run; the log says why.",
         |broker| i64::try_from(broker.closed_replicas()).ok(),
     );
     register(
-        "kelda_lagging_replicas",
+        "kelda.lagging_replicas",
         "Number of replicas that have been behind for 10 seconds or more, of partitions that this node leads.",
-        |broker| i64::try_from(broker.shared.lagging_replicas.load(Ordering::Relaxed)).ok(),
+        |broker| i64::try_from(broker.shared.lagging_replicas.locked().len()).ok(),
     );
     register(
-        "kelda_quiesced_partitions",
+        "kelda.quiesced_partitions",
         "Number of replicated partitions that are idle.",
         |broker| i64::try_from(broker.quiesced_partitions()).ok(),
     );
     register(
-        "kelda_catalog_term",
+        "kelda.catalog.term",
         "Raft term of the catalog; each election starts a new one.",
         |broker| Some(broker.shared.catalog.group().term().cast_signed()),
     );
     register(
-        "kelda_partition_terms",
+        "kelda.partition_terms",
         "Sum of the Raft terms of the partitions with a replica on this node; each election adds at least 1.",
         |broker| Some(broker.partition_terms().cast_signed()),
     );
@@ -82,27 +107,27 @@ fn cluster(broker: &Broker) {
 fn storage(broker: &Broker) {
     let register = |name, help, read| gauge(broker, name, help, read);
     register(
-        "kelda_storage_used_bytes",
+        "kelda.storage.used_bytes",
         "Disk space that the data files use, in bytes.",
         |broker| Some(broker.room().ok()?.used_bytes.cast_signed()),
     );
     register(
-        "kelda_storage_free_bytes",
+        "kelda.storage.free_bytes",
         "Free space on the disk of the data files, in bytes.",
-        |broker| Some(broker.room().ok()?.free_bytes.cast_signed()),
+        |broker| broker.room().ok()?.free_on_disk(),
     );
     register(
-        "kelda_storage_reusable_bytes",
+        "kelda.storage.reusable_bytes",
         "Estimated space inside the data files that new records can reuse, in bytes.",
         |broker| Some(broker.room().ok()?.reusable_bytes.cast_signed()),
     );
     register(
-        "kelda_storage_floor_bytes",
+        "kelda.storage.floor_bytes",
         "Free disk space below which the node takes no records, in bytes.",
         |broker| Some(broker.room().ok()?.floor_bytes.cast_signed()),
     );
     register(
-        "kelda_storage_writable",
+        "kelda.storage.writable",
         "1 if there is enough free disk space for the node to take records, otherwise 0.",
         |broker| {
             broker.room().ok()?;
@@ -111,16 +136,140 @@ fn storage(broker: &Broker) {
     );
 }
 
+fn database(broker: &Broker) {
+    gauge(
+        broker,
+        "kelda.storage.file_bytes",
+        "Length of the database file, including holes, in bytes.",
+        |broker| Some(broker.shared.storage.statistics()?.file_bytes.cast_signed()),
+    );
+    broker.shared.metrics.instruments().observe_counters(
+        "kelda.storage.cache_reads",
+        "Number of database pages read, by whether its cache had them.",
+        reader(broker, |broker, series| {
+            if let Some(database) = broker.shared.storage.statistics() {
+                series.show(database.cache_hits as f64, &[("result", "hit")]);
+                series.show(database.cache_misses as f64, &[("result", "miss")]);
+            }
+        }),
+    );
+}
+
+fn replicas(broker: &Broker) {
+    let register = |name, help, read| gauge(broker, name, help, read);
+    register(
+        "kelda.replicas",
+        "Number of replicas that run on this node.",
+        |broker| i64::try_from(broker.directory().partitions().count()).ok(),
+    );
+    register(
+        "kelda.led_partitions",
+        "Number of partitions that this node leads.",
+        |broker| Some(broker.this_node(&broker.catalog())?.leader_count.into()),
+    );
+    register(
+        "kelda.under_replicated_partitions",
+        "Number of partitions led by this node with fewer voters in sync than they should have.",
+        |broker| i64::try_from(under_replicated(broker)).ok(),
+    );
+    register(
+        "kelda.silent_nodes",
+        "Number of other nodes from which this one gets no heartbeats.",
+        |broker| i64::try_from(broker.shared.groups.silent().borrow().len()).ok(),
+    );
+}
+
+fn peers(broker: &Broker) {
+    let instruments = broker.shared.metrics.instruments();
+    let help = "Number of Raft log entries that another node lacks, of the partitions that this node leads.";
+    instruments.observe_gauges("kelda.replica_lag.entries", help, reader(broker, show_lags));
+    instruments.observe_counters(
+        "kelda.peer.silences",
+        "Number of times the heartbeats of another node stopped.",
+        reader(broker, |broker, series| {
+            let groups = &broker.shared.groups;
+            show_peers(broker, series, |node| Some(groups.silences(node) as f64));
+        }),
+    );
+    instruments.observe_gauges(
+        "kelda.clock_skew_seconds",
+        "Time by which the clock of another node is ahead of this node's.",
+        reader(broker, |broker, series| {
+            let skews = broker.shared.groups.peers().clocks().skews_ms();
+            let skews: BTreeMap<NodeId, i64> = skews.into_iter().collect();
+            show_peers(broker, series, |node| {
+                Some(*skews.get(&node)? as f64 / 1000.0)
+            });
+        }),
+    );
+}
+
+fn under_replicated(broker: &Broker) -> usize {
+    let (directory, me) = (broker.directory(), broker.node());
+    let lagging = broker.shared.lagging_replicas.locked().clone();
+    let places = directory
+        .topics()
+        .flat_map(|it| it.topic.partitions.iter().zip(it.slots()));
+    let short = places.filter(|(placed, slot)| {
+        let Some(led) = slot.as_ref().ok().and_then(|it| it.group.led()) else {
+            return false;
+        };
+        let is_in_sync = |node: &&NodeId| {
+            **node == me
+                || (broker.shared.groups.lives(**node)
+                    && !lagging.contains(&(placed.group, **node)))
+        };
+        led.members.voters.iter().filter(is_in_sync).count() < placed.replicas.len()
+    });
+    short.count()
+}
+
+fn show_lags(broker: &Broker, series: &Series<'_>) {
+    let mut lags = BTreeMap::<NodeId, u64>::new();
+    let directory = broker.directory();
+    for (end, members) in directory
+        .partitions()
+        .filter_map(|it| it.group.replication())
+    {
+        for (node, matched) in members {
+            *lags.entry(node).or_default() += end.0.saturating_sub(matched.unwrap_or_default().0);
+        }
+    }
+    show_peers(broker, series, |node| {
+        Some(lags.get(&node).copied().unwrap_or(0) as f64)
+    });
+}
+
+/// Shows a value for each other node of the cluster.
+fn show_peers(broker: &Broker, series: &Series<'_>, read: impl Fn(NodeId) -> Option<f64>) {
+    let catalog = broker.catalog();
+    for node in catalog.nodes().filter(|node| node.id != broker.node()) {
+        if let Some(value) = read(node.id) {
+            series.show(value, &[("peer", &node.name)]);
+        }
+    }
+}
+
 fn sessions(broker: &Broker) {
     gauge(
         broker,
-        "kelda_session_bytes",
+        "kelda.sessions",
+        "Number of producer sessions that the replicas of this node remember.",
+        |broker| {
+            let directory = broker.directory();
+            let logs = directory.partitions().filter_map(|it| it.log().ok());
+            i64::try_from(logs.map(|it| it.group.session_count()).sum::<usize>()).ok()
+        },
+    );
+    gauge(
+        broker,
+        "kelda.session.bytes",
         "Approximate memory that producer sessions use, in bytes.",
         |broker| i64::try_from(broker.shared.groups.session_bytes()).ok(),
     );
     gauge(
         broker,
-        "kelda_sessions_forgotten",
+        "kelda.sessions_forgotten",
         "Number of producer sessions forgotten since the node started.",
         |broker| i64::try_from(broker.shared.groups.sessions_forgotten()).ok(),
     );

@@ -53,7 +53,7 @@ impl Broker {
             leaderless_partition_count: count(found.leaderless_partitions),
             storage: Some(v1::StorageStatus {
                 used_bytes: disk.used_bytes.cast_signed(),
-                free_bytes: disk.free_bytes.cast_signed(),
+                free_bytes: disk.free_on_disk(),
                 floor_bytes: disk.floor_bytes.cast_signed(),
                 writable: self.shared.storage.takes_records(),
                 reusable_bytes: disk.reusable_bytes.cast_signed(),

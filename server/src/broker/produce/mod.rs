@@ -4,6 +4,7 @@ pub(super) mod accumulator;
 mod fields;
 pub(super) mod forward;
 pub(super) mod pending;
+mod traced;
 pub(super) mod validate;
 pub(super) mod wide;
 
@@ -15,7 +16,10 @@ use kelda_proto::{
     v1,
 };
 use pending::{Answer, Failure, Pending};
-use tokio::{sync::oneshot, task::coop::consume_budget};
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    task::coop::consume_budget,
+};
 use validate::Share;
 
 use super::{
@@ -30,12 +34,15 @@ use super::{
 };
 use crate::{
     machine::{catalog::Topic, partition::Rejection},
-    telemetry::Metrics,
-    types::{PartitionNumber, TopicId},
+    telemetry::{Budget, Direction, Metrics, Span, Trace},
+    types::{Amount, PartitionNumber, TopicId},
 };
 
 /// Bytes that a batch counts for at least, so that a flood of tiny ones is bounded too.
 const PERMIT_BYTES_MIN: usize = 512;
+
+/// Partitions of a produce whose steps are traced: there may be thousands, with ten spans each.
+const TRACED_SHARES_MAX: usize = 32;
 
 /// Where a produce comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +64,8 @@ pub struct PendingProduce {
     demands_topic: bool,
     started: Instant,
     metrics: Arc<Metrics>,
+    origin: Origin,
+    span: Span,
 }
 
 struct PendingShare {
@@ -106,6 +115,7 @@ impl Broker {
             epoch: session.epoch,
             sequence: session.sequence,
         });
+        let mut span = self.send_span(&call.topic, &shares, origin).await;
         let shares = self
             .queue(
                 &topic,
@@ -113,8 +123,10 @@ impl Broker {
                 session.as_ref(),
                 call.expected_offset,
                 origin,
+                span.trace(),
             )
-            .await?;
+            .await
+            .inspect_err(|error| std::mem::take(&mut span).fail(error))?;
         Ok(PendingProduce {
             shares,
             acks: call.acks,
@@ -123,6 +135,8 @@ impl Broker {
             topic_id: topic.topic.id,
             demands_topic: call.topic_id.is_some(),
             started,
+            origin,
+            span,
             metrics: Arc::clone(&self.shared.metrics),
         })
     }
@@ -147,6 +161,7 @@ impl Broker {
         session: Option<&SessionStamp>,
         expected_offset: Option<i64>,
         origin: Origin,
+        trace: Trace,
     ) -> Result<Vec<PendingShare>, Error> {
         let targets = shares
             .into_iter()
@@ -157,22 +172,15 @@ impl Broker {
             .map(|(_, share)| share.batch.records.len().max(PERMIT_BYTES_MIN))
             .sum();
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        // What other nodes forward waits for room of its own: otherwise two nodes that forward to each other would wait
-        // for each other's.
-        let in_flight = Arc::clone(match origin {
-            Origin::Client => &self.shared.in_flight,
-            Origin::Node => &self.shared.forwarded_in_flight,
-        });
-        let permit = in_flight
-            .acquire_many_owned(bytes)
-            .await
-            .map_err(|_| Error::NotReady)?;
+        let waiting = trace.span("wait for room");
+        let permit = self.take_room(bytes, origin).await?;
+        drop(waiting);
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
         let here = targets.iter().filter_map(|(target, _)| target.here());
         self.check_room(here, bytes.into())?;
         let permit = Arc::new(permit);
         let pace = self.shared.turns.pace(targets.len());
-        let queue_share = |(target, share): (Target, Share)| {
+        let queue_share = |(target, share): (Target, Share), trace: Trace| {
             let (sender, answer) = oneshot::channel();
             let number = share.partition;
             let pending_share = PendingShare {
@@ -188,6 +196,7 @@ impl Broker {
                 session: session.cloned(),
                 expected_offset,
                 answer: sender,
+                trace,
                 permit: Arc::clone(&permit),
                 deadline: tokio::time::Instant::now() + ROUTE_TIMEOUT,
                 broker: (origin == Origin::Client).then(|| self.clone()),
@@ -201,12 +210,27 @@ impl Broker {
             pending_share
         };
         let mut queued = Vec::with_capacity(targets.len());
+        let mut traces = std::iter::repeat_n(trace, TRACED_SHARES_MAX);
         for target in targets {
             // There may be thousands.
             consume_budget().await;
-            queued.push(queue_share(target));
+            queued.push(queue_share(target, traces.next().unwrap_or_default()));
         }
         Ok(queued)
+    }
+
+    /// Waits for room in flight.
+    async fn take_room(&self, bytes: u32, origin: Origin) -> Result<OwnedSemaphorePermit, Error> {
+        // What other nodes forward waits for room of its own: otherwise two nodes that forward to each other would wait
+        // for each other's.
+        let (room, budget) = match origin {
+            Origin::Client => (&self.shared.in_flight, Budget::InFlight),
+            Origin::Node => (&self.shared.forwarded_in_flight, Budget::Forwarded),
+        };
+        let is_full = room.available_permits() < bytes as usize;
+        let _waiting = is_full.then(|| self.shared.metrics.limits().waiting(budget));
+        let permit = Arc::clone(room).acquire_many_owned(bytes).await;
+        permit.map_err(|_| Error::NotReady)
     }
 
     fn target(
@@ -311,8 +335,15 @@ impl PendingProduce {
                     }
                 },
             };
-            records += u64::from(share.record_count);
-            bytes += share.bytes as u64;
+            let amount = Amount {
+                records: share.record_count.into(),
+                bytes: share.bytes as u64,
+            };
+            (records, bytes) = (records + amount.records, bytes + amount.bytes);
+            if self.origin == Origin::Client {
+                let topics = self.metrics.topics();
+                topics.add(&share.topic.name, Direction::In, amount);
+            }
             partitions.push(PartitionProduced {
                 partition: share.number,
                 base_offset: placed.map(|placed| placed.base_offset),
@@ -331,6 +362,7 @@ impl PendingProduce {
                 topic_id: self.topic_id,
             });
         };
+        self.span.fail(&failure);
         let failure = if self.demands_topic {
             failure
         } else {

@@ -14,6 +14,7 @@ use crate::{
     broker::{Broker, Error},
     consensus::ProposeError,
     machine::{catalog::Topic, partition::Rejection},
+    telemetry::Trace,
     types::{Offset, PartitionNumber, TopicId},
 };
 
@@ -72,6 +73,8 @@ pub(in crate::broker) struct Pending {
     /// Room in the node's memory, given back when the batch is answered. A small batch that was joined is there twice
     /// until then: it may have to be forwarded.
     pub(in crate::broker) permit: Arc<OwnedSemaphorePermit>,
+    /// Where its spans go.
+    pub(in crate::broker) trace: Trace,
     /// Until when a leader is looked for.
     pub(in crate::broker) deadline: Instant,
     /// What forwards it if this node turns out not to lead. `None` if another node has forwarded it, which then looks

@@ -36,6 +36,8 @@ fn answered(answers: Vec<Result<Placed, Failure>>) -> PendingProduce {
         demands_topic: false,
         started: Instant::now(),
         metrics: Metrics::new("1"),
+        origin: Origin::Client,
+        span: Span::default(),
     }
 }
 

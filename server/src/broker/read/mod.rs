@@ -28,6 +28,7 @@ use super::{
 use crate::{
     machine::{catalog::Topic, topic_config::Effective},
     middleware::Answer,
+    telemetry::Trace,
     types::{Offset, PartitionNumber, TopicId, lock::Locked as _},
 };
 
@@ -162,26 +163,31 @@ impl Broker {
         answer: &Answer,
         started: Instant,
     ) -> Result<Fetched, Error> {
+        let trace = Trace::current();
+        let finding = trace.span("find start");
         let reader = self.reader(topic, call.partition).await?;
         let from = match (reader.source(), call.start) {
             // Its leader checks it when it is asked for records.
             (Source::There(_), Start::Offset(offset @ 0..)) => Offset(offset.cast_unsigned()),
             _ => reader.resolve(call.start).await?,
         };
+        drop(finding);
         let deadline = started + call.wait_max;
         let mut waited = false;
         loop {
             let room = answer.reserve(reader.room_for(call.bytes_max)).await;
             let known = reader.bounds();
             let bytes_max = room.limit(call.bytes_max);
-            let batches = reader.look(from, known.end, bytes_max).await?;
+            let batches = trace
+                .span("read")
+                .around(reader.read(from, known.end, bytes_max))
+                .await?;
             let bytes: usize = batches.iter().map(|batch| batch.records.len()).sum();
             // A read that stopped before the end was full, even if the last batch did not fit.
             let is_all = batches.last().map_or(from, ReadBatch::end_offset) >= known.end;
             let wanted = call.bytes_min.clamp(1, call.bytes_max.max(1));
             let left = deadline.saturating_duration_since(Instant::now());
             if waited || !is_all || bytes >= wanted || left.is_zero() {
-                reader.count(&batches);
                 return Ok(Fetched {
                     from,
                     batches,
@@ -196,7 +202,7 @@ impl Broker {
                 behind: from,
                 end_bytes: known.end_bytes.saturating_add((wanted - bytes) as u64),
             };
-            if let Ok(found) = timeout(left, reader.wait(more)).await {
+            if let Ok(found) = timeout(left, trace.span("wait").around(reader.wait(more))).await {
                 found?;
             }
             waited = true;
@@ -253,27 +259,6 @@ impl PartitionReader {
     /// Committed batches from the one that holds `from`, while they begin below `to`; about `bytes_max` of them, but
     /// at least one if there is one.
     pub async fn read(
-        &self,
-        from: Offset,
-        to: Offset,
-        bytes_max: usize,
-    ) -> Result<Vec<ReadBatch>, Error> {
-        let batches = self.look(from, to, bytes_max).await?;
-        self.count(&batches);
-        Ok(batches)
-    }
-
-    fn count(&self, batches: &[ReadBatch]) {
-        let records = batches.iter().map(|batch| u64::from(batch.record_count));
-        let bytes = batches.iter().map(|batch| batch.records.len() as u64);
-        self.broker
-            .shared
-            .metrics
-            .fetched(records.sum(), bytes.sum());
-    }
-
-    /// As [`PartitionReader::read`], for what may not be handed out.
-    async fn look(
         &self,
         from: Offset,
         to: Offset,

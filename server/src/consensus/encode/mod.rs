@@ -229,6 +229,7 @@ pub(super) fn decode_entry(entry: Entry) -> Result<RaftEntry, Invalid> {
         EntryKind::Command => EntryPayload::Normal(Command {
             header: entry.header,
             parts: entry.parts,
+            trace: Default::default(),
         }),
         EntryKind::Membership => EntryPayload::Membership(decode_membership(&entry.header)?),
     };

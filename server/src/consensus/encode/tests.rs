@@ -51,6 +51,7 @@ fn a_payload() -> impl Strategy<Value = EntryPayload<Command, NodeId, Member>> {
             bytes: part.into(),
             crc32c: 7,
         }],
+        trace: Default::default(),
     });
     prop_oneof![
         Just(EntryPayload::Blank),

@@ -24,6 +24,7 @@ use crate::{
         log_store::LogStore,
         machines::{Machine, PartitionMachine},
         network::Network,
+        observer::Observer,
         quiet::seat::Seat,
         state_machine::StateMachine,
         timing::{HEARTBEAT_TIMEOUT, VOTE_TIMEOUT, WRITE_LEASE},
@@ -31,6 +32,7 @@ use crate::{
     machine::{catalog::Rejection, protocol},
     peers::Peers,
     storage::{self, Applied, GroupState, GroupStore, Part},
+    telemetry::Metrics,
     types::{GroupId, LogIndex, NodeId},
 };
 
@@ -163,6 +165,11 @@ impl Group {
         self.seat.doubt();
     }
 
+    /// The metrics of its node.
+    pub fn metrics(&self) -> &Metrics {
+        self.peers.metrics()
+    }
+
     /// Its storage.
     pub fn store(&self) -> &GroupStore {
         &self.store
@@ -221,15 +228,23 @@ impl Group {
         let id = store.id();
         let failed = |detail: String| OpenError::Raft { group: id, detail };
         let snapshot = Arc::new(std::sync::Mutex::new(state.snapshot.clone()));
-        let log = LogStore::new(store.clone(), state, Arc::clone(&snapshot))?;
+        let observer = Observer::new(home.peers.clone());
+        let log = LogStore::new(
+            store.clone(),
+            state,
+            Arc::clone(&snapshot),
+            observer.clone(),
+        )?;
         let left = log.left();
-        let machine = StateMachine::new(store.clone(), machine, applied, snapshot);
+        let machine =
+            StateMachine::new(store.clone(), machine, applied, snapshot, observer.clone());
         let config = config()
             .validate()
             .map_err(|error| failed(error.to_string()))?;
         let network = Network {
             peers: home.peers.clone(),
             group: id,
+            observer,
             stir: Arc::clone(home.inbox.stir()),
         };
         let me = home.peers.node();
@@ -358,6 +373,11 @@ impl PartitionGroup {
     /// Newest sequence that a session appended.
     pub fn last_sequence(&self, session: &str, epoch: i32) -> Option<i64> {
         self.machine.partition().last_sequence(session, epoch)
+    }
+
+    /// Number of producer sessions.
+    pub fn session_count(&self) -> usize {
+        self.machine.partition().session_count()
     }
 
     /// The epoch that a producer session has reached.

@@ -21,6 +21,7 @@ use super::{
     home::Home,
     inbox::Inbox,
     machines::{Machine, PartitionMachine},
+    observer::Traces,
     session_memory::SessionMemory,
 };
 use crate::{
@@ -214,6 +215,11 @@ impl Groups {
         self.home.missing.subscribe()
     }
 
+    /// How many times a node fell silent since this one started.
+    pub fn silences(&self, node: NodeId) -> u64 {
+        self.home.inbox.signs().silences(node)
+    }
+
     /// Whether a node was heard of within the last second.
     pub fn lives(&self, node: NodeId) -> bool {
         self.home.inbox.signs().lives(node)
@@ -232,7 +238,8 @@ impl Groups {
         let message = if self.lacks_room_for(&request) {
             response::Message::NoRoom(response::NoRoom {})
         } else {
-            self.home.inbox.receive(from, request).await
+            let traces = Traces::of(&request, self.peers().metrics().trace_root());
+            self.home.inbox.receive(from, request, traces).await
         };
         RaftResponse {
             call,

@@ -258,6 +258,7 @@ mod tests {
         let command = Command {
             header: later.clone(),
             parts: Vec::new(),
+            trace: Default::default(),
         };
         let reply = machine.apply(LogIndex(1), &command, &mut applied);
         assert_eq!(reply, Err(Invalid::Newer("command")));

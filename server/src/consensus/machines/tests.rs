@@ -84,6 +84,7 @@ async fn a_third_machine_comes_back_from_its_snapshot_its_state_and_its_log() {
         let command = Command {
             header: Bytes::from_static(b"one more"),
             parts: Vec::new(),
+            trace: Default::default(),
         };
         let proposal = group.propose(command).await.expect("proposed");
         proposal.wait().await.expect("applied");

@@ -34,6 +34,8 @@ pub(in crate::consensus) struct Signs {
     nodes: Arc<Mutex<HashMap<NodeId, Sign>>>,
     /// The nodes that the pulse found silent when it looked last.
     silent: watch::Sender<BTreeSet<NodeId>>,
+    /// How many times each node fell silent.
+    silences: Arc<Mutex<HashMap<NodeId, u64>>>,
     /// The nodes that are far from the others, see [`Links`](crate::peers::Links).
     far: Arc<Mutex<BTreeSet<NodeId>>>,
     /// The nodes that have come back, or were started again, since somebody asked.
@@ -53,6 +55,7 @@ impl Default for Signs {
         Self {
             nodes: Arc::default(),
             silent: watch::Sender::default(),
+            silences: Arc::default(),
             far: Arc::default(),
             returned: Arc::default(),
             started: Instant::now(),
@@ -212,10 +215,18 @@ impl Signs {
         self.silent.subscribe()
     }
 
+    /// How many times a node fell silent.
+    pub(in crate::consensus) fn silences(&self, node: NodeId) -> u64 {
+        self.silences.locked().get(&node).copied().unwrap_or(0)
+    }
+
     /// These nodes of the catalog are silent now.
     pub(in crate::consensus) fn set_silent(&self, nodes: &BTreeSet<NodeId>) {
         self.silent.send_if_modified(|silent| {
             let changed = silent != nodes;
+            for node in nodes.difference(silent) {
+                *self.silences.locked().entry(*node).or_default() += 1;
+            }
             silent.clone_from(nodes);
             changed
         });

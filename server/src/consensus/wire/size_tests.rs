@@ -6,14 +6,14 @@ use kelda_proto::{
         Snapshot, raft_request,
     },
     limits::TOPIC_NAME_BYTES_MAX,
-    v1::TopicConfig,
+    v1::{Quota, QuotaKey, QuotaKind, QuotaScope, TopicConfig},
 };
 use prost::Message as _;
 
 use crate::{
     machine::catalog::{
         ADDRESS_BYTES_MAX, CLUSTER_PARTITIONS_MAX, Catalog, NODE_NAME_BYTES_MAX, NODES_MAX,
-        REPLICAS_MAX, TOPICS_MAX,
+        QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
     },
     machine::protocol::PROTOCOL,
     peers::MESSAGE_BYTES_MAX,
@@ -66,12 +66,24 @@ fn topic(number: usize) -> CatalogTopic {
     }
 }
 
+fn quota(number: usize) -> Quota {
+    Quota {
+        key: Some(QuotaKey {
+            scope: QuotaScope::Topic.into(),
+            name: Some(topic(number).name),
+            kind: QuotaKind::BytesOut.into(),
+        }),
+        per_second: 1 << 53,
+    }
+}
+
 #[test]
 fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     let catalog = CatalogState {
         cluster_id: "c".repeat(NODE_NAME_BYTES_MAX),
         nodes: nodes(0, NODES_MAX).map(node).collect(),
         topics: (0..TOPICS_MAX).map(topic).collect(),
+        quotas: (0..QUOTAS_MAX).map(quota).collect(),
         next_node_id: COUNTER_MAX,
         next_topic_id: COUNTER_MAX,
         next_group_id: COUNTER_MAX,

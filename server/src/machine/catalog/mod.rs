@@ -2,6 +2,7 @@
 
 mod description;
 mod nodes;
+mod quotas;
 mod raising;
 mod replicas;
 mod stored;
@@ -15,7 +16,7 @@ use kelda_proto::internal::v1::{CatalogCommand, catalog_command::Command};
 use kelda_proto::v1::TopicConfig;
 
 use super::protocol::FIRST;
-use crate::types::{GroupId, NodeId, PartitionNumber, TopicId};
+use crate::types::{GroupId, NodeId, PartitionNumber, TopicId, quota};
 
 pub use description::{
     ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX, validate_node, validate_node_name, validate_rack,
@@ -29,6 +30,8 @@ pub const TOPICS_MAX: usize = 50_000;
 pub const CLUSTER_PARTITIONS_MAX: usize = 100_000;
 /// Most nodes of a cluster.
 pub const NODES_MAX: usize = 1_000;
+/// Most quotas of a cluster.
+pub const QUOTAS_MAX: usize = 2_000;
 /// Most replicas of a partition.
 pub const REPLICAS_MAX: usize = 5;
 
@@ -40,6 +43,8 @@ pub struct Catalog {
     topics: BTreeMap<Arc<str>, Arc<Topic>>,
     /// Topic and number of each partition.
     groups: BTreeMap<GroupId, (Arc<str>, PartitionNumber)>,
+    /// Rates per second.
+    quotas: Arc<BTreeMap<quota::Key, i64>>,
     next_node_id: u64,
     next_topic_id: u64,
     next_group_id: u64,
@@ -150,6 +155,8 @@ pub enum Change {
     NodeRemoved,
     /// The cluster speaks a later version of the protocol.
     ProtocolRaised,
+    /// A quota was set or deleted.
+    QuotasChanged,
     /// Somebody has left a note.
     #[cfg(feature = "tomorrow")]
     Noted,
@@ -237,6 +244,7 @@ impl Default for Catalog {
             nodes: BTreeMap::new(),
             topics: BTreeMap::new(),
             groups: BTreeMap::new(),
+            quotas: Arc::default(),
             next_node_id: 1,
             next_topic_id: 1,
             // 0 is the catalog's own group.
@@ -352,6 +360,8 @@ impl Catalog {
             Some(Command::DrainNode(drain)) => self.drain(drain),
             Some(Command::RemoveNode(remove)) => self.remove(remove),
             Some(Command::RaiseProtocol(raise)) => self.raise(raise),
+            Some(Command::SetQuota(quota)) => self.set_quota(quota),
+            Some(Command::DeleteQuota(key)) => self.delete_quota(key),
             #[cfg(feature = "tomorrow")]
             Some(Command::Note(_)) => Ok(Change::Noted),
         }?;

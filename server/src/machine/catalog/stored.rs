@@ -46,6 +46,9 @@ impl Catalog {
             ensure(topic_ids.insert(topic.id), "two topics with the same id")?;
             catalog.restore_topic(topic)?;
         }
+        for quota in &state.quotas {
+            ensure(catalog.set_quota(quota).is_ok(), "quota not valid")?;
+        }
         Ok(catalog)
     }
 
@@ -60,6 +63,7 @@ impl Catalog {
             next_group_id: self.next_group_id,
             version: self.version,
             protocol: self.protocol,
+            quotas: self.quotas().map(|it| (&it).into()).collect(),
         }
     }
 

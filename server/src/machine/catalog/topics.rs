@@ -95,6 +95,7 @@ impl Catalog {
             .map(|partition| partition.group)
             .collect();
         self.topics.remove(delete.name.as_str());
+        self.delete_quotas_of(&delete.name);
         for group in &groups {
             self.groups.remove(group);
         }

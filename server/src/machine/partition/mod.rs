@@ -203,6 +203,11 @@ impl Partition {
         self.state.end_bytes
     }
 
+    /// Number of sessions.
+    pub fn session_count(&self) -> usize {
+        self.sessions.count()
+    }
+
     /// Memory that the sessions take, about.
     pub fn session_bytes(&self) -> u64 {
         self.sessions.bytes()

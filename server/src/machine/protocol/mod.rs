@@ -7,6 +7,7 @@
 use kelda_proto::internal::v1::{
     CatalogCommand, PartitionCommand, catalog_command::Command, partition_command as partition,
 };
+use kelda_proto::v1::{Quota, QuotaKey, QuotaKind, QuotaScope};
 
 /// The version that every node knows.
 pub const FIRST: u32 = 1;
@@ -34,8 +35,28 @@ pub fn since(command: &CatalogCommand) -> u32 {
             | Command::RaiseProtocol(_)
             | Command::OpenTopic(_),
         ) => FIRST,
+        Some(Command::SetQuota(Quota { key, per_second: _ })) => {
+            key.as_ref().map_or(FIRST, quota_since)
+        }
+        Some(Command::DeleteQuota(key)) => quota_since(key),
         #[cfg(feature = "tomorrow")]
         Some(Command::Note(_)) => 2,
+    }
+}
+
+/// It names all scopes and kinds, so that the compiler asks about a new one: an older node would reject its command alone.
+fn quota_since(key: &QuotaKey) -> u32 {
+    use {QuotaKind as Kind, QuotaScope as Scope};
+    match (key.scope(), key.kind()) {
+        (
+            Scope::Unspecified | Scope::Node | Scope::Address | Scope::Topic,
+            Kind::Unspecified
+            | Kind::Requests
+            | Kind::RecordsIn
+            | Kind::BytesIn
+            | Kind::RecordsOut
+            | Kind::BytesOut,
+        ) => FIRST,
     }
 }
 

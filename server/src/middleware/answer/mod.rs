@@ -26,6 +26,7 @@ use tower::Service;
 use tower_layer::Layer;
 
 use super::pool::{Client, Kind, Pool, Taken};
+use crate::telemetry::{Budget, Metrics};
 
 /// Largest piece that is handed to HTTP/2 at a time. A client that takes one in a minute reads.
 const PIECE_BYTES_MAX: usize = 256 << 10;
@@ -64,6 +65,7 @@ pub struct Answer {
     lean: Arc<Semaphore>,
     /// Whether the next message is known to need room.
     is_large: AtomicBool,
+    metrics: Arc<Metrics>,
 }
 
 /// What a read may take for its message.
@@ -78,6 +80,11 @@ impl Room {
     /// Whether there is room for one small message only.
     pub fn is_lean(&self) -> bool {
         self.lean.is_some()
+    }
+
+    /// Whether [`Answer::keep`] would keep a message of so many bytes.
+    pub fn fits(&self, bytes: usize) -> bool {
+        self.lean.is_none() || bytes <= FREE_BYTES
     }
 
     /// Bytes that the message may have, of those that are wanted.
@@ -106,6 +113,7 @@ impl Answer {
                 return Room { taken, lean };
             }
             tokio::time::sleep(LOOK_AGAIN).await;
+            self.metrics.limits().waited(Budget::Answer, LOOK_AGAIN);
         }
     }
 
@@ -126,7 +134,7 @@ impl Answer {
     /// again: the next room will do.
     #[must_use]
     pub fn keep(&self, room: &Room, bytes: usize) -> bool {
-        let fits = room.lean.is_none() || bytes <= FREE_BYTES;
+        let fits = room.fits(bytes);
         self.is_large.store(!fits, Relaxed);
         if fits && bytes > FREE_BYTES {
             self.room.absorb(&room.taken.split(bytes));
@@ -174,14 +182,16 @@ impl Drop for Piece {
 pub(super) struct AnswerLayer {
     pool: Arc<Pool>,
     lean: Arc<Semaphore>,
+    metrics: Arc<Metrics>,
 }
 
 impl AnswerLayer {
     /// Answers take at most so many bytes.
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(super) fn new(metrics: Arc<Metrics>, bytes_max: usize) -> Self {
         Self {
-            pool: Pool::new(Kind::Answered, bytes_max),
+            pool: Pool::new(Kind::Answered, bytes_max).observed(Budget::Answer, &metrics),
             lean: Arc::new(Semaphore::new(LEAN_READS_MAX)),
+            metrics,
         }
     }
 
@@ -196,6 +206,7 @@ impl AnswerLayer {
             sent: AtomicWaker::new(),
             lean: Arc::clone(&self.lean),
             is_large: AtomicBool::new(false),
+            metrics: Arc::clone(&self.metrics),
         })
     }
 }
@@ -360,7 +371,7 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
 impl Answer {
     /// An answer on a node that gives no other.
     pub(crate) fn alone() -> Arc<Self> {
-        AnswerLayer::new(1 << 20).answer(Arc::default())
+        AnswerLayer::new(Metrics::new("1"), 1 << 20).answer(Arc::default())
     }
 }
 

@@ -36,7 +36,7 @@ async fn next<B: Body<Data = Bytes, Error = Infallible> + Unpin>(body: &mut B) -
 
 #[tokio::test]
 async fn room_comes_back_once_all_pieces_are_sent_and_the_end_waits_for_that() {
-    let layer = AnswerLayer::new(2 << 20);
+    let layer = AnswerLayer::new(Metrics::new("1"), 2 << 20);
     let mut body = answered(&layer, 600 * KIB).await;
     assert_eq!(layer.pool.taken(), 600 * KIB);
     let mut pieces = Vec::new();
@@ -59,7 +59,7 @@ async fn room_comes_back_once_all_pieces_are_sent_and_the_end_waits_for_that() {
 
 /// Sends a hundred times 50 KiB that are kept together, as messages of `bytes` each.
 async fn assert_long_stream_takes_little(bytes: usize) {
-    let layer = AnswerLayer::new(1 << 20);
+    let layer = AnswerLayer::new(Metrics::new("1"), 1 << 20);
     let service = service_fn(|request: Request<()>| async move {
         let answer: Arc<Answer> = request.extensions().get().cloned().unwrap();
         let frames = stream::unfold(0, move |sent| {
@@ -92,7 +92,7 @@ async fn a_long_stream_takes_no_more_room_than_is_under_way() {
 
 #[tokio::test]
 async fn a_message_that_took_more_room_to_make_keeps_what_it_has_to_send() {
-    let layer = AnswerLayer::new(1 << 20);
+    let layer = AnswerLayer::new(Metrics::new("1"), 1 << 20);
     let service = service_fn(|request: Request<()>| async move {
         let answer: &Arc<Answer> = request.extensions().get().unwrap();
         answer.hold(500 * KIB).await;
@@ -110,7 +110,7 @@ async fn a_message_that_took_more_room_to_make_keeps_what_it_has_to_send() {
 
 #[tokio::test]
 async fn a_page_ends_when_it_is_taken() {
-    let layer = AnswerLayer::new(1 << 20);
+    let layer = AnswerLayer::new(Metrics::new("1"), 1 << 20);
     let page = service_fn(|_: Request<()>| async {
         let page = http_body_util::Full::new(Bytes::from(vec![0; 10 * KIB]));
         Ok::<_, Infallible>(Response::new(page))
@@ -127,7 +127,7 @@ async fn a_page_ends_when_it_is_taken() {
 
 #[tokio::test(start_paused = true)]
 async fn an_answer_waits_for_room_and_one_that_is_given_up_leaves_none_taken() {
-    let layer = AnswerLayer::new(100 * KIB);
+    let layer = AnswerLayer::new(Metrics::new("1"), 100 * KIB);
     let first = answered(&layer, 70 * KIB).await;
     assert!(answered(&layer, 40 * KIB).now_or_never().is_none());
     assert_eq!(layer.pool.taken(), 70 * KIB);
@@ -136,13 +136,18 @@ async fn an_answer_waits_for_room_and_one_that_is_given_up_leaves_none_taken() {
     assert!(next(&mut small).await.is_trailers(), "it waits for nothing");
     let (second, ()) = tokio::join!(answered(&layer, 40 * KIB), async { drop(first) });
     assert_eq!(layer.pool.taken(), 40 * KIB);
+    let (page, waited) = (layer.metrics.render(), LOOK_AGAIN.as_secs_f64());
+    for (name, value) in [("used_bytes", 40_960.0), ("wait_seconds_total", waited)] {
+        let line = format!("kelda_budget_{name}{{budget=\"answer\"}} {value}\n");
+        assert!(page.contains(&line), "{line} is not in {page}");
+    }
     drop(second);
     assert_eq!(layer.pool.taken(), 0);
 }
 
 #[tokio::test]
 async fn a_body_that_has_nothing_to_say_is_not_unread() {
-    let layer = AnswerLayer::new(1);
+    let layer = AnswerLayer::new(Metrics::new("1"), 1);
     let service = service_fn(|_: Request<()>| async {
         let frames = stream::pending::<Result<Frame<Bytes>, Infallible>>();
         Ok::<_, Infallible>(Response::new(StreamBody::new(frames)))

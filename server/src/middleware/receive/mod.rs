@@ -30,7 +30,7 @@ use super::{
     reply::Reply,
     shed::overloaded,
 };
-use crate::telemetry::{Metrics, Shed};
+use crate::telemetry::{Budget, Metrics, Shed};
 
 /// Bytes of each request that need no room: about what a call costs anyway, so the limits on calls and streams bound
 /// them. Small requests touch no number that others share, and health and other small calls are answered while large
@@ -81,8 +81,8 @@ impl ReceiveLayer {
     pub(super) fn new(methods: Arc<Methods>, metrics: Arc<Metrics>, bytes_max: usize) -> Self {
         Self {
             methods,
+            room: Pool::new(Kind::Received, bytes_max).observed(Budget::Receive, &metrics),
             metrics,
-            room: Pool::new(Kind::Received, bytes_max),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! it, and reading stops.
 
 mod plan;
+mod read;
 mod share;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -22,6 +23,7 @@ use kelda_proto::v1::{
 };
 use plan::{HEARTBEAT_MS_MAX, Plan};
 use prost::Message as _;
+use read::Read;
 pub(super) use share::Share;
 use tokio::{
     sync::mpsc,
@@ -32,15 +34,15 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{
-    convert::{self, READ_BYTES_DEFAULT},
-    encoded::{CONSUMED_RECORDS, Encoded},
-    records::{Outgoing, Wanted, outgoing},
+    convert,
+    encoded::Encoded,
+    records::Outgoing,
     status::{status, unread},
 };
 use crate::{
-    broker::{Bounds, Broker, Error, More, PartitionReader},
+    broker::{Bounds, Broker, Cost, Error, More, PartitionReader, Throttled},
     middleware::Answer,
-    storage::Damage,
+    telemetry::{StreamTrace, Trace},
     types::Offset,
 };
 
@@ -71,6 +73,7 @@ pub(super) async fn events(
     let plan = Plan::check(request)?;
     let named: Vec<_> = plan.partitions.keys().copied().collect();
     share.fit(plan.partition_count(&broker.catalog()))?;
+    let finding = Trace::current().span("find start");
     let readers = broker.readers(&plan.topic, plan.topic_id, &named, plan.all);
     let readers = readers.await?;
     // Some may have been added meanwhile.
@@ -88,6 +91,7 @@ pub(super) async fn events(
     while let Some((start, reader)) = starts.next().await {
         stream.add(reader, start)?;
     }
+    drop(finding);
     stream.plan.slow_down(stream.partitions.len());
     stream.expect_partitions();
     tokio::spawn(async move {
@@ -139,6 +143,10 @@ struct Stream {
     answer: Arc<Answer>,
     share: Share,
     broker: Broker,
+    /// What the next read counts as.
+    cost: Cost<'static>,
+    throttled: Arc<Throttled>,
+    trace: StreamTrace,
 }
 
 struct Partition {
@@ -164,6 +172,9 @@ impl Stream {
             waiting: FuturesUnordered::new(),
             heartbeat_due: Instant::now() + plan.heartbeat,
             told: 0,
+            cost: Cost::FirstRead,
+            throttled: Arc::default(),
+            trace: StreamTrace::current(),
             gaps: Vec::new(),
             sender,
             answer,
@@ -287,6 +298,7 @@ impl Stream {
         while let Some(Some(woken)) = self.waiting.next().now_or_never() {
             self.wake(woken).await?;
         }
+        let _waiting = self.ready.is_empty().then(|| self.trace.between("wait"));
         while self.ready.is_empty() {
             // Both branches only wait.
             tokio::select! {
@@ -315,44 +327,13 @@ impl Stream {
     async fn read(&mut self, index: usize) -> Result<(), Stopped> {
         // Only what the client takes is read.
         drop(self.slot().await?);
-        let Partition {
-            reader,
-            position,
-            stop_at,
-            ..
-        } = &self.partitions[index];
-        let (reader, from) = (reader.clone(), *position);
-        let to = stop_at.unwrap_or(Offset(u64::MAX));
-        let wanted = Wanted {
-            format: self.plan.format,
-            from,
-            field: CONSUMED_RECORDS,
-            bytes_max: self.plan.bytes_max,
-            in_all: READ_BYTES_DEFAULT,
-        };
-        let topic = self.plan.topic.clone();
-        let (answer, broker) = (Arc::clone(&self.answer), self.broker.clone());
-        let reading = async {
-            loop {
-                let room = answer.reserve(reader.room_for(wanted.bytes_max)).await;
-                let wanted = Wanted {
-                    bytes_max: room.limit(wanted.bytes_max),
-                    in_all: if room.is_lean() { 0 } else { wanted.in_all },
-                    ..wanted
-                };
-                let batches = reader.read(from, to, wanted.bytes_max).await?;
-                let outgoing = outgoing(&batches, wanted, &broker).await;
-                let outgoing = outgoing.ok_or_else(|| Error::CorruptData {
-                    topic: topic.clone(),
-                    partition: reader.partition(),
-                    damage: Damage::Changed,
-                })?;
-                if answer.keep(&room, outgoing.iter().map(Outgoing::bytes).sum()) {
-                    return Ok(outgoing);
-                }
-            }
-        };
-        let mut reading = Box::pin(reading);
+        let parent = self.trace.next_message();
+        let span = parent.messaging("receive", &self.plan.topic);
+        let number = self.partitions[index].reader.partition();
+        let span = span.with_text("messaging.destination.partition.id", &number);
+        let trace = span.trace();
+        let read = Read::next(self, index);
+        let mut reading = Box::pin(trace.span("read").around(read.run()));
         // A read that takes long does not stop the heartbeat, and the heartbeat not the read, which holds what others wait
         // for: it is sent at once or left out.
         let outgoing = loop {
@@ -374,6 +355,9 @@ impl Stream {
             }
             outgoing => outgoing?,
         };
+        let count = outgoing.iter().map(|it| it.amount.records).sum();
+        let _span = span.with_number("messaging.batch.message_count", count);
+        let _delivering = trace.span("deliver");
         for message in outgoing {
             self.deliver_records(index, message).await?;
         }
@@ -391,6 +375,7 @@ impl Stream {
             partition: partition.reader.partition().0,
             records: Vec::new(),
             batches: message.batches,
+            throttled_ms: self.throttled.take_ms(),
             next_offset: convert::offset(partition.position),
             end_offset: convert::offset(partition.end),
             end_age_ms: convert::milliseconds(partition.reader.age()),
@@ -419,8 +404,11 @@ impl Stream {
         let turn = self.plan.turn(self.told, self.partitions.len());
         let told = turn.end;
         let positions = self.partitions[turn].iter_mut().map(position).collect();
-        self.send(Event::Heartbeat(ConsumeHeartbeat { positions }))
-            .await?;
+        let heartbeat = ConsumeHeartbeat {
+            positions,
+            throttled_ms: self.throttled.take_ms(),
+        };
+        self.send(Event::Heartbeat(heartbeat)).await?;
         // Not before: one that cannot be sent at once may be left out.
         self.told = told;
         Ok(())

@@ -23,17 +23,17 @@ use super::{
     http::{self, Pages},
     listener::{self, Accepted, Listener},
     peer::PeerApi,
-    reflection,
+    profiles, reflection,
     routes::Routes,
     serve::serve,
 };
 use crate::{
     broker::Broker,
     middleware::{
-        BrowserConfig, Methods, PeerIdentity,
+        BrowserConfig, Methods, PeerIdentity, PeerRates,
         stacks::{ClientConfig, ClientStack, PeerStack},
     },
-    telemetry::Metrics,
+    telemetry::{Heap, Metrics, Plane},
 };
 
 /// Connections that may wait for a worker to look at them.
@@ -65,6 +65,8 @@ pub struct Options {
     pub connection_streams_max: u32,
     /// Partitions that all streams read at a time, but for the first few of each. Default 100,000.
     pub partitions_read_max: usize,
+    /// Serve profiles, with the statistics of this heap. Default: none.
+    pub profiling: Option<Heap>,
     /// Layers.
     pub stack: ClientConfig,
 }
@@ -77,6 +79,7 @@ impl Default for Options {
             closes_idle: true,
             connection_streams_max: 256,
             partitions_read_max: PARTITIONS_READ_MAX,
+            profiling: None,
             stack: ClientConfig::default(),
         }
     }
@@ -117,12 +120,21 @@ impl Server {
     ) -> Result<Self, StartError> {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
-        let stack = ClientStack::new(methods, Arc::clone(&metrics), options.stack);
+        let limiter = Arc::clone(broker.limiter());
+        let stack = ClientStack::new(methods, Arc::clone(&metrics), limiter, options.stack);
         let stopping = CancellationToken::new();
-        let pages = http::router(Pages::new(broker.clone(), Arc::clone(&metrics)));
+        let profiles = profiles::router(options.profiling, stopping.clone());
+        let pages = http::router(Pages::new(broker.clone(), Arc::clone(&metrics)), profiles);
         let routes = Routes::new(broker, &stopping, options.partitions_read_max);
         let service = Dispatch::new(stack, browsers, routes, pages);
-        Self::serve(listener, &service, "rpc", metrics, options, stopping)
+        Self::serve(
+            listener,
+            &service,
+            Plane::Client,
+            metrics,
+            options,
+            stopping,
+        )
     }
 
     /// Serves the other nodes of the cluster. Must be called on the runtime that is to accept connections.
@@ -130,11 +142,12 @@ impl Server {
         listener: Listener,
         api: PeerApi,
         identity: PeerIdentity,
+        bulk: PeerRates,
         metrics: Arc<Metrics>,
     ) -> Result<Self, StartError> {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
-        let stack = PeerStack::new(methods, Arc::clone(&metrics), identity);
+        let stack = PeerStack::new(methods, Arc::clone(&metrics), identity, bulk);
         let options = Options {
             workers: 1,
             connections_max: PEER_CONNECTIONS_MAX,
@@ -145,7 +158,7 @@ impl Server {
         };
         let stopping = api.stopping();
         let service = only_grpc(stack.service(api.service()));
-        Self::serve(listener, &service, "peer", metrics, options, stopping)
+        Self::serve(listener, &service, Plane::Peer, metrics, options, stopping)
     }
 
     /// Serves anything. Whoever is behind `service` should end its streams when `stopping` is cancelled, which
@@ -153,7 +166,7 @@ impl Server {
     fn serve<S>(
         listener: Listener,
         service: &S,
-        name: &'static str,
+        plane: Plane,
         metrics: Arc<Metrics>,
         options: Options,
         stopping: CancellationToken,
@@ -170,6 +183,7 @@ impl Server {
         let killed = CancellationToken::new();
         // If a later worker cannot be started, those before it must not stay.
         let kill_on_failure = killed.clone().drop_guard();
+        let name = if plane == Plane::Peer { "peer" } else { "rpc" };
         let mut senders = Vec::new();
         let mut workers = Vec::new();
         for number in 0..options.workers.max(1) {
@@ -186,7 +200,7 @@ impl Server {
             senders.push(sender);
         }
         let connections = Connections::new(options.connections_max, options.closes_idle);
-        let accept = listener::accept(listener, senders, connections, metrics);
+        let accept = listener::accept(listener, senders, connections, metrics, plane);
         let killed = kill_on_failure.disarm();
         Ok(Self {
             address,
@@ -260,6 +274,7 @@ impl Worker {
     {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
+            .thread_name(name.as_str())
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .thread_keep_alive(BLOCKING_THREAD_KEEP)
             .build()?;

@@ -33,7 +33,7 @@ struct Fixture {
 fn start(options: Options) -> Fixture {
     let metrics = Metrics::new("1");
     let methods = Methods::from_descriptors(&reflection::DESCRIPTORS).unwrap();
-    let stack = ClientStack::new(methods, Arc::clone(&metrics), options.stack);
+    let stack = ClientStack::new(methods, Arc::clone(&metrics), Arc::default(), options.stack);
     let stopping = CancellationToken::new();
     let (ready, readiness) = watch::channel(true);
     let health = HealthService::server(vec![], readiness, stopping.clone());
@@ -46,7 +46,7 @@ fn start(options: Options) -> Fixture {
     let server = Server::serve(
         listener,
         &service,
-        "test",
+        Plane::Client,
         Arc::clone(&metrics),
         options,
         stopping,

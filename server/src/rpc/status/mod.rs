@@ -185,7 +185,7 @@ fn reply(error: &Error) -> Reply {
         Error::NotReady => say(ErrorReason::NotReady),
         Error::Overloaded { limit } => say(ErrorReason::Overloaded)
             .with("limit", limit)
-            .with_quota(limit)
+            .with_quota(*limit)
             .with_retry_after(OVERLOAD_RETRY_AFTER),
         Error::DiskFull {
             free_bytes,
@@ -208,6 +208,10 @@ fn reply(error: &Error) -> Reply {
         } => say(ErrorReason::CorruptData)
             .with("topic", topic)
             .with("partition", partition),
+        Error::QuotaExceeded(exceeded) => exceeded.reply(),
+        Error::TooManyQuotas { limit } => say(ErrorReason::LimitReached)
+            .with("limit", limit)
+            .with_quota("quotas"),
         Error::LimitReached { limit } => say(ErrorReason::LimitReached)
             .with("limit", limit)
             .with_quota("topics and partitions"),

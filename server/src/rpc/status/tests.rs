@@ -1,6 +1,6 @@
 //! What clients hear of every error.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use prost::Message as _;
 use tonic::Code;
@@ -9,8 +9,12 @@ use tonic_types::{RpcStatusExt as _, StatusExt as _};
 use super::*;
 use crate::{
     broker::Violation,
+    middleware::Exceeded,
     storage::Damage,
-    types::{NodeId, Offset, PartitionNumber, TopicId},
+    types::{
+        NodeId, Offset, PartitionNumber, TopicId,
+        quota::{Key, Kind, Subject},
+    },
 };
 
 /// Each kind of error with what it says.
@@ -88,6 +92,10 @@ fn errors() -> Vec<(Error, &'static str)> {
             "stored data of partition 1 of topic orders is missing and is not served: replace this replica, or restore the topic if there is no other"),
         (Error::LimitReached { limit: 50_000 },
             "the limit of 50000 topics or partitions is reached: delete some first"),
+        (Error::TooManyQuotas { limit: 2000 },
+            "the limit of 2000 quotas is reached: delete some first"),
+        (Error::QuotaExceeded(Exceeded { key: Key { subject: Subject::Topic(Some(topic())), kind: Kind::BytesIn }, retry_after: Duration::from_millis(250) }),
+            "the quota of topic/orders:bytes-in is used up on this node: try again in 250 ms, or raise the quota"),
         (Error::NotEnoughNodes { replication_factor: 3, nodes: 1 },
             "replication factor 3 needs 3 nodes, but the cluster has 1: ask for fewer replicas, or add nodes"),
         (Error::UnknownNode { node: NodeId(9) },
@@ -156,7 +164,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 39);
+    assert_eq!(reasons.len(), 40);
 }
 
 #[test]
@@ -170,6 +178,7 @@ fn what_is_worth_repeating_soon_says_when() {
                 | Error::NoCatalogLeader
                 | Error::ChangeUnknown
                 | Error::Overloaded { .. }
+                | Error::QuotaExceeded(_)
                 | Error::ReplicaBehind { .. }
         );
         assert_eq!(says_when, soon, "{error:?}");

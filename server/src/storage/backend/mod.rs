@@ -8,10 +8,10 @@ pub(super) mod memory;
 mod occupied;
 pub(super) mod redb;
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, time::Duration};
 
-use super::Error;
 use super::keys::Table;
+use super::{Error, Statistics};
 
 /// Direction of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +69,16 @@ pub(super) trait Backend: Send + Sync {
 
     /// Estimate of the bytes of its file that the rows take; the rest of the file is free for new ones. Never waits.
     fn occupied_bytes(&self) -> u64;
+
+    /// Time spent in fsync since this was last asked.
+    fn take_sync_time(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Its file and its cache, if it has them and is open.
+    fn statistics(&self) -> Option<Statistics> {
+        None
+    }
 
     /// Waits for the reads under way and closes; later calls give [`Error::Closed`].
     fn close(&self) -> Result<(), Error>;

@@ -150,6 +150,8 @@ impl Writer {
         meant: impl Fn(&Operation) -> bool,
     ) -> Result<(), Error> {
         let mut report = CommitReport::default();
+        // Opening the database syncs too.
+        self.shared.backend.take_sync_time();
         let started = Instant::now();
         self.shared.backend.write(&mut |write| {
             report = CommitReport::default();
@@ -169,6 +171,7 @@ impl Writer {
             write.put(Table::Format, NOTES_KEY, &[&seal, notes])
         })?;
         report.duration = started.elapsed();
+        report.sync_duration = self.shared.backend.take_sync_time();
         report.age = self.shared.backend.age();
         (self.shared.hooks.on_commit)(report);
         Ok(())

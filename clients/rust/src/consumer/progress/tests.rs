@@ -54,6 +54,7 @@ fn batches(partition: i32, base: u64, count: u64) -> ConsumeResponse {
         next_offset: (base + count).cast_signed(),
         end_offset: 100,
         end_age_ms: 0,
+        throttled_ms: 0,
     }))
 }
 
@@ -111,6 +112,7 @@ fn a_resumed_stream_starts_where_the_last_one_broke() {
     progress.take(batches(0, 5, 4)).expect("valid");
     let beat = Message::Heartbeat(ConsumeHeartbeat {
         positions: vec![at(0, 9, 100), at(1, 5, 6)],
+        throttled_ms: 0,
     });
     progress.take(message(beat)).expect("valid");
     let resumed = progress.resume(&first);
@@ -201,6 +203,7 @@ fn broken_messages_are_errors() {
     assert!(matches!(elsewhere, Err(Error::Protocol { .. })));
     let negative = Message::Heartbeat(ConsumeHeartbeat {
         positions: vec![at(0, -1, 4)],
+        throttled_ms: 0,
     });
     let negative = progress.take(message(negative));
     assert!(matches!(negative, Err(Error::Protocol { .. })));

@@ -15,6 +15,10 @@ use super::accumulator::Sealed;
 /// A partition idle for this long starts over in a new epoch: half the time after which the broker may forget its
 /// session, and then could not tell a lost session from a lost batch.
 const SESSION_IDLE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+/// How long quotas may renew the timeouts of a batch. With the longest timeout after it, the broker still knows the session.
+const RENEWAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
+/// A batch that was refused so many times is not late for a quota, though its repeats may use one up for ever.
+const REFUSALS_MAX: u32 = 3;
 
 /// A batch without a result.
 #[derive(Debug)]
@@ -31,6 +35,9 @@ pub(super) struct Entry {
     sent_at: Instant,
     /// It was on some stream, so it may have been written.
     pub(super) ever_sent: bool,
+    /// How many acks of it had an error.
+    pub(super) refusals: u32,
+    admitted_at: Instant,
 }
 
 /// Where the numbering of a partition is.
@@ -46,6 +53,7 @@ pub(super) struct Outbox {
     next_correlation_id: u64,
     lanes: HashMap<u32, Lane>,
     epoch: i32,
+    renewed_at: Option<Instant>,
 }
 
 impl Outbox {
@@ -57,6 +65,7 @@ impl Outbox {
             next_correlation_id: 0,
             lanes: HashMap::new(),
             epoch,
+            renewed_at: None,
         }
     }
 
@@ -79,6 +88,9 @@ impl Outbox {
     pub(super) fn admit(&mut self, mut sealed: Sealed, batch: RecordBatch, now: Instant) {
         let bytes = std::mem::take(&mut sealed.records).len();
         let sequence = self.next_sequence(sealed.partition, now);
+        sealed.born = self
+            .renewed_at
+            .map_or(sealed.born, |at| at.max(sealed.born));
         self.entries.push_back(Entry {
             sealed,
             bytes,
@@ -87,6 +99,8 @@ impl Outbox {
             correlation_id: 0,
             sent_at: now,
             ever_sent: false,
+            refusals: 0,
+            admitted_at: now,
         });
     }
 
@@ -111,9 +125,9 @@ impl Outbox {
     }
 
     /// The batch that an answer on the present stream is about.
-    pub(super) fn find(&self, correlation_id: u64) -> Option<&Entry> {
+    pub(super) fn find(&mut self, correlation_id: u64) -> Option<&mut Entry> {
         self.position(correlation_id)
-            .map(|index| &self.entries[index])
+            .map(|index| &mut self.entries[index])
     }
 
     /// Takes out the batch that an answer on the present stream is about.
@@ -131,6 +145,17 @@ impl Outbox {
             let mut earlier = self.entries.iter().take(index);
             earlier.any(|entry| entry.sealed.partition == partition)
         })
+    }
+
+    /// Lets the timeouts begin anew, also for batches that are not admitted yet.
+    pub(super) fn renew(&mut self, now: Instant) {
+        self.renewed_at = Some(now);
+        for entry in &mut self.entries {
+            entry.sent_at = now;
+            if entry.refusals < REFUSALS_MAX && now < entry.admitted_at + RENEWAL_MAX {
+                entry.sealed.born = now;
+            }
+        }
     }
 
     /// The stream is gone: everything has to be sent again, in order and with the same sequences.
@@ -191,7 +216,7 @@ impl Outbox {
             .min()
     }
 
-    /// When the oldest batch got its first record.
+    /// When the oldest batch got its first record, or its timeout began anew.
     pub(super) fn oldest_born(&self) -> Option<Instant> {
         self.entries.iter().map(|entry| entry.sealed.born).min()
     }

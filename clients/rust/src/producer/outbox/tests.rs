@@ -56,6 +56,23 @@ fn sequences_count_by_partition_and_stay_when_sent_again() {
 }
 
 #[test]
+fn quotas_renew_the_timeout_of_a_batch_unless_it_keeps_failing_or_is_too_old() {
+    let born = Instant::now();
+    let mut outbox = Outbox::new(0);
+    admit(&mut outbox, 0, 0, born);
+    admit(&mut outbox, 1, 1, born);
+    let failing = drain(&mut outbox, 9, born)[1].correlation_id;
+    outbox.find(failing).expect("it is sent").refusals = REFUSALS_MAX;
+    let now = born + AGE;
+    outbox.renew(now);
+    outbox.admit(sealed(2, 0, born), RecordBatch::default(), now);
+    assert_eq!(outbox.oldest_sent_at(), Some(now));
+    assert_eq!(ids(&outbox.take_expired(AGE, now)), [1]);
+    outbox.renew(born + RENEWAL_MAX);
+    assert_eq!(ids(&outbox.take_expired(AGE, born + RENEWAL_MAX)), [0]);
+}
+
+#[test]
 fn the_window_limits_what_is_without_an_ack() {
     let now = Instant::now();
     let mut outbox = Outbox::new(0);

@@ -234,7 +234,10 @@ impl Broker {
         self.see(changed.version).await
     }
 
-    async fn commit(&self, command: command::Command) -> Result<Changed, ChangeError> {
+    pub(in crate::broker) async fn commit(
+        &self,
+        command: command::Command,
+    ) -> Result<Changed, ChangeError> {
         let command = CatalogCommand {
             time_ms: clock::now_ms(),
             command: Some(command),
@@ -243,7 +246,7 @@ impl Broker {
     }
 
     /// Waits until this node has a version of the catalog.
-    async fn see(&self, version: u64) -> Result<(), Error> {
+    pub(in crate::broker) async fn see(&self, version: u64) -> Result<(), Error> {
         let mut catalog = self.shared.catalog.watch();
         let seen = catalog.wait_for(|catalog| catalog.version() >= version);
         seen.await.map(|_| ()).map_err(|_| Error::NotReady)

@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -15,7 +14,7 @@ use super::replica_health::{self, Lags, Watched};
 use crate::{
     broker::{Broker, partition::Partition},
     consensus::Led,
-    types::{GroupId, NodeId},
+    types::{GroupId, NodeId, lock::Locked as _},
 };
 
 /// Changes within this time go into one report: a node that comes or goes changes many partitions.
@@ -113,11 +112,9 @@ impl Reporting {
             }
         }
         self.watched.retain(|group| led.contains(&group));
-        let lagging = self.lags.values().map(Vec::len).sum();
-        broker
-            .shared
-            .lagging_replicas
-            .store(lagging, Ordering::Relaxed);
+        let lags = self.lags.iter();
+        let lagging = lags.flat_map(|(group, all)| all.iter().map(|it| (*group, it.node)));
+        *broker.shared.lagging_replicas.locked() = lagging.collect();
     }
 
     /// Reports if there is something to tell. Returns whether the catalog's leader knows everything now.

@@ -12,6 +12,7 @@ use crate::{
     consensus::{Group, Proposal, ProposeError, Reply},
     machine::partition::{Outcome, Rejection},
     storage::Part,
+    telemetry::Span,
     types::Offset,
 };
 
@@ -25,6 +26,8 @@ pub(super) struct Entry {
     /// One for each batch of the command.
     pub(super) parts: Vec<Part>,
     pub(super) batches: Vec<Proposed>,
+    /// Lasts until it is answered.
+    pub(super) span: Span,
 }
 
 /// A batch of an entry.
@@ -52,6 +55,7 @@ impl Entry {
         append_time_ms: i64,
         session_bytes_max: Option<u64>,
     ) -> Self {
+        let span = span_of(&taken);
         let mut open: Vec<Open> = Vec::new();
         let mut proposed = Vec::with_capacity(taken.len());
         for pending in taken {
@@ -80,8 +84,20 @@ impl Entry {
             command,
             parts,
             batches: proposed,
+            span,
         }
     }
+}
+
+/// The span of an entry goes into the trace of one batch, and links to the others. A trace that a client began comes first:
+/// somebody is likely to look at that.
+fn span_of(batches: &[Pending]) -> Span {
+    let traces = || batches.iter().map(|it| &it.trace).filter(|it| it.is_on());
+    let Some(parent) = traces().min_by_key(|it| !it.is_adopted()) else {
+        return Span::default();
+    };
+    let others = traces().filter(|it| !std::ptr::eq(*it, parent));
+    parent.span("propose").linked(others)
 }
 
 /// A part under construction: one batch, or several joined.

@@ -7,6 +7,7 @@
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard},
+    time::Instant,
 };
 
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -17,7 +18,7 @@ use super::{
     pending::{Key, Pending},
     wide::Pace,
 };
-use crate::{consensus::PartitionGroup, machine::times, types::lock::Locked as _};
+use crate::{consensus::PartitionGroup, machine::times, telemetry::Span, types::lock::Locked as _};
 use entry::{End, Entry};
 use refusals::Refusals;
 
@@ -55,6 +56,19 @@ struct Queued {
     /// The term in which it came. It is proposed in no other: the node that forwarded it may have given it up and sent
     /// later ones to the next leader, and it must not follow them if this node is elected again.
     term: u64,
+    since: Instant,
+    _waiting: Span,
+}
+
+impl Queued {
+    fn new(pending: Pending, term: u64) -> Self {
+        Self {
+            _waiting: pending.trace.span("wait in accumulator"),
+            since: Instant::now(),
+            pending,
+            term,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -121,7 +135,7 @@ impl Accumulator {
         let mut queue = self.inner.queue();
         for pending in batches {
             queue.bytes += pending.bytes();
-            queue.waiting.push_back(Queued { pending, term });
+            queue.waiting.push_back(Queued::new(pending, term));
         }
         Wake {
             is_idle: !std::mem::replace(&mut queue.busy, true),
@@ -160,9 +174,13 @@ impl Inner {
                     command,
                     parts,
                     batches,
+                    span,
                 } = entry;
-                match self.group.propose_in(term, &command, parts).await {
+                let span = span.with_text("messaging.destination.partition.id", &self.key.number);
+                let proposing = self.group.propose_in(term, &command, parts);
+                match span.trace().within(proposing).await {
                     Ok(proposal) => in_flight.push(async move {
+                        let _span = span;
                         (number, entry::answer(group, proposal, batches).await)
                     }),
                     Err(error) => refusals.note(&self, number, entry::fail(batches, &error)),
@@ -198,8 +216,10 @@ impl Inner {
             .max(queue.last_append_time_ms);
         let append_time_ms = times::next(newest, self.group.group().now_ms());
         queue.last_append_time_ms = append_time_ms;
+        let since = queue.waiting.front()?.since;
         let (term, taken) = queue.take()?;
         drop(queue);
+        self.group.group().metrics().log().proposed(since.elapsed());
         let session_bytes_max = self.group.session_bytes_max();
         Some(Entry::build(term, taken, append_time_ms, session_bytes_max))
     }

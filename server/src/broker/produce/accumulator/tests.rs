@@ -48,6 +48,7 @@ fn pending() -> (Pending, Answer) {
         largest_record_bytes: packed.records.len(),
     };
     let pending = Pending {
+        trace: Default::default(),
         batch: Checked {
             compression: Compression::None,
             crc32c: packed.crc32c,
@@ -105,7 +106,7 @@ async fn a_refusal_takes_along_what_waits_behind_it() {
         let (pending, answer) = pending();
         let mut queue = inner.queue();
         queue.bytes += pending.bytes();
-        queue.waiting.push_back(Queued { pending, term });
+        queue.waiting.push_back(Queued::new(pending, term));
         answers.push(answer);
     }
     let (first, answer) = pending();

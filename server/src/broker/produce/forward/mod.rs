@@ -30,6 +30,7 @@ use crate::{
     consensus::ProposeError,
     machine::catalog::Topic,
     peers::CallError,
+    telemetry::{Span, SpanKind},
     types::{NodeId, Offset, PartitionNumber, lock::Shared as _},
 };
 
@@ -176,7 +177,15 @@ impl Broker {
 
     /// Sends what it can to `node`; what is to be tried again stays in `batches`.
     async fn send(&self, key: &Key, node: NodeId, batches: &mut VecDeque<Pending>) {
+        let span = |it: &Pending| {
+            it.trace
+                .span_of(SpanKind::Client, "forward")
+                .with_number("kelda.peer.id", node.0)
+        };
+        let (spans, began): (Vec<Span>, _) = (batches.iter().map(span).collect(), Instant::now());
+        let traceparent = |(at, span): (u64, &Span)| Some((at, span.trace().traceparent()?));
         let request = ForwardRequest {
+            traceparents: (0..).zip(&spans).filter_map(traceparent).collect(),
             appends: batches.iter().map(|it| append(key, it)).collect(),
         };
         let deadline = batches.iter().map(|it| it.deadline).max();
@@ -198,6 +207,12 @@ impl Broker {
             },
             Err(error) => Err(error),
         };
+        self.shared.metrics.log().forwarded(began.elapsed());
+        for span in spans {
+            if answer.is_err() {
+                span.fail(&"the leader did not answer");
+            }
+        }
         match answer {
             Ok(answer) => {
                 let leader = settle(batches, answer.into_inner());

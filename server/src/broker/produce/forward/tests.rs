@@ -18,6 +18,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, Answer) {
     let (sender, answer) = oneshot::channel();
     let room = Arc::new(Semaphore::new(1));
     let pending = Pending {
+        trace: Default::default(),
         batch: Checked {
             compression: v1::Compression::None,
             crc32c: 0,

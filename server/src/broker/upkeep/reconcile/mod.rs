@@ -220,7 +220,7 @@ fn leftovers(groups: &[GroupId], catalog: &CatalogView) -> Vec<GroupId> {
         if group < next {
             leftovers.push(group);
         } else {
-            tracing::warn!(raft_group = %group, "stored partition is not in the catalog: its data is kept");
+            tracing::warn!(raft_group = %group, "stored partition is not in the catalog yet, which may still be catching up: its data is kept");
         }
     }
     leftovers

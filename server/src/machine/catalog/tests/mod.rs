@@ -2,6 +2,7 @@
 
 mod moves;
 mod properties;
+mod quotas;
 mod raising;
 
 use kelda_proto::internal::v1::{

@@ -6,6 +6,7 @@ use proptest::sample::Index;
 use prost::Message;
 
 use kelda_proto::internal::v1::catalog_command::{MoveReplicas, move_replicas::Move};
+use kelda_proto::v1::{Quota, QuotaKey, QuotaScope};
 
 use super::moves::{drain, remove_as_of};
 use super::*;
@@ -23,6 +24,7 @@ struct Model {
     next_version: u64,
     topics: Vec<(u64, String, Option<i64>, Vec<Partition>)>,
     opened: Vec<u64>,
+    quotas: Vec<(QuotaKey, i64)>,
     created: u64,
     groups: u64,
 }
@@ -80,6 +82,8 @@ impl Model {
                 found.is_some()
             }
             Command::DeleteTopic(delete) => self.delete(delete),
+            Command::SetQuota(quota) => self.set_quota(quota),
+            Command::DeleteQuota(key) => self.delete_quota(key),
             Command::AddPartitions(add) => {
                 self.find(&add.name, add.topic_id).is_some_and(|position| {
                     let count = self.topics[position].3.len();
@@ -100,8 +104,24 @@ impl Model {
         let is_meant = !delete.only_unopened || !self.opened.contains(&delete.topic_id);
         if let Some(position) = found.filter(|_| is_meant) {
             self.topics.remove(position);
+            self.quotas.retain(|(key, _)| key.name() != delete.name);
         }
         found.is_some()
+    }
+
+    fn set_quota(&mut self, quota: &Quota) -> bool {
+        let key = quota.key.clone().unwrap();
+        let is_known = key.name.is_none() || self.topics.iter().any(|it| it.1 == key.name());
+        let valid = is_known && quota.per_second > 0 && self.delete_quota(&key);
+        self.quotas.extend(valid.then_some((key, quota.per_second)));
+        self.quotas
+            .sort_by_key(|(key, _)| (key.name.clone(), key.kind));
+        valid
+    }
+
+    fn delete_quota(&mut self, key: &QuotaKey) -> bool {
+        self.quotas.retain(|(known, _)| known != key);
+        key.kind > 0
     }
 
     fn find(&self, name: &str, id: u64) -> Option<usize> {
@@ -198,6 +218,10 @@ impl Model {
             .filter_map(|(id, node)| node.clone().map(|node| (id, node.0, node.1, node.2)))
             .collect();
         prop_assert_eq!(nodes, known);
+        let quotas = catalog
+            .quotas()
+            .map(|it| (QuotaKey::from(&it.key), it.per_second));
+        prop_assert_eq!(&quotas.collect::<Vec<_>>(), &self.quotas);
         prop_assert_eq!(catalog.next_node().0, self.nodes.len() as u64 + 1);
         let mut expected: Vec<_> = self.topics.iter().collect();
         expected.sort_by_key(|topic| topic.1.as_str());
@@ -278,7 +302,18 @@ fn command() -> impl Strategy<Value = Command> {
         }),
         1 => (0..5_u64, any::<bool>()).prop_map(|(id, draining)| drain(id, draining)),
         2 => (0..4_u64, 0..5_u64).prop_map(|(ago, id)| remove_as_of(ago, id)),
+        4 => (quota_key(), -1..4_i64).prop_map(|(key, rate)| quotas::set(key, rate)),
+        2 => quota_key().prop_map(Command::DeleteQuota),
     ]
+}
+
+fn quota_key() -> impl Strategy<Value = QuotaKey> {
+    let scope = QuotaScope::Topic.into();
+    (proptest::option::of("[ab]"), 0..=5).prop_map(move |(name, kind)| QuotaKey {
+        scope,
+        name,
+        kind,
+    })
 }
 
 /// A move names what is there, unless it is one of the few that are to be wrong: by chance it would hardly ever. A node

@@ -10,12 +10,13 @@ use std::cell::Cell;
 use std::io;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use redb::{BackendError, StorageBackend};
 
-use crate::storage::Error;
+use crate::{storage::Error, types::lock::Locked as _};
 
 thread_local! {
     /// Whether the transaction that this thread works on only reads.
@@ -62,6 +63,7 @@ struct Shared {
     refused: AtomicBool,
     /// A write or a sync failed.
     failed: AtomicBool,
+    sync_time: Mutex<Duration>,
 }
 
 impl DatabaseFile {
@@ -70,6 +72,7 @@ impl DatabaseFile {
             file: Box::new(file),
             refused: AtomicBool::new(false),
             failed: AtomicBool::new(false),
+            sync_time: Mutex::default(),
         }))
     }
 
@@ -99,6 +102,11 @@ impl DatabaseFile {
         }
         result
     }
+
+    /// Time spent in fsync since this was last asked.
+    pub(super) fn take_sync_time(&self) -> Duration {
+        std::mem::take(&mut *self.0.sync_time.locked())
+    }
 }
 
 impl StorageBackend for DatabaseFile {
@@ -122,7 +130,10 @@ impl StorageBackend for DatabaseFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.written(self.0.file.sync_data())
+        let began = Instant::now();
+        let synced = self.0.file.sync_data();
+        *self.0.sync_time.locked() += began.elapsed();
+        self.written(synced)
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {

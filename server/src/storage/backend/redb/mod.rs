@@ -6,17 +6,18 @@ mod transactions;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, RwLock};
+use std::time::Duration;
 
 use redb::{
-    CommitError, Database, DatabaseError, Durability, ReadableDatabase, StorageError,
-    TableDefinition, TableError, TableHandle, TransactionError,
+    CommitError, Database, DatabaseError, Durability, ReadableDatabase, StorageBackend as _,
+    StorageError, TableDefinition, TableError, TableHandle, TransactionError,
 };
 
 use super::census::Census;
 use super::{Backend, Read, Write};
 use crate::storage::keys::{AGE_KEY, CENSUS_KEY, OCCUPIED_KEY, Table};
 use crate::{
-    storage::Error,
+    storage::{Error, Statistics},
     types::lock::{Locked as _, Shared as _},
 };
 use file::reading;
@@ -225,6 +226,20 @@ impl Backend for Redb {
 
     fn occupied_bytes(&self) -> u64 {
         self.occupied.load(Ordering::Relaxed)
+    }
+
+    fn take_sync_time(&self) -> Duration {
+        self.file.take_sync_time()
+    }
+
+    fn statistics(&self) -> Option<Statistics> {
+        // A scrape does not wait while the database is opened again.
+        let cache = self.database.try_read().ok()?.as_ref()?.cache_stats();
+        Some(Statistics {
+            file_bytes: self.file.len().ok()?,
+            cache_hits: cache.read_hits(),
+            cache_misses: cache.read_misses(),
+        })
     }
 
     fn close(&self) -> Result<(), Error> {

@@ -1,0 +1,153 @@
+//! Sets, lists and deletes quotas, and keeps this node's shares of them in its limiter. `throttle.rs` applies them.
+
+mod throttle;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use kelda_proto::{internal::v1::catalog_command::Command, v1};
+pub use throttle::{Cost, Throttled};
+
+use super::{Broker, Error};
+use crate::{
+    consensus::ChangeError,
+    machine::{
+        catalog::{Catalog, Rejection},
+        topic_config::validate_name,
+    },
+    middleware::Limiter,
+    types::{
+        lock::Locked as _,
+        quota::{Key, Quota, Subject},
+    },
+};
+
+/// The quotas of a node.
+pub(super) struct Quotas {
+    /// From its configuration. They count where the catalog has none with the same key.
+    defaults: Vec<Quota>,
+    limiter: Arc<Limiter>,
+    /// The last version of the catalog that the limiter has followed, and its rates.
+    applied: Mutex<(u64, Vec<(Key, f64)>)>,
+}
+
+impl Quotas {
+    pub(super) fn new(defaults: Vec<Quota>, catalog: &Catalog) -> Self {
+        let quotas = Self {
+            defaults,
+            limiter: Arc::default(),
+            applied: Mutex::default(),
+        };
+        quotas.apply(catalog);
+        quotas
+    }
+
+    fn in_force(&self, catalog: &Catalog) -> BTreeMap<Key, v1::QuotaInfo> {
+        let nodes = catalog.present_nodes().count().max(1);
+        let defaults = self.defaults.iter().map(|quota| (quota.clone(), true));
+        let all = defaults.chain(catalog.quotas().map(|quota| (quota, false)));
+        let mut in_force = BTreeMap::new();
+        for (quota, from_configuration) in all {
+            let shares = if quota.key.subject == Subject::Node {
+                1
+            } else {
+                nodes
+            };
+            let info = v1::QuotaInfo {
+                quota: Some((&quota).into()),
+                node_per_second: quota.per_second as f64 / shares as f64,
+                from_configuration,
+            };
+            in_force.insert(quota.key, info);
+        }
+        in_force
+    }
+
+    fn apply(&self, catalog: &Catalog) {
+        let in_force = self.in_force(catalog).into_iter();
+        let rates = in_force.map(|(key, info)| (key, info.node_per_second));
+        let rates: Vec<_> = rates.collect();
+        let mut applied = self.applied.locked();
+        let (version, before) = &*applied;
+        if catalog.version() < *version {
+            return;
+        }
+        // Most changes of the catalog leave the rates alone, and all clients wait while they are replaced.
+        if rates != *before {
+            self.limiter.set_rates(rates.clone());
+        }
+        *applied = (catalog.version(), rates);
+    }
+}
+
+impl Broker {
+    /// What the client stack counts requests with.
+    pub fn limiter(&self) -> &Arc<Limiter> {
+        &self.shared.quotas.limiter
+    }
+
+    /// The quotas in force on this node, in ascending order of key.
+    pub fn quotas(&self) -> Vec<v1::QuotaInfo> {
+        let in_force = self.shared.quotas.in_force(&self.catalog());
+        in_force.into_values().collect()
+    }
+
+    /// Sets a quota for the cluster.
+    pub async fn set_quota(&self, quota: &v1::Quota) -> Result<(), Error> {
+        let quota = Quota::try_from(quota)
+            .map_err(|it| Error::invalid(format!("quota.{}", it.field), it.rule))?;
+        let command = Command::SetQuota((&quota).into());
+        self.change_quotas(&quota.key, "quota.key.name", command)
+            .await
+    }
+
+    /// Deletes a quota of the cluster, if it is there.
+    pub async fn delete_quota(&self, key: &v1::QuotaKey) -> Result<(), Error> {
+        let key = Key::try_from(key).map_err(|it| Error::invalid(it.field, it.rule))?;
+        let command = Command::DeleteQuota((&key).into());
+        self.change_quotas(&key, "key.name", command).await
+    }
+
+    async fn change_quotas(
+        &self,
+        key: &Key,
+        name_field: &str,
+        command: Command,
+    ) -> Result<(), Error> {
+        self.check_ready()?;
+        if let Subject::Topic(Some(topic)) = &key.subject {
+            validate_name(topic).map_err(|rule| Error::invalid(name_field, rule))?;
+        }
+        let changed = self.commit(command).await;
+        let changed = changed.map_err(|error| match (error, &key.subject) {
+            (ChangeError::Rejected(Rejection::UnknownTopic), Subject::Topic(Some(topic))) => {
+                Error::unknown_topic(topic)
+            }
+            (ChangeError::Rejected(Rejection::LimitReached { limit }), _) => {
+                Error::TooManyQuotas { limit }
+            }
+            (error, _) => error.into(),
+        })?;
+        self.see(changed.version).await?;
+        // So that it holds for the caller's next call.
+        self.shared.quotas.apply(&self.catalog());
+        Ok(())
+    }
+
+    /// Follows the catalog with the limiter, and with the metrics of topics.
+    pub(super) async fn follow_catalog(self) {
+        let mut changes = self.shared.catalog.watch();
+        loop {
+            let catalog = changes.borrow_and_update().clone();
+            self.shared.quotas.apply(&catalog);
+            let topics = self.shared.metrics.topics();
+            topics.retain(|topic| catalog.topic(topic).is_some());
+            drop(catalog);
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+}

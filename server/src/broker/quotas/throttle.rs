@@ -1,0 +1,204 @@
+//! Applies quotas to produces and reads, at the node that the client calls: a unary call is refused, a stream waits.
+
+use std::{
+    sync::atomic::{AtomicI64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use kelda_proto::{batch::framed_len, limits::BATCH_RECORDS_MAX, v1::RecordSet};
+use prost::Message as _;
+use tokio::time::sleep;
+
+use crate::{
+    broker::{Broker, Content, Error, Produce},
+    middleware::{Exceeded, Usage},
+    telemetry::Direction,
+    types::{Amount, quota::Kind},
+};
+
+/// Longest pause of a stream, after which it notices a quota that was raised.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+
+/// What a client is about to do.
+#[derive(Clone, Copy, Debug)]
+pub enum Cost<'a> {
+    /// Produce these records.
+    Produce(&'a Content),
+    /// Fetch, or open a consume stream.
+    FirstRead,
+    /// Go on with a consume stream.
+    NextRead,
+}
+
+/// Time that a stream has waited for quotas, and has not told its client yet.
+#[derive(Debug, Default)]
+pub struct Throttled(AtomicI64);
+
+impl Throttled {
+    /// How long it is, in milliseconds.
+    pub fn ms(&self) -> i64 {
+        self.0.load(Relaxed)
+    }
+
+    /// Takes it, in milliseconds.
+    pub fn take_ms(&self) -> i64 {
+        self.0.swap(0, Relaxed)
+    }
+}
+
+impl Cost<'_> {
+    fn amounts(self) -> [(Kind, u64); 3] {
+        let (records, bytes) = match self {
+            Self::Produce(Content::Records(records)) => {
+                let sizes = records.iter().map(|it| framed_len(it.encoded_len()));
+                (records.len(), sizes.sum())
+            }
+            // The count is not checked yet; with a wrong one the batch is refused later.
+            Self::Produce(Content::Batch(batch)) => {
+                let records = usize::try_from(batch.record_count).unwrap_or_default();
+                (
+                    if records > BATCH_RECORDS_MAX {
+                        0
+                    } else {
+                        records
+                    },
+                    batch.records.len(),
+                )
+            }
+            Self::FirstRead | Self::NextRead => {
+                return [
+                    (Kind::Requests, 1),
+                    (Kind::RecordsOut, 0),
+                    (Kind::BytesOut, 0),
+                ];
+            }
+        };
+        [
+            (Kind::Requests, 1),
+            (Kind::RecordsIn, records as u64),
+            (Kind::BytesIn, bytes as u64),
+        ]
+    }
+}
+
+impl Broker {
+    /// Counts a unary call of this broker's client, or refuses it with [`Error::QuotaExceeded`].
+    pub fn admit(&self, topic: &str, cost: Cost<'_>) -> Result<(), Error> {
+        if !self.limiter().is_active() {
+            return Ok(());
+        }
+        let amounts = cost.amounts();
+        let usage = Usage {
+            has_passed_layer: true,
+            ..self.usage(topic, &amounts)
+        };
+        self.limiter()
+            .admit(&usage)
+            .map_err(|exceeded| self.refusal(exceeded))
+    }
+
+    /// The error of a unary call that is over a quota.
+    pub fn refusal(&self, exceeded: Exceeded) -> Error {
+        exceeded.count_refusal(&self.shared.metrics);
+        Error::QuotaExceeded(exceeded)
+    }
+
+    /// Waits until the quotas allow an append of a stream, or the node stops. If it is cancelled, nothing is counted.
+    pub async fn pace_append(
+        &self,
+        mut call: Produce,
+        throttled: &Throttled,
+    ) -> Result<Produce, Error> {
+        if !self.limiter().is_active() {
+            return Ok(call);
+        }
+        let amounts = Cost::Produce(&call.content).amounts();
+        let mut encoded = None;
+        while let Err(exceeded) = self.limiter().admit(&self.usage(&call.topic, &amounts)) {
+            self.check_ready()?;
+            // Decoded records can take sixty times the bytes that the node has counted for them.
+            if let (Content::Records(records), None) = (&mut call.content, &encoded) {
+                let records = std::mem::take(records);
+                encoded = Some(Bytes::from(RecordSet { records }.encode_to_vec()));
+            }
+            self.pause(exceeded, throttled).await;
+        }
+        if let Some(encoded) = encoded {
+            let set = RecordSet::decode(encoded).expect("it was encoded above");
+            call.content = Content::Records(set.records);
+        }
+        Ok(call)
+    }
+
+    /// Waits until the quotas allow a stream to read. If it is cancelled, nothing is counted.
+    pub async fn pace_read(&self, topic: &str, cost: Cost<'_>, throttled: &Throttled) {
+        let all = cost.amounts();
+        let [_request, rest @ ..] = &all;
+        let amounts: &[_] = match cost {
+            Cost::NextRead => rest,
+            _ => &all,
+        };
+        while self.limiter().is_active()
+            && let Err(exceeded) = self.limiter().admit(&self.usage(topic, amounts))
+        {
+            self.pause(exceeded, throttled).await;
+        }
+    }
+
+    async fn pause(&self, exceeded: Exceeded, throttled: &Throttled) {
+        let pause = exceeded.retry_after.min(PAUSE_MAX);
+        // Before the pause: an ack or a heartbeat during it tells why the next one is late.
+        throttled.0.fetch_add(pause.as_millis() as i64, Relaxed);
+        sleep(pause).await;
+        let (scope, kind) = (exceeded.key.subject.scope(), exceeded.key.kind.name());
+        self.shared.metrics.limits().throttled(scope, kind, pause);
+    }
+
+    /// How much one read should have at most: a second of the quotas. A larger one would be followed by a long silence.
+    pub fn portion(&self, topic: &str) -> Amount {
+        let lowest = |kind| {
+            let limiter = Some(self.limiter()).filter(|it| it.is_active());
+            let rate = limiter.and_then(|it| it.lowest_rate(&self.usage(topic, &[(kind, 0)])));
+            rate.unwrap_or(u64::MAX)
+        };
+        Amount {
+            records: lowest(Kind::RecordsOut),
+            bytes: lowest(Kind::BytesOut),
+        }
+    }
+
+    /// Counts records that were read for the client, for quotas and metrics. Any number of reads may have begun while a quota
+    /// had room for one, such as long polls: so only this decides.
+    ///
+    /// # Errors
+    /// If others have used a quota up meanwhile. The records must not be sent then.
+    pub fn deliver(&self, topic: &str, amount: Amount) -> Result<(), Exceeded> {
+        if self.limiter().is_active() && amount.records > 0 {
+            let amounts = [
+                (Kind::RecordsOut, amount.records),
+                (Kind::BytesOut, amount.bytes),
+            ];
+            self.limiter().admit(&self.usage(topic, &amounts))?;
+        }
+        let metrics = &self.shared.metrics;
+        metrics.fetched(amount.records, amount.bytes);
+        metrics.topics().add(topic, Direction::Out, amount);
+        Ok(())
+    }
+
+    fn usage<'a>(&self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
+        // Names that clients make up take no account of a topic, and count only as requests.
+        let topic = self.catalog().topic(topic).map(|_| topic);
+        let amounts = match (topic, amounts) {
+            (None, [(Kind::Requests, _), ..]) => &amounts[..1],
+            _ => amounts,
+        };
+        Usage {
+            site: self.site,
+            topic,
+            amounts,
+            has_passed_layer: false,
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! A leaky bucket that holds one second of its rate, and may be overfilled once, since a batch can be larger than that. The
+//! next use then waits until the excess has leaked.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// See the module.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bucket {
+    per_second: f64,
+    /// How full it was `at` that time.
+    level: f64,
+    at: Instant,
+}
+
+impl Bucket {
+    /// An empty one. The rate must be above 0.
+    pub(super) fn new(per_second: f64, now: Instant) -> Self {
+        Self {
+            per_second,
+            level: 0.0,
+            at: now,
+        }
+    }
+
+    pub(super) fn per_second(&self) -> f64 {
+        self.per_second
+    }
+
+    /// Changes the rate. What was within the old one is not held against the new one.
+    pub(super) fn set_rate(&mut self, per_second: f64, now: Instant) {
+        if per_second != self.per_second {
+            self.fill(0, now);
+            self.level *= (per_second / self.per_second).min(1.0);
+            self.per_second = per_second;
+        }
+    }
+
+    /// How long it is still full, if it is.
+    pub(super) fn wait(&self, now: Instant) -> Option<Duration> {
+        let seconds = self.level(now) / self.per_second - 1.0;
+        (seconds >= 0.0).then(|| Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
+    }
+
+    pub(super) fn fill(&mut self, amount: u64, now: Instant) {
+        self.level = self.level(now) + amount as f64;
+        self.at = self.at.max(now);
+    }
+
+    pub(super) fn is_empty(&self, now: Instant) -> bool {
+        self.level(now) <= 0.0
+    }
+
+    fn level(&self, now: Instant) -> f64 {
+        let leaked = now.duration_since(self.at).as_secs_f64() * self.per_second;
+        (self.level - leaked).max(0.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    proptest! {
+        /// The model counts thousandths, and leaks one millisecond at a time.
+        #[test]
+        fn a_bucket_does_what_the_model_does(
+            rate in 1..1000_u64,
+            uses in vec((0..1500_u64, 0..2000_u64), 1..30),
+        ) {
+            let mut now = Instant::now();
+            let (mut bucket, mut level) = (Bucket::new(rate as f64, now), 0_u64);
+            for (pause_ms, amount) in uses {
+                now += Duration::from_millis(pause_ms);
+                level = (0..pause_ms).fold(level, |level, _| level.saturating_sub(rate));
+                let excess = level.saturating_sub(rate * 1000);
+                let wait_ms = bucket.wait(now).unwrap_or_default().as_secs_f64() * 1000.0;
+                prop_assert!((wait_ms - excess as f64 / rate as f64).abs() < 1e-4);
+                if level < rate * 1000 {
+                    prop_assert_eq!(bucket.wait(now), None);
+                    bucket.fill(amount, now);
+                    level += amount * 1000;
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_higher_rate_shortens_a_wait_and_a_lower_one_does_not_lengthen_it() {
+        let now = Instant::now();
+        let mut bucket = Bucket::new(8.0, now);
+        bucket.fill(64, now);
+        assert_eq!(bucket.wait(now), Some(7 * SECOND));
+        bucket.set_rate(16.0, now);
+        assert_eq!(bucket.wait(now), Some(3 * SECOND));
+        bucket.set_rate(1.0, now);
+        assert_eq!(bucket.wait(now), Some(3 * SECOND));
+        assert!(!bucket.is_empty(now + 3 * SECOND) && bucket.is_empty(now + 4 * SECOND));
+    }
+
+    #[test]
+    fn the_longest_wait_does_not_overflow() {
+        let now = Instant::now();
+        let mut bucket = Bucket::new(0.001, now);
+        bucket.fill(u64::MAX, now);
+        assert_eq!(bucket.wait(now), Some(Duration::MAX));
+    }
+}

@@ -1,0 +1,271 @@
+//! Decides whether a use is within this node's shares of the quotas.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    net::IpAddr,
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use kelda_proto::v1::ErrorReason;
+use tokio::time::Instant;
+
+use super::accounts::{Account, Accounts};
+use crate::{
+    middleware::{bucket::Bucket, reply::Reply},
+    telemetry::Metrics,
+    types::{
+        lock::Locked as _,
+        quota::{Key, Kind, Subject},
+    },
+};
+
+/// Shortest and longest wait that a client is told: the first keeps it from spinning, the second lets it notice a quota that
+/// was raised.
+const RETRY_MIN: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// Up to so much is added to a wait at random. Otherwise all that wait would come back together, and the same one would
+/// always be first. It costs no throughput, since a bucket holds a second.
+const JITTER_MS: u64 = 250;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Limiter {
+    is_active: AtomicBool,
+    scopes: Mutex<Scopes>,
+}
+
+#[derive(Debug, Default)]
+struct Scopes {
+    node: Accounts<()>,
+    addresses: Accounts<IpAddr>,
+    topics: Accounts<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Node,
+    Address,
+    Topic,
+}
+
+/// What a client uses.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage<'a> {
+    /// Where the client is; `None` for a call that came by no connection.
+    pub site: Option<IpAddr>,
+    /// A topic that exists.
+    pub topic: Option<&'a str>,
+    /// How much of each kind; 0 asks only whether there is any left.
+    pub amounts: &'a [(Kind, u64)],
+    /// Whether the layer has counted the request for the address and the node.
+    pub has_passed_layer: bool,
+}
+
+/// A quota is used up.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the quota of {key} is used up on this node: try again in {} ms, or raise the quota", retry_after.as_millis())]
+pub struct Exceeded {
+    /// Whose, and of which kind. It has a name also if the quota is that of each address or topic.
+    pub key: Key,
+    /// When there is some again, unless others take it.
+    pub retry_after: Duration,
+}
+
+impl Limiter {
+    /// Whether there is any quota.
+    pub fn is_active(&self) -> bool {
+        self.is_active.load(Relaxed)
+    }
+
+    /// Replaces all rates, which are per second and above 0.
+    pub fn set_rates(&self, rates: Vec<(Key, f64)>) {
+        let is_active = !rates.is_empty();
+        let (mut node, mut addresses, mut topics) = (Vec::new(), Vec::new(), Vec::new());
+        for (Key { subject, kind }, rate) in rates {
+            match subject {
+                Subject::Node => node.push((None, kind, rate)),
+                Subject::Address(site) => addresses.push((site, kind, rate)),
+                Subject::Topic(topic) => topics.push((topic, kind, rate)),
+            }
+        }
+        let (mut scopes, now) = (self.scopes.locked(), Instant::now());
+        scopes.node.set_rates(node, now);
+        scopes.addresses.set_rates(addresses, now);
+        scopes.topics.set_rates(topics, now);
+        self.is_active.store(is_active, Relaxed);
+    }
+
+    /// Counts a use, if none of its quotas is used up.
+    ///
+    /// # Errors
+    /// The quota with the longest wait; nothing is counted then.
+    pub fn admit(&self, usage: &Usage<'_>) -> Result<(), Exceeded> {
+        let (mut scopes, now) = (self.scopes.locked(), Instant::now());
+        let mut accounts = scopes.accounts(usage, now);
+        let waits = usage
+            .buckets(&mut accounts)
+            .filter_map(|(scope, (kind, _), bucket)| Some((bucket.wait(now)?, scope, kind)));
+        let Some((wait, scope, kind)) = waits.max_by_key(|(wait, ..)| *wait) else {
+            for (_, (_, amount), bucket) in usage.buckets(&mut accounts) {
+                bucket.fill(amount, now);
+            }
+            return Ok(());
+        };
+        drop(scopes);
+        let jitter = Duration::from_millis(RandomState::new().hash_one(0_u8) % JITTER_MS);
+        let subject = match scope {
+            Scope::Node => Subject::Node,
+            Scope::Address => Subject::Address(usage.site),
+            Scope::Topic => Subject::Topic(usage.topic.map(str::to_owned)),
+        };
+        Err(Exceeded {
+            key: Key { subject, kind },
+            retry_after: wait.saturating_add(RETRY_MIN + jitter).min(RETRY_MAX),
+        })
+    }
+
+    /// The lowest rate that limits a use, rounded up.
+    pub fn lowest_rate(&self, usage: &Usage<'_>) -> Option<u64> {
+        let mut scopes = self.scopes.locked();
+        let mut accounts = scopes.accounts(usage, Instant::now());
+        let buckets = usage.buckets(&mut accounts);
+        buckets.map(|(.., it)| it.per_second().ceil() as u64).min()
+    }
+}
+
+type Concerned<'a> = [(Scope, Option<&'a mut Account>); 3];
+
+impl Scopes {
+    fn accounts(&mut self, usage: &Usage<'_>, now: Instant) -> Concerned<'_> {
+        let address = usage.site.and_then(|site| self.addresses.of(&site, now));
+        let topic = usage.topic.and_then(|topic| self.topics.of(topic, now));
+        [
+            (Scope::Node, self.node.of(&(), now)),
+            (Scope::Address, address),
+            (Scope::Topic, topic),
+        ]
+    }
+}
+
+impl Usage<'_> {
+    /// The buckets that it goes into, each with its amount.
+    fn buckets<'b>(
+        &self,
+        accounts: &'b mut Concerned<'_>,
+    ) -> impl Iterator<Item = (Scope, (Kind, u64), &'b mut Bucket)> {
+        let accounts = accounts.iter_mut();
+        let accounts = accounts.filter_map(|(scope, it)| Some((*scope, it.as_deref_mut()?)));
+        accounts.flat_map(move |(scope, account)| {
+            let buckets = account.iter_mut().enumerate();
+            buckets.filter_map(move |(at, bucket)| {
+                let amount = self.amounts.iter().find(|(kind, _)| *kind as usize == at)?;
+                let is_counted =
+                    self.has_passed_layer && amount.0 == Kind::Requests && scope != Scope::Topic;
+                (!is_counted).then_some((scope, *amount, bucket.as_mut()?))
+            })
+        })
+    }
+}
+
+impl Exceeded {
+    /// What the client is told.
+    pub fn reply(&self) -> Reply {
+        Reply::new(ErrorReason::QuotaExceeded, self.to_string())
+            .with("subject", &self.key.subject)
+            .with("kind", &self.key.kind.name())
+            .with_quota(self.key.to_string())
+            .with_retry_after(self.retry_after)
+    }
+
+    /// Counts that a call was refused for it.
+    pub fn count_refusal(&self, metrics: &Metrics) {
+        let Key { subject, kind } = &self.key;
+        metrics.limits().refused(subject.scope(), kind.name());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn set(limiter: &Limiter, rates: &[(&str, f64)]) {
+        let key = |subject: &str| Key {
+            subject: subject.parse().unwrap(),
+            kind: Kind::Requests,
+        };
+        limiter.set_rates(rates.iter().map(|it| (key(it.0), it.1)).collect());
+    }
+
+    fn request(topic: &str) -> Usage<'_> {
+        Usage {
+            site: Some([10, 0, 0, 1].into()),
+            topic: Some(topic),
+            amounts: &[(Kind::Requests, 1)],
+            has_passed_layer: false,
+        }
+    }
+
+    /// How many of a hundred are admitted.
+    fn admitted(limiter: &Limiter, usage: Usage<'_>) -> usize {
+        (0..100).filter(|_| limiter.admit(&usage).is_ok()).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_name_overrides_the_quota_of_each_and_a_refusal_takes_from_no_quota() {
+        let limiter = Limiter::default();
+        set(
+            &limiter,
+            &[("topic", 2.0), ("topic/b", 5.0), ("node", 10.0)],
+        );
+        let counts = ["a", "b", "c", "d"].map(|topic| admitted(&limiter, request(topic)));
+        assert_eq!(counts, [2, 5, 2, 1]);
+        assert_eq!(limiter.lowest_rate(&request("b")), Some(5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_the_layer_has_counted_counts_only_for_its_topic() {
+        let limiter = Limiter::default();
+        set(&limiter, &[("topic", 5.0), ("address", 1.0), ("node", 1.0)]);
+        let usage = Usage {
+            has_passed_layer: true,
+            ..request("a")
+        };
+        assert_eq!(admitted(&limiter, usage), 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn use_outlasts_changes_of_other_quotas_but_not_its_own_quota() {
+        let limiter = Limiter::default();
+        set(&limiter, &[("topic", 2.0)]);
+        assert_eq!(admitted(&limiter, request("a")), 2);
+        set(&limiter, &[("topic", 2.0), ("node", 50.0)]);
+        assert_eq!(admitted(&limiter, request("a")), 0);
+        set(&limiter, &[("node", 50.0)]);
+        set(&limiter, &[("topic", 2.0)]);
+        assert_eq!(admitted(&limiter, request("a")), 2);
+        set(&limiter, &[]);
+        assert!(!limiter.is_active());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_refused_are_told_different_times_that_suffice_for_all_quotas() {
+        let limiter = Limiter::default();
+        set(
+            &limiter,
+            &[("node", 0.5), ("address", 0.125), ("topic", 0.5)],
+        );
+        assert_eq!(admitted(&limiter, request("a")), 1);
+        let refusal = || limiter.admit(&request("a")).unwrap_err();
+        assert_eq!(refusal().key.to_string(), "address/10.0.0.1:requests");
+        let waits: BTreeSet<_> = (0..100).map(|_| refusal().retry_after).collect();
+        assert!(waits.len() > 10 && waits.iter().all(|wait| wait.as_secs() == 7));
+        tokio::time::advance(*waits.first().unwrap()).await;
+        assert_eq!(admitted(&limiter, request("a")), 1);
+    }
+}

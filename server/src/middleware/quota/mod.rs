@@ -1,0 +1,105 @@
+//! Quotas: rate limits by client address, by topic, and for the node as a whole.
+//!
+//! The layer refuses a unary call whose address or node makes too many, before its request is read. A layer sees no
+//! message, so the broker asks the same [`Limiter`] about topics, records and bytes, and for streams.
+
+mod accounts;
+mod limiter;
+
+use std::{
+    future::{Ready, ready},
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures::future::Either;
+use http::{Request, Response};
+pub use limiter::{Exceeded, Limiter, Usage};
+use tower::Service;
+use tower_layer::Layer;
+
+use super::{Client, Methods};
+use crate::{telemetry::Metrics, types::quota::Kind};
+
+/// Exempt, beside health and reflection: an operator must be able to look at the cluster, and to lift a quota.
+const EXEMPT: &str = "/kelda.v1.ClusterService/";
+
+/// Makes [`LimitRate`].
+#[derive(Clone, Debug)]
+pub(super) struct QuotaLayer(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    methods: Arc<Methods>,
+    metrics: Arc<Metrics>,
+    limiter: Arc<Limiter>,
+}
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub struct LimitRate<S> {
+    inner: S,
+    layer: QuotaLayer,
+}
+
+impl QuotaLayer {
+    pub(super) fn new(methods: Arc<Methods>, metrics: Arc<Metrics>, limiter: Arc<Limiter>) -> Self {
+        Self(Arc::new(Shared {
+            methods,
+            metrics,
+            limiter,
+        }))
+    }
+}
+
+impl Shared {
+    fn admit<Q>(&self, request: &Request<Q>) -> Result<(), Exceeded> {
+        if !self.limiter.is_active() {
+            return Ok(());
+        }
+        let path = request.uri().path();
+        let method = self.methods.get(path);
+        if method.probe || method.streaming || path.starts_with(EXEMPT) {
+            return Ok(());
+        }
+        let admitted = self.limiter.admit(&Usage {
+            site: Client::of(request.extensions()).site(),
+            topic: None,
+            amounts: &[(Kind::Requests, 1)],
+            has_passed_layer: false,
+        });
+        admitted.inspect_err(|exceeded| exceeded.count_refusal(&self.metrics))
+    }
+}
+
+impl<S> Layer<S> for QuotaLayer {
+    type Service = LimitRate<S>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        LimitRate {
+            inner,
+            layer: self.clone(),
+        }
+    }
+}
+
+impl<S, Q, B> Service<Request<Q>> for LimitRate<S>
+where
+    S: Service<Request<Q>, Response = Response<B>>,
+    B: Default,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = Either<S::Future, Ready<Result<S::Response, S::Error>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<Q>) -> Self::Future {
+        match self.layer.0.admit(&request) {
+            Ok(()) => Either::Left(self.inner.call(request)),
+            Err(exceeded) => Either::Right(ready(Ok(exceeded.reply().into_response()))),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Why a node did not start.
+
+use std::io;
+
+use super::Disowned;
+use crate::{config, consensus::OpenError, membership, rpc, storage, telemetry::otlp};
+
+/// Why a node did not start. Each is one line that names the flag to change.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The configuration.
+    #[error(transparent)]
+    Config(#[from] config::Error),
+    /// The export to a collector.
+    #[error(transparent)]
+    Export(#[from] otlp::Error),
+    /// The port.
+    #[error(transparent)]
+    Bind(#[from] rpc::BindError),
+    /// Gossip.
+    #[error(transparent)]
+    Gossip(#[from] membership::StartError),
+    /// The threads that serve.
+    #[error(transparent)]
+    Serve(#[from] rpc::StartError),
+    /// Threads for the background.
+    #[error("cannot start a thread: {0}: raise the resource limits of this process")]
+    Thread(io::Error),
+    /// The data directory.
+    #[error(transparent)]
+    Storage(#[from] storage::OpenError),
+    /// The data directory is another node's.
+    #[error(
+        "data directory {path} belongs to node {owner}: use --node-id {owner} or another --data-dir"
+    )]
+    OtherNode {
+        /// The directory.
+        path: String,
+        /// Whose it is.
+        owner: String,
+    },
+    /// The data directory is another cluster's.
+    #[error(
+        "data directory {path} belongs to cluster {cluster}: use another --data-dir or leave out --cluster-id"
+    )]
+    OtherCluster {
+        /// The directory.
+        path: String,
+        /// Which cluster's.
+        cluster: String,
+    },
+    /// The data directory does not say whose its data are.
+    #[error(
+        "data directory {path} has data but no file kelda.marker: restore that file, or use another --data-dir"
+    )]
+    NoMarker {
+        /// The directory.
+        path: String,
+    },
+    /// The data directory was found to be of the past, or its node to be another.
+    #[error("{0}")]
+    Retired(String),
+    /// The others do not take the node for the one that it says it is.
+    #[error(transparent)]
+    Disowned(#[from] Disowned),
+    /// A group.
+    #[error("{0}")]
+    Group(OpenError),
+    /// What this node has stored of the catalog.
+    #[error("the catalog of this node is damaged ({0}): {advice}", advice = storage::RECOVERY)]
+    CatalogDamaged(OpenError),
+    /// The catalog.
+    #[error("the catalog did not accept this node: {0}")]
+    Catalog(String),
+    /// The cluster does not want the node.
+    #[error("the cluster did not accept this node: {0}")]
+    Refused(String),
+}
+
+impl From<OpenError> for StartError {
+    fn from(error: OpenError) -> Self {
+        match error.damage() {
+            Some(_) => Self::CatalogDamaged(error),
+            None => Self::Group(error),
+        }
+    }
+}
