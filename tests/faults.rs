@@ -16,6 +16,7 @@ mod faults {
     mod overload;
     mod receiving;
     mod requests;
+    mod successors;
     mod syncs;
     mod transport;
     mod unread;
