@@ -14,7 +14,12 @@ use crate::{
         cluster::Cluster,
         completions::Completions,
         consume::Consume,
+        doctor::Doctor,
+        health::Health,
         produce::Produce,
+        profile::Profile,
+        quota::Quotas,
+        top::Top,
         topic::Topic,
     },
     failure::{EXIT_CODES_HELP, Failure},
@@ -43,9 +48,18 @@ enum Command {
     /// Show and manage the cluster: nodes, health, balance
     #[command(subcommand)]
     Cluster(Cluster),
+    /// Set, list and delete limits on the rates of clients
+    #[command(subcommand)]
+    Quota(Quotas),
+    Top(Top),
+    Health(Health),
+    Doctor(Doctor),
     /// Benchmark a broker
     #[command(subcommand)]
     Bench(Bench),
+    /// Profile a node on this machine that runs with --profiling
+    #[command(subcommand)]
+    Profile(Profile),
     Completions(Completions),
 }
 
@@ -67,7 +81,10 @@ impl Arguments {
                 "warning: the environment variable {variable} is not a setting{hint}"
             ));
         }
-        Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+        let mut arguments = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        arguments.client.is_server_given =
+            matches.value_source("server") != Some(ValueSource::DefaultValue);
+        arguments
     }
 
     /// Runs the command to its end.
@@ -80,7 +97,12 @@ impl Arguments {
             Command::Produce(command) => block_on(command.run(&options)),
             Command::Consume(command) => block_on(command.run(&options)),
             Command::Cluster(command) => block_on(command.run(&options)),
+            Command::Top(command) => block_on(command.run(&options)),
+            Command::Health(command) => block_on(command.run(&options)),
+            Command::Doctor(command) => block_on(command.run(&options)),
+            Command::Quota(command) => block_on(command.run(&options)),
             Command::Bench(command) => command.run(&options),
+            Command::Profile(command) => block_on(command.run(&options)),
             Command::Completions(command) => command.run(),
         }
     }

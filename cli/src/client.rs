@@ -26,6 +26,9 @@ pub(crate) struct ClientOptions {
         value_delimiter = ','
     )]
     server: Vec<String>,
+    /// Whether the flag or its variable names the brokers, and not the default.
+    #[arg(skip)]
+    pub(crate) is_server_given: bool,
     /// How long to wait for a connection, and then for each request including its retries
     #[arg(
         long,

@@ -1,9 +1,10 @@
-//! Reads what people type: sizes, durations, times, places in a log, headers and output formats.
+//! Reads what people type: sizes, durations, times, places in a log, headers and output formats. Also pages of metrics.
 //!
 //! Every parser takes text and returns a value or a message for the usage error; none of them does I/O.
 
 pub(crate) mod format;
 pub(crate) mod header;
+pub(crate) mod metrics;
 pub(crate) mod start;
 pub(crate) mod time;
 

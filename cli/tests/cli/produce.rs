@@ -123,6 +123,7 @@ fn nothing_to_send_is_a_success() {
 fn acks_none_counts_what_was_taken() {
     let broker = Broker::ephemeral();
     broker.ok(&["topic", "create", "orders"]);
-    let summary = json(&broker.produce(&["orders", "--acks", "none", "-o", "json"], "a\nb\n"));
+    let two_batches = ["orders", "--acks=none", "--batch-bytes=1", "-o", "json"];
+    let summary = json(&broker.produce(&two_batches, "a\nb\n"));
     assert_eq!(summary["acknowledged"], 2);
 }

@@ -8,14 +8,18 @@ use std::{
 use kelda_server::{
     config::{Config, LogFormat},
     node::{Disowned, Node, StartError},
-    telemetry::logging,
+    telemetry::{Heap, logging},
 };
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     task::JoinSet,
 };
 
-use crate::failure::{Exit, Failure};
+use crate::{
+    allocator,
+    failure::{Exit, Failure},
+};
 
 /// Signals so close together are one.
 const MOMENT: Duration = Duration::from_millis(500);
@@ -32,6 +36,7 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
     };
     let _lines =
         logging::init(&config.log, format).map_err(|error| Failure::failed(error.to_string()))?;
+    allow_all_files();
     // The groups run here; connections have the threads that the server starts.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.worker_count())
@@ -58,6 +63,14 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
             () = stop_signals.next() => Err(cut_short()),
         }
     })
+}
+
+/// Raises the soft limit of open files to the hard one. The usual 1,024 is far below `--connections-max`.
+fn allow_all_files() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    // The node then serves fewer connections, and logs when it has too many.
+    let _ = setrlimit(Resource::Nofile, limit);
 }
 
 /// SIGINT and SIGTERM.
@@ -94,9 +107,10 @@ impl StopSignals {
 
 /// Starts all at once, since those of a cluster wait for each other. If one cannot start, the others stop.
 async fn start(configs: Vec<Config>) -> Result<Vec<Node>, StartError> {
+    let heap = Heap(allocator::bytes);
     let mut starting = JoinSet::new();
     for (place, config) in (0..).zip(configs) {
-        starting.spawn(async move { (place, Node::start(config).await) });
+        starting.spawn(async move { (place, Node::start_with(config, heap).await) });
     }
     let mut started: Vec<(usize, Node)> = Vec::new();
     let mut failed = None;

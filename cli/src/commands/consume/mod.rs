@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use self::writer::Writer;
 use crate::{
     client::ClientOptions,
-    commands::options::partition,
+    commands::{options::partition, quota::note_throttled},
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
     output::{Output, OutputOption, closed_stdout, write_stderr},
@@ -146,9 +146,13 @@ impl Consume {
     ) -> Result<(), Failure> {
         let mut left = self.max.unwrap_or(u64::MAX);
         while left > 0 && !writer.is_closed() {
+            let throttled_before = consumer.throttled();
             let Some(event) = next(consumer, writer).await? else {
                 return Ok(());
             };
+            if throttled_before.is_zero() && !consumer.throttled().is_zero() {
+                note_throttled();
+            }
             match event {
                 Event::Records {
                     partition, records, ..

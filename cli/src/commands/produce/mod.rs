@@ -6,7 +6,7 @@ mod progress;
 mod record;
 mod summary;
 
-use std::{path::PathBuf, time::Duration};
+use std::{convert::Infallible, path::PathBuf, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
@@ -15,7 +15,7 @@ use kelda_proto::{
     limits::BATCH_BYTES_DEFAULT,
     v1::{Acks as WireAcks, Header, LogRecord},
 };
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use self::{
     input::{Blocks, Input},
@@ -25,7 +25,7 @@ use self::{
 };
 use crate::{
     client::ClientOptions,
-    commands::options::Compression,
+    commands::{options::Compression, quota::note_throttled},
     failure::Failure,
     interrupt::{self, SETTLE_MAX},
     output::OutputOption,
@@ -39,7 +39,7 @@ const TICK: Duration = Duration::from_millis(250);
 ///
 /// Each line, without its line feed, is the value of a record. Stops at the first failure. A summary goes to standard
 /// error, or with -o json to standard output: topic, sent, acknowledged, failed (not written, or not known to be
-/// written), seconds, bytes (of keys and values sent), error.
+/// written), seconds, bytes (of keys and values sent), throttled_seconds (only if a quota slowed it), error.
 #[derive(Debug, Args)]
 pub(crate) struct Produce {
     /// Name of the topic
@@ -94,6 +94,7 @@ impl Produce {
         let mut progress = Progress::new(input.bytes);
         let mut counts = Counts::start();
         let mut interrupted = interrupt::listen()?;
+        let mut watching = pin!(watch_quotas(&producer));
         let stop = tokio::select! {
             // Cancelled only to end: what was posted is counted by the producer, the rest was never sent.
             stop = send(
@@ -103,6 +104,7 @@ impl Produce {
                 &mut progress,
             ) => stop,
             Ok(()) = &mut interrupted => Stop::Interrupted,
+            never = &mut watching => match never {},
         };
         // A failure shows in the summary too, where it is counted.
         let settled = if matches!(stop, Stop::Interrupted) {
@@ -112,6 +114,7 @@ impl Produce {
             tokio::select! {
                 _ = producer.flush() => stop,
                 Ok(()) = interrupted => Stop::Interrupted,
+                never = watching => match never {},
             }
         };
         progress.finish();
@@ -142,6 +145,15 @@ impl Produce {
             headers: self.headers.clone(),
         }
     }
+}
+
+/// Says once that a quota slows the producer.
+async fn watch_quotas(producer: &Producer) -> Infallible {
+    while producer.summary().throttled.is_none() {
+        sleep(TICK).await;
+    }
+    note_throttled();
+    std::future::pending().await
 }
 
 /// Sends blocks until there are no more, or something stops it.

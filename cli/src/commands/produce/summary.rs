@@ -95,6 +95,7 @@ impl Counts {
             failed,
             seconds,
             bytes: self.bytes,
+            throttled_seconds: producer.throttled.map(|time| time.as_secs_f64()),
             error,
             exit: if failed > 0 {
                 Exit::Unacknowledged
@@ -115,6 +116,8 @@ pub(super) struct Summary {
     failed: u64,
     seconds: f64,
     bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    throttled_seconds: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     #[serde(skip)]
@@ -153,8 +156,11 @@ impl Summary {
         } else {
             0.0
         };
+        let throttled = self.throttled_seconds.map_or_else(String::new, |seconds| {
+            format!(", waited {seconds:.1} s for quotas")
+        });
         format!(
-            "sent {} ({}), acknowledged {}, failed {}, in {:.3} s ({rate:.0} records/s)",
+            "sent {} ({}), acknowledged {}, failed {}, in {:.3} s ({rate:.0} records/s){throttled}",
             counted(self.sent, "record"),
             size::human(i64::try_from(self.bytes).unwrap_or(i64::MAX)),
             self.acknowledged,

@@ -1,0 +1,102 @@
+//! `kelda doctor`. Each file measures one thing and judges it; `finding` has the form of the results.
+
+mod clock;
+mod cluster;
+mod directory;
+mod disk;
+mod finding;
+mod mount;
+mod ports;
+mod resources;
+mod seeds;
+
+use std::path::PathBuf;
+
+use clap::{Arg, Args};
+use kelda_server::config::{self, CLUSTER_PORT, Config};
+
+use self::finding::{Finding, Report, Status};
+use crate::{
+    client::ClientOptions,
+    failure::Failure,
+    output::{OutputOption, counted},
+    page,
+};
+
+/// Check whether this machine is fit to run a node, and say how to fix each problem
+///
+/// It checks the data directory, disk space and speed, fsync, the limit of open files, memory, ports, seeds, versions
+/// and clocks. Run it as the user of the node, before or while the node runs, and with the node's settings: it takes
+/// all flags and environment variables of `kelda serve`. It writes about 32 MiB to a temporary file on the data disk.
+///
+/// Versions and clocks are compared with the cluster of --server, otherwise with that of the node itself if it runs.
+/// The exit code is 1 if a check failed.
+///
+/// JSON: status (ok, warning or failed), findings [{check, status (also skipped), detail, fix (or null)}].
+#[derive(Debug, Args)]
+#[command(mut_args(hide_setting))]
+pub(crate) struct Doctor {
+    /// Exit with 1 after warnings too
+    #[arg(long)]
+    strict: bool,
+    #[command(flatten)]
+    output: OutputOption,
+    /// TOML file with the settings of the node
+    #[arg(long, env = "KELDA_CONFIG", value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    settings: config::Flags,
+}
+
+/// The help of `serve` has the settings.
+fn hide_setting(flag: Arg) -> Arg {
+    let is_own = ["strict", "output", "config"].contains(&flag.get_id().as_str());
+    flag.hide(!is_own)
+}
+
+impl Doctor {
+    pub(crate) async fn run(mut self, options: &ClientOptions) -> Result<(), Failure> {
+        for server in &options.options().servers {
+            page::host_and_port(server)?;
+        }
+        self.settings.set_default("cluster-port", CLUSTER_PORT);
+        let config = Config::load(self.config.as_deref(), std::env::vars_os(), &self.settings)?;
+        let report = Report::new(Box::pin(examine(&config, options)).await);
+        self.output.output.print(&report, Report::text)?;
+        let least = if self.strict {
+            Status::Warning
+        } else {
+            Status::Failed
+        };
+        match report.count_from(least) {
+            0 => Ok(()),
+            count => Err(Failure::failed(format!(
+                "found {} to fix",
+                counted(count, "problem")
+            ))),
+        }
+    }
+}
+
+async fn examine(config: &Config, options: &ClientOptions) -> Vec<Finding> {
+    // These block, so they come before anything that has a timeout.
+    let mut findings = directory::check(config);
+    findings.extend([resources::open_files(config), resources::memory(config)]);
+    let timeout = options.timeout;
+    let (own, seeds) = tokio::join!(
+        cluster::own_node(config, timeout),
+        seeds::check(config, timeout)
+    );
+    let running = own.as_ref().and_then(|it| it.reading.status.node.as_ref());
+    findings.extend(ports::check(config, running));
+    findings.extend(seeds);
+    let (contacts, unreachable) = if options.is_server_given {
+        cluster::servers(options).await
+    } else {
+        (Vec::from_iter(own), Vec::new())
+    };
+    findings.extend(unreachable);
+    findings.push(cluster::versions(&contacts));
+    findings.extend(clock::check(&contacts, timeout).await);
+    findings
+}

@@ -1,0 +1,44 @@
+//! `kelda health`.
+
+use std::time::Duration;
+
+use clap::Args;
+use futures::future::join_all;
+use http::StatusCode;
+
+use crate::{client::ClientOptions, failure::Failure, output::write_line, page};
+
+/// Check whether a node is ready to serve: exit code 0 if it is, otherwise 1
+///
+/// Made for health checks of containers. It asks each node of --server once for /health/ready, and all must be ready.
+/// `cluster health` checks the whole cluster.
+#[derive(Debug, Args)]
+pub(crate) struct Health {
+    /// Check only that the process works, with /health/live; a node that has lost the others is live, but not ready
+    #[arg(long)]
+    live: bool,
+}
+
+impl Health {
+    pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        let state = if self.live { "live" } else { "ready" };
+        let servers = options.options().servers;
+        let checks = servers.iter().map(|it| check(it, state, options.timeout));
+        let outcomes = join_all(checks).await.into_iter();
+        let problems: Vec<String> = outcomes.filter_map(Result::err).collect();
+        if problems.is_empty() {
+            write_line(state)
+        } else {
+            // Also if no node can be reached: Docker knows only the codes 0 and 1.
+            Err(Failure::failed(problems.join("; ")))
+        }
+    }
+}
+
+async fn check(server: &str, state: &str, timeout: Duration) -> Result<(), String> {
+    let response = page::get(server, &format!("/health/{state}"), timeout).await;
+    match response.map_err(|failure| failure.to_string())?.status() {
+        StatusCode::OK => Ok(()),
+        status => Err(format!("{server} is not {state}: it answers {status}")),
+    }
+}

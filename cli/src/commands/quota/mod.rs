@@ -1,0 +1,52 @@
+//! `kelda quota`: limits on the rates of clients.
+
+mod delete;
+mod list;
+mod set;
+mod view;
+
+use clap::{Args, Subcommand};
+use kelda_server::types::quota::{Key, Kind, Subject};
+
+use crate::{client::ClientOptions, failure::Failure, output::write_stderr};
+
+/// Commands about quotas.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Quotas {
+    Set(set::Set),
+    List(list::List),
+    Delete(delete::Delete),
+}
+
+/// Names a quota.
+#[derive(Debug, Args)]
+struct KeyArguments {
+    /// The clients that share the quota: node, address, address/IP, topic or topic/NAME
+    ///
+    /// node: all clients of each node. address, topic: each address or topic that has no quota of this kind by name.
+    subject: Subject,
+    /// The unit to count: requests, records-in, bytes-in, records-out or bytes-out
+    kind: Kind,
+}
+
+impl Quotas {
+    /// Runs the command.
+    pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        match self {
+            Self::Set(command) => command.run(options).await,
+            Self::List(command) => command.run(options).await,
+            Self::Delete(command) => command.run(options).await,
+        }
+    }
+}
+
+impl From<KeyArguments> for Key {
+    fn from(KeyArguments { subject, kind }: KeyArguments) -> Self {
+        Self { subject, kind }
+    }
+}
+
+/// Tells the user of another command why it is slow.
+pub(super) fn note_throttled() {
+    write_stderr("note: a quota of the broker slows this command: see kelda quota list");
+}

@@ -1,0 +1,83 @@
+//! Everything that one node says about itself and its cluster, for `top` and `doctor`.
+
+use std::time::Duration;
+
+use kelda_client::{Client, Options};
+use kelda_proto::v1::{GetStatusRequest, GetStatusResponse, ListNodesRequest, Node};
+
+use crate::{
+    client::refused,
+    failure::{Exit, Failure},
+    page,
+    parse::metrics::Metrics,
+};
+
+/// The answers of one node.
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    pub(super) status: GetStatusResponse,
+    pub(super) nodes: Vec<Node>,
+    pub(super) metrics: Metrics,
+}
+
+/// Asks the node at one address. Unlike other commands, it neither retries nor goes on to another node.
+pub(super) struct Reader {
+    pub(super) address: String,
+    timeout: Duration,
+    client: Option<Client>,
+}
+
+impl Reader {
+    pub(super) fn new(address: &str, timeout: Duration) -> Self {
+        Self {
+            address: address.to_owned(),
+            timeout,
+            client: None,
+        }
+    }
+
+    /// Ends within the timeout.
+    pub(super) async fn read(&mut self) -> Result<Reading, Failure> {
+        let timeout = self.timeout;
+        let outcome = tokio::time::timeout(timeout, Box::pin(self.ask())).await;
+        outcome.map_err(|_| {
+            let message = format!("{} does not answer within {timeout:?}", self.address);
+            Failure::new(Exit::Unreachable, message)
+        })?
+    }
+
+    async fn ask(&mut self) -> Result<Reading, Failure> {
+        // It is put back only if it works.
+        let client = self.client.take();
+        let page = page::get(&self.address, "/metrics", self.timeout).await?;
+        if !page.status().is_success() {
+            let (address, status) = (&self.address, page.status());
+            return Err(Failure::failed(format!(
+                "{address} answers {status} for /metrics"
+            )));
+        }
+        let client = match client {
+            Some(client) => client,
+            None => Client::connect(self.options()).await?,
+        };
+        let mut service = client.cluster_service();
+        let status = service.get_status(GetStatusRequest {}).await;
+        let status = status.map_err(refused)?.into_inner();
+        let nodes = service.list_nodes(ListNodesRequest {}).await;
+        let nodes = nodes.map_err(refused)?.into_inner().nodes;
+        self.client = Some(client);
+        Ok(Reading {
+            status,
+            nodes,
+            metrics: Metrics::parse(&String::from_utf8_lossy(page.body())),
+        })
+    }
+
+    fn options(&self) -> Options {
+        Options {
+            servers: vec![self.address.clone()],
+            connect_timeout: self.timeout,
+            ..Options::default()
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! `kelda top`; also `kelda health`, where it needs a cluster.
+
+use std::{io::Write as _, net::TcpListener, thread};
+
+use rustix::process::{Signal, kill_process};
+
+use crate::{
+    proxy,
+    support::{Broker, run},
+    terminal::Terminal,
+};
+
+/// Three processes, with ports apart from those of other tests.
+fn cluster() -> [Broker; 3] {
+    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let start = u16::try_from(std::process::id() % 50).expect("it is small");
+    let ports = (0..150).map(|step| 31_600 + (3 * start + step) % 150);
+    let free = ports.filter(|port| is_free(*port) && is_free(port + 1000));
+    let ports: Vec<u16> = free.take(3).collect();
+    let seeds = Vec::from_iter(ports.iter().map(|it| format!("127.0.0.1:{it}"))).join(",");
+    let starting = [1, 2, 3].map(|number| {
+        let port = ports[number - 1];
+        let flags = format!(
+            "--ephemeral --log error --node-id node{number} --cluster-port {port} --bootstrap-expect 3 --seeds {seeds}"
+        );
+        thread::spawn(move || Broker::start(&Vec::from_iter(flags.split(' '))))
+    });
+    starting.map(|it| it.join().expect("the node starts"))
+}
+
+/// The first line that begins with a name.
+fn line<'a>(screen: &'a str, name: &str) -> &'a str {
+    screen.lines().find(|it| it.starts_with(name)).unwrap_or("")
+}
+
+/// Whether a node has a number above 0 under a heading.
+fn is_positive(screen: &str, node: &str, heading: &str) -> bool {
+    let [headings, cells] = ["NODE", node].map(|it| line(screen, it).split_whitespace().rev());
+    let cell = headings.zip(cells).find(|(it, _)| *it == heading);
+    cell.is_some_and(|(_, cell)| cell.contains(|it| matches!(it, '1'..='9')))
+}
+
+#[test]
+fn top_shows_load_and_throttling_in_a_terminal_and_q_ends_it() {
+    // On a disk, so that it has free space.
+    let directory = tempfile::tempdir().expect("a directory");
+    let data = format!("--data-dir={}", directory.path().display());
+    let broker = Broker::start(&[&data, "--quotas", "topic/orders:records-in=200"]);
+    broker.ok(&["topic", "create", "orders", "--partitions", "2"]);
+    let mut terminal = Terminal::run(&format!("top --server {}", broker.address));
+    terminal.shows(|it| it.contains("1 of 1 node ready, 1 topic") && it.contains("2 partitions"));
+    let consumer = broker.spawn(&["consume", "orders", "--follow", "--format", "."]);
+    let mut producer = broker.spawn(&["produce", "orders"]);
+    let mut input = producer.stdin.take().expect("it is piped");
+    // Long lines make batches of few records, so the quota holds each only for a moment.
+    let record = "x".repeat(5000) + "\n";
+    thread::spawn(move || while input.write_all(record.as_bytes()).is_ok() {});
+    for heading in ["LEADS", "IN/s", "OUT/s", "WAIT", "CPU", "MEM", "FREE"] {
+        terminal.shows(|it| is_positive(it, "node1*", heading));
+    }
+    terminal.shows(|it| line(it, "orders").contains('█') && line(it, "│").contains('█'));
+    terminal.shows(|it| line(it, "┌").matches("iB/s").count() == 2);
+    for mut client in [producer, consumer] {
+        client.kill().expect("it runs");
+        client.wait().expect("it ends");
+    }
+    broker.kill();
+    terminal.shows(|it| it.contains("no node answers"));
+    terminal.ends_with(b'q');
+}
+
+#[test]
+fn top_and_health_follow_a_cluster_whose_nodes_freeze_and_die() {
+    let [first, second, third] = cluster();
+    first.ok(&["cluster", "health", "--wait", "--timeout", "1m"]);
+    first.ok(&[
+        "topic",
+        "create",
+        "orders",
+        "--replication-factor",
+        "3",
+        "--timeout",
+        "1m",
+    ]);
+    // It finds the other nodes, and needs no timeout to notice a frozen one.
+    let mut terminal = Terminal::run(&format!("top --timeout 1h --server {}", first.address));
+
+    // As with docker compose: nothing listens at the addresses that the nodes advertise.
+    let published = [&first, &second, &third]
+        .map(|it| proxy::replacing(&it.address, "127.0.0.1:", "127.0.0.9:"));
+    let top = run(&published[1..].join(","), &["top", "-o", "json"], b"").json();
+    let problem = top["nodes"][0]["problem"].as_str();
+    assert!(problem.is_some_and(|it| it.contains("127.0.0.9")), "{top}");
+    for node in [&top["nodes"][1], &top["nodes"][2]] {
+        assert_eq!(node["per_second"]["records_in"], 0.0, "{top}");
+        assert_eq!(node["refused_calls_per_second"], 0.0, "{top}");
+    }
+
+    terminal.shows(|it| it.contains("3 of 3 nodes ready"));
+    kill_process(first.pid(), Signal::STOP).expect("it runs");
+    second.produce(&["orders", "--timeout", "1m"], "one\n");
+    terminal.shows(|it| it.contains("2 of 3 nodes ready") && is_positive(it, "node1", "LAG"));
+    terminal.shows(|it| it.contains("1 under-replicated") && it.contains("stopped answering"));
+
+    second.kill();
+    terminal.shows(|it| line(it, "node3").contains("not ready"));
+    let error = third.kelda(&["health"]).expect_error(1);
+    assert!(
+        error.contains("not ready") && error.contains("503"),
+        "{error}"
+    );
+    assert_eq!(third.ok(&["health", "--live"]), "live\n");
+
+    kill_process(first.pid(), Signal::CONT).expect("it is there");
+    terminal.shows(|it| is_positive(it, "node1", "MEM"));
+    // Ctrl-C.
+    terminal.ends_with(3);
+}
+
+#[test]
+fn top_prints_once_into_a_pipe_although_a_server_is_dead() {
+    let broker = Broker::ephemeral();
+    let ended = run(&format!("127.0.0.1:1,{}", broker.address), &["top"], b"");
+    assert_eq!(ended.code, 0, "{ended:?}");
+    assert!(line(&ended.stdout, "node1*").contains('%'), "{ended:?}");
+    assert!(!ended.stdout.contains('\x1b'), "{ended:?}");
+}
+
+#[test]
+fn top_says_why_it_cannot_start() {
+    let error = run("127.0.0.1:1", &["top"], b"").expect_error(3);
+    assert!(error.contains("127.0.0.1:1"), "{error}");
+    run("localhost", &["top"], b"").expect_error(2);
+    run("127.0.0.1:1", &["top", "--interval", "10ms"], b"").expect_error(2);
+}
