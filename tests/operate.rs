@@ -1,0 +1,13 @@
+//! What operators use: quotas, caps between nodes, traces, metrics.
+
+mod support;
+
+mod operate {
+    mod collector;
+    mod export;
+    mod metrics;
+    mod peer_caps;
+    mod profiles;
+    mod quotas;
+    mod traces;
+}
