@@ -30,6 +30,15 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts a broker on `directory`, without waiting until it serves.
     pub(crate) fn spawn(workspace: &Workspace, directory: &Path) -> Result<Self> {
+        Self::spawn_with(workspace, directory, &[])
+    }
+
+    /// The same with more variables.
+    pub(crate) fn spawn_with(
+        workspace: &Workspace,
+        directory: &Path,
+        environment: &[(&str, String)],
+    ) -> Result<Self> {
         let address = free_address()?;
         let log = directory.join("broker.log");
         let output = File::create(&log).context("cannot write the broker's log")?;
@@ -37,6 +46,7 @@ impl Broker {
         let child = Command::new(workspace.kelda())
             .args(["dev", "--port", &address.port().to_string(), "--data-dir"])
             .arg(directory.join("data"))
+            .envs(environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)

@@ -2,24 +2,23 @@
 
 use std::{
     fs::{self, File},
-    io::{Read as _, Write as _},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 
-use crate::{client::Client, process, workspace::Workspace};
+use crate::{client::Client, page, process, workspace::Workspace};
 
 /// Nodes of a cluster.
 pub(crate) const NODES: usize = 3;
 /// How far the port of calls between nodes is from the cluster's port.
 const RAFT_PORT_OFFSET: u16 = 1000;
-/// How long a page of a node may take.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the nodes may take to serve.
+const START_MAX: Duration = Duration::from_secs(60);
 /// A new cluster is looked over by its balancer this long after its start, and moves some leaders.
 const FIRST_BALANCE: Duration = Duration::from_secs(35);
 /// Between two looks at a page.
@@ -45,12 +44,13 @@ impl Cluster {
         let ports = cluster_ports()?;
         let seeds: Vec<String> = ports
             .iter()
-            .map(|port| format!("127.0.0.1:{port}"))
+            .map(|(_, port)| format!("127.0.0.1:{port}"))
             .collect();
-        let nodes = (1..).zip(&ports).map(|(number, port)| {
+        let nodes = (1..).zip(&ports).map(|(number, (address, port))| {
             Node::spawn(
                 workspace,
                 &directory.join(format!("node{number}")),
+                *address,
                 &[
                     "--node-id",
                     &format!("node{number}"),
@@ -62,13 +62,34 @@ impl Cluster {
                 options,
             )
         });
-        let cluster = Self {
+        let mut cluster = Self {
             nodes: nodes.collect::<Result<Vec<_>>>()?,
         };
-        for node in &cluster.nodes {
-            node.wait_for("kelda_ready", 1.0, Duration::from_secs(60))?;
-        }
+        cluster.wait_until_ready()?;
         Ok(cluster)
+    }
+
+    /// Looks at all nodes each time: the first never gets ready if another has ended.
+    fn wait_until_ready(&mut self) -> Result<()> {
+        let since = Instant::now();
+        loop {
+            for (number, node) in (1..).zip(&mut self.nodes) {
+                if let Some(status) = node.child.try_wait()? {
+                    bail!("node{number} ended with {status}: {}", node.last_words());
+                }
+            }
+            let is_ready = |node: &Node| matches!(node.metric("kelda_ready"), Ok(Some(1.0)));
+            let Some(late) = self.nodes.iter().find(|node| !is_ready(node)) else {
+                return Ok(());
+            };
+            if since.elapsed() > START_MAX {
+                bail!(
+                    "a node is not ready after {START_MAX:?}: {}",
+                    late.last_words()
+                );
+            }
+            thread::sleep(LOOK_AGAIN);
+        }
     }
 
     /// The nodes.
@@ -128,13 +149,11 @@ impl Node {
     fn spawn(
         workspace: &Workspace,
         directory: &Path,
+        address: SocketAddr,
         place: &[&str],
         options: &[&str],
     ) -> Result<Self> {
         fs::create_dir_all(directory)?;
-        let address = TcpListener::bind("127.0.0.1:0")
-            .context("no free port")?
-            .local_addr()?;
         let log = directory.join("node.log");
         let output = File::create(&log).context("cannot write the node's log")?;
         let child = Command::new(workspace.kelda())
@@ -172,13 +191,8 @@ impl Node {
 
     /// Sum of the series of a metric, or nothing if it has none.
     pub(crate) fn metric(&self, name: &str) -> Result<Option<f64>> {
-        let page = self.page("/metrics").with_context(|| self.last_words())?;
-        let series = page.lines().filter_map(|line| {
-            let rest = line.strip_prefix(name)?;
-            (rest.starts_with(' ') || rest.starts_with('{'))
-                .then(|| rest.rsplit_once(' ')?.1.parse::<f64>().ok())?
-        });
-        Ok(series.reduce(|sum, value| sum + value))
+        let page = page::metrics(self.address).with_context(|| self.last_words())?;
+        Ok(page::sum(&page, name))
     }
 
     /// Waits until a metric has this value.
@@ -201,22 +215,6 @@ impl Node {
         }
     }
 
-    fn page(&self, path: &str) -> Result<String> {
-        let mut stream = TcpStream::connect(self.address)?;
-        stream.set_read_timeout(Some(PAGE_TIMEOUT))?;
-        write!(
-            stream,
-            "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n"
-        )?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        ensure!(
-            answer.starts_with("HTTP/1.1 200"),
-            "{path} was not answered"
-        );
-        Ok(answer)
-    }
-
     fn last_words(&self) -> String {
         let log = fs::read_to_string(&self.log).unwrap_or_default();
         log.lines().last().unwrap_or("it wrote nothing").to_owned()
@@ -231,8 +229,9 @@ impl Drop for Node {
     }
 }
 
-/// Ports that nobody used a moment ago, nor those that go with them.
-fn cluster_ports() -> Result<Vec<u16>> {
+/// For each node the address for clients and the cluster port. Nobody used them a moment ago, nor the ports that go with
+/// them. All are held until the last is found, so that no two are the same.
+fn cluster_ports() -> Result<Vec<(SocketAddr, u16)>> {
     let mut ports = Vec::new();
     let mut held = Vec::new();
     for _ in 0..1000 {
@@ -241,9 +240,11 @@ fn cluster_ports() -> Result<Vec<u16>> {
         let raft = port.checked_add(RAFT_PORT_OFFSET);
         if let Some(raft) = raft
             && let Ok(raft) = TcpListener::bind(("127.0.0.1", raft))
+            && let Ok(gossip) = UdpSocket::bind(("127.0.0.1", port))
         {
-            ports.push(port);
-            held.push((listener, raft));
+            let client = TcpListener::bind("127.0.0.1:0").context("no free port")?;
+            ports.push((client.local_addr()?, port));
+            held.push((listener, raft, gossip, client));
         }
         if ports.len() == NODES {
             return Ok(ports);

@@ -14,6 +14,7 @@ mod restart;
 mod space;
 mod start;
 mod storm;
+mod telemetry;
 mod unary;
 
 use anyhow::Result;
@@ -59,6 +60,8 @@ pub(crate) enum Case {
     Storm,
     /// One honest producer beside clients that take all they can get.
     Overload,
+    /// Quotas, traces and a scrape beside a node without them.
+    Telemetry,
 }
 
 impl Case {
@@ -81,6 +84,7 @@ impl Case {
             Self::CpuStudy => "cpu-study",
             Self::Storm => "storm",
             Self::Overload => "overload",
+            Self::Telemetry => "telemetry",
         }
     }
 
@@ -118,6 +122,7 @@ impl Case {
             Self::CpuStudy => cpu_study::measure(plan),
             Self::Storm => storm::measure(plan),
             Self::Overload => overload::measure(plan),
+            Self::Telemetry => telemetry::measure(plan),
         }
     }
 }
