@@ -1,0 +1,129 @@
+# docs/operations.md has a section for each alert, and tests/alerts.yml its cases.
+groups:
+  - name: kelda-alerts
+    rules:
+      - alert: KeldaNoLeader
+        expr: job:kelda_leaderless_partitions:max > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions have no leader and take no records."
+          runbook: docs/operations.md#keldanoleader
+
+      - alert: KeldaUnderReplicated
+        expr: job:kelda_under_replicated_partitions:sum > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions have too few replicas in sync."
+          runbook: docs/operations.md#keldaunderreplicated
+
+      - alert: KeldaNodeDown
+        expr: up{job=~"kelda.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook: docs/operations.md#keldanodedown
+
+      - alert: KeldaNodeNotReady
+        expr: kelda_ready == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs but does not serve."
+          runbook: docs/operations.md#keldanodenotready
+
+      # A node with a bad link blames all others, so all nodes must agree.
+      - alert: KeldaMemberFlapping
+        expr: min by (job, peer) (round(increase(kelda_peer_silences_total[15m]))) >= 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} falls silent again and again."
+          runbook: docs/operations.md#keldamemberflapping
+
+      - alert: KeldaReplicasClosed
+        expr: kelda_closed_replicas > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas on {{ $labels.instance }} are damaged or fail to run."
+          runbook: docs/operations.md#keldareplicasclosed
+
+      - alert: KeldaHighCpu
+        expr: instance:kelda_cpu:ratio_rate5m > 0.8
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80 % of its cores."
+          runbook: docs/operations.md#keldahighcpu
+
+      # A single step, such as a cache that fills, leaves the window before the alert fires.
+      - alert: KeldaMemoryGrowth
+        expr: deriv(process_resident_memory_bytes{job=~"kelda.*"}[30m]) * 3600 > 100 * 2^20
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The memory of {{ $labels.instance }} grows by more than 100 MiB an hour."
+          runbook: docs/operations.md#keldamemorygrowth
+
+      - alert: KeldaFsyncSlow
+        expr: instance:kelda_storage_fsync_duration_seconds:p99_5m > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 1 % of the commits of {{ $labels.instance }} spend over 100 ms in fsync."
+          runbook: docs/operations.md#keldafsyncslow
+
+      - alert: KeldaDiskNearFloor
+        expr: |
+          instance:kelda_storage_headroom:bytes < kelda_storage_floor_bytes
+          or instance:kelda_storage_headroom:bytes < 0.15 * (kelda_storage_used_bytes + kelda_storage_free_bytes)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full."
+          runbook: docs/operations.md#keldadisknearfloor
+
+      - alert: KeldaDiskFull
+        expr: kelda_storage_writable == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} takes no records because its disk is full."
+          runbook: docs/operations.md#keldadiskfull
+
+      # The node with the wrong clock blames all others, so all nodes must agree.
+      - alert: KeldaClockSkew
+        expr: min by (job, peer) (abs(kelda_clock_skew_seconds)) > 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.peer }} is off by more than 2 seconds."
+          runbook: docs/operations.md#keldaclockskew
+
+      - alert: KeldaClientsThrottled
+        expr: |
+          sum by (job, scope, kind) (rate(kelda_throttled_seconds_total[5m])) > 0.1
+          or sum by (job, scope, kind) (rate(kelda_throttled_calls_total[5m])) > 0.1
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: "A quota on {{ $labels.kind }} by {{ $labels.scope }} slows clients down."
+          runbook: docs/operations.md#keldaclientsthrottled
+
+      - alert: KeldaOverloaded
+        expr: rate(kelda_shed_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses {{ $labels.kind }}s because it is overloaded."
+          runbook: docs/operations.md#keldaoverloaded
+
+      - alert: KeldaExportDropping
+        expr: rate(kelda_otlp_dropped_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} drops {{ $labels.signal }} that should go to the collector."
+          runbook: docs/operations.md#keldaexportdropping

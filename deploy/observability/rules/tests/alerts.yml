@@ -1,0 +1,320 @@
+# Cases for `promtool test rules`. Each alert is quiet at first and then fires. A series has one value a minute.
+rule_files: [../recording.yml, ../alerts.yml]
+group_eval_order: [kelda-recording, kelda-alerts]
+
+tests:
+  - name: partitions stay without a leader
+    interval: 1m
+    input_series:
+      - {series: 'kelda_leaderless_partitions{job="kelda", instance="node1"}', values: 0x9 2x20}
+      - {series: 'kelda_ready{job="kelda", instance="node1"}', values: 1x30}
+    alert_rule_test:
+      - {alertname: KeldaNoLeader, eval_time: 10m}
+      - alertname: KeldaNoLeader
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda}
+            exp_annotations:
+              summary: Partitions have no leader and take no records.
+              runbook: docs/operations.md#keldanoleader
+
+  - name: a node that is cut off counts only when no node is ready
+    interval: 1m
+    input_series:
+      - {series: 'kelda_leaderless_partitions{job="kelda", instance="node1"}', values: 9x30}
+      - {series: 'kelda_ready{job="kelda", instance="node1"}', values: 0x30}
+      - {series: 'kelda_leaderless_partitions{job="kelda", instance="node2"}', values: 0x30}
+      - {series: 'kelda_ready{job="kelda", instance="node2"}', values: 1x9 0x20}
+    alert_rule_test:
+      - {alertname: KeldaNoLeader, eval_time: 9m}
+      - alertname: KeldaNoLeader
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda}
+            exp_annotations:
+              summary: Partitions have no leader and take no records.
+              runbook: docs/operations.md#keldanoleader
+
+  - name: replicas stay behind for longer than a restart
+    interval: 1m
+    input_series:
+      - {series: 'kelda_under_replicated_partitions{job="kelda", instance="node1"}', values: 0x9 1x20}
+      - {series: 'kelda_under_replicated_partitions{job="kelda", instance="node2"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: KeldaUnderReplicated, eval_time: 14m}
+      - alertname: KeldaUnderReplicated
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda}
+            exp_annotations:
+              summary: Partitions have too few replicas in sync.
+              runbook: docs/operations.md#keldaunderreplicated
+
+  - name: a node is down, and other jobs do not count
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kelda", instance="node1"}', values: 1x9 0x20}
+      - {series: 'up{job="other", instance="web"}', values: 0x30}
+    alert_rule_test:
+      - {alertname: KeldaNodeDown, eval_time: 11m}
+      - alertname: KeldaNodeDown
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: Prometheus cannot scrape node1.
+              runbook: docs/operations.md#keldanodedown
+
+  - name: a node stays not ready
+    interval: 1m
+    input_series:
+      - {series: 'kelda_ready{job="kelda", instance="node1"}', values: 1x9 0x20}
+    alert_rule_test:
+      - {alertname: KeldaNodeNotReady, eval_time: 11m}
+      - alertname: KeldaNodeNotReady
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: node1 runs but does not serve.
+              runbook: docs/operations.md#keldanodenotready
+
+  - name: the third silence blames the node that all others miss
+    interval: 1m
+    input_series:
+      - {series: 'kelda_peer_silences_total{job="kelda", instance="node1", peer="node3"}', values: 0x19 1 2 2 3x9}
+      - {series: 'kelda_peer_silences_total{job="kelda", instance="node2", peer="node3"}', values: 0x19 1 2 2 3x9}
+      - {series: 'kelda_peer_silences_total{job="kelda", instance="node3", peer="node1"}', values: 0x19 1 2 2 3x9}
+      - {series: 'kelda_peer_silences_total{job="kelda", instance="node2", peer="node1"}', values: 0x32}
+    alert_rule_test:
+      - {alertname: KeldaMemberFlapping, eval_time: 22m}
+      - alertname: KeldaMemberFlapping
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, peer: node3}
+            exp_annotations:
+              summary: node3 falls silent again and again.
+              runbook: docs/operations.md#keldamemberflapping
+
+  - name: a replica stays closed
+    interval: 1m
+    input_series:
+      - {series: 'kelda_closed_replicas{job="kelda", instance="node1"}', values: 0x9 1x20}
+    alert_rule_test:
+      - {alertname: KeldaReplicasClosed, eval_time: 14m}
+      - alertname: KeldaReplicasClosed
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: Replicas on node1 are damaged or fail to run.
+              runbook: docs/operations.md#keldareplicasclosed
+
+  - name: the same load is high for two cores and not for three
+    interval: 1m
+    input_series:
+      - {series: 'process_cpu_seconds_total{job="kelda", instance="node1"}', values: 0+102x30}
+      - {series: 'kelda_cpu_cores{job="kelda", instance="node1"}', values: 2x30}
+      - {series: 'process_cpu_seconds_total{job="kelda", instance="node2"}', values: 0+102x30}
+      - {series: 'kelda_cpu_cores{job="kelda", instance="node2"}', values: 3x30}
+    alert_rule_test:
+      - {alertname: KeldaHighCpu, eval_time: 15m}
+      - alertname: KeldaHighCpu
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: node1 uses more than 80 % of its cores.
+              runbook: docs/operations.md#keldahighcpu
+
+  - name: steady growth counts, a step or slow growth does not
+    interval: 1m
+    input_series:
+      - {series: 'process_resident_memory_bytes{job="kelda", instance="node1"}', values: 1e8+2e6x70}
+      - {series: 'process_resident_memory_bytes{job="kelda", instance="node2"}', values: 1e8 9e8x69}
+      - {series: 'process_resident_memory_bytes{job="kelda", instance="node3"}', values: 1e8+1e6x70}
+    alert_rule_test:
+      - {alertname: KeldaMemoryGrowth, eval_time: 59m}
+      - alertname: KeldaMemoryGrowth
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: The memory of node1 grows by more than 100 MiB an hour.
+              runbook: docs/operations.md#keldamemorygrowth
+
+  - name: a slow disk counts, a fast or idle one does not
+    interval: 1m
+    input_series:
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node1", le="0.1"}', values: 0+980x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node1", le="0.25"}', values: 0+1000x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node1", le="+Inf"}', values: 0+1000x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node2", le="0.1"}', values: 0+995x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node2", le="0.25"}', values: 0+1000x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node2", le="+Inf"}', values: 0+1000x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node3", le="0.1"}', values: 0+0x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node3", le="0.25"}', values: 0+0x30}
+      - {series: 'kelda_storage_fsync_duration_seconds_bucket{job="kelda", instance="node3", le="+Inf"}', values: 0+0x30}
+    alert_rule_test:
+      - {alertname: KeldaFsyncSlow, eval_time: 10m}
+      - alertname: KeldaFsyncSlow
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: More than 1 % of the commits of node1 spend over 100 ms in fsync.
+              runbook: docs/operations.md#keldafsyncslow
+
+  - name: a small disk is near the floor, unless deleted records left room
+    interval: 1m
+    input_series:
+      - {series: 'kelda_storage_free_bytes{job="kelda", instance="node1"}', values: 190x30}
+      - {series: 'kelda_storage_reusable_bytes{job="kelda", instance="node1"}', values: 0x30}
+      - {series: 'kelda_storage_used_bytes{job="kelda", instance="node1"}', values: 200x30}
+      - {series: 'kelda_storage_floor_bytes{job="kelda", instance="node1"}', values: 100x30}
+      - {series: 'kelda_storage_free_bytes{job="kelda", instance="node2"}', values: 190x30}
+      - {series: 'kelda_storage_reusable_bytes{job="kelda", instance="node2"}', values: 20x30}
+      - {series: 'kelda_storage_used_bytes{job="kelda", instance="node2"}', values: 200x30}
+      - {series: 'kelda_storage_floor_bytes{job="kelda", instance="node2"}', values: 100x30}
+    alert_rule_test:
+      - {alertname: KeldaDiskNearFloor, eval_time: 1m}
+      - alertname: KeldaDiskNearFloor
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: The disk of node1 is nearly full.
+              runbook: docs/operations.md#keldadisknearfloor
+
+  - name: a large disk warns earlier
+    interval: 1m
+    input_series:
+      - {series: 'kelda_storage_free_bytes{job="kelda", instance="node1"}', values: 1500x30}
+      - {series: 'kelda_storage_reusable_bytes{job="kelda", instance="node1"}', values: 0x30}
+      - {series: 'kelda_storage_used_bytes{job="kelda", instance="node1"}', values: 8500x30}
+      - {series: 'kelda_storage_floor_bytes{job="kelda", instance="node1"}', values: 100x30}
+      - {series: 'kelda_storage_free_bytes{job="kelda", instance="node2"}', values: 1700x30}
+      - {series: 'kelda_storage_reusable_bytes{job="kelda", instance="node2"}', values: 0x30}
+      - {series: 'kelda_storage_used_bytes{job="kelda", instance="node2"}', values: 8300x30}
+      - {series: 'kelda_storage_floor_bytes{job="kelda", instance="node2"}', values: 100x30}
+    alert_rule_test:
+      - {alertname: KeldaDiskNearFloor, eval_time: 1m}
+      - alertname: KeldaDiskNearFloor
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: The disk of node1 is nearly full.
+              runbook: docs/operations.md#keldadisknearfloor
+
+  - name: deleted records do not help below half of the floor
+    interval: 1m
+    input_series:
+      - {series: 'kelda_storage_free_bytes{job="kelda", instance="node1"}', values: 49x30}
+      - {series: 'kelda_storage_reusable_bytes{job="kelda", instance="node1"}', values: 900x30}
+      - {series: 'kelda_storage_used_bytes{job="kelda", instance="node1"}', values: 1000x30}
+      - {series: 'kelda_storage_floor_bytes{job="kelda", instance="node1"}', values: 100x30}
+      - {series: 'kelda_storage_free_bytes{job="kelda", instance="node2"}', values: 50x30}
+      - {series: 'kelda_storage_reusable_bytes{job="kelda", instance="node2"}', values: 900x30}
+      - {series: 'kelda_storage_used_bytes{job="kelda", instance="node2"}', values: 1000x30}
+      - {series: 'kelda_storage_floor_bytes{job="kelda", instance="node2"}', values: 100x30}
+    alert_rule_test:
+      - {alertname: KeldaDiskNearFloor, eval_time: 1m}
+      - alertname: KeldaDiskNearFloor
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: The disk of node1 is nearly full.
+              runbook: docs/operations.md#keldadisknearfloor
+
+  - name: a disk is full
+    interval: 1m
+    input_series:
+      - {series: 'kelda_storage_writable{job="kelda", instance="node1"}', values: 1x9 0x20}
+    alert_rule_test:
+      - {alertname: KeldaDiskFull, eval_time: 10m}
+      - alertname: KeldaDiskFull
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda, instance: node1}
+            exp_annotations:
+              summary: node1 takes no records because its disk is full.
+              runbook: docs/operations.md#keldadiskfull
+
+  - name: the node that differs from all others is blamed
+    interval: 1m
+    input_series:
+      - {series: 'kelda_clock_skew_seconds{job="kelda", instance="node1", peer="node3"}', values: -3x30}
+      - {series: 'kelda_clock_skew_seconds{job="kelda", instance="node2", peer="node3"}', values: -3x30}
+      - {series: 'kelda_clock_skew_seconds{job="kelda", instance="node3", peer="node1"}', values: 3x30}
+      - {series: 'kelda_clock_skew_seconds{job="kelda", instance="node2", peer="node1"}', values: 1x30}
+    alert_rule_test:
+      - {alertname: KeldaClockSkew, eval_time: 9m}
+      - alertname: KeldaClockSkew
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, peer: node3}
+            exp_annotations:
+              summary: The clock of node3 is off by more than 2 seconds.
+              runbook: docs/operations.md#keldaclockskew
+
+  - name: streams wait
+    interval: 1m
+    input_series:
+      - {series: 'kelda_throttled_seconds_total{job="kelda", instance="node1", scope="topic", kind="bytes-in"}', values: 0+30x30}
+      - {series: 'kelda_throttled_seconds_total{job="kelda", instance="node1", scope="topic", kind="bytes-out"}', values: 0+5x30}
+    alert_rule_test:
+      - {alertname: KeldaClientsThrottled, eval_time: 10m}
+      - alertname: KeldaClientsThrottled
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: info, job: kelda, scope: topic, kind: bytes-in}
+            exp_annotations:
+              summary: A quota on bytes-in by topic slows clients down.
+              runbook: docs/operations.md#keldaclientsthrottled
+
+  - name: calls are refused
+    interval: 1m
+    input_series:
+      - {series: 'kelda_throttled_calls_total{job="kelda", instance="node1", scope="address", kind="requests"}', values: 0+30x30}
+      - {series: 'kelda_throttled_calls_total{job="kelda", instance="node1", scope="node", kind="requests"}', values: 0+5x30}
+    alert_rule_test:
+      - {alertname: KeldaClientsThrottled, eval_time: 10m}
+      - alertname: KeldaClientsThrottled
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: info, job: kelda, scope: address, kind: requests}
+            exp_annotations:
+              summary: A quota on requests by address slows clients down.
+              runbook: docs/operations.md#keldaclientsthrottled
+
+  - name: lasting overload counts, one burst does not
+    interval: 1m
+    input_series:
+      - {series: 'kelda_shed_total{job="kelda", instance="node1", kind="call"}', values: 0+1x30}
+      - {series: 'kelda_shed_total{job="kelda", instance="node1", kind="stream"}', values: 0 900x29}
+    alert_rule_test:
+      - {alertname: KeldaOverloaded, eval_time: 10m}
+      - alertname: KeldaOverloaded
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1, kind: call}
+            exp_annotations:
+              summary: node1 refuses calls because it is overloaded.
+              runbook: docs/operations.md#keldaoverloaded
+
+  - name: lasting drops count, a restart of the collector does not
+    interval: 1m
+    input_series:
+      - {series: 'kelda_otlp_dropped_total{job="kelda", instance="node1", signal="traces"}', values: 0+1x30}
+      - {series: 'kelda_otlp_dropped_total{job="kelda", instance="node2", signal="traces"}', values: 0 900x29}
+    alert_rule_test:
+      - {alertname: KeldaExportDropping, eval_time: 10m}
+      - alertname: KeldaExportDropping
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1, signal: traces}
+            exp_annotations:
+              summary: node1 drops traces that should go to the collector.
+              runbook: docs/operations.md#keldaexportdropping
