@@ -1,0 +1,141 @@
+# The nodes. They need your image and the secret kelda-gossip; see docs/deploy.md.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: kelda
+  labels:
+    app.kubernetes.io/name: kelda
+spec:
+  replicas: 3
+  serviceName: kelda-nodes
+  # No node becomes ready alone, so an ordered start would never get past the first.
+  podManagementPolicy: Parallel
+  # Gives a restarted node time to catch up before an update stops the next one.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: kelda
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: kelda
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "8080"
+    spec:
+      automountServiceAccountToken: false
+      # Their variables would start with KELDA_, like settings.
+      enableServiceLinks: false
+      # Covers preStop, --stop-timeout, and up to 5 s for transfers of leadership before and after it.
+      terminationGracePeriodSeconds: 45
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: kelda
+          # Only preferred, so that a cluster can have more nodes than zones.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: kelda
+      containers:
+        - name: kelda
+          image: kelda:local
+          args:
+            - serve
+            - --node-id=$(POD_NAME)
+            - --rack=$(ZONE)
+            - --address=0.0.0.0
+            - --insecure
+            # Keep these two when you add nodes.
+            - --bootstrap-expect=3
+            - --seeds=kelda-0.kelda-nodes:7946,kelda-1.kelda-nodes:7946,kelda-2.kelda-nodes:7946
+            - --gossip-key-file=/etc/kelda/keys
+            - --data-dir=/var/lib/kelda
+            - --allowed-hosts=kelda,kelda.$(NAMESPACE),.$(NAMESPACE).svc,.$(NAMESPACE).svc.cluster.local
+            - --stop-timeout=10s
+            - --log-format=json
+            # The default is one per core of the machine, whatever the pod requests.
+            - --workers=2
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.namespace
+            # Kubernetes 1.35 and newer copy this label from the machine. Without it, the node has no rack.
+            - name: ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+          ports:
+            - {name: client, containerPort: 8080, protocol: TCP}
+            - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
+            - {name: gossip-udp, containerPort: 7946, protocol: UDP}
+            - {name: peer, containerPort: 8946, protocol: TCP}
+          # Ten minutes: a node does not answer while it waits for the others, whose machines may still be starting.
+          startupProbe:
+            httpGet: {path: /health/live, port: client}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 120
+          livenessProbe:
+            httpGet: {path: /health/live, port: client}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /health/ready, port: client}
+            periodSeconds: 5
+            timeoutSeconds: 3
+            failureThreshold: 2
+          lifecycle:
+            # The service stops sending new connections before the node refuses them.
+            preStop:
+              sleep: {seconds: 5}
+          # No CPU limit: throttling delays heartbeats, which causes elections.
+          resources:
+            requests: {cpu: "1", memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/kelda}
+            - {name: gossip, mountPath: /etc/kelda, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: gossip
+          secret:
+            secretName: kelda-gossip
+            # A node refuses keys that everyone can read.
+            defaultMode: 0440
+        # CPU profiles need a temporary file.
+        - name: tmp
+          emptyDir: {sizeLimit: 64Mi}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 50Gi
