@@ -17,6 +17,8 @@ FROM ?= 1
 BENCH ?= all
 # Which faults `make chaos` injects and how often, such as "--scale 0.1" or "kill-leader wipe": see tests/chaos.rs.
 CHAOS ?=
+# The binary in the image of `make compose-test`: prebuilt, the debug binary; or source, a release build inside Docker.
+IMAGE_BINARY ?= prebuilt
 # Headline of a step.
 STEP = @printf '\n== %s\n'
 # Makes target/debug/kelda as the tests do: another set of packages would have other features, and build them anew.
@@ -24,10 +26,10 @@ BINARY = cargo test --workspace --locked --no-run --quiet
 # One release build for benchmarks and faults, for the same reason.
 RELEASE = cargo build --release --locked -p kelda-cli -p kelda-bench
 
-.PHONY: help run test verify fmt lint doc unit deny buf baseline grpcurl h2spec examples python languages browser test_cluster rolling simulation fuzz bench chaos tools
+.PHONY: help run test verify fmt lint doc unit deny buf baseline grpcurl h2spec examples python dashboards languages browser test_cluster compose-test kubernetes rolling simulation fuzz bench chaos tools
 
 help: ## Lists the targets.
-	@sed -nE 's/^([a-z0-9_]+):[^#]*## (.*)/\1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do printf '  %-12s %s\n' "$$name" "$$text"; done
+	@sed -nE 's/^([a-z0-9_-]+):[^#]*## (.*)/\1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do printf '  %-12s %s\n' "$$name" "$$text"; done
 
 run: ## Builds the release binary and runs a broker on this machine, with its data in ./kelda-data.
 	@tools/install system
@@ -40,7 +42,7 @@ run: ## Builds the release binary and runs a broker on this machine, with its da
 test: tools ## Sets up what it needs and runs every check and every test.
 	@(cd tests/simulation && exec nice -n 19 cargo build --locked --all-targets) >/dev/null 2>&1 & \
 	trap 'jobs -rp | xargs -r kill' EXIT; \
-	$(MAKE) --no-print-directory verify grpcurl h2spec examples python languages browser test_cluster rolling fuzz simulation
+	$(MAKE) --no-print-directory verify grpcurl h2spec examples python dashboards languages browser test_cluster compose-test kubernetes rolling fuzz simulation
 
 verify: tools ## Runs what every change must pass: format, lints, contract, dependencies, docs, unit and integration tests.
 	$(STEP) "format"
@@ -112,6 +114,12 @@ python: tools ## Runs the Python of docs/clients.md against three nodes.
 	@$(BINARY)
 	tests/python.sh target/debug/kelda
 
+dashboards: tools ## Runs every panel query and rule of deploy/observability in a real Prometheus that scrapes three nodes.
+	$(STEP) "dashboards and alerts"
+	@tools/install prometheus
+	@$(BINARY)
+	python3 -B tests/dashboards target/debug/kelda
+
 languages: tools ## Runs programs on generated stubs in Go, Java, Python, TypeScript, C++ and Ruby.
 	$(STEP) "languages"
 	@tools/install languages
@@ -128,6 +136,18 @@ test_cluster: tools ## Starts clusters of two and three nodes by hand, and kills
 	$(STEP) "cluster"
 	@$(BINARY)
 	tests/test_cluster.sh target/debug/kelda
+
+compose-test: tools ## Runs docker-compose.yml on an engine of its own, and kills a leader under load; installs Docker if it is missing.
+	$(STEP) "Docker Compose"
+	@$(BINARY)
+	IMAGE_BINARY=$(IMAGE_BINARY) tests/compose/run.sh target/debug/kelda
+
+# The API types are large: optimising and vetting them would take longer than the test.
+kubernetes: tools ## Checks deploy/kubernetes against the API types, and starts nodes with the arguments of its pods.
+	$(STEP) "Kubernetes"
+	@tools/install go
+	@$(BINARY)
+	cd tests/kubernetes && go test -count=1 -vet=off -gcflags='k8s.io/...=-N -l' . -kelda "$(CURDIR)/target/debug/kelda"
 
 # The build of tomorrow takes the name of the binary, which is then given back.
 rolling: tools ## Rolls a build that stands for the next version through a cluster of this one, and back.
