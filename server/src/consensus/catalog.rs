@@ -57,6 +57,11 @@ impl CatalogGroup {
         self.view.borrow().clone()
     }
 
+    /// Whether the catalog has this topic. Unlike a view, it changes no reference count that all workers share.
+    pub fn has_topic(&self, name: &str) -> bool {
+        self.view.borrow().topic(name).is_some()
+    }
+
     /// The catalog, as it changes.
     pub fn watch(&self) -> watch::Receiver<CatalogView> {
         self.view.clone()

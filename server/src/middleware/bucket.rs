@@ -39,8 +39,12 @@ impl Bucket {
 
     /// How long it is still full, if it is.
     pub(super) fn wait(&self, now: Instant) -> Option<Duration> {
-        let seconds = self.level(now) / self.per_second - 1.0;
-        (seconds >= 0.0).then(|| Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
+        // The usual case needs no arithmetic on times.
+        if self.level < self.per_second {
+            return None;
+        }
+        let excess = self.level(now) - self.per_second;
+        (excess >= 0.0).then(|| time_to_leak(excess, self.per_second))
     }
 
     pub(super) fn fill(&mut self, amount: u64, now: Instant) {
@@ -53,9 +57,16 @@ impl Bucket {
     }
 
     fn level(&self, now: Instant) -> f64 {
-        let leaked = now.duration_since(self.at).as_secs_f64() * self.per_second;
-        (self.level - leaked).max(0.0)
+        (self.level - self.leaked(now)).max(0.0)
     }
+
+    fn leaked(&self, now: Instant) -> f64 {
+        now.duration_since(self.at).as_secs_f64() * self.per_second
+    }
+}
+
+fn time_to_leak(amount: f64, per_second: f64) -> Duration {
+    Duration::try_from_secs_f64(amount / per_second).unwrap_or(Duration::MAX)
 }
 
 #[cfg(test)]

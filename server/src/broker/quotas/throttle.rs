@@ -189,7 +189,7 @@ impl Broker {
 
     fn usage<'a>(&self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
         // Names that clients make up take no account of a topic, and count only as requests.
-        let topic = self.catalog().topic(topic).map(|_| topic);
+        let topic = self.shared.catalog.has_topic(topic).then_some(topic);
         let amounts = match (topic, amounts) {
             (None, [(Kind::Requests, _), ..]) => &amounts[..1],
             _ => amounts,

@@ -1,6 +1,6 @@
 //! The rates of one scope, and how much of them each address or topic has used.
 
-use std::{borrow::Borrow, collections::HashMap, hash::Hash, time::Duration};
+use std::{borrow::Borrow, collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
@@ -23,8 +23,9 @@ pub(super) type Account = [Option<Bucket>; KINDS.len()];
 #[derive(Debug)]
 pub(super) struct Accounts<K> {
     of_each: Rates,
-    named: HashMap<K, Rates>,
-    open: HashMap<K, Account>,
+    named: BTreeMap<K, Rates>,
+    /// Most often there are few, and a few comparisons cost less than a hash that clients cannot attack.
+    open: BTreeMap<K, Box<Account>>,
     shared: Account,
     swept: Option<Instant>,
 }
@@ -33,15 +34,15 @@ impl<K> Default for Accounts<K> {
     fn default() -> Self {
         Self {
             of_each: Rates::default(),
-            named: HashMap::new(),
-            open: HashMap::new(),
+            named: BTreeMap::new(),
+            open: BTreeMap::new(),
             shared: Account::default(),
             swept: None,
         }
     }
 }
 
-impl<K: Eq + Hash> Accounts<K> {
+impl<K: Ord> Accounts<K> {
     /// Replaces the rates: each is of one subject, or of every subject that has none of its own. Use is remembered only where a
     /// rate still limits it.
     pub(super) fn set_rates(&mut self, rates: Vec<(Option<K>, Kind, f64)>, now: Instant) {
@@ -64,7 +65,7 @@ impl<K: Eq + Hash> Accounts<K> {
     pub(super) fn of<Q>(&mut self, name: &Q, now: Instant) -> Option<&mut Account>
     where
         K: Borrow<Q>,
-        Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
+        Q: Ord + ToOwned<Owned = K> + ?Sized,
     {
         if !self.open.contains_key(name) {
             let own = self.named.get(name).copied();
@@ -76,9 +77,9 @@ impl<K: Eq + Hash> Accounts<K> {
             }
             let mut account = Account::default();
             adjust(&mut account, own.as_ref(), &self.of_each, now);
-            self.open.insert(name.to_owned(), account);
+            self.open.insert(name.to_owned(), Box::new(account));
         }
-        self.open.get_mut(name)
+        self.open.get_mut(name).map(Box::as_mut)
     }
 
     fn has_room(&mut self, now: Instant) -> bool {
@@ -128,7 +129,7 @@ mod tests {
         let admitted = (0..100_000).filter(|address| admits(&mut accounts, *address, now));
         assert_eq!(admitted.count(), ACCOUNTS_MAX + 1, "the rest shares one");
         assert_eq!(accounts.open.len(), ACCOUNTS_MAX);
-        assert!(accounts.open.capacity() * size_of::<Account>() < 7_000_000);
+        assert!(accounts.open.len() * (size_of::<Account>() + 100) < 7_000_000);
         assert!(!admits(&mut accounts, 0, now), "no use is forgotten");
         assert!(admits(&mut accounts, u32::MAX, now), "it has its own");
 

@@ -35,6 +35,7 @@ const JITTER_MS: u64 = 250;
 #[derive(Debug, Default)]
 pub struct Limiter {
     is_active: AtomicBool,
+    limits_calls: AtomicBool,
     scopes: Mutex<Scopes>,
 }
 
@@ -45,7 +46,7 @@ struct Scopes {
     topics: Accounts<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Scope {
     Node,
     Address,
@@ -81,9 +82,17 @@ impl Limiter {
         self.is_active.load(Relaxed)
     }
 
+    /// Whether the node or an address has a quota of requests.
+    pub(super) fn limits_calls(&self) -> bool {
+        self.limits_calls.load(Relaxed)
+    }
+
     /// Replaces all rates, which are per second and above 0.
     pub fn set_rates(&self, rates: Vec<(Key, f64)>) {
         let is_active = !rates.is_empty();
+        let limits_calls = rates.iter().any(|(key, _)| {
+            key.kind == Kind::Requests && !matches!(key.subject, Subject::Topic(_))
+        });
         let (mut node, mut addresses, mut topics) = (Vec::new(), Vec::new(), Vec::new());
         for (Key { subject, kind }, rate) in rates {
             match subject {
@@ -97,6 +106,7 @@ impl Limiter {
         scopes.addresses.set_rates(addresses, now);
         scopes.topics.set_rates(topics, now);
         self.is_active.store(is_active, Relaxed);
+        self.limits_calls.store(limits_calls, Relaxed);
     }
 
     /// Counts a use, if none of its quotas is used up.
@@ -104,15 +114,15 @@ impl Limiter {
     /// # Errors
     /// The quota with the longest wait; nothing is counted then.
     pub fn admit(&self, usage: &Usage<'_>) -> Result<(), Exceeded> {
-        let (mut scopes, now) = (self.scopes.locked(), Instant::now());
+        // The clock first: all workers wait for the lock.
+        let (now, mut scopes) = (Instant::now(), self.scopes.locked());
         let mut accounts = scopes.accounts(usage, now);
-        let waits = usage
-            .buckets(&mut accounts)
-            .filter_map(|(scope, (kind, _), bucket)| Some((bucket.wait(now)?, scope, kind)));
-        let Some((wait, scope, kind)) = waits.max_by_key(|(wait, ..)| *wait) else {
-            for (_, (_, amount), bucket) in usage.buckets(&mut accounts) {
-                bucket.fill(amount, now);
-            }
+        let mut longest = None;
+        usage.each_bucket(&mut accounts, |scope, (kind, _), bucket| {
+            longest = longest.max(bucket.wait(now).map(|wait| (wait, scope, kind)));
+        });
+        let Some((wait, scope, kind)) = longest else {
+            usage.each_bucket(&mut accounts, |_, (_, amount), it| it.fill(amount, now));
             return Ok(());
         };
         drop(scopes);
@@ -130,10 +140,12 @@ impl Limiter {
 
     /// The lowest rate that limits a use, rounded up.
     pub fn lowest_rate(&self, usage: &Usage<'_>) -> Option<u64> {
-        let mut scopes = self.scopes.locked();
-        let mut accounts = scopes.accounts(usage, Instant::now());
-        let buckets = usage.buckets(&mut accounts);
-        buckets.map(|(.., it)| it.per_second().ceil() as u64).min()
+        let (now, mut scopes) = (Instant::now(), self.scopes.locked());
+        let mut lowest = f64::INFINITY;
+        usage.each_bucket(&mut scopes.accounts(usage, now), |_, _, bucket| {
+            lowest = lowest.min(bucket.per_second());
+        });
+        lowest.is_finite().then(|| lowest.ceil() as u64)
     }
 }
 
@@ -152,22 +164,22 @@ impl Scopes {
 }
 
 impl Usage<'_> {
-    /// The buckets that it goes into, each with its amount.
-    fn buckets<'b>(
+    /// Visits the buckets that it goes into, each with its amount.
+    fn each_bucket(
         &self,
-        accounts: &'b mut Concerned<'_>,
-    ) -> impl Iterator<Item = (Scope, (Kind, u64), &'b mut Bucket)> {
-        let accounts = accounts.iter_mut();
-        let accounts = accounts.filter_map(|(scope, it)| Some((*scope, it.as_deref_mut()?)));
-        accounts.flat_map(move |(scope, account)| {
-            let buckets = account.iter_mut().enumerate();
-            buckets.filter_map(move |(at, bucket)| {
-                let amount = self.amounts.iter().find(|(kind, _)| *kind as usize == at)?;
+        accounts: &mut Concerned<'_>,
+        mut visit: impl FnMut(Scope, (Kind, u64), &mut Bucket),
+    ) {
+        for (scope, account) in accounts {
+            let Some(account) = account else { continue };
+            for &(kind, amount) in self.amounts {
                 let is_counted =
-                    self.has_passed_layer && amount.0 == Kind::Requests && scope != Scope::Topic;
-                (!is_counted).then_some((scope, *amount, bucket.as_mut()?))
-            })
-        })
+                    self.has_passed_layer && kind == Kind::Requests && *scope != Scope::Topic;
+                if !is_counted && let Some(bucket) = &mut account[kind as usize] {
+                    visit(*scope, (kind, amount), bucket);
+                }
+            }
+        }
     }
 }
 

@@ -54,7 +54,7 @@ impl QuotaLayer {
 
 impl Shared {
     fn admit<Q>(&self, request: &Request<Q>) -> Result<(), Exceeded> {
-        if !self.limiter.is_active() {
+        if !self.limiter.limits_calls() {
             return Ok(());
         }
         let path = request.uri().path();
@@ -62,8 +62,9 @@ impl Shared {
         if method.probe || method.streaming || path.starts_with(EXEMPT) {
             return Ok(());
         }
+        let client = request.extensions().get::<Arc<Client>>();
         let admitted = self.limiter.admit(&Usage {
-            site: Client::of(request.extensions()).site(),
+            site: client.and_then(|it| it.site()),
             topic: None,
             amounts: &[(Kind::Requests, 1)],
             has_passed_layer: false,
