@@ -1,9 +1,17 @@
 //! A leaky bucket that holds one second of its rate, and may be overfilled once, since a batch can be larger than that. The
 //! next use then waits until the excess has leaked.
+//!
+//! With [`Bucket::wait_for`] and [`Bucket::take`], small amounts may overtake that wait, at up to half of the rate. They fill
+//! the bucket too, so the rate holds for all together.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
+
+/// Part of the rate for amounts that overtake.
+const OVERTAKING_PART: f64 = 0.5;
+/// How many times smaller they must be than the amount that has filled the bucket.
+const OVERTAKING_RATIO: f64 = 4.0;
 
 /// See the module.
 #[derive(Clone, Copy, Debug)]
@@ -11,7 +19,11 @@ pub(super) struct Bucket {
     per_second: f64,
     /// How full it was `at` that time.
     level: f64,
+    /// The same for the amounts that have overtaken, which leak at their part of the rate.
+    overtaken: f64,
     at: Instant,
+    /// The last amount that was taken while there was room.
+    last: f64,
 }
 
 impl Bucket {
@@ -20,7 +32,9 @@ impl Bucket {
         Self {
             per_second,
             level: 0.0,
+            overtaken: 0.0,
             at: now,
+            last: 0.0,
         }
     }
 
@@ -32,7 +46,9 @@ impl Bucket {
     pub(super) fn set_rate(&mut self, per_second: f64, now: Instant) {
         if per_second != self.per_second {
             self.fill(0, now);
-            self.level *= (per_second / self.per_second).min(1.0);
+            let scale = (per_second / self.per_second).min(1.0);
+            self.level *= scale;
+            self.overtaken *= scale;
             self.per_second = per_second;
         }
     }
@@ -47,13 +63,42 @@ impl Bucket {
         (excess >= 0.0).then(|| time_to_leak(excess, self.per_second))
     }
 
+    /// How long this amount must wait, if it must. An amount of 0 is not known yet, so it does not overtake.
+    pub(super) fn wait_for(&self, amount: u64, now: Instant) -> Option<Duration> {
+        let wait = self.wait(now)?;
+        if !self.may_overtake(amount) {
+            return Some(wait);
+        }
+        let per_second = self.per_second * OVERTAKING_PART;
+        let excess = self.overtaken - self.leaked(now) * OVERTAKING_PART - per_second;
+        (excess >= 0.0).then(|| wait.min(time_to_leak(excess, per_second)))
+    }
+
+    /// Fills in an amount that [`Bucket::wait_for`] has allowed.
+    pub(super) fn take(&mut self, amount: u64, now: Instant) {
+        self.fill(0, now);
+        if self.level >= self.per_second {
+            self.overtaken += amount as f64;
+        } else {
+            self.last = amount as f64;
+        }
+        self.level += amount as f64;
+    }
+
     pub(super) fn fill(&mut self, amount: u64, now: Instant) {
-        self.level = self.level(now) + amount as f64;
+        let leaked = self.leaked(now);
+        self.level = (self.level - leaked).max(0.0) + amount as f64;
+        self.overtaken = (self.overtaken - leaked * OVERTAKING_PART).max(0.0);
         self.at = self.at.max(now);
     }
 
     pub(super) fn is_empty(&self, now: Instant) -> bool {
         self.level(now) <= 0.0
+    }
+
+    fn may_overtake(&self, amount: u64) -> bool {
+        let most = (self.per_second * OVERTAKING_PART).min(self.last / OVERTAKING_RATIO);
+        (1.0..=most).contains(&(amount as f64))
     }
 
     fn level(&self, now: Instant) -> f64 {
@@ -120,5 +165,24 @@ mod tests {
         let mut bucket = Bucket::new(0.001, now);
         bucket.fill(u64::MAX, now);
         assert_eq!(bucket.wait(now), Some(Duration::MAX));
+    }
+
+    #[test]
+    fn large_and_small_amounts_get_half_of_the_rate_each() {
+        for large in [400, 10_000] {
+            let mut now = Instant::now();
+            let (mut bucket, mut sums) = (Bucket::new(1000.0, now), [0, 0]);
+            for _ in 0..10_000 {
+                now += SECOND / 10;
+                for (amount, sum) in [large, 10].into_iter().zip(&mut sums) {
+                    while bucket.wait_for(amount, now).is_none() {
+                        bucket.take(amount, now);
+                        *sum += amount;
+                    }
+                }
+            }
+            let is_half = |sum| (485_000..515_000).contains(&sum);
+            assert!(sums.into_iter().all(is_half), "{large}: {sums:?}");
+        }
     }
 }

@@ -191,3 +191,15 @@ async fn records_for_an_unknown_topic_use_no_quota() {
         .await
         .expect("nothing was used");
 }
+
+#[tokio::test]
+async fn the_excess_of_a_large_batch_does_not_stop_small_ones_under_a_wider_quota() {
+    let node = node().await;
+    let channel = &node.channel;
+    set(channel, "topic/orders:records-in", 1).await;
+    set(channel, "node:records-in", 20).await;
+    produce(channel, TOPIC, 5000).await.expect("the first");
+    produce(channel, "other", 10).await.expect("it overtakes");
+    assert_exceeded(produce(channel, "other", 11).await, "node:records-in");
+    assert_exceeded(produce(channel, TOPIC, 1).await, "topic/orders:records-in");
+}

@@ -118,11 +118,11 @@ impl Limiter {
         let (now, mut scopes) = (Instant::now(), self.scopes.locked());
         let mut accounts = scopes.accounts(usage, now);
         let mut longest = None;
-        usage.each_bucket(&mut accounts, |scope, (kind, _), bucket| {
-            longest = longest.max(bucket.wait(now).map(|wait| (wait, scope, kind)));
+        usage.each_bucket(&mut accounts, |scope, (kind, amount), bucket| {
+            longest = longest.max(bucket.wait_for(amount, now).map(|wait| (wait, scope, kind)));
         });
         let Some((wait, scope, kind)) = longest else {
-            usage.each_bucket(&mut accounts, |_, (_, amount), it| it.fill(amount, now));
+            usage.each_bucket(&mut accounts, |_, (_, amount), it| it.take(amount, now));
             return Ok(());
         };
         drop(scopes);
