@@ -80,6 +80,13 @@ impl Appender {
         self.requests = None;
     }
 
+    /// Whether the next answer tells of a quota.
+    pub(crate) async fn is_throttled(&mut self) -> bool {
+        let answer = soon("an answer", self.answers.message()).await;
+        let answer = answer.expect("the stream is open").expect("an answer");
+        matches!(answer.message, Some(Answer::Throttled(_)))
+    }
+
     /// The next ack; `None` if the stream ended with OK.
     pub(crate) async fn ack(&mut self) -> Result<Option<ProduceAck>, Status> {
         let answer = soon("an ack", async {

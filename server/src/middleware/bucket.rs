@@ -85,6 +85,18 @@ impl Bucket {
         self.level += amount as f64;
     }
 
+    /// Replaces an estimate that was taken with the true amount.
+    pub(super) fn correct(&mut self, estimate: u64, amount: u64, now: Instant) {
+        self.fill(0, now);
+        let more = amount as f64 - estimate as f64;
+        if self.may_overtake(estimate) {
+            self.overtaken = (self.overtaken + more).max(0.0);
+        } else {
+            self.last = self.last.max(amount as f64);
+        }
+        self.level = (self.level + more).max(0.0);
+    }
+
     pub(super) fn fill(&mut self, amount: u64, now: Instant) {
         let leaked = self.leaked(now);
         self.level = (self.level - leaked).max(0.0) + amount as f64;
@@ -184,5 +196,18 @@ mod tests {
             let is_half = |sum| (485_000..515_000).contains(&sum);
             assert!(sums.into_iter().all(is_half), "{large}: {sums:?}");
         }
+    }
+
+    #[test]
+    fn a_wrong_estimate_gains_and_costs_nothing() {
+        let now = Instant::now();
+        let mut bucket = Bucket::new(8.0, now);
+        for (estimate, amount) in [(8, 1), (0, 63), (2, 16)] {
+            assert_eq!(bucket.wait_for(estimate, now), None);
+            bucket.take(estimate, now);
+            bucket.correct(estimate, amount, now);
+        }
+        assert_eq!(bucket.wait_for(8, now), Some(9 * SECOND));
+        assert_eq!(bucket.wait_for(2, now), Some(3 * SECOND));
     }
 }

@@ -92,6 +92,8 @@ pub struct Client {
     connection: Held,
     address: Arc<Held>,
     ip: Option<IpAddr>,
+    /// How many times a stream of the connection was left unread for a quota.
+    pub(super) pauses: AtomicUsize,
 }
 
 impl Client {
@@ -101,6 +103,7 @@ impl Client {
             connection: Held::default(),
             address,
             ip: Some(ip),
+            pauses: AtomicUsize::new(0),
         }
     }
 
@@ -226,6 +229,10 @@ impl Taken {
             client: Arc::clone(client),
             amount: AtomicUsize::new(0),
         }
+    }
+
+    pub(super) fn client(&self) -> &Client {
+        &self.client
     }
 
     /// How much it is.

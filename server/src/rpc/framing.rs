@@ -55,11 +55,29 @@ impl Requests {
 
     /// The next message, or `None` after the last. Safe to cancel.
     pub(super) async fn message<M: Guard>(&mut self) -> Result<Option<M>, Status> {
-        while let missing @ 1.. = self.missing()? {
+        if !self.read_up_to(usize::MAX).await? {
+            return Ok(None);
+        }
+        let encoded = mem::take(&mut self.begun).freeze().slice(PREFIX_BYTES..);
+        let decoded = M::decode_guarded(encoded).map(Some);
+        decoded.map_err(|detail| undecodable(&detail).into_status())
+    }
+
+    /// The length of the next message, which stays unread; `None` after the last. Safe to cancel.
+    pub(super) async fn announced(&mut self) -> Result<Option<usize>, Status> {
+        self.read_up_to(PREFIX_BYTES).await?;
+        Ok(length(&self.begun))
+    }
+
+    /// Reads until the next message is whole or has `bytes` with its prefix. Answers whether there is one.
+    async fn read_up_to(&mut self, bytes: usize) -> Result<bool, Status> {
+        while let missing @ 1.. = self.missing()?
+            && self.begun.len() < bytes
+        {
             if self.rest.is_empty() {
                 match self.body.frame().await {
                     Some(frame) => self.rest = frame?.into_data().unwrap_or_default(),
-                    None if self.begun.is_empty() => return Ok(None),
+                    None if self.begun.is_empty() => return Ok(false),
                     None => return Err(undecodable("it ends in a message").into_status()),
                 }
             }
@@ -67,9 +85,7 @@ impl Requests {
             let came = self.rest.split_to(missing.min(self.rest.len()));
             self.begun.extend_from_slice(&came);
         }
-        let encoded = mem::take(&mut self.begun).freeze().slice(PREFIX_BYTES..);
-        let decoded = M::decode_guarded(encoded).map(Some);
-        decoded.map_err(|detail| undecodable(&detail).into_status())
+        Ok(true)
     }
 
     /// Bytes that the prefix lacks, and after that the message.

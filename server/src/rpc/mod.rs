@@ -15,6 +15,7 @@ mod framing;
 mod health;
 mod http;
 mod listener;
+mod paced;
 mod peer;
 mod produce;
 mod produce_messages;

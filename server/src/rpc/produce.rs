@@ -48,12 +48,14 @@ impl Produce {
 
     fn stream(&self, broker: Broker, request: http::Request<ReceiveBody<Body>>) -> Answering {
         let (head, body) = request.into_parts();
+        let room = body.received();
         let requests = Requests::new(Body::new(body));
         // The hello is awaited in the stream: a client may wait for the response's headers before it says anything.
         let mut responses = Some(produce_stream::responses(
             broker,
             self.stopping.clone(),
             requests,
+            room,
         ));
         // tonic checks the headers and encodes the responses.
         let service = service_fn(move |_| {

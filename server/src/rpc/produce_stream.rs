@@ -25,29 +25,31 @@ use tonic::Status;
 use super::{
     convert,
     framing::Requests,
+    paced::{Next, Paced},
     produce_messages,
     status::{item, received, status},
 };
 use crate::{
-    broker::{Broker, Error, OpenStream, PendingProduce, Produced, Throttled, Violation},
+    broker::{Broker, Error, OpenStream, PendingProduce, Produced, Violation},
+    middleware::Received,
     telemetry::StreamTrace,
+    types::Amount,
 };
 
 /// How long a client may take to say hello.
 const HELLO_WAIT: Duration = Duration::from_secs(10);
-
-/// How often a silent stream looks whether it has waited for a quota meanwhile.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
 /// The responses to a stream of requests.
 pub(super) fn responses(
     broker: Broker,
     stopping: CancellationToken,
     requests: Requests,
+    room: Arc<Received>,
 ) -> BoxStream<'static, Result<ProduceStreamResponse, Status>> {
     let opening = Phase::Opening(Box::new(Opening {
         broker,
         requests,
+        room,
         stopping: Box::pin(stopping.cancelled_owned()),
     }));
     stream::unfold(opening, |phase| async move {
@@ -77,19 +79,20 @@ enum Phase {
 struct Opening {
     broker: Broker,
     requests: Requests,
+    room: Arc<Received>,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 /// A stream that takes appends.
 struct Open {
     broker: Broker,
-    requests: Requests,
+    requests: Paced,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     /// With the id of the topic that it writes to.
     call: OpenStream,
+    /// Not narrowed like that of the welcome: a quota ends no stream.
     window: usize,
     trace: StreamTrace,
-    throttled: Arc<Throttled>,
     /// Why no more appends are read: the client has closed its side, or an error that is told behind the last ack.
     closed: Option<Result<(), Status>>,
     /// The append that is being queued. One at a time, or a later one could overtake it.
@@ -128,7 +131,7 @@ impl Opening {
         let call = produce_messages::open_stream(hello)?;
         let terms = self.broker.open_stream(&call).await?;
         let welcome = ProduceWelcome {
-            window: convert::most(terms.window),
+            window: convert::most(self.broker.narrow_window(&call.topic, terms.window)),
             limits: Some(terms.limits),
             partition_count: convert::number(terms.partition_count),
             last_sequences: terms
@@ -143,7 +146,7 @@ impl Opening {
         };
         let open = Open {
             broker: self.broker,
-            requests: self.requests,
+            requests: Paced::new(self.requests, self.room),
             stopping: self.stopping,
             call: OpenStream {
                 topic_id: Some(terms.topic_id),
@@ -151,7 +154,6 @@ impl Opening {
             },
             window: terms.window,
             trace: StreamTrace::current(),
-            throttled: Arc::default(),
             closed: None,
             queueing: None,
             committing: FuturesUnordered::new(),
@@ -170,7 +172,7 @@ impl Open {
             }
             let reading = self.closed.is_none() && self.queueing.is_none();
             // Whichever branch comes first, the others lose nothing: what they wait for is kept in `self`, and
-            // `Requests` keeps the part of a message that has arrived.
+            // `Paced` keeps the part of a message that has arrived.
             let ack = tokio::select! {
                 biased;
                 Some((id, produced)) = self.committing.next() => Some(ack(id, produced)),
@@ -185,18 +187,24 @@ impl Open {
                         Err(error) => Some(ack(id, Err(error))),
                     }
                 }
-                request = self.requests.message(), if reading => self.take(request),
+                next = self.requests.next(&self.broker, &self.call.topic), if reading => match next {
+                    Ok(Next::Message(request, estimate)) => self.take(request, estimate),
+                    Ok(Next::Throttled) => {
+                        let message = Some(response::Message::Throttled(ProduceThrottled {}));
+                        return Ok(Some(ProduceStreamResponse { message }));
+                    }
+                    end @ (Ok(Next::End) | Err(_)) => {
+                        self.closed = Some(end.map(drop).map_err(received));
+                        None
+                    }
+                },
                 () = &mut self.stopping, if self.closed.is_none() => {
                     self.closed = Some(Err(status(&Error::NotReady)));
                     None
                 }
-                () = stays_throttled(&self.throttled), if self.queueing.is_some() => {
-                    let message = Some(response::Message::Throttled(ProduceThrottled {}));
-                    return Ok(Some(ProduceStreamResponse { message }));
-                }
             };
             if let Some(mut ack) = ack {
-                ack.throttled_ms = self.throttled.take_ms();
+                ack.throttled_ms = self.requests.take_throttled_ms();
                 let message = Some(response::Message::Ack(ack));
                 return Ok(Some(ProduceStreamResponse { message }));
             }
@@ -204,53 +212,36 @@ impl Open {
     }
 
     /// Takes what came from the client. An append that is refused at once is answered at once.
-    fn take(
-        &mut self,
-        request: Result<Option<ProduceStreamRequest>, Status>,
-    ) -> Option<ProduceAck> {
+    fn take(&mut self, request: ProduceStreamRequest, estimate: Amount) -> Option<ProduceAck> {
         let invalid = |field, message| Err(status(&Error::invalid(field, message)));
-        let end = match request {
-            Ok(None) => Ok(()),
-            Err(error) => Err(received(error)),
-            Ok(Some(ProduceStreamRequest { message })) => match message {
-                Some(Message::Append(append)) if self.committing.len() < self.window => {
-                    return self.queue(append);
-                }
-                Some(Message::Append(_)) => invalid(
-                    "append",
-                    "exceeds the window that the welcome allows: wait for acks",
-                ),
-                Some(Message::Hello(_)) => invalid("hello", "must be the first message only"),
-                None => invalid("message", "must be an append"),
-            },
+        let end = match request.message {
+            Some(Message::Append(append)) if self.committing.len() < self.window => {
+                return self.queue(append, estimate);
+            }
+            Some(Message::Append(_)) => invalid(
+                "append",
+                "exceeds the window that the welcome allows: wait for acks",
+            ),
+            Some(Message::Hello(_)) => invalid("hello", "must be the first message only"),
+            None => invalid("message", "must be an append"),
         };
         self.closed = Some(end);
         None
     }
 
-    fn queue(&mut self, append: ProduceAppend) -> Option<ProduceAck> {
+    fn queue(&mut self, append: ProduceAppend, estimate: Amount) -> Option<ProduceAck> {
         let id = append.correlation_id;
         let call = match produce_messages::append(&self.call, append) {
             Ok(call) => call,
             Err(error) => return Some(ack(id, Err(error))),
         };
-        let (broker, throttled) = (self.broker.clone(), Arc::clone(&self.throttled));
-        let queueing = self.trace.next_message().within(async move {
-            // Meanwhile the stream is not read.
-            let call = broker.pace_append(call, &throttled).await?;
-            broker.begin_produce(call).await
-        });
+        let broker = self.broker.clone();
+        broker.settle_append(&call.topic, estimate, &call.content);
+        let queueing = async move { broker.begin_produce(call).await };
+        let queueing = self.trace.next_message().within(queueing);
         let queueing = driven(queueing.boxed());
         self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());
         None
-    }
-}
-
-/// Waits until a stream has been silent for a while because of a quota, and not for another reason.
-async fn stays_throttled(throttled: &Throttled) {
-    let before = throttled.ms();
-    while throttled.ms() == before {
-        tokio::time::sleep(LOOK_AGAIN).await;
     }
 }
 

@@ -54,8 +54,73 @@ async fn a_stream_that_waits_does_not_hold_up_a_stop() {
     let node = node().await;
     let mut stream = waiting_stream(&node).await;
     soon("the stop", node.node.shutdown()).await;
-    let ack = stream.ack().await.expect("open").expect("an ack");
-    assert_eq!(outcome(ack), Err(v1::ErrorReason::NotReady));
+    let end = stream.ack().await.expect_err("the append was never read");
+    let reason = v1::ErrorReason::NotReady;
+    assert_refusal(&end, Code::Unavailable, reason, &[], "use another node");
+}
+
+#[tokio::test]
+async fn of_streams_that_send_together_one_passes_and_the_others_wait_without_room() {
+    let node = node().await;
+    set(&node.channel, "topic:bytes-in", 1).await;
+    let large = v1::ProduceAppend {
+        payload: payload::records(vec![record(&"x".repeat(1_000_000))]),
+        ..Default::default()
+    };
+    let mut streams = Vec::new();
+    for _ in 0..8 {
+        streams.push(Appender::open(&node, hello(TOPIC)).await.expect("open"));
+    }
+    // All that they may send: it must not hold up their connection.
+    for stream in &streams {
+        for _ in 0..stream.welcome.window {
+            stream.send(large.clone()).await;
+        }
+    }
+    let mut waiting = Vec::new();
+    for mut stream in streams {
+        if stream.is_throttled().await {
+            waiting.push(stream);
+        }
+    }
+    assert_eq!(waiting.len(), 7);
+    eventually("they hold no room", async || {
+        let used = node.metric(r#"kelda_budget_used_bytes{budget="receive"}"#);
+        (used.await == Some(0.0)).then_some(())
+    })
+    .await;
+    soon("a call", delete(&node.channel, "topic:bytes-in")).await;
+    for mut stream in waiting {
+        outcome(stream.ack().await.expect("open").expect("an ack")).expect("written");
+    }
+}
+
+#[tokio::test]
+async fn an_append_that_has_waited_keeps_others_waiting_until_its_records_are_counted() {
+    let node = node().await;
+    set(&node.channel, "topic:records-in", 10).await;
+    let admits = |has_waited| {
+        node.node
+            .broker()
+            .admit_append(TOPIC, 10_000, has_waited)
+            .is_ok()
+    };
+    assert!((0..100).all(|_| admits(false)), "the quota is not reached");
+    let started = Instant::now();
+    let admitted = (0..100).filter(|_| admits(true)).count() as u64;
+    assert!((1..=2 + started.elapsed().as_secs()).contains(&admitted));
+}
+
+#[tokio::test]
+async fn invalid_appends_count_as_requests() {
+    let node = node().await;
+    set(&node.channel, "address:requests", 10).await;
+    let mut stream = Appender::open(&node, hello(TOPIC)).await.expect("open");
+    let started = Instant::now();
+    for _ in 0..22 {
+        outcome(stream.ack_of(v1::ProduceAppend::default()).await).expect_err("no payload");
+    }
+    assert!(started.elapsed() >= Duration::from_secs(1));
 }
 
 #[tokio::test]

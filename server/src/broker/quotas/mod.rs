@@ -1,5 +1,6 @@
-//! Sets, lists and deletes quotas, and keeps this node's shares of them in its limiter. `throttle.rs` applies them.
+//! Sets, lists and deletes quotas, and keeps this node's shares of them in its limiter. `throttle.rs` and `appends.rs` apply them.
 
+mod appends;
 mod throttle;
 
 use std::{

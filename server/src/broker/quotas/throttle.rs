@@ -5,13 +5,12 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use kelda_proto::{batch::framed_len, limits::BATCH_RECORDS_MAX, v1::RecordSet};
+use kelda_proto::{batch::framed_len, limits::BATCH_RECORDS_MAX};
 use prost::Message as _;
 use tokio::time::sleep;
 
 use crate::{
-    broker::{Broker, Content, Error, Produce},
+    broker::{Broker, Content, Error},
     middleware::{Exceeded, Usage},
     telemetry::Direction,
     types::{Amount, quota::Kind},
@@ -48,7 +47,7 @@ impl Throttled {
 }
 
 impl Cost<'_> {
-    fn amounts(self) -> [(Kind, u64); 3] {
+    pub(super) fn amounts(self) -> [(Kind, u64); 3] {
         let (records, bytes) = match self {
             Self::Produce(Content::Records(records)) => {
                 let sizes = records.iter().map(|it| framed_len(it.encoded_len()));
@@ -104,33 +103,6 @@ impl Broker {
         Error::QuotaExceeded(exceeded)
     }
 
-    /// Waits until the quotas allow an append of a stream, or the node stops. If it is cancelled, nothing is counted.
-    pub async fn pace_append(
-        &self,
-        mut call: Produce,
-        throttled: &Throttled,
-    ) -> Result<Produce, Error> {
-        if !self.limiter().is_active() {
-            return Ok(call);
-        }
-        let amounts = Cost::Produce(&call.content).amounts();
-        let mut encoded = None;
-        while let Err(exceeded) = self.limiter().admit(&self.usage(&call.topic, &amounts)) {
-            self.check_ready()?;
-            // Decoded records can take sixty times the bytes that the node has counted for them.
-            if let (Content::Records(records), None) = (&mut call.content, &encoded) {
-                let records = std::mem::take(records);
-                encoded = Some(Bytes::from(RecordSet { records }.encode_to_vec()));
-            }
-            self.pause(exceeded, throttled).await;
-        }
-        if let Some(encoded) = encoded {
-            let set = RecordSet::decode(encoded).expect("it was encoded above");
-            call.content = Content::Records(set.records);
-        }
-        Ok(call)
-    }
-
     /// Waits until the quotas allow a stream to read. If it is cancelled, nothing is counted.
     pub async fn pace_read(&self, topic: &str, cost: Cost<'_>, throttled: &Throttled) {
         let all = cost.amounts();
@@ -146,7 +118,8 @@ impl Broker {
         }
     }
 
-    async fn pause(&self, exceeded: Exceeded, throttled: &Throttled) {
+    /// Lets a stream wait for a quota, for at most half a second.
+    pub async fn pause(&self, exceeded: Exceeded, throttled: &Throttled) {
         let pause = exceeded.retry_after.min(PAUSE_MAX);
         // Before the pause: an ack or a heartbeat during it tells why the next one is late.
         throttled.0.fetch_add(pause.as_millis() as i64, Relaxed);
@@ -157,15 +130,16 @@ impl Broker {
 
     /// How much one read should have at most: a second of the quotas. A larger one would be followed by a long silence.
     pub fn portion(&self, topic: &str) -> Amount {
-        let lowest = |kind| {
-            let limiter = Some(self.limiter()).filter(|it| it.is_active());
-            let rate = limiter.and_then(|it| it.lowest_rate(&self.usage(topic, &[(kind, 0)])));
-            rate.unwrap_or(u64::MAX)
-        };
         Amount {
-            records: lowest(Kind::RecordsOut),
-            bytes: lowest(Kind::BytesOut),
+            records: self.lowest_rate(topic, Kind::RecordsOut),
+            bytes: self.lowest_rate(topic, Kind::BytesOut),
         }
+    }
+
+    pub(super) fn lowest_rate(&self, topic: &str, kind: Kind) -> u64 {
+        let limiter = Some(self.limiter()).filter(|it| it.is_active());
+        let rate = limiter.and_then(|it| it.lowest_rate(&self.usage(topic, &[(kind, 0)])));
+        rate.unwrap_or(u64::MAX)
     }
 
     /// Counts records that were read for the client, for quotas and metrics. Any number of reads may have begun while a quota
@@ -187,7 +161,7 @@ impl Broker {
         Ok(())
     }
 
-    fn usage<'a>(&self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
+    pub(super) fn usage<'a>(&self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
         // Names that clients make up take no account of a topic, and count only as requests.
         let topic = self.shared.catalog.has_topic(topic).then_some(topic);
         let amounts = match (topic, amounts) {

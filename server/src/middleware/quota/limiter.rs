@@ -138,6 +138,15 @@ impl Limiter {
         })
     }
 
+    /// Counts a use in place of the estimate with which it was admitted.
+    pub fn correct(&self, usage: &Usage<'_>, estimate: impl Fn(Kind) -> u64) {
+        let (now, mut scopes) = (Instant::now(), self.scopes.locked());
+        let mut accounts = scopes.accounts(usage, now);
+        usage.each_bucket(&mut accounts, |_, (kind, amount), bucket| {
+            bucket.correct(estimate(kind), amount, now);
+        });
+    }
+
     /// The lowest rate that limits a use, rounded up.
     pub fn lowest_rate(&self, usage: &Usage<'_>) -> Option<u64> {
         let (now, mut scopes) = (Instant::now(), self.scopes.locked());

@@ -9,7 +9,7 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -46,7 +46,7 @@ const PREFIX_BYTES: usize = 5;
 /// The room of one request; given back when the last reference is dropped.
 #[derive(Debug)]
 pub struct Received {
-    /// Only the request's body changes it.
+    /// Only the request's body and its reader change it.
     taken: Taken,
     metrics: Arc<Metrics>,
 }
@@ -88,6 +88,13 @@ impl ReceiveLayer {
 }
 
 impl Received {
+    /// The stream is left unread for a quota, at the start of a message. The one frame that it keeps takes no room until it is
+    /// read further.
+    pub fn pause(&self) {
+        self.taken.give_back(self.taken.amount());
+        self.taken.client().pauses.fetch_add(1, Relaxed);
+    }
+
     /// Takes or gives back room until there is as much as `held` bytes need.
     fn fit(&self, held: usize) -> Result<(), Status> {
         let has = self.taken.amount();
@@ -194,12 +201,19 @@ pin_project! {
         held: usize,
         // Those of them that came since the last progress.
         came: usize,
-        // How long the client may go on to make none, while it is waited for.
-        patience: Option<Pin<Box<Sleep>>>,
+        // How long the client may go on to make none, while it is waited for; and the pauses of its connection before.
+        patience: Option<(Pin<Box<Sleep>>, usize)>,
         // Of streams only.
         messages: Option<Messages>,
         // Whether its handler keeps the memory of a large message, as reflection does.
         keeps_buffer: bool,
+    }
+}
+
+impl<Q> ReceiveBody<Q> {
+    /// Its room.
+    pub fn received(&self) -> Arc<Received> {
+        Arc::clone(&self.received)
     }
 }
 
@@ -221,12 +235,20 @@ impl<Q: Body<Data = Bytes, Error = Status>> Body for ReceiveBody<Q> {
         }
         let Poll::Ready(frame) = this.inner.poll_frame(cx)? else {
             // Who holds no room may be silent.
-            if *this.held > FREE_BYTES {
-                let wait = || Box::pin(sleep(PROGRESS_WAIT));
-                ready!(this.patience.get_or_insert_with(wait).as_mut().poll(cx));
-                return Poll::Ready(Some(Err(stopped().into_status())));
+            if *this.held <= FREE_BYTES {
+                return Poll::Pending;
             }
-            return Poll::Pending;
+            let pauses = this.received.taken.client().pauses.load(Relaxed);
+            loop {
+                let begin = || (Box::pin(sleep(PROGRESS_WAIT)), pauses);
+                let (wait, pauses_before) = this.patience.get_or_insert_with(begin);
+                ready!(wait.as_mut().poll(cx));
+                if pauses == *pauses_before {
+                    return Poll::Ready(Some(Err(stopped().into_status())));
+                }
+                // Streams that wait for a quota may have filled the connection's window: then the client could not send.
+                *this.patience = None;
+            }
         };
         if let Some(data) = frame.as_ref().and_then(Frame::data_ref) {
             *this.held += data.len();

@@ -235,6 +235,20 @@ async fn a_stream_may_be_silent_between_its_messages() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_request_is_not_given_up_while_a_quota_may_hold_up_its_connection() {
+    let (mut fixture, connection) = (Fixture::new(), Arc::default());
+    let throttled = fixture.call(PRODUCE_STREAM, &connection).await;
+    let mut call = fixture.call(PRODUCE_STREAM, &connection).await;
+    let half = message(60 * KIB)[..30 * KIB].to_vec();
+    call.receive(half).await.unwrap();
+    for _ in 0..10 {
+        throttled.received.pause();
+        assert!(timeout(PROGRESS_WAIT / 4, call.body.frame()).await.is_err());
+    }
+    assert!(trickled(&mut call).await.is_some(), "after the last pause");
+}
+
 #[tokio::test]
 async fn an_announcement_takes_no_room() {
     let mut fixture = Fixture::new();
