@@ -138,6 +138,19 @@ async fn appends_and_consume_streams_count_as_requests_and_none_is_refused() {
 }
 
 #[tokio::test]
+async fn consume_streams_that_read_nothing_count_as_requests() {
+    let node = node().await;
+    set(&node.channel, "address:requests", 10).await;
+    let started = Instant::now();
+    for _ in 0..22 {
+        let reader = Reader::open(&node.channel, to_end(TOPIC)).await;
+        let end = reader.expect("open").news().await;
+        assert!(matches!(end, Ok(Some(Event::End(_)))));
+    }
+    assert!(started.elapsed() >= Duration::from_secs(1));
+}
+
+#[tokio::test]
 async fn a_consume_stream_gets_all_records_in_portions_at_its_rate() {
     let node = node().await;
     produce(&node.channel, TOPIC, 300).await.expect("produced");

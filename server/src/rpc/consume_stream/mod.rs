@@ -27,7 +27,7 @@ use read::Read;
 pub(super) use share::Share;
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -143,8 +143,6 @@ struct Stream {
     answer: Arc<Answer>,
     share: Share,
     broker: Broker,
-    /// What the next read counts as.
-    cost: Cost<'static>,
     throttled: Arc<Throttled>,
     trace: StreamTrace,
 }
@@ -172,7 +170,6 @@ impl Stream {
             waiting: FuturesUnordered::new(),
             heartbeat_due: Instant::now() + plan.heartbeat,
             told: 0,
-            cost: Cost::FirstRead,
             throttled: Arc::default(),
             trace: StreamTrace::current(),
             gaps: Vec::new(),
@@ -263,12 +260,24 @@ impl Stream {
         for gap in std::mem::take(&mut self.gaps) {
             self.send(Event::Gap(gap)).await?;
         }
+        self.count_request().await?;
         while let Some(index) = self.next_ready().await? {
             self.read(index).await?;
             self.schedule(index);
         }
         let positions = self.positions();
         self.send(Event::End(ConsumeEnd { positions })).await
+    }
+
+    /// Waits until the quotas allow the stream, whether it has anything to read or not.
+    async fn count_request(&mut self) -> Result<(), Stopped> {
+        let (broker, throttled) = (self.broker.clone(), Arc::clone(&self.throttled));
+        let topic = self.plan.topic.clone();
+        let mut allowed = Box::pin(broker.pace_read(&topic, Cost::FirstRead, &throttled));
+        while timeout_at(self.heartbeat_due, &mut allowed).await.is_err() {
+            self.heartbeat().await?;
+        }
+        Ok(())
     }
 
     /// Puts a partition into the queue where it belongs, if it is to be read further.

@@ -21,7 +21,6 @@ pub(super) struct Read {
     reader: PartitionReader,
     wanted: Wanted,
     to: Offset,
-    cost: Cost<'static>,
     throttled: Arc<Throttled>,
     answer: Arc<Answer>,
     broker: Broker,
@@ -42,7 +41,6 @@ impl Read {
                 records_max: u64::MAX,
             },
             to: partition.stop_at.unwrap_or(Offset(u64::MAX)),
-            cost: std::mem::replace(&mut stream.cost, Cost::NextRead),
             throttled: Arc::clone(&stream.throttled),
             answer: Arc::clone(&stream.answer),
             broker: stream.broker.clone(),
@@ -58,10 +56,10 @@ impl Read {
             ..
         } = self;
         let topic = &reader.topic().name;
-        let mut cost = self.cost;
         loop {
-            broker.pace_read(topic, cost, &self.throttled).await;
-            cost = Cost::NextRead;
+            broker
+                .pace_read(topic, Cost::NextRead, &self.throttled)
+                .await;
             let wanted = within(wanted, broker.portion(topic));
             let room = answer.reserve(reader.room_for(wanted.bytes_max)).await;
             let wanted = Wanted {
