@@ -176,13 +176,22 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
 /// Checks a packed batch in full: size, checksum, decompression within bounds, the structure and the limits of
 /// every record, and the number of records. What passes can be decoded by every protobuf implementation.
 pub fn check(batch: &RecordBatch, rules: &Rules) -> Result<Summary, Error> {
+    check_each(batch, rules, |_| {})
+}
+
+/// As [`check`], and shows each encoded record to `visit` while it is decompressed.
+pub fn check_each(
+    batch: &RecordBatch,
+    rules: &Rules,
+    visit: impl FnMut(&[u8]),
+) -> Result<Summary, Error> {
     if batch.records.len() > rules.batch_bytes_max {
         return Err(Error::BatchTooLarge {
             size: batch.records.len(),
             limit: rules.batch_bytes_max,
         });
     }
-    let summary = verified_records(batch, rules)?.summary()?;
+    let summary = verified_records(batch, rules)?.summary(visit)?;
     check_count(batch, summary.record_count)?;
     Ok(summary)
 }

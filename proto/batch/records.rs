@@ -76,12 +76,13 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Reads all records.
-    pub(super) fn summary(mut self) -> Result<Summary, Error> {
+    /// Reads all records, and shows each to `visit`.
+    pub(super) fn summary(mut self, mut visit: impl FnMut(&[u8])) -> Result<Summary, Error> {
         let mut max_timestamp_ms = None;
         let mut timestamp_missing = false;
         let mut largest_record_bytes = 0;
         while let Some((record, timestamp_ms)) = self.next_record()? {
+            visit(record);
             timestamp_missing |= timestamp_ms.is_none();
             max_timestamp_ms = max_timestamp_ms.max(timestamp_ms);
             largest_record_bytes = largest_record_bytes.max(record.len());
@@ -206,7 +207,7 @@ impl Walk for Records<'_> {
 
 /// Checks an encoded `RecordSet`: the structure of every record and header, and their limits under `rules`.
 pub fn scan(records: &[u8], rules: &Rules) -> Result<Summary, Error> {
-    Records::new(Compression::None, records, rules)?.summary()
+    Records::new(Compression::None, records, rules)?.summary(|_| {})
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     task::coop::consume_budget,
 };
+use traced::Contexts;
 use validate::Share;
 
 use super::{
@@ -108,14 +109,21 @@ impl Broker {
         if let Some(number) = call.partition {
             topic.slot(number)?;
         }
-        let decompression = &self.decompression;
-        let shares = validate::shares(&topic, call.partition, call.content, decompression).await?;
+        let mut contexts = Contexts::new(self, origin);
+        let shares = validate::shares(
+            &topic,
+            call.partition,
+            call.content,
+            &self.decompression,
+            &mut contexts,
+        )
+        .await?;
         let session = call.session.map(|session| SessionStamp {
             id: session.id,
             epoch: session.epoch,
             sequence: session.sequence,
         });
-        let mut span = self.send_span(&call.topic, &shares, origin).await;
+        let mut span = contexts.send_span(&call.topic, &shares);
         let shares = self
             .queue(
                 &topic,

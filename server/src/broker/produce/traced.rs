@@ -1,11 +1,7 @@
 //! The span of a produce. It goes into the caller's trace; if the call names none, into that of its first sampled record.
 //! It links to the contexts of its first records, which are in their `traceparent` headers.
 
-use bytes::Bytes;
-use kelda_proto::{
-    batch::{Records, Rules, header_of},
-    v1::Compression,
-};
+use kelda_proto::{batch::header_of, v1::LogRecord};
 
 use super::{Origin, validate::Share};
 use crate::{
@@ -13,17 +9,51 @@ use crate::{
     telemetry::{LINKS_MAX, Span, Trace, trace_context::TRACEPARENT},
 };
 
-impl Broker {
+/// The contexts of the first records of a produce. Validation collects them, so a batch is decompressed only once.
+#[derive(Default)]
+pub(super) struct Contexts {
+    root: Trace,
+    /// Records that are still looked at.
+    left: usize,
+    found: Vec<Trace>,
+}
+
+impl Contexts {
+    pub(super) fn new(broker: &Broker, origin: Origin) -> Self {
+        let root = broker.shared.metrics.trace_root();
+        if origin == Origin::Node || !root.is_on() {
+            return Self::default();
+        }
+        Self {
+            root: root.clone(),
+            left: LINKS_MAX,
+            found: Vec::new(),
+        }
+    }
+
+    /// Looks at the next record of a packed batch.
+    pub(super) fn see_encoded(&mut self, record: &[u8]) {
+        if self.left > 0 {
+            self.note(header_of(record, TRACEPARENT));
+        }
+    }
+
+    pub(super) fn see(&mut self, records: &[LogRecord]) {
+        for record in records.iter().take(self.left) {
+            let header = record.headers.iter().find(|it| it.key == TRACEPARENT);
+            self.note(header.map(|it| &it.value[..]));
+        }
+    }
+
+    fn note(&mut self, traceparent: Option<&[u8]>) {
+        self.left -= 1;
+        self.found
+            .extend(traceparent.and_then(|it| self.root.adopt(it)));
+    }
+
     /// See the module.
-    pub(super) async fn send_span(&self, topic: &str, shares: &[Share], origin: Origin) -> Span {
-        let call = Trace::current();
-        let records = match origin {
-            // Boxed, so that produces that are not traced do not carry it.
-            Origin::Client if self.shared.metrics.trace_root().is_on() => {
-                Box::pin(self.record_traces(shares)).await
-            }
-            _ => Vec::new(),
-        };
+    pub(super) fn send_span(self, topic: &str, shares: &[Share]) -> Span {
+        let (call, records) = (Trace::current(), self.found);
         let sampled = records.iter().find(|record| record.is_sampled());
         let of_record = sampled.filter(|_| !call.is_adopted());
         let counts = shares.iter().map(|it| it.batch.summary.record_count);
@@ -33,40 +63,11 @@ impl Broker {
             .with_number("messaging.batch.message_count", counts.map(u64::from).sum())
             .linked(of_record.map(|_| &call).into_iter().chain(&records))
     }
-
-    async fn record_traces(&self, shares: &[Share]) -> Vec<Trace> {
-        let root = self.shared.metrics.trace_root();
-        let (mut traces, mut left) = (Vec::new(), LINKS_MAX);
-        for Share { batch, .. } in shares.iter().take(LINKS_MAX) {
-            let compression = batch.compression;
-            traces.extend(if compression == Compression::None {
-                read(root, compression, &batch.records, left)
-            } else {
-                let (root, records) = (root.clone(), batch.records.clone());
-                let reading = self.decompress(move || read(&root, compression, &records, left));
-                reading.await.unwrap_or_default()
-            });
-            left = left.saturating_sub(batch.summary.record_count as usize);
-        }
-        traces
-    }
-}
-
-/// The contexts of the first `count` records of a checked batch.
-fn read(root: &Trace, compression: Compression, batch: &Bytes, count: usize) -> Vec<Trace> {
-    let Ok(mut records) = Records::new(compression, batch, &Rules::default()) else {
-        return Vec::new();
-    };
-    let traces = (0..count).map_while(|_| {
-        let (record, _) = records.next_record().ok()??;
-        Some(header_of(record, TRACEPARENT).and_then(|value| root.adopt(value)))
-    });
-    traces.flatten().collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use kelda_proto::v1::{Header, LogRecord};
+    use kelda_proto::v1::Header;
     use proptest::{collection::vec, prelude::*};
     use prost::Message as _;
 

@@ -10,7 +10,7 @@ use kelda_proto::{
 };
 use prost::Message;
 
-use super::pending::Checked;
+use super::{pending::Checked, traced::Contexts};
 use crate::{
     broker::{
         Content, Error,
@@ -46,17 +46,18 @@ fn rules(config: &Effective) -> Rules {
 }
 
 /// Checks `content` and splits it by partition, in ascending order of partition.
-pub(in crate::broker) async fn shares(
+pub(super) async fn shares(
     topic: &Arc<TopicHandle>,
     partition: Option<PartitionNumber>,
     content: Content,
     decompression: &Decompression,
+    contexts: &mut Contexts,
 ) -> Result<Vec<Share>, Error> {
     let rules = rules(&topic.config);
     match content {
         Content::Batch(packed) => {
             let partition = partition.unwrap_or_else(|| topic.next_unkeyed());
-            let batch = check_packed(packed, rules, decompression).await?;
+            let batch = check_packed(packed, rules, decompression, contexts).await?;
             Ok(vec![Share {
                 partition,
                 batch,
@@ -64,6 +65,7 @@ pub(in crate::broker) async fn shares(
             }])
         }
         Content::Records(records) => {
+            contexts.see(&records);
             let topic = Arc::clone(topic);
             let takes_long = take_long(&records);
             let split = move || split(records.iter(), placement(&topic, partition), &rules);
@@ -172,6 +174,7 @@ async fn check_packed(
     mut packed: v1::RecordBatch,
     rules: Rules,
     decompression: &Decompression,
+    contexts: &mut Contexts,
 ) -> Result<Checked, Error> {
     let compressed = !matches!(
         packed.compression(),
@@ -181,14 +184,19 @@ async fn check_packed(
         packed.records = Bytes::copy_from_slice(&packed.records);
     }
     let takes_long = packed.records.len() > INLINE_CHECK_BYTES_MAX;
-    let check = move || (batch::check(&packed, &rules), packed);
-    let (summary, packed) = if compressed {
+    let mut seen = std::mem::take(contexts);
+    let check = move || {
+        let summary = batch::check_each(&packed, &rules, |record| seen.see_encoded(record));
+        (summary, packed, seen)
+    };
+    let (summary, packed, seen) = if compressed {
         decompression.run(check).await?
     } else if takes_long {
         run_blocking(check).await?
     } else {
         check()
     };
+    *contexts = seen;
     let summary = summary.map_err(|error| refused_in("batch", &error))?;
     Ok(Checked {
         compression: match packed.compression() {
