@@ -111,9 +111,8 @@ impl Bench<'_> {
         let (_directory, broker) = self.start(setup)?;
         let client = broker.client(&self.plan.workspace);
         let load = client.load(TOPIC, self.plan.run, options)?;
-        if matches!(setup, Setup::Traced(_)) {
-            thread::sleep(SETTLE);
-        }
+        // After every setup, or only some turns would begin on a machine that has rested.
+        thread::sleep(SETTLE);
         let page = page::metrics(broker.address())?;
         ensure!(!has_throttled(&page), "a quota was reached");
         let spans = |outcome| {
@@ -127,13 +126,15 @@ impl Bench<'_> {
         })
     }
 
-    /// Every other turn is plain, and a ratio is to the mean of the turns before and after.
+    /// Every other turn is plain, and a ratio is to the mean of the turns before and after. The setups rotate, so that none
+    /// always follows the same one.
     fn throughput(&self, load: &str, options: &[&str]) -> Result<Vec<Measure>> {
         let mut before = self.turn(Setup::Plain, options)?.rate;
         let mut plain = vec![before];
         let mut runs = SETUPS.map(|_| (Vec::new(), Vec::new(), Vec::new()));
-        for _ in 0..self.plan.repeat {
-            for ((_, setup, _), (ratios, exported, dropped)) in SETUPS.into_iter().zip(&mut runs) {
+        for round in 0..self.plan.repeat as usize {
+            for at in (0..SETUPS.len()).map(|step| (round + step) % SETUPS.len()) {
+                let ((_, setup, _), (ratios, exported, dropped)) = (SETUPS[at], &mut runs[at]);
                 let turn = self.turn(setup, options)?;
                 let after = self.turn(Setup::Plain, options)?.rate;
                 ratios.push(turn.rate / before.midpoint(after));
