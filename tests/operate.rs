@@ -9,5 +9,6 @@ mod operate {
     mod peer_caps;
     mod profiles;
     mod quotas;
+    mod starting;
     mod traces;
 }

@@ -89,7 +89,7 @@ spec:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: peer, containerPort: 8946, protocol: TCP}
-          # Ten minutes: a node does not answer while it waits for the others, whose machines may still be starting.
+          # A node is live also while it waits for the others, whose machines may still be starting.
           startupProbe:
             httpGet: {path: /health/live, port: client}
             periodSeconds: 5

@@ -63,10 +63,24 @@ impl Node {
     /// As [`Node::start`], for a program whose allocator has statistics.
     pub async fn start_with(config: Config, heap: Heap) -> Result<Self, StartError> {
         config.validate()?;
-        let start_time_ms = clock::now_ms();
         // The port first: a second broker by mistake must not touch any data.
+        let listener = rpc::Listener::bind(SocketAddr::new(config.address, config.port), "--port")?;
+        let probes = listener.answer_probes()?;
+        // Nothing is lost with the probes: other connections stay with the listener.
+        tokio::select! {
+            biased;
+            started = Box::pin(Self::start_on(listener, config, heap)) => started,
+            never = probes => match never {},
+        }
+    }
+
+    async fn start_on(
+        listener: rpc::Listener,
+        config: Config,
+        heap: Heap,
+    ) -> Result<Self, StartError> {
+        let start_time_ms = clock::now_ms();
         let address = |port| SocketAddr::new(config.address, port);
-        let listener = rpc::Listener::bind(address(config.port), "--port")?;
         let peer_listener = match config.raft_port() {
             Some(port) => Some(rpc::Listener::bind(address(port), "--cluster-port")?),
             None => None,

@@ -1,13 +1,17 @@
 //! Takes connections and deals them out to the workers in turn.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
 };
 
-use super::connections::{Connection, Connections};
+use super::{
+    StartError,
+    connections::{Connection, Connections},
+    lobby::Lobby,
+};
 use crate::telemetry::{Metrics, Plane, Shed, Traffic};
 
 /// Why a port cannot be listened on.
@@ -56,6 +60,7 @@ pub(super) struct Accepted {
 pub struct Listener {
     inner: std::net::TcpListener,
     address: SocketAddr,
+    lobby: Lobby,
 }
 
 impl Listener {
@@ -65,7 +70,11 @@ impl Listener {
             let inner = std::net::TcpListener::bind(address)?;
             inner.set_nonblocking(true)?;
             let address = inner.local_addr()?;
-            Ok(Self { inner, address })
+            Ok(Self {
+                inner,
+                address,
+                lobby: Lobby::default(),
+            })
         };
         listen().map_err(|source: io::Error| match source.kind() {
             io::ErrorKind::AddrInUse => BindError::InUse { address, flag },
@@ -84,22 +93,31 @@ impl Listener {
         self.address
     }
 
+    /// Answers liveness probes while the result is polled, which must end when a server starts on this port.
+    pub fn answer_probes(&self) -> Result<impl Future<Output = Infallible> + use<>, StartError> {
+        let listener = TcpListener::from_std(self.inner.try_clone()?)?;
+        Ok(self.lobby.clone().run(listener))
+    }
+
     /// Puts it on the current runtime.
-    pub(super) fn start(self) -> io::Result<TcpListener> {
-        TcpListener::from_std(self.inner)
+    pub(super) fn start(self) -> io::Result<(TcpListener, Lobby)> {
+        Ok((TcpListener::from_std(self.inner)?, self.lobby))
     }
 }
 
 /// Accepts until it is dropped. Connections for which there is no permit are closed at once.
 pub(super) async fn accept(
-    listener: TcpListener,
+    (listener, lobby): (TcpListener, Lobby),
     workers: Vec<mpsc::Sender<Accepted>>,
     mut connections: Connections,
     metrics: Arc<Metrics>,
     plane: Plane,
 ) {
     for worker in workers.iter().cycle() {
-        let (stream, address) = next(&listener, &mut connections).await;
+        let (stream, address) = match lobby.take() {
+            Some(early) => early,
+            None => next(&listener, &mut connections).await,
+        };
         let connection = match connections.admit(address.ip()).await {
             Ok(connection) => connection,
             Err(_full) => {

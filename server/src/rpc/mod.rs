@@ -15,6 +15,7 @@ mod framing;
 mod health;
 mod http;
 mod listener;
+mod lobby;
 mod paced;
 mod peer;
 mod produce;

@@ -1,0 +1,56 @@
+//! A node that waits for its cluster.
+
+use std::time::{Duration, Instant};
+
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
+
+use crate::support::{
+    cluster::{Cluster, Options, Ports},
+    pages,
+    wait::{eventually, soon},
+};
+
+/// Two nodes that found a cluster together, of which only the first is started.
+fn one_of_two() -> Cluster {
+    let mut cluster = Cluster::empty();
+    let ports = [(); 2].map(|()| Ports::cluster());
+    let seed = |it: &Ports| format!("127.0.0.1:{}", it.cluster.expect("of a cluster"));
+    for (name, own) in ["node1", "node2"].into_iter().zip(&ports) {
+        let mut options = Options::new(name, own);
+        options.seeds = ports.iter().map(seed).collect();
+        options.arguments.push("--bootstrap-expect=2".to_owned());
+        cluster.add(options);
+    }
+    cluster[0].start();
+    cluster
+}
+
+#[tokio::test]
+async fn a_node_that_waits_for_its_cluster_is_live_and_answers_other_requests_later() {
+    let mut cluster = one_of_two();
+    let address = cluster[0].address();
+    let connect = async || TcpStream::connect(address).await.ok();
+    let _silent = eventually("it listens", connect).await;
+    let mut early = connect().await.expect("it listens");
+    let request = b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    early.write_all(request).await.expect("sent");
+    let live = soon("it is live", pages::get(address, "/health/live")).await;
+    assert_eq!(live.status, 200);
+
+    cluster[1].start();
+    let mut page = String::new();
+    soon("the page", early.read_to_string(&mut page))
+        .await
+        .expect("read");
+    assert!(
+        page.starts_with("HTTP/1.1 200") && page.contains("kelda_"),
+        "{page}"
+    );
+    assert_eq!(
+        pages::get(address, "/health/live").await.text(),
+        live.text()
+    );
+}
