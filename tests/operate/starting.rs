@@ -54,3 +54,17 @@ async fn a_node_that_waits_for_its_cluster_is_live_and_answers_other_requests_la
         live.text()
     );
 }
+
+#[tokio::test]
+async fn a_node_warns_of_a_seed_only_after_that_had_time_to_start() {
+    let started = Instant::now();
+    let cluster = one_of_two();
+    eventually("it warns", async || {
+        cluster[0]
+            .log()
+            .contains("cannot reach a seed")
+            .then_some(())
+    })
+    .await;
+    assert!(started.elapsed() >= Duration::from_secs(3));
+}

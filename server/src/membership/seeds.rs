@@ -18,6 +18,9 @@ use super::{
 const RETRY_FIRST: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
+/// Nodes that start together miss each other at first. For so long, that is no reason for a warning.
+const START_GRACE: Duration = Duration::from_secs(3);
+
 /// How often it is checked that seeds that were met are still members.
 const RECHECK: Duration = Duration::from_secs(30);
 
@@ -68,9 +71,10 @@ impl<P: Peers> Seeds<P> {
     /// Runs until it is dropped.
     pub(super) async fn run(mut self) {
         let mut retry = RETRY_FIRST;
-        let mut sought = Instant::now();
+        let started = Instant::now();
+        let mut sought = started;
         loop {
-            let all_met = self.meet_all().await;
+            let all_met = self.meet_all(started).await;
             self.meet_known().await;
             // A seed that is gone for good must not keep this from being done.
             if sought.elapsed() >= RECHECK {
@@ -112,7 +116,8 @@ impl<P: Peers> Seeds<P> {
     }
 
     /// Meets the seeds that are not members. Answers whether all are.
-    async fn meet_all(&mut self) -> bool {
+    async fn meet_all(&mut self, started: Instant) -> bool {
+        let mut all_met = true;
         let online = self.online();
         for seed in self.seeds.clone() {
             match self.meet(&seed, &online).await {
@@ -123,7 +128,8 @@ impl<P: Peers> Seeds<P> {
                     }
                 }
                 Err(reason) => {
-                    if self.failing.insert(seed.clone()) {
+                    all_met = false;
+                    if started.elapsed() >= START_GRACE && self.failing.insert(seed.clone()) {
                         tracing::warn!(
                             seed,
                             reason,
@@ -133,7 +139,7 @@ impl<P: Peers> Seeds<P> {
                 }
             }
         }
-        self.failing.is_empty()
+        all_met
     }
 
     /// Meets one seed; it is enough to reach it at one of its addresses.
