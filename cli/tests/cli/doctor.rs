@@ -130,7 +130,7 @@ fn port_and_directory_of_a_running_node_are_good_only_for_that_node() {
     assert_found(&other, "ports", "failed", "another --port");
     assert_found(&other, "directory", "failed", "--node-id node1");
     let other = doctor(&format!("{flags} --cluster-id other"));
-    assert_found(&other, "directory", "failed", "another cluster");
+    assert_found(&other, "directory", "failed", "leave out --cluster-id");
 }
 
 #[test]

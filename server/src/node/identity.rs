@@ -42,7 +42,7 @@ impl Identity {
 }
 
 /// Checks that the data directory is this node's, as far as it says.
-pub(super) fn claim(config: &Config) -> Result<Option<Marker>, StartError> {
+pub fn claim(config: &Config) -> Result<Option<Marker>, StartError> {
     if config.ephemeral {
         return Ok(None);
     }

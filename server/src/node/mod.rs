@@ -32,6 +32,7 @@ use crate::{
 pub use error::StartError;
 use gossip::Gossip;
 use identity::Identity;
+pub use identity::claim;
 pub use standing::Disowned;
 use standing::Standing;
 
@@ -85,7 +86,7 @@ impl Node {
             Some(port) => Some(rpc::Listener::bind(address(port), "--cluster-port")?),
             None => None,
         };
-        let marker = identity::claim(&config)?;
+        let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
         let metrics = Metrics::with(VERSION, config.metrics_topics_max, threads.export.as_ref());
         heap.register(metrics.instruments());

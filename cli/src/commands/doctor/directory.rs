@@ -6,7 +6,11 @@ use std::{
     path::{self, Path, PathBuf},
 };
 
-use kelda_server::{config::Config, storage::read_marker};
+use kelda_server::{
+    config::Config,
+    node::claim,
+    storage::{self, read_marker},
+};
 
 use super::{
     disk,
@@ -69,33 +73,10 @@ fn nameless_file(directory: &Path) -> io::Result<File> {
 fn owner(config: &Config) -> Finding {
     const REPLACE: &str = "do as the message says, or choose another --data-dir";
     let path = config.data_dir.display();
-    let marker = match read_marker(&config.data_dir) {
-        Ok(Some(marker)) => marker,
-        Ok(None) => {
-            return DIRECTORY.ok(format!("{path} can be written and belongs to no node yet"));
-        }
-        Err(error) => return DIRECTORY.failed(error.to_string(), REPLACE),
-    };
-    let name = marker.node_name;
-    let detail = format!("{path} belongs to node {name}");
-    if let Some(reason) = marker.retired {
-        DIRECTORY.failed(reason, REPLACE)
-    } else if name != config.node_id {
-        DIRECTORY.failed(
-            detail,
-            &format!("use --node-id {name} or another --data-dir"),
-        )
-    } else if config
-        .cluster_id
-        .as_ref()
-        .is_some_and(|it| *it != marker.cluster_id)
-    {
-        DIRECTORY.failed(
-            format!("{path} belongs to another cluster"),
-            "use another --data-dir, or leave out --cluster-id",
-        )
-    } else {
-        DIRECTORY.ok(detail)
+    match claim(config) {
+        Ok(Some(marker)) => DIRECTORY.ok(format!("{path} belongs to node {}", marker.node_name)),
+        Ok(None) => DIRECTORY.ok(format!("{path} can be written and belongs to no node yet")),
+        Err(error) => DIRECTORY.failed(error.to_string(), REPLACE),
     }
 }
 
@@ -104,13 +85,15 @@ fn space(free_bytes: u64, config: &Config, has_data: bool) -> Finding {
     let floor_bytes = config.free_floor_bytes;
     let [free, floor] = [free_bytes, floor_bytes].map(|it| human(it.cast_signed()));
     let detail = format!("{free} free; the node takes no records below {floor}");
-    // Half of the floor may be free inside the database, where only the node sees it.
-    let needed_bytes = if has_data {
-        floor_bytes / 2
-    } else {
-        floor_bytes
+    // Any amount may be free inside the database, where only the node sees it.
+    let used_bytes = if has_data { u64::MAX } else { 0 };
+    let at_best = storage::Status {
+        used_bytes,
+        free_bytes,
+        reusable_bytes: used_bytes,
+        floor_bytes,
     };
-    if free_bytes < needed_bytes {
+    if !at_best.writable() {
         SPACE.failed(detail, FIX)
     } else if free_bytes / 2 < floor_bytes {
         SPACE.warning(detail, FIX)
