@@ -3,9 +3,10 @@
 use std::{fmt::Display, net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response, header::HOST, uri::Authority};
+use http::{Request, Response, header::HOST};
 use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited};
 use hyper_util::rt::TokioIo;
+use kelda_server::types::Address;
 use tokio::net::TcpStream;
 
 use crate::failure::{Exit, Failure};
@@ -26,7 +27,7 @@ pub(crate) async fn get(
 }
 
 async fn exchange(server: &str, path: &str) -> Result<Response<Bytes>, Failure> {
-    let stream = TcpStream::connect(host_and_port(server)?)
+    let stream = TcpStream::connect(host_and_port(server)?.to_string())
         .await
         .map_err(|error| unreachable(server, error))?;
     // A node refuses names that are not in its --allowed-hosts, but never an address (without the scope of IPv6).
@@ -56,16 +57,14 @@ async fn exchange(server: &str, path: &str) -> Result<Response<Bytes>, Failure> 
 }
 
 /// An address of `--server` without the scheme that it may have.
-pub(crate) fn host_and_port(server: &str) -> Result<&str, Failure> {
+pub(crate) fn host_and_port(server: &str) -> Result<Address, Failure> {
     let address = server.strip_prefix("http://").unwrap_or(server);
-    let address = address.trim_end_matches('/');
-    match address.parse::<Authority>() {
-        Ok(authority) if authority.port().is_some() => Ok(address),
-        _ => Err(Failure::new(
+    address.trim_end_matches('/').parse().map_err(|_| {
+        Failure::new(
             Exit::Usage,
             format!("--server has {server:?}: use host:port, such as 127.0.0.1:8080 or [::1]:8080"),
-        )),
-    }
+        )
+    })
 }
 
 fn unreachable(server: &str, cause: impl Display) -> Failure {

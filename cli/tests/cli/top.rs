@@ -131,5 +131,6 @@ fn top_says_why_it_cannot_start() {
     let error = run("127.0.0.1:1", &["top"], b"").expect_error(3);
     assert!(error.contains("127.0.0.1:1"), "{error}");
     run("localhost", &["top"], b"").expect_error(2);
+    run("localhost:0", &["top"], b"").expect_error(2);
     run("127.0.0.1:1", &["top", "--interval", "10ms"], b"").expect_error(2);
 }
