@@ -16,7 +16,9 @@ use crate::{
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Connection to a broker")]
 pub(crate) struct ClientOptions {
-    /// Brokers to connect to, as host:port, separated by commas; the first that can serve is used
+    /// Brokers to connect to, as host:port, separated by commas
+    ///
+    /// top, health and doctor ask all of them, and profile asks the first. Other commands use the first that can serve.
     #[arg(
         long,
         global = true,
