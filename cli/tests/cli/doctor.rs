@@ -186,3 +186,11 @@ fn a_server_with_another_version_or_time_or_no_answer_is_named() {
     assert_found(&ended, "clock", "failed", "ahead of this machine");
     assert_found(&ended, "server", "failed", "127.0.0.1:1");
 }
+
+#[test]
+fn two_flags_that_ask_for_one_port_are_named() {
+    for port in [7000, 8000] {
+        let error = doctor(&format!("--cluster-port 7000 --port {port}")).expect_error(2);
+        assert!(error.contains("--port must differ"), "{error}");
+    }
+}

@@ -34,6 +34,11 @@ impl Config {
             "--cluster-port must be at most 64535: calls between nodes use the port + 1000",
         );
         require(
+            self.raft_port()
+                .is_none_or(|raft| ![self.cluster_port, raft].contains(&self.port)),
+            "--port must differ from --cluster-port, and from that port + 1000",
+        );
+        require(
             self.cluster_port != 0 || self.seeds.is_empty(),
             "--seeds needs a --cluster-port other than 0",
         );

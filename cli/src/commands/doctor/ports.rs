@@ -3,7 +3,6 @@
 use std::{
     io::{self, ErrorKind},
     net::{SocketAddr, TcpListener, UdpSocket},
-    os::fd::OwnedFd,
 };
 
 use kelda_proto::v1::Node;
@@ -26,21 +25,18 @@ pub(super) fn check(config: &Config, running: Option<&Node>) -> Vec<Finding> {
         wanted.push(("UDP", config.cluster_port, "--cluster-port"));
         wanted.push(("TCP", raft_port, "--cluster-port"));
     }
-    // They stay open to the end, which shows two flags that ask for one port.
-    let mut sockets = Vec::new();
     let mut findings = Vec::new();
     for &(protocol, port, flag) in &wanted {
         let address = SocketAddr::new(config.address, port);
-        let socket = match protocol {
-            "UDP" => UdpSocket::bind(address).map(OwnedFd::from),
-            _ => TcpListener::bind(address).map(OwnedFd::from),
+        let bound = match protocol {
+            "UDP" => UdpSocket::bind(address).map(drop),
+            _ => TcpListener::bind(address).map(drop),
         };
-        match socket {
-            Ok(socket) => sockets.push(socket),
-            Err(error) => findings.push(PORTS.failed(
+        if let Err(error) = bound {
+            findings.push(PORTS.failed(
                 format!("cannot listen on {protocol} {address}: {error}"),
                 &fix(&error, flag),
-            )),
+            ));
         }
     }
     if findings.is_empty() {
