@@ -55,6 +55,7 @@ fn a_wrong_quota_gets_one_line_and_its_exit_code() {
         ("quota set node bytes-in -5", 2, "from 1 to 2^53"),
         ("quota set node requests many", 2, "must be a number"),
         ("quota set user requests 5", 2, "expected node, address"),
+        ("quota set topic/ requests 5", 2, ": a topic name must have"),
         ("quota delete node calls", 2, "expected requests"),
         ("quota set topic/absent requests 5", 4, "does not exist"),
         ("serve --quotas node:requests=0", 2, "from 1 to 2^53"),

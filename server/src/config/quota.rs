@@ -11,12 +11,21 @@ pub(super) fn quota(text: &str) -> Result<Quota, String> {
     let example = "expected SUBJECT:KIND=RATE, such as topic/orders:bytes-in=10MiB";
     let (key, rate) = text.split_once('=').ok_or(example)?;
     // An IPv6 address has colons too.
-    let (subject, kind) = key.rsplit_once(':').ok_or(example)?;
-    let (subject, kind) = (subject.parse()?, kind.parse()?);
-    if let Subject::Topic(Some(topic)) = &subject {
-        validate_name(topic).map_err(|rule| format!("the name of the topic {rule}"))?;
-    }
+    let (whose, kind) = key.rsplit_once(':').ok_or(example)?;
+    let (subject, kind) = (subject(whose)?, kind.parse()?);
     with_rate(Key { subject, kind }, rate)
+}
+
+/// Reads a subject.
+///
+/// # Errors
+/// Says how to write it, or the name of its topic.
+pub fn subject(text: &str) -> Result<Subject, String> {
+    let subject = text.parse()?;
+    if let Subject::Topic(Some(topic)) = &subject {
+        validate_name(topic)?;
+    }
+    Ok(subject)
 }
 
 /// The quota of `key` with a rate per second: a size for bytes, otherwise a number.
@@ -65,7 +74,7 @@ mod tests {
             ("node=5", "SUBJECT:KIND=RATE"),
             ("node/1:requests=5", "expected node, address"),
             ("address/10.0.0.1:80:requests=5", "address/IP"),
-            ("topic/:requests=5", "the name of the topic"),
+            ("topic/:requests=5", "a topic name must have"),
             ("node:calls=5", "expected requests"),
             ("node:requests=1KiB", "must be a number"),
             ("node:requests=0", "from 1 to 2^53"),

@@ -6,7 +6,10 @@ mod set;
 mod view;
 
 use clap::{Args, Subcommand};
-use kelda_server::types::quota::{Key, Kind, Subject};
+use kelda_server::{
+    config::quota,
+    types::quota::{Key, Kind, Subject},
+};
 
 use crate::{client::ClientOptions, failure::Failure, output::write_stderr};
 
@@ -24,6 +27,7 @@ struct KeyArguments {
     /// The clients that share the quota: node, address, address/IP, topic or topic/NAME
     ///
     /// node: all clients of each node. address, topic: each address or topic that has no quota of this kind by name.
+    #[arg(value_parser = quota::subject)]
     subject: Subject,
     /// The unit to count: requests, records-in, bytes-in, records-out or bytes-out
     kind: Kind,
