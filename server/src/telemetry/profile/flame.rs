@@ -8,6 +8,7 @@ const ROW_HEIGHT: usize = 16;
 const LETTER_WIDTH: f64 = 6.7;
 /// Narrower boxes are left out, which bounds the size of the picture.
 const BOX_WIDTH_MIN: f64 = 0.5;
+const IDLE_HINT: &str = ". The node was idle: profile it under load, or for longer.";
 
 /// A box; `start` and `count` are in samples.
 #[derive(Debug, PartialEq, Eq)]
@@ -32,10 +33,11 @@ pub(super) fn draw(samples: &Samples) -> String {
     let boxes: String = frames.iter().map(|it| it.draw(total, height)).collect();
     let seconds = samples.duration.as_secs();
     let cpu_seconds = total as f64 / f64::from(FREQUENCY);
+    let hint = if total == 0 { IDLE_HINT } else { "" };
     format!(
         r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" height="{height}" font-family="monospace" font-size="11">
 <rect width="100%" height="100%" fill="white"/>
-<text x="3" y="18" font-size="14">Kelda: {cpu_seconds:.2} s of CPU in {seconds} s</text>
+<text x="3" y="18" font-size="14">Kelda: {cpu_seconds:.2} s of CPU in {seconds} s{hint}</text>
 {boxes}</svg>
 "#
     )
@@ -132,7 +134,9 @@ mod tests {
 
     #[test]
     fn an_idle_node_and_rare_functions_have_no_boxes() {
-        assert!(picture(&[]).ends_with("0.00 s of CPU in 1 s</text>\n</svg>\n"));
+        let end = format!("0.00 s of CPU in 1 s{IDLE_HINT}</text>\n</svg>\n");
+        assert!(picture(&[]).ends_with(&end));
+        assert!(!picture(&[("a", 1)]).contains(IDLE_HINT));
         assert!(!picture(&[("common", 10_000), ("rare", 1)]).contains("rare"));
     }
 }
