@@ -98,6 +98,19 @@ fn append(bytes: usize) -> Message {
     })
 }
 
+/// Floods two nodes until the result is dropped, and asserts that heartbeats and votes of the same member pass.
+async fn flood(connections: [&Member; 2]) -> Vec<Streaming<RaftResponse>> {
+    let lanes = connections.iter().cycle().take(40);
+    let lanes = join_all(lanes.map(|member| member.lane(append(1), 400))).await;
+    for message in [
+        Message::Append(AppendRequest::default()),
+        Message::Vote(VoteRequest::default()),
+    ] {
+        connections[0].send(message, 250).await;
+    }
+    lanes
+}
+
 async fn assert_takes_two_seconds(what: &str, work: impl Future) {
     let started = Instant::now();
     soon(what, work).await;
@@ -131,14 +144,7 @@ async fn a_member_that_floods_its_bulk_lanes_is_slowed_and_no_heartbeat_or_leade
 
     // For more than a minute, whatever shares the leader's cap for bulk gets 5 messages a second.
     let flooding = [member(leader, one).await, member(leader, other).await];
-    let lanes = flooding.iter().cycle().take(40);
-    let _flood = join_all(lanes.map(|member| member.lane(append(1), 400))).await;
-    for message in [
-        Message::Append(AppendRequest::default()),
-        Message::Vote(VoteRequest::default()),
-    ] {
-        flooding[0].send(message, 250).await;
-    }
+    let _flood = flood([&flooding[0], &flooding[1]]).await;
 
     // Each pair of nodes has caps of its own: a second's worth passes at once, and two more take their time.
     let pairs = [(one, other), (other, one), (one, leader), (other, leader)];
@@ -156,6 +162,10 @@ async fn a_member_that_floods_its_bulk_lanes_is_slowed_and_no_heartbeat_or_leade
     )
     .await;
     assert!(waited > Some(0.0));
+
+    // A follower floods the leader and the other follower, which keeps its own cap at the leader.
+    let _flood = flood([&pairs[2], &pairs[0]]).await;
+    assert_takes_two_seconds("beside a follower's flood", pairs[3].send(append(1), 304)).await;
     assert_eq!(terms(&cluster).await, before, "there was an election");
 
     // Last, since these look as if the leader had restarted.
