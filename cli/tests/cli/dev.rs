@@ -263,3 +263,15 @@ fn mistakes_in_the_configuration_are_exit_code_2() {
     assert!(error.contains("prot"), "{error}");
     refused(&["--config", "/no/such/file.toml"], 2);
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_node_raises_its_limit_of_open_files() {
+    let line = r#"ulimit -Sn 200; ulimit -Hn 500; exec "$0" "$@""#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", line, env!("CARGO_BIN_EXE_kelda")]);
+    let broker = Broker::start_by(&mut shell, &["--ephemeral"]);
+    let limits = fs::read_to_string(format!("/proc/{}/limits", broker.pid().as_raw_nonzero()));
+    let limits = Vec::from_iter(limits.expect("it runs").split_whitespace()).join(" ");
+    assert!(limits.contains("open files 500 500"), "{limits}");
+}

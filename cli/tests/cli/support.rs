@@ -38,7 +38,12 @@ impl Broker {
 
     /// `kelda dev` with these arguments, on a free port unless they name one.
     pub(crate) fn start(arguments: &[&str]) -> Self {
-        let mut child = Command::new(KELDA)
+        Self::start_by(&mut Command::new(KELDA), arguments)
+    }
+
+    /// The same, with a command that becomes the binary.
+    pub(crate) fn start_by(command: &mut Command, arguments: &[&str]) -> Self {
+        let mut child = command
             .arg("dev")
             .env("KELDA_PORT", "0")
             .args(arguments)

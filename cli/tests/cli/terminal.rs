@@ -23,8 +23,13 @@ impl Terminal {
             r#"stty cols 80 rows 24; modes=$(stty -a); "$BINARY" {arguments}; echo "code $?"
             [ "$modes" = "$(stty -a)" ] && echo same modes; echo the end"#
         );
+        Self::shell(&line)
+    }
+
+    /// Runs a line of the shell, in which `$BINARY` is the binary.
+    pub(crate) fn shell(line: &str) -> Self {
         let mut script = Command::new("script")
-            .args(["-qfc", &line, "/dev/null"])
+            .args(["-qfc", line, "/dev/null"])
             .env("SHELL", "/bin/sh")
             .env("BINARY", env!("CARGO_BIN_EXE_kelda"))
             .stdin(Stdio::piped())

@@ -1,12 +1,12 @@
 //! `kelda top`; also `kelda health`, where it needs a cluster.
 
-use std::{io::Write as _, net::TcpListener, thread};
+use std::{fs, io::Write as _, net::TcpListener, thread};
 
 use rustix::process::{Signal, kill_process};
 
 use crate::{
     proxy,
-    support::{Broker, run},
+    support::{Broker, eventually, run},
     terminal::Terminal,
 };
 
@@ -133,4 +133,20 @@ fn top_says_why_it_cannot_start() {
     run("localhost", &["top"], b"").expect_error(2);
     run("localhost:0", &["top"], b"").expect_error(2);
     run("127.0.0.1:1", &["top", "--interval", "10ms"], b"").expect_error(2);
+}
+
+#[test]
+fn top_ends_with_an_error_when_it_loses_its_terminal() {
+    let broker = Broker::ephemeral();
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let (server, path) = (&broker.address, file.path().display());
+    // Otherwise the signal would end it.
+    let mut terminal = Terminal::shell(&format!(
+        r#"trap '' HUP; stty cols 80 rows 24; "$BINARY" top --server {server}; echo $? >'{path}'"#
+    ));
+    terminal.shows(|it| it.contains("1 of 1 node ready"));
+    drop(terminal);
+    let code = || fs::read_to_string(&file).expect("it is there");
+    eventually("the end of top", || !code().is_empty());
+    assert_eq!(code(), "1\n");
 }

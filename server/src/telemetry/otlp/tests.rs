@@ -114,3 +114,15 @@ fn all_mistakes_are_told_at_once() {
     let mistakes = read(Some("no url"), &["TRACES_SAMPLER=no"]).unwrap_err();
     assert_eq!(mistakes.len(), 2, "{mistakes:?}");
 }
+
+#[test]
+fn the_refusal_of_an_endpoint_does_not_show_its_password() {
+    let said = read(Some("https://user:se@cret@collector:4317"), &[])
+        .err()
+        .unwrap()
+        .concat();
+    assert!(
+        said.contains("@collector:4317") && !said.contains("cret"),
+        "{said}"
+    );
+}
