@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use kelda_proto::internal::v1::catalog_command::RegisterNode;
 use tokio::{sync::watch, task::JoinSet};
 
@@ -62,7 +63,12 @@ impl Node {
     }
 
     /// As [`Node::start`], for a program whose allocator has statistics.
-    pub async fn start_with(config: Config, heap: Heap) -> Result<Self, StartError> {
+    pub fn start_with(config: Config, heap: Heap) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Without the box, every crate that awaits this compiles it again, with all the tasks that it starts.
+        Box::pin(Self::assemble(config, heap))
+    }
+
+    async fn assemble(config: Config, heap: Heap) -> Result<Self, StartError> {
         config.validate()?;
         // The port first: a second broker by mistake must not touch any data.
         let listener = rpc::Listener::bind(SocketAddr::new(config.address, config.port), "--port")?;
