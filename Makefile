@@ -2,6 +2,7 @@
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
+MAKEFLAGS += --no-print-directory
 export PATH := $(CURDIR)/.tools/bin:$(PATH)
 export CARGO_TERM_COLOR ?= auto
 
@@ -22,11 +23,13 @@ IMAGE_BINARY ?= prebuilt
 # Headline of a step.
 STEP = @printf '\n== %s\n'
 # Makes target/debug/kelda as the tests do: another set of packages would have other features, and build them anew.
-BINARY = cargo test --workspace --locked --no-run --quiet
+BUILD = cargo test --workspace --locked --no-run
+BINARY = $(if $(BUILT),,$(BUILD) --quiet)
 # One release build for benchmarks and faults, for the same reason.
 RELEASE = cargo build --release --locked -p kelda-cli -p kelda-bench
 
 .PHONY: help run test verify fmt lint doc unit deny buf baseline grpcurl h2spec examples python dashboards languages browser test_cluster compose-test kubernetes rolling simulation fuzz bench chaos tools
+.PHONY: test-tools test-build fmt-check fuzz-build
 
 help: ## Lists the targets.
 	@sed -nE 's/^([a-z0-9_-]+):[^#]*## (.*)/\1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do printf '  %-12s %s\n' "$$name" "$$text"; done
@@ -38,18 +41,31 @@ run: ## Builds the release binary and runs a broker on this machine, with its da
 	@echo "running target/release/kelda dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
 	@exec target/release/kelda dev $(ARGS)
 
-# Tests of clusters mostly wait, so the simulation is built beside them at the lowest priority. Its own step reports errors.
+# Tests with real nodes mostly wait, so the steps that only compute run beside them at the lowest priority. Those steps must not
+# depend on time or replace target/debug/kelda. `lint` and `doc` lock target/debug: they come after `fuzz-build`, when `unit` has
+# begun, and BUILT keeps the other tests from waiting for them.
 test: tools ## Sets up what it needs and runs every check and every test.
-	@(cd tests/simulation && exec nice -n 19 cargo build --locked --all-targets) >/dev/null 2>&1 & \
-	trap 'jobs -rp | xargs -r kill' EXIT; \
-	$(MAKE) --no-print-directory verify grpcurl h2spec examples python dashboards languages browser test_cluster compose-test kubernetes rolling fuzz simulation
+	@tools/beside "$(MAKE) fmt-check buf deny test-tools" "$(MAKE) test-build"
+	@tools/beside \
+		"$(MAKE) BUILT=yes unit grpcurl h2spec examples python dashboards languages browser test_cluster compose-test kubernetes rolling fuzz" \
+		"$(MAKE) fuzz-build lint doc simulation"
+
+test-tools: tools
+	$(STEP) "tools"
+	@tools/install grpcurl h2spec prometheus languages chromium
+
+test-build: tools
+	$(STEP) "build"
+	$(BUILD)
 
 verify: tools ## Runs what every change must pass: format, lints, contract, dependencies, docs, unit and integration tests.
+	@$(MAKE) fmt-check buf deny lint doc unit
+
+fmt-check: tools
 	$(STEP) "format"
 	cargo fmt --all --check
 	cargo fmt --manifest-path fuzz/Cargo.toml --check
 	cargo fmt --manifest-path tests/simulation/Cargo.toml --check
-	@$(MAKE) --no-print-directory buf deny lint doc unit
 
 tools:
 	@tools/install system
@@ -152,9 +168,9 @@ kubernetes: tools ## Checks deploy/kubernetes against the API types, and starts 
 # The build of tomorrow takes the name of the binary, which is then given back.
 rolling: tools ## Rolls a build that stands for the next version through a cluster of this one, and back.
 	$(STEP) "rolling upgrade"
-	@$(BINARY) --test cli --features kelda-cli/tomorrow
+	@$(BUILD) --quiet --test cli --features kelda-cli/tomorrow
 	cp target/debug/kelda target/debug/kelda-tomorrow
-	@$(BINARY)
+	@$(BUILD) --quiet
 	cargo test --workspace --locked --test rolling -- --ignored
 
 # In its directory, for the flags in its .cargo.
@@ -167,6 +183,10 @@ simulation: tools ## Simulates clusters whose nodes, disks and network fail, SEE
 fuzz: tools ## Fuzzes every decoder for FUZZ_SECONDS each, where a nightly toolchain is installed.
 	$(STEP) "fuzzing"
 	tools/fuzz $(FUZZ_SECONDS)
+
+fuzz-build: tools
+	$(STEP) "fuzz targets"
+	tools/fuzz build
 
 bench: tools ## Measures Kelda beside the raw disk and writes bench/results/ (BENCH=name for one of them).
 	$(RELEASE)
