@@ -10,18 +10,24 @@ use std::{
 
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 21] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
     "kelda/v1/topic.proto",
     "kelda/v1/quota.proto",
     "kelda/v1/errors.proto",
+    "kelda/v1/group.proto",
+    "kelda/v1/subscribe.proto",
+    "kelda/v1/dead_letter.proto",
+    "kelda/v1/group_service.proto",
     "kelda/v1/produce_service.proto",
     "kelda/v1/consume_service.proto",
     "kelda/v1/topic_service.proto",
     "kelda/v1/cluster_service.proto",
     "kelda/internal/v1/catalog.proto",
+    "kelda/internal/v1/coordinator.proto",
+    "kelda/internal/v1/group.proto",
     "kelda/internal/v1/membership.proto",
     "kelda/internal/v1/partition.proto",
     "kelda/internal/v1/peer_service.proto",
@@ -65,14 +71,24 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 12] = [
+const JSON: [&str; 22] = [
     ".kelda.v1.AssignmentMove",
+    ".kelda.v1.ConsumerGroup",
+    ".kelda.v1.DescribeGroupResponse",
     ".kelda.v1.GetAssignmentPlanResponse",
     ".kelda.v1.GetStatusResponse",
+    ".kelda.v1.GroupCounts",
+    ".kelda.v1.GroupMember",
+    ".kelda.v1.GroupPartition",
+    ".kelda.v1.GroupPosition",
+    ".kelda.v1.GroupThrottle",
+    ".kelda.v1.GroupTopics",
     ".kelda.v1.Limits",
     ".kelda.v1.Node",
+    ".kelda.v1.OffsetReset",
     ".kelda.v1.PartitionAssignment",
     ".kelda.v1.PartitionInfo",
+    ".kelda.v1.QueueConfig",
     ".kelda.v1.RebalanceResponse",
     ".kelda.v1.Replica",
     ".kelda.v1.StorageStatus",
@@ -80,9 +96,12 @@ const JSON: [&str; 12] = [
     ".kelda.v1.TopicConfig",
 ];
 /// Their fields that are no plain data, with the functions of `proto/json.rs` that write them.
-const JSON_FIELDS: [(&str, &str); 4] = [
+const JSON_FIELDS: [(&str, &str); 7] = [
     (".kelda.v1.AssignmentMove.reason", "assignment_reason"),
+    (".kelda.v1.ConsumerGroup.mode", "group_mode"),
     (".kelda.v1.GetStatusResponse.start_time", "time"),
+    (".kelda.v1.GroupMember.state", "member_state"),
+    (".kelda.v1.GroupThrottle.reason", "throttle_reason"),
     (".kelda.v1.Replica.state", "replica_state"),
     (".kelda.v1.Topic.create_time", "time"),
 ];
@@ -141,7 +160,13 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec.rs`.
-const GUARDED: [&str; 5] = [
+const GUARDED: [&str; 11] = [
+    "v1.CommitOffsetsRequest",
+    "v1.ReceiveRequest",
+    "v1.ResetOffsetsRequest",
+    "v1.SettleRequest",
+    "v1.SubscribeRequest",
+    "v1.UpdateGroupRequest",
     "v1.ConsumeRequest",
     "v1.DeleteRecordsRequest",
     "v1.ProduceRequest",

@@ -14,9 +14,11 @@ use tonic_prost::ProstEncoder;
 
 use crate::{
     batch::nested_items,
+    limits::{GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX},
     v1::{
-        ConsumeRequest, DeleteRecordsRequest, ProduceRequest, ProduceStreamRequest,
-        UpdateTopicRequest,
+        CommitOffsetsRequest, ConsumeRequest, DeleteRecordsRequest, ProduceRequest,
+        ProduceStreamRequest, ReceiveRequest, ResetOffsetsRequest, SettleRequest, SubscribeRequest,
+        UpdateGroupRequest, UpdateTopicRequest,
     },
 };
 
@@ -104,6 +106,54 @@ impl Guard for UpdateTopicRequest {
     }
 }
 
+/// Checks a request about a consumer group, which has lists at these paths.
+fn check_group_request(encoded: &[u8], paths: &[&[u32]]) -> Result<(), &'static str> {
+    if encoded.len() > GROUP_REQUEST_BYTES_MAX {
+        return Err("a request about a consumer group has more than 1 MiB: send less at once");
+    }
+    let refusal = "too many topics, offsets, settlements and ranges: send fewer at once";
+    // The messages around a list are counted, too.
+    let check = |path: &&[u32]| check_items(encoded, path, GROUP_REQUEST_ITEMS_MAX + 1, refusal);
+    paths.iter().try_for_each(check)
+}
+
+impl Guard for SubscribeRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        // Topics, offsets, ranges of settlements, and partitions.
+        check_group_request(encoded, &[&[1, 2, 1], &[3, 2], &[4, 2, 4], &[5, 1]])
+    }
+}
+
+impl Guard for ReceiveRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_group_request(encoded, &[&[2, 1]])
+    }
+}
+
+impl Guard for UpdateGroupRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_group_request(encoded, &[&[2, 1]])
+    }
+}
+
+impl Guard for SettleRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_group_request(encoded, &[&[2, 4]])
+    }
+}
+
+impl Guard for CommitOffsetsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_group_request(encoded, &[&[2]])
+    }
+}
+
+impl Guard for ResetOffsetsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_group_request(encoded, &[])
+    }
+}
+
 // For every other message of a service: nothing in them grows so much. Generated, so that none is forgotten.
 include!(concat!(env!("OUT_DIR"), "/guards.rs"));
 
@@ -159,8 +209,8 @@ mod tests {
     use super::*;
     use crate::payload;
     use crate::v1::{
-        Header, LogRecord, PartitionStart, PartitionTrim, ProduceAppend,
-        produce_stream_request as stream,
+        self, Header, LogRecord, PartitionStart, PartitionTrim, ProduceAppend,
+        produce_stream_request as stream, subscribe_request::Message as Member,
     };
 
     fn records(count: usize, headers: usize) -> Vec<LogRecord> {
@@ -226,6 +276,93 @@ mod tests {
             };
             let guarded = UpdateTopicRequest::guard(&update.encode_to_vec());
             assert_eq!(guarded.is_ok(), fits);
+        }
+    }
+
+    fn passes<M: Guard>(request: &M) -> bool {
+        M::guard(&request.encode_to_vec()).is_ok()
+    }
+
+    #[test]
+    fn every_list_in_a_request_about_a_consumer_group_is_bounded() {
+        for (count, fits) in [
+            (GROUP_REQUEST_ITEMS_MAX, true),
+            (GROUP_REQUEST_ITEMS_MAX + 2, false),
+        ] {
+            let topics = || {
+                Some(v1::GroupTopics {
+                    names: vec![String::new(); count - 1],
+                    prefix: String::new(),
+                })
+            };
+            let offsets = || vec![v1::GroupOffset::default(); count];
+            let many = || vec![v1::Settlement::default(); count];
+            let ranges = vec![v1::OffsetRange::default(); count - 1];
+            let wide = || {
+                vec![v1::Settlement {
+                    ranges: ranges.clone(),
+                    ..Default::default()
+                }]
+            };
+            let settle = |settlements| {
+                Member::Settle(v1::SubscribeSettle {
+                    correlation_id: 1,
+                    settlements,
+                })
+            };
+            let of_members = [
+                Member::Hello(v1::SubscribeHello {
+                    topics: topics(),
+                    ..Default::default()
+                }),
+                Member::Commit(v1::SubscribeCommit {
+                    correlation_id: 1,
+                    offsets: offsets(),
+                }),
+                settle(many()),
+                settle(wide()),
+                Member::RevokeDone(v1::SubscribeRevokeDone {
+                    partitions: vec![Default::default(); count],
+                }),
+            ];
+            let streamed = of_members.map(|it| passes(&SubscribeRequest { message: Some(it) }));
+            assert_eq!(streamed, [fits; 5]);
+            let settle = |settlements| SettleRequest {
+                group: String::new(),
+                settlements,
+            };
+            let unary = [
+                passes(&ReceiveRequest {
+                    topics: topics(),
+                    ..Default::default()
+                }),
+                passes(&UpdateGroupRequest {
+                    topics: topics(),
+                    ..Default::default()
+                }),
+                passes(&CommitOffsetsRequest {
+                    group: String::new(),
+                    offsets: offsets(),
+                }),
+                passes(&settle(many())),
+                passes(&settle(wide())),
+            ];
+            assert_eq!(unary, [fits; 5]);
+        }
+    }
+
+    #[test]
+    fn a_request_about_a_consumer_group_is_bounded_in_bytes() {
+        for (size, fits) in [
+            (GROUP_REQUEST_BYTES_MAX, true),
+            (GROUP_REQUEST_BYTES_MAX + 1, false),
+        ] {
+            let reset = ResetOffsetsRequest {
+                // Before them come a tag and three bytes of length.
+                partitions: vec![0; size - 4],
+                ..Default::default()
+            };
+            assert_eq!(passes(&reset), fits);
         }
     }
 

@@ -6,7 +6,9 @@ use std::fmt;
 use prost_types::Timestamp;
 use serde::{Serialize as _, Serializer};
 
-use crate::v1::{AssignmentReason, ReplicaState};
+use crate::v1::{
+    AssignmentReason, DeadLetterReason, GroupMode, MemberState, ReplicaState, ThrottleReason,
+};
 
 /// A time as in RFC 3339.
 pub(crate) fn time<S: Serializer>(
@@ -16,30 +18,30 @@ pub(crate) fn time<S: Serializer>(
     time.map(|time| time.to_string()).serialize(serializer)
 }
 
-/// A reason in lower case and without its prefix.
-pub(crate) fn assignment_reason<S: Serializer>(
-    reason: &i32,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    let reason = AssignmentReason::try_from(*reason).unwrap_or_default();
-    reason.to_string().serialize(serializer)
+/// Shows the values of an enum in lower case and without their prefix, and defines the function that writes a field so.
+macro_rules! lower_case {
+    ($function:ident, $name:ident, $prefix:literal) => {
+        pub(crate) fn $function<S: Serializer>(value: &i32, to: S) -> Result<S::Ok, S::Error> {
+            to.collect_str(&$name::try_from(*value).unwrap_or_default())
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                lower(self.as_str_name(), $prefix, f)
+            }
+        }
+    };
 }
 
-/// A state in lower case and without its prefix.
-pub(crate) fn replica_state<S: Serializer>(state: &i32, serializer: S) -> Result<S::Ok, S::Error> {
-    let state = ReplicaState::try_from(*state).unwrap_or_default();
-    state.to_string().serialize(serializer)
-}
+lower_case!(assignment_reason, AssignmentReason, "ASSIGNMENT_REASON_");
+lower_case!(group_mode, GroupMode, "GROUP_MODE_");
+lower_case!(member_state, MemberState, "MEMBER_STATE_");
+lower_case!(replica_state, ReplicaState, "REPLICA_STATE_");
+lower_case!(throttle_reason, ThrottleReason, "THROTTLE_REASON_");
 
-impl fmt::Display for AssignmentReason {
+impl fmt::Display for DeadLetterReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        lower(self.as_str_name(), "ASSIGNMENT_REASON_", f)
-    }
-}
-
-impl fmt::Display for ReplicaState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        lower(self.as_str_name(), "REPLICA_STATE_", f)
+        lower(self.as_str_name(), "DEAD_LETTER_REASON_", f)
     }
 }
 

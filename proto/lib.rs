@@ -55,3 +55,9 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 /// `domain` of the `google.rpc.ErrorInfo` in every status that a broker makes.
 pub const ERROR_DOMAIN: &str = "kelda";
+
+/// The topic whose partitions store consumer groups.
+pub const GROUPS_TOPIC: &str = "__groups";
+
+/// The dead-letter topic of a consumer group has its name and this.
+pub const DEAD_LETTER_SUFFIX: &str = ".dlq";

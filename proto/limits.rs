@@ -33,6 +33,18 @@ pub const SESSION_RECENT_MAX: usize = 32;
 pub const PARTITION_SESSIONS_MAX: usize = 10_000;
 /// Window of a produce stream without a session.
 pub const STREAM_WINDOW: usize = 256;
+/// Longest name of a consumer group.
+pub const GROUP_NAME_BYTES_MAX: usize = 200;
+/// Most members of a consumer group.
+pub const GROUP_MEMBERS_MAX: usize = 1000;
+/// Most partitions of a consumer group.
+pub const GROUP_PARTITIONS_MAX: usize = PARTITIONS_MAX;
+/// Largest request about a consumer group.
+pub const GROUP_REQUEST_BYTES_MAX: usize = MIB;
+/// Most offsets, settlements and ranges in such a request.
+pub const GROUP_REQUEST_ITEMS_MAX: usize = 20_000;
+/// Longest delay of a record in a queue: 366 days.
+pub const DELAY_MS_MAX: i64 = 366 * 24 * 3600 * 1000;
 
 const _: () = assert!(RECORD_BYTES_MAX <= BATCH_BYTES_DEFAULT);
 const _: () = assert!(BATCH_BYTES_DEFAULT <= BATCH_BYTES_MAX);

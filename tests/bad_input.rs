@@ -8,6 +8,7 @@ mod bad_input {
     mod limits;
     mod names;
     mod offsets;
+    mod queue_times;
     mod sessions;
     mod streams;
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kelda_proto::v1::{Header, LogRecord, RecordSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::sample::Index;
+use proptest::sample::{Index, select};
 use prost::Message;
 
 /// Bytes that look like an encoded message, nested at most a few times.
@@ -74,6 +74,21 @@ fn chosen() -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
+/// A byte that chooses, and one field with a number at some limit.
+fn one_number() -> impl Strategy<Value = Vec<u8>> {
+    let limits = select(vec![
+        1 << 31,
+        (1 << 32) - 1,
+        1 << 62,
+        (1 << 63) - 1,
+        1 << 63,
+        u64::MAX,
+    ]);
+    (any::<u8>(), 1..12_u64, prop_oneof![0..8_u64, limits]).prop_map(|(choice, field, number)| {
+        [vec![choice], encode(&[(field, Value::Number(number))])].concat()
+    })
+}
+
 /// A byte that chooses, and records; sometimes damaged in one place.
 fn records() -> impl Strategy<Value = Vec<u8>> {
     let header = ("[ab]{0,3}", vec(any::<u8>(), 0..4)).prop_map(|(key, value)| Header {
@@ -81,13 +96,15 @@ fn records() -> impl Strategy<Value = Vec<u8>> {
         value: value.into(),
     });
     let data = || proptest::option::of(vec(any::<u8>(), 0..8).prop_map(Bytes::from));
-    let timestamp_ms = proptest::option::of(prop_oneof![-9..2000_i64, any::<i64>()]);
-    let record = (data(), data(), vec(header, 0..3), timestamp_ms).prop_map(
-        |(key, value, headers, timestamp_ms)| LogRecord {
+    let time = || proptest::option::of(prop_oneof![-9..2000_i64, any::<i64>()]);
+    let record = (data(), data(), vec(header, 0..3), [time(), time(), time()]).prop_map(
+        |(key, value, headers, [timestamp_ms, deliver_at_ms, ttl_ms])| LogRecord {
             key,
             value,
             headers,
             timestamp_ms,
+            deliver_at_ms,
+            ttl_ms,
         },
     );
     let damage = proptest::option::weighted(0.3, (any::<Index>(), any::<u8>()));
@@ -113,14 +130,14 @@ fn entry() -> impl Strategy<Value = Vec<u8>> {
             fixed.extend_from_slice(&payload.to_be_bytes());
             fixed
         });
-    let front = prop_oneof![fixed, several()];
+    let front = prop_oneof![fixed, several(message())];
     (any::<[u8; 4]>(), front, vec(0..6_u8, 0..40))
         .prop_map(|(choice, front, rest)| [choice.to_vec(), front, rest].concat())
 }
 
 /// Several inputs, each behind its length.
-fn several() -> impl Strategy<Value = Vec<u8>> {
-    vec(message(), 1..8).prop_map(|messages| {
+fn several(input: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
+    vec(input, 1..8).prop_map(|messages| {
         let mut input = Vec::new();
         for message in messages {
             input.push(u8::try_from(message.len()).unwrap_or(u8::MAX));
@@ -149,12 +166,19 @@ proptest! {
     }
 
     #[test]
-    fn any_partition_command_on_any_snapshot_is_applied(input in several()) {
+    fn any_partition_command_on_any_snapshot_is_applied(input in several(message())) {
         checks::partition_machine(&input);
     }
 
     #[test]
-    fn any_catalog_command_on_any_state_is_applied(input in several()) {
+    fn any_catalog_command_on_any_state_is_applied(input in several(message())) {
         checks::catalog_machine(&input);
+    }
+
+    #[test]
+    fn any_rows_of_a_consumer_group_are_restored_or_refused(
+        input in several(prop_oneof![1 => chosen(), 7 => one_number()]),
+    ) {
+        checks::group_machine(&input);
     }
 }

@@ -12,6 +12,7 @@ mod faults {
     mod directory;
     mod disk;
     mod given_back;
+    mod group_requests;
     mod idle_streams;
     mod overload;
     mod receiving;

@@ -85,7 +85,8 @@ call grpc.health.v1.Health/Check '{"service": "kelda.v1.ProduceService"}' |
 
 grpcurl -plaintext "$address" list |
     expect_words "every service is listed" kelda.v1.ClusterService kelda.v1.ConsumeService kelda.v1.ProduceService \
-        kelda.v1.TopicService grpc.health.v1.Health grpc.reflection.v1.ServerReflection grpc.reflection.v1alpha.ServerReflection
+        kelda.v1.GroupService kelda.v1.TopicService grpc.health.v1.Health \
+        grpc.reflection.v1.ServerReflection grpc.reflection.v1alpha.ServerReflection
 
 grpcurl -plaintext "$address" describe kelda.v1.ProduceService |
     expect_words "a service is described" 'rpc Produce (' 'rpc ProduceStream ( stream'

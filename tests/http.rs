@@ -32,9 +32,10 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 4] = [
+const SERVICES: [&str; 5] = [
     "kelda.v1.ProduceService",
     "kelda.v1.ConsumeService",
+    "kelda.v1.GroupService",
     "kelda.v1.TopicService",
     "kelda.v1.ClusterService",
 ];

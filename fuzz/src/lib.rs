@@ -10,7 +10,7 @@ mod requests;
 
 pub use batch::record_batch;
 pub use entry::stored_entry;
-pub use machines::{catalog_machine, partition_machine};
+pub use machines::{catalog_machine, group_machine, partition_machine};
 pub use requests::requests;
 
 use prost::Message;

@@ -18,8 +18,8 @@ use crate::v1::{Compression, LogRecord, RecordBatch, RecordSet};
 
 pub use codec::decompress;
 pub use records::{Records, scan};
-pub use wire::header_of;
 pub(crate) use wire::nested_items;
+pub use wire::{QueueFields, header_of, queue_fields};
 
 /// What is wrong with a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -154,6 +154,30 @@ pub struct Summary {
     pub timestamp_missing: bool,
     /// Size of the largest encoded record.
     pub largest_record_bytes: usize,
+    /// For the broker, which refuses times that a queue cannot keep.
+    pub queue_times: QueueTimes,
+}
+
+/// The extremes of the times that records give for queues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueTimes {
+    /// Latest `deliver_at_ms`.
+    pub deliver_at_ms_max: Option<i64>,
+    /// Lowest `ttl_ms`.
+    pub ttl_ms_min: Option<i64>,
+}
+
+impl QueueTimes {
+    /// Takes in the times of one more record.
+    #[inline]
+    pub fn include(&mut self, deliver_at_ms: Option<i64>, ttl_ms: Option<i64>) {
+        if deliver_at_ms.is_some() {
+            self.deliver_at_ms_max = self.deliver_at_ms_max.max(deliver_at_ms);
+        }
+        if let Some(ttl_ms) = ttl_ms {
+            self.ttl_ms_min = Some(self.ttl_ms_min.map_or(ttl_ms, |lowest| lowest.min(ttl_ms)));
+        }
+    }
 }
 
 impl Summary {

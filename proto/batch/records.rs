@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::codec::{self, Decoder};
 use super::wire::{self, Fields, Walk};
-use super::{Error, Rules, Summary};
+use super::{Error, QueueTimes, Rules, Summary};
 use crate::v1::Compression;
 
 /// Bytes that are decompressed at a time, unless a record is larger.
@@ -28,6 +28,8 @@ pub struct Records<'a> {
     /// Records that are read or passed over.
     position: usize,
     rules: Rules,
+    /// Of the records that are read.
+    queue_times: QueueTimes,
 }
 
 impl<'a> Records<'a> {
@@ -43,6 +45,7 @@ impl<'a> Records<'a> {
             decoder,
             position: 0,
             rules: *rules,
+            queue_times: QueueTimes::default(),
         })
     }
 
@@ -97,6 +100,7 @@ impl<'a> Records<'a> {
             max_timestamp_ms,
             timestamp_missing,
             largest_record_bytes,
+            queue_times: self.queue_times,
         })
     }
 
@@ -121,8 +125,9 @@ impl<'a> Records<'a> {
             });
         }
         self.fill(size)?;
-        let record = self.rest().get(..size).ok_or(wire::TRUNCATED)?;
-        let timestamp_ms = wire::scan_record(record, index, &self.rules)?;
+        let rest = &self.buffer[self.unread.clone()];
+        let record = rest.get(..size).ok_or(wire::TRUNCATED)?;
+        let timestamp_ms = wire::scan_record(record, index, &self.rules, &mut self.queue_times)?;
         self.unread.start += size;
         self.position += 1;
         Ok(Some((size, timestamp_ms)))

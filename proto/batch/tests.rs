@@ -17,10 +17,8 @@ pub(super) const LIMIT: usize = limits::DECOMPRESSED_BYTES_MAX;
 
 fn record(value: &'static str) -> LogRecord {
     LogRecord {
-        key: None,
         value: Some(Bytes::from_static(value.as_bytes())),
-        headers: Vec::new(),
-        timestamp_ms: None,
+        ..LogRecord::default()
     }
 }
 
@@ -50,24 +48,28 @@ fn any_bytes() -> impl Strategy<Value = Bytes> {
 
 pub(super) fn any_record() -> impl Strategy<Value = LogRecord> {
     let header = (".{0,6}", any_bytes()).prop_map(|(key, value)| Header { key, value });
-    let timestamp = option::of(any::<i64>());
+    let time = || option::of(any::<i64>());
     (
         option::of(any_bytes()),
         option::of(any_bytes()),
         vec(header, 0..4),
-        timestamp,
+        [time(), time(), time()],
     )
-        .prop_map(|(key, value, headers, timestamp_ms)| LogRecord {
-            key,
-            value,
-            headers,
-            timestamp_ms,
-        })
+        .prop_map(
+            |(key, value, headers, [timestamp_ms, deliver_at_ms, ttl_ms])| LogRecord {
+                key,
+                value,
+                headers,
+                timestamp_ms,
+                deliver_at_ms,
+                ttl_ms,
+            },
+        )
 }
 
 /// Pieces of wire format: whole fields, broken ones, groups and noise.
 fn any_wire() -> impl Strategy<Value = Vec<u8>> {
-    let key = (0_u32..7, 0_u8..8).prop_map(|(tag, wire_type)| vec![(tag as u8) << 3 | wire_type]);
+    let key = (0_u32..9, 0_u8..8).prop_map(|(tag, wire_type)| vec![(tag as u8) << 3 | wire_type]);
     let varint = prop_oneof![
         any::<u64>().prop_map(|value| {
             let mut bytes = Vec::new();
@@ -81,7 +83,7 @@ fn any_wire() -> impl Strategy<Value = Vec<u8>> {
             bytes
         }),
     ];
-    let group = (1_u8..7, vec(any::<u8>(), 0..4)).prop_map(|(tag, inside)| {
+    let group = (1_u8..9, vec(any::<u8>(), 0..4)).prop_map(|(tag, inside)| {
         let mut bytes = vec![tag << 3 | 3];
         bytes.extend(inside);
         bytes.push(tag << 3 | 4);
@@ -107,6 +109,11 @@ fn assert_same_as_decoder(bytes: &[u8]) {
             let given = set.records.iter().filter_map(|r| r.timestamp_ms);
             assert_eq!(summary.record_count as usize, set.records.len());
             assert_eq!(summary.max_timestamp_ms, given.max());
+            let times = QueueTimes {
+                deliver_at_ms_max: set.records.iter().filter_map(|r| r.deliver_at_ms).max(),
+                ttl_ms_min: set.records.iter().filter_map(|r| r.ttl_ms).min(),
+            };
+            assert_eq!(summary.queue_times, times);
             assert_eq!(
                 summary.timestamp_missing,
                 set.records
@@ -145,6 +152,19 @@ proptest! {
     #[test]
     fn the_walk_accepts_what_the_decoder_accepts(parts in vec(any_wire(), 0..4)) {
         assert_same_as_decoder(&parts.concat());
+    }
+
+    #[test]
+    fn the_last_occurrence_of_a_queue_field_counts(parts in vec(any_record(), 0..4)) {
+        let encoded: Vec<u8> = parts.iter().flat_map(Message::encode_to_vec).collect();
+        let merged = LogRecord::decode(&encoded[..]).expect("messages can be joined");
+        let fields = queue_fields(&encoded);
+        prop_assert_eq!(fields.key, merged.key.as_deref());
+        prop_assert_eq!(fields.deliver_at_ms, merged.deliver_at_ms);
+        prop_assert_eq!(fields.ttl_ms, merged.ttl_ms);
+        let mut set = Vec::new();
+        prost::encoding::bytes::encode(wire::RECORD_TAG, &encoded, &mut set);
+        assert_same_as_decoder(&set);
     }
 
     #[test]
@@ -199,6 +219,17 @@ proptest! {
         let batch = sealed(codec, 1, bytes);
         let _ = check(&batch, &Rules::default());
         let _ = position_at_time(&batch, 0, 0, 0, LIMIT);
+    }
+}
+
+#[test]
+fn every_field_of_a_record_must_have_its_wire_type() {
+    for tag in 1..16 {
+        for (wire_type, size) in [(0, 1), (1, 8), (2, 1), (5, 4)] {
+            let mut set = vec![0x0a, 1 + size, tag << 3 | wire_type];
+            set.resize(set.len() + usize::from(size), 0);
+            assert_same_as_decoder(&set);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! The walk accepts what a protobuf decoder accepts, with the same depth limit, and nothing else: whatever
 //! [`super::scan`] passes, `prost` decodes to `record_count` records. Two properties in the tests compare the two.
 
-use super::{Error, Rules};
+use super::{Error, QueueTimes, Rules};
 
 /// Field `RecordSet.records`.
 pub(super) const RECORD_TAG: u32 = 1;
@@ -18,6 +18,11 @@ const BYTES: u8 = 2;
 const GROUP_START: u8 = 3;
 const GROUP_END: u8 = 4;
 const FIXED32: u8 = 5;
+
+/// Field `LogRecord.deliver_at_ms`.
+const DELIVER_AT: u32 = 5;
+/// Field `LogRecord.ttl_ms`.
+const TTL: u32 = 6;
 
 pub(super) const TRUNCATED: Error = malformed("a field is longer than its message");
 
@@ -53,6 +58,36 @@ pub fn header_of<'a>(record: &'a [u8], key: &str) -> Option<&'a [u8]> {
     values(values(record, HEADER).find(is_meant)?, VALUE).last()
 }
 
+/// The fields of a record that decide when a queue delivers it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueueFields<'a> {
+    /// `LogRecord.key`.
+    pub key: Option<&'a [u8]>,
+    /// `LogRecord.deliver_at_ms`.
+    pub deliver_at_ms: Option<i64>,
+    /// `LogRecord.ttl_ms`.
+    pub ttl_ms: Option<i64>,
+}
+
+/// Reads them from an encoded `LogRecord`, as far as it is well-formed, without decoding the rest of it.
+pub fn queue_fields(record: &[u8]) -> QueueFields<'_> {
+    const KEY: u32 = 1;
+
+    let mut found = QueueFields::default();
+    let mut fields = Fields(record);
+    let mut read_field = || -> Result<(), Error> {
+        match fields.key()? {
+            (KEY, BYTES) => found.key = Some(fields.bytes(BYTES)?),
+            (DELIVER_AT, VARINT) => found.deliver_at_ms = Some(fields.varint()? as i64),
+            (TTL, VARINT) => found.ttl_ms = Some(fields.varint()? as i64),
+            (tag, wire_type) => fields.skip(tag, wire_type, DEPTH_MAX)?,
+        }
+        Ok(())
+    };
+    while read_field().is_ok() {}
+    found
+}
+
 /// The values of a field of bytes, as far as the message is well-formed.
 fn values(message: &[u8], wanted: u32) -> impl Iterator<Item = &[u8]> {
     let mut fields = Fields(message);
@@ -66,18 +101,19 @@ fn values(message: &[u8], wanted: u32) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Checks the fields of an encoded record, the `index`th, and returns its timestamp.
+/// Checks the fields of an encoded record, the `index`th, adds it to `queue_times`, and returns its timestamp.
 pub(super) fn scan_record(
     record: &[u8],
     index: usize,
     rules: &Rules,
+    queue_times: &mut QueueTimes,
 ) -> Result<Option<i64>, Error> {
     const KEY: u32 = 1;
     const VALUE: u32 = 2;
     const HEADER: u32 = 3;
     const TIMESTAMP: u32 = 4;
 
-    let mut timestamp_ms = None;
+    let (mut timestamp_ms, mut deliver_at_ms, mut ttl_ms) = (None, None, None);
     let mut headers = 0;
     let mut fields = Fields(record);
     while !fields.is_empty() {
@@ -98,9 +134,15 @@ pub(super) fn scan_record(
             // A repeated field's last value counts. The bits of an int64 are those of the varint.
             (TIMESTAMP, VARINT) => timestamp_ms = Some(fields.varint()? as i64),
             (TIMESTAMP, _) => return Err(malformed("a timestamp is not a varint")),
+            (DELIVER_AT, VARINT) => deliver_at_ms = Some(fields.varint()? as i64),
+            (TTL, VARINT) => ttl_ms = Some(fields.varint()? as i64),
+            (DELIVER_AT | TTL, _) => {
+                return Err(malformed("deliver_at_ms or ttl_ms is not a varint"));
+            }
             (tag, wire_type) => fields.skip(tag, wire_type, DEPTH_MAX - 1)?,
         }
     }
+    queue_times.include(deliver_at_ms, ttl_ms);
     Ok(timestamp_ms)
 }
 

@@ -43,7 +43,7 @@ fn compressed(compression: Compression, bytes: Vec<u8>) -> v1::RecordBatch {
 }
 
 /// Sends records once as they are and once packed.
-async fn refused_both_ways(orders: &Orders, records: Vec<v1::LogRecord>) -> [Status; 2] {
+pub(super) async fn refused_both_ways(orders: &Orders, records: Vec<v1::LogRecord>) -> [Status; 2] {
     let batch = pack_anything(&records);
     let plain = v1::ProduceRequest {
         payload: payload::records(records),

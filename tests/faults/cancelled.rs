@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use tonic::{Code, body::Body, transport::Channel};
 
 use super::{
+    group_requests,
     overload::assert_healthy,
     requests::{BETWEEN_NODES, PARTITIONS, SPARE, TOPIC, calls, framed, messages},
 };
@@ -155,6 +156,9 @@ impl Nodes {
                 self.create_topic(at, SPARE, 1).await;
             }
             "Rebalance" => self.lead_all(leader).await,
+            call if group_requests::is_about_groups(path) => {
+                group_requests::prepare(&self.channel(at), call).await;
+            }
             _ => {}
         }
     }
@@ -171,6 +175,7 @@ impl Nodes {
                 })
                 .await
             }
+            Some((_, "Coordinate")) => group_requests::coordinator(&self.channel(1)).await,
             Some((BETWEEN_NODES, _)) => leader,
             _ if polls.is_multiple_of(2) => leader % NODES + 1,
             _ => leader,
@@ -257,6 +262,9 @@ async fn whatever_call_is_given_up_at_whatever_moment_the_cluster_works_on() {
             cluster
                 .assert_works(leader, &format!("{path}, given up after {polls} polls"))
                 .await;
+            if group_requests::is_about_groups(&path) {
+                group_requests::work(&cluster.channel(at), v1::SettleAction::Ack).await;
+            }
             if ended {
                 break;
             }

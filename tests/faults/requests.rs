@@ -12,6 +12,7 @@ use kelda_proto::{
 use prost::Message;
 use prost_types::FileDescriptorSet;
 
+use super::group_requests::{about_groups, is_about_groups};
 use crate::support::record;
 
 pub(super) const TOPIC: &str = "orders";
@@ -43,6 +44,7 @@ pub(super) fn messages(path: &str, next: u64, topic_id: u64) -> Vec<u8> {
     match path.rsplit_once('/').expect("it has a service") {
         ("/kelda.v1.TopicService", call) => about_topics(call, next),
         ("/kelda.v1.ClusterService", call) => about_cluster(call, next),
+        (_, call) if is_about_groups(path) => about_groups(call, next),
         (BETWEEN_NODES, call) => between_nodes(call, next, topic_id),
         (_, call) => about_records(call),
     }

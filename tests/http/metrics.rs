@@ -2,14 +2,24 @@
 
 use std::{collections::BTreeMap, fs};
 
+use kelda_proto::v1::SettleAction;
+
 use crate::support::{
     TestNode, config,
+    queue::{commit, receive, settle},
     reader::{Reader, follow},
     wait::eventually,
 };
 
 /// Metrics that a node shows from their first value on, so there must be one.
-const SHOWN_ONCE_USED: [&str; 8] = [
+const SHOWN_ONCE_USED: [&str; 15] = [
+    "kelda_coordinator_used_bytes",
+    "kelda_group_lag_records",
+    "kelda_group_lag_seconds",
+    "kelda_group_members",
+    "kelda_group_paused",
+    "kelda_settle_duration_seconds",
+    "kelda_offset_commit_duration_seconds",
     "kelda_append_queue_duration_seconds",
     "kelda_storage_commit_size_bytes",
     "kelda_storage_fsync_duration_seconds",
@@ -51,6 +61,11 @@ async fn the_docs_list_the_metrics_that_a_node_has_and_no_others() {
     node.create_topic("orders", 1).await;
     node.produce_values("orders", &["a"]).await;
     assert_eq!(node.values("orders", 0, 0).await, ["a"]);
+    commit(&node.channel, "readers", &[1])
+        .await
+        .expect("committed");
+    let lease = receive(&node.channel, "workers").await;
+    settle(&node.channel, "workers", &lease, SettleAction::Ack).await;
     let opened = Reader::open(&node.channel, follow("orders")).await;
     let _reader = opened.expect("opened");
     // The page is as old as a second.

@@ -10,6 +10,7 @@ pub(crate) mod orders;
 pub(crate) mod pages;
 pub(crate) mod panics;
 pub(crate) mod process;
+pub(crate) mod queue;
 pub(crate) mod reader;
 pub(crate) mod refusals;
 pub(crate) mod wait;

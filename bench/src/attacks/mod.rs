@@ -252,7 +252,7 @@ fn foreign_delete() -> Vec<u8> {
 }
 
 /// A message as gRPC sends it.
-fn framed(message: &impl Message) -> Vec<u8> {
+pub(crate) fn framed(message: &impl Message) -> Vec<u8> {
     let length = u32::try_from(message.encoded_len()).expect("no attack is that large");
     [&[0][..], &length.to_be_bytes(), &message.encode_to_vec()].concat()
 }

@@ -229,6 +229,7 @@ mod tests {
             value: Some(Bytes::from_static(b"{}")),
             headers: vec![header("a", b"1"), header("b", b"2")],
             timestamp_ms: Some(1_000),
+            ..LogRecord::default()
         }
     }
 
@@ -264,7 +265,7 @@ mod tests {
                 key: "\u{9b}".to_owned(),
                 value: code,
             }],
-            timestamp_ms: None,
+            ..LogRecord::default()
         };
         let located = Located {
             topic: "t",

@@ -1,9 +1,12 @@
 //! What can go wrong with a verb of the broker. One variant a fact; each maps to exactly one `ErrorReason`.
 
+use std::ops::Range;
+
 use kelda_proto::rpc;
 
 use crate::{
     consensus::ChangeError,
+    machine::group::Refusal,
     middleware::Exceeded,
     storage::Damage,
     types::{NodeId, Offset, PartitionNumber, TopicId},
@@ -99,6 +102,12 @@ pub enum Error {
     },
     #[error("offset {offset} is outside [{log_start}, {end}]: use an offset in this range")]
     OffsetOutOfRange {
+        offset: i64,
+        log_start: Offset,
+        end: Offset,
+    },
+    #[error("there is no dead letter at offset {offset}: list the dead letters and choose one")]
+    NoDeadLetter {
         offset: i64,
         log_start: Offset,
         end: Offset,
@@ -229,6 +238,8 @@ pub enum Error {
         partition: PartitionNumber,
         node: NodeId,
     },
+    #[error("consumer group {group} {refusal}")]
+    Group { group: String, refusal: Refusal },
     /// A produce to several partitions failed in one of them. Whoever repeats all of it may write the other records twice.
     #[error("{0}; other records of the request may have been written")]
     InPart(Box<Error>),
@@ -303,6 +314,22 @@ impl Error {
         }
     }
 
+    /// A client would use the broker's own topic as one of records.
+    pub(super) fn own_topic(field: &str) -> Self {
+        Self::invalid(field, "must be a topic of records, not the broker's own")
+    }
+
+    /// If a read has failed because its records are deleted: their offsets, up to the log start.
+    pub fn deleted(&self) -> Option<Range<i64>> {
+        let Self::OffsetOutOfRange {
+            offset, log_start, ..
+        } = *self
+        else {
+            return None;
+        };
+        Some(offset..log_start.into()).filter(|deleted| !deleted.is_empty())
+    }
+
     /// One field at fault.
     pub fn invalid(field: impl Into<String>, message: impl Into<String>) -> Self {
         Self::InvalidFields(vec![Violation::new(field, message)])
@@ -324,6 +351,10 @@ impl Error {
                 | Self::ReplicasFull { .. }
                 | Self::DeadlineExceeded
                 | Self::ReplicaBehind { .. }
+                | Self::Group {
+                    refusal: Refusal::SessionEnded(_),
+                    ..
+                }
         )
     }
 }

@@ -6,6 +6,7 @@
 mod blocking;
 mod calls;
 mod cluster;
+mod consumer_groups;
 mod error;
 mod log;
 mod partition;
@@ -49,10 +50,14 @@ pub use calls::{
     ReadBatch, Session, Start, StreamTerms,
 };
 pub use cluster::{liveness::Liveness, placement::ClusterChanges};
+pub use consumer_groups::{Delivery, GroupCaller, Outcome, Submitted, random};
 pub use error::{Error, Violation};
 pub use produce::PendingProduce;
 pub use quotas::{Cost, Throttled};
-pub use read::PartitionReader;
+pub use read::{
+    PartitionReader,
+    pages::{Page, PageRecord},
+};
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
 const HAND_OVER_AT_ONCE: usize = 64;
@@ -144,6 +149,8 @@ struct Shared {
     leaders: Arc<route::Leaders>,
     forwarding: produce::forward::Forwarding,
     turns: produce::wide::Turns,
+    pages: read::pages::Pages,
+    consumer_groups: consumer_groups::ConsumerGroups,
     reports: cluster::placement::Reports,
     overview: cluster::placement::Lately,
     told: cluster::placement::LastTold,
@@ -208,11 +215,7 @@ impl Broker {
             threads,
             config,
         } = parts;
-        let opener = upkeep::reconcile::Opener {
-            groups: groups.clone(),
-            runtime: Handle::current(),
-            stored: Arc::default(),
-        };
+        let opener = upkeep::reconcile::Opener::new(groups.clone());
         let mut tasks = JoinSet::new();
         let reconciler = (&mut tasks, &threads.metadata);
         let directory = upkeep::reconcile::follow(opener, catalog.watch(), &storage, reconciler);
@@ -246,6 +249,8 @@ impl Broker {
                 leaders,
                 forwarding: produce::forward::Forwarding::default(),
                 turns: produce::wide::Turns::default(),
+                pages: Default::default(),
+                consumer_groups: Default::default(),
                 reports,
                 overview: cluster::placement::Lately::default(),
                 told: cluster::placement::LastTold::default(),
@@ -285,7 +290,13 @@ impl Broker {
         tasks.spawn_on(self.clone().follow_catalog(), &threads.metadata);
         tasks.spawn_on(report, &threads.metadata);
         tasks.spawn_on(balance, &threads.background);
+        let survey = consumer_groups::coordinator::survey::run(self.clone());
+        tasks.spawn_on(survey, &threads.background);
         tasks.spawn_on(topics::creating::finish(self.clone()), &threads.background);
+        tasks.spawn_on(
+            consumer_groups::topic::replicate(self.clone()),
+            &threads.background,
+        );
         #[cfg(feature = "tomorrow")]
         tasks.spawn(tomorrow::leave_notes(self.clone()));
     }

@@ -7,6 +7,7 @@ use tokio::{runtime::Handle, sync::watch};
 
 use super::{
     Error,
+    consumer_groups::coordinator::Coordinator,
     log::{Log, Stopped},
     produce::pending::Key,
 };
@@ -52,6 +53,14 @@ impl Partition {
                 let log = Log::new(Key::new(topic, number), opened, runtime, stopped.clone());
                 any((log.group.group().clone(), log))
             }
+            Ok(MachineKind::Table) => {
+                let table = groups.open_table(id, founders).await?;
+                let group = table.group().clone();
+                any((
+                    group,
+                    Coordinator::start(table, groups.node(), &runtime, stopped.subscribe()),
+                ))
+            }
             #[cfg(test)]
             _ if topic.machine == COUNTER => any(groups.open_counter(id, founders).await?),
             Err(_) => return Err(OpenError::UnknownMachine(topic.machine)),
@@ -72,8 +81,7 @@ impl Partition {
 
     /// Its records. Fails if it has another machine.
     pub(super) fn log(&self) -> Result<&Arc<Log>, Error> {
-        let refusal = || Error::invalid("topic", "must be a topic of records");
-        self.machine().ok_or_else(refusal)
+        self.machine().ok_or_else(|| Error::own_topic("topic"))
     }
 
     /// Stops the group; readers and producers that wait are told.

@@ -20,6 +20,8 @@ const GOSSIP_INTERVALS: RangeInclusive<Duration> =
     Duration::from_millis(10)..=Duration::from_secs(3600);
 /// Each has four series.
 const METRICS_TOPICS_MAX: usize = 10_000;
+/// Each has eleven series, and is measured after each scrape.
+const METRICS_GROUPS_MAX: usize = 5000;
 /// At lower rates appends would time out before their turn.
 const PEER_MESSAGES_MIN: u64 = 100;
 const PEER_BYTES_MIN: u64 = 16 << 20;
@@ -202,6 +204,10 @@ impl Config {
         require(
             self.metrics_topics_max <= METRICS_TOPICS_MAX,
             "--metrics-topics-max must be at most 10000",
+        );
+        require(
+            self.metrics_groups_max <= METRICS_GROUPS_MAX,
+            "--metrics-groups-max must be at most 5000",
         );
         require(
             self.peer_messages_per_second >= PEER_MESSAGES_MIN,

@@ -15,7 +15,7 @@ pub use sources::{Flags, unknown_variables};
 
 use crate::{
     broker, middleware, storage,
-    telemetry::otlp,
+    telemetry::{NamedMax, otlp},
     types::{Address, quota::Quota},
 };
 
@@ -100,6 +100,9 @@ pub struct Config {
     /// Maximum number of topics with metrics of their own; further topics are counted together
     #[arg(long, value_name = "N", default_value = "100", help_heading = TELEMETRY)]
     pub metrics_topics_max: usize,
+    /// Maximum number of consumer groups with metrics of their own; further ones show no lag, and are counted together
+    #[arg(long, value_name = "N", default_value = "100", help_heading = TELEMETRY)]
+    pub metrics_groups_max: usize,
     /// Serve CPU profiles and heap statistics under /debug/pprof, to loopback clients only
     #[arg(long, help_heading = TELEMETRY)]
     pub profiling: bool,
@@ -246,6 +249,14 @@ pub enum LogFormat {
 pub struct Error(Vec<String>);
 
 impl Config {
+    /// How many topics and consumer groups have metrics of their own.
+    pub(crate) fn named_max(&self) -> NamedMax {
+        NamedMax {
+            topics: self.metrics_topics_max,
+            groups: self.metrics_groups_max,
+        }
+    }
+
     /// What a node of a cluster has where nothing is said.
     pub fn of_cluster() -> Self {
         Self {

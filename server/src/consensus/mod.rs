@@ -41,7 +41,7 @@ pub use groups::Groups;
 pub use groups::group::{Group, OpenError, PartitionGroup, Proposal, ProposeError};
 pub use groups::leaving::Standing;
 pub use leadership::members::{Led, Members};
-pub use machines::{CatalogView, PartitionView};
+pub use machines::{CatalogView, PartitionView, TableGroup};
 #[cfg(feature = "simulation")]
 pub use observe::{ELECTIONS_AT_ONCE, Observation, Observations, seeded};
 pub use quiet::beat::Beat;
@@ -49,7 +49,7 @@ pub use quiet::stir::Sleep;
 pub(crate) use timing::LEADERLESS_MAX;
 
 use crate::{
-    machine::{catalog as catalog_machine, partition},
+    machine::{catalog as catalog_machine, partition, table},
     storage::Part,
     telemetry::Trace,
     types::NodeId,
@@ -89,7 +89,7 @@ pub struct Member {
 /// A command of a group's state machine: a small encoded header, and the bulk that it describes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Encoded `PartitionCommand` or `CatalogCommand`.
+    /// Encoded `PartitionCommand`, `CatalogCommand` or `TableWrite`.
     pub header: Bytes,
     /// One part for each batch of an append, otherwise none.
     pub parts: Vec<Part>,
@@ -133,6 +133,8 @@ pub enum Reply {
     Partition(Vec<partition::Outcome>),
     /// The change of the catalog.
     Catalog(Result<catalog_machine::Change, catalog_machine::Rejection>),
+    /// Whether a table has taken the write.
+    Table(Result<(), table::Full>),
     /// An encoded message of any other machine's proto.
     Encoded(Bytes),
 }

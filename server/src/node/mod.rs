@@ -94,7 +94,7 @@ impl Node {
         };
         let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
-        let metrics = Metrics::with(VERSION, config.metrics_topics_max, threads.export.as_ref());
+        let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
         heap.register(metrics.instruments());
         let roll = Roll::new(gossip::start_number()?);
         let storage = open_storage(&config, &metrics, &roll).await?;

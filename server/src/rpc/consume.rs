@@ -17,7 +17,7 @@ use kelda_proto::{
     limits::TOPIC_NAME_BYTES_MAX,
     v1::{
         ConsumeRequest, ConsumeResponse, FetchRequest, FetchResponse, GetRecordRequest,
-        GetRecordResponse,
+        GetRecordResponse, SubscribeRequest, SubscribeResponse,
     },
 };
 use tokio::sync::mpsc;
@@ -27,16 +27,17 @@ use tonic::{
     body::Body,
     server::{ServerStreamingService, UnaryService},
 };
-use tower::Service;
+use tower::{Service, service_fn};
 
 use super::{
     answers::room_of,
     consume_stream::{self, Share},
     convert::{self, Format},
     encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
-    framing::{Single, grpc, responses},
+    framing::{Requests, Single, grpc, responses},
     records::{Outgoing, Wanted, outgoing},
     status::{status, unimplemented},
+    subscribe,
 };
 use crate::{
     broker::{Broker, Cost, Error, Fetch, Fetched, Start},
@@ -72,6 +73,9 @@ impl Service<::http::Request<ReceiveBody<Body>>> for Consume {
             stopping: self.stopping.clone(),
             partitions: Arc::clone(&self.partitions),
         };
+        if request.uri().path() == "/kelda.v1.ConsumeService/Subscribe" {
+            return service.subscribe(request).map(Ok).boxed();
+        }
         let request = request.map(Single::new);
         match request.uri().path() {
             "/kelda.v1.ConsumeService/Fetch" => async move {
@@ -163,6 +167,40 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
 }
 
 impl Consume {
+    /// tonic checks the request's headers and makes those of the response; both bodies go past it, see `framing.rs`. The hello is
+    /// awaited in the stream: a client may wait for the headers before it says anything.
+    async fn subscribe(
+        self,
+        request: ::http::Request<ReceiveBody<Body>>,
+    ) -> ::http::Response<Body> {
+        let (head, body) = request.into_parts();
+        let mut accepted = None;
+        let service = service_fn(|request: Request<_>| {
+            accepted = Some((room_of(&request), Client::of(request.extensions())));
+            future::ready(Ok(Response::new(empty())))
+        });
+        let codec = EncodedCodec::<SubscribeResponse, SubscribeRequest>::default();
+        let response = grpc(codec)
+            .streaming(service, ::http::Request::from_parts(head, Body::empty()))
+            .await;
+        let Some((answer, client)) = accepted else {
+            return response;
+        };
+        let (requests, share) = (
+            Requests::new(Body::new(body)),
+            Share::new(&self.partitions, &client),
+        );
+        response.map(|_| {
+            responses(subscribe::responses(
+                self.broker,
+                self.stopping,
+                requests,
+                answer,
+                share,
+            ))
+        })
+    }
+
     async fn fetched(
         &self,
         request: FetchRequest,

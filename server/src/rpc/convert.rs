@@ -15,7 +15,7 @@ use crate::{
 /// Bytes that a read returns if the client does not say.
 pub(super) const READ_BYTES_DEFAULT: usize = 1 << 20;
 /// Longest wait of a fetch.
-const FETCH_WAIT_MAX_MS: i32 = 60_000;
+pub(super) const FETCH_WAIT_MAX_MS: i32 = 60_000;
 
 /// Mistakes of a request that are noted. A request has room for millions, each of which would take far more memory
 /// here than there.

@@ -5,7 +5,10 @@ use std::marker::PhantomData;
 use bytes::{BufMut, Bytes};
 use kelda_proto::{
     codec::{Guard, GuardedCodec},
-    v1::{ConsumeResponse, FetchResponse, GetRecordResponse, consume_response::Event},
+    v1::{
+        ConsumeResponse, FetchResponse, GetRecordResponse, SubscribeResponse,
+        consume_response::Event, subscribe_response,
+    },
 };
 use prost::{
     Message,
@@ -20,9 +23,9 @@ use super::framing::PREFIX_BYTES;
 
 /// Field of [`FetchResponse`] that has the records, and of [`GetRecordResponse`] that has the one.
 pub(super) const FETCHED_RECORDS: u32 = 1;
-/// Field of `ConsumeRecords` that has the records.
+/// Field of `ConsumeRecords` and of `GroupRecords` that has the records.
 pub(super) const CONSUMED_RECORDS: u32 = 2;
-/// Field of [`ConsumeResponse`] that has those.
+/// Field of [`ConsumeResponse`] and of [`SubscribeResponse`] that has those.
 const RECORDS_EVENT: u32 = 2;
 
 /// Bytes in front of an event.
@@ -83,15 +86,28 @@ impl WithRecords for GetRecordResponse {
 impl WithRecords for ConsumeResponse {
     fn encode_with(&self, records: Bytes, buffer: &mut impl BufMut) {
         match &self.event {
-            Some(Event::Records(event)) if !records.is_empty() => {
-                encode_key(RECORDS_EVENT, WireType::LengthDelimited, buffer);
-                encode_varint((event.encoded_len() + records.len()) as u64, buffer);
-                event.encode_raw(buffer);
-                buffer.put(records);
+            Some(Event::Records(event)) => encode_records_event(event, records, buffer),
+            _ => self.encode_raw(buffer),
+        }
+    }
+}
+
+impl WithRecords for SubscribeResponse {
+    fn encode_with(&self, records: Bytes, buffer: &mut impl BufMut) {
+        match &self.event {
+            Some(subscribe_response::Event::Records(event)) => {
+                encode_records_event(event, records, buffer);
             }
             _ => self.encode_raw(buffer),
         }
     }
+}
+
+fn encode_records_event(event: &impl Message, records: Bytes, buffer: &mut impl BufMut) {
+    encode_key(RECORDS_EVENT, WireType::LengthDelimited, buffer);
+    encode_varint((event.encoded_len() + records.len()) as u64, buffer);
+    event.encode_raw(buffer);
+    buffer.put(records);
 }
 
 /// Encodes [`Encoded`] messages, and decodes as all services do.
@@ -153,7 +169,7 @@ mod tests {
     fn clients_find_the_records_where_the_contract_has_them() {
         let record = ConsumedRecord {
             offset: 7,
-            record: None,
+            ..ConsumedRecord::default()
         };
         let fetched = FetchResponse {
             next_offset: 8,

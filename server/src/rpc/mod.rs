@@ -12,6 +12,7 @@ mod convert;
 mod dispatch;
 mod encoded;
 mod framing;
+mod groups;
 mod health;
 mod http;
 mod listener;
@@ -29,6 +30,7 @@ mod serve;
 mod server;
 mod socket;
 mod status;
+mod subscribe;
 mod topics;
 mod watch_stream;
 

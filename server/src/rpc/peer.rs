@@ -4,11 +4,13 @@ use std::sync::{Arc, OnceLock};
 
 use futures::stream::BoxStream;
 use kelda_proto::internal::v1::{
-    ChangeCatalogRequest, ChangeCatalogResponse, ForwardRequest, ForwardResponse,
-    GetOverviewRequest, GetOverviewResponse, HandOverRequest, HandOverResponse, HeartbeatRequest,
-    HeartbeatResponse, IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse,
-    LeftOutRequest, LeftOutResponse, RaftRequest, RaftResponse, ReadEachRequest, ReadEachResponse,
-    ReadRequest, ReadResponse, ReportRequest, ReportResponse, TrimRequest, TrimResponse,
+    ChangeCatalogRequest, ChangeCatalogResponse, CoordinateRequest, CoordinateResponse,
+    ForwardRequest, ForwardResponse, GetOverviewRequest, GetOverviewResponse, HandOverRequest,
+    HandOverResponse, HeartbeatRequest, HeartbeatResponse, IntroduceRequest, IntroduceResponse,
+    JoinRequest, JoinResponse, LeftOutRequest, LeftOutResponse, RaftRequest, RaftResponse,
+    ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse, ReportRequest, ReportResponse,
+    TrimRequest, TrimResponse,
+    coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     introduce_response,
     peer_service_server::{PeerService, PeerServiceServer},
@@ -204,6 +206,22 @@ impl PeerService for PeerApi {
             error: Some(item(&error)),
             ..TrimResponse::default()
         })))
+    }
+
+    async fn coordinate(
+        &self,
+        request: Request<CoordinateRequest>,
+    ) -> Result<Response<CoordinateResponse>, Status> {
+        let (from, broker) = (caller(&request)?, self.broker_for(&request).await?);
+        // The call may be dropped anywhere, and is made again.
+        let answer = tokio::select! {
+            answer = broker.coordinate_here(request.get_ref()) => answer,
+            // Otherwise the members of a node that is cut off would count as connected.
+            () = self.groups.lose(from) => Err(Error::NotReady),
+            () = self.stopping.cancelled() => Err(Error::NotReady),
+        };
+        let answer = answer.unwrap_or_else(|error| Some(Answer::Error(item(&error))));
+        Ok(Response::new(CoordinateResponse { answer }))
     }
 
     async fn left_out(

@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// How long a client may take to say hello.
-const HELLO_WAIT: Duration = Duration::from_secs(10);
+pub(super) const HELLO_WAIT: Duration = Duration::from_secs(10);
 
 /// The responses to a stream of requests.
 pub(super) fn responses(

@@ -14,7 +14,7 @@ use prost::{
 
 use super::convert::{self, Format};
 use crate::{
-    broker::{Broker, ReadBatch},
+    broker::{Broker, Page, ReadBatch},
     types::{Amount, Offset},
 };
 
@@ -158,6 +158,34 @@ fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
         messages.push(plain(records, amount, next_offset));
     }
     Some(messages)
+}
+
+/// One message of plain records.
+pub(super) fn of_page(page: &Page, wanted: Wanted) -> Outgoing {
+    let consumed = || {
+        page.records_from(wanted.from.into())
+            .map(|record| Consumed {
+                offset: record.offset.cast_unsigned(),
+                record: record.encoded,
+                append_time_ms: (!record.has_timestamp)
+                    .then_some(record.append_time_ms.cast_unsigned()),
+            })
+    };
+    let (mut bytes, mut amount) = (0, Amount::default());
+    for record in consumed() {
+        let fits = bytes + framed_len(record.len()) + MESSAGE_BYTES_MAX <= wanted.bytes_max;
+        if amount.records >= wanted.records_max || (!fits && amount.records > 0) {
+            break;
+        }
+        bytes += framed_len(record.len());
+        amount.records += 1;
+        amount.bytes += framed_len(record.record.len()) as u64;
+    }
+    let mut records = Vec::with_capacity(bytes);
+    consumed()
+        .take(amount.records as usize)
+        .for_each(|it| it.append_to(wanted.field, &mut records));
+    plain(records, amount, Offset(wanted.from.0 + amount.records))
 }
 
 fn plain(records: Vec<u8>, amount: Amount, next_offset: Offset) -> Outgoing {

@@ -13,10 +13,12 @@ use std::{
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use kelda_proto::{
-    limits::REQUEST_BYTES_MAX,
+    limits::{GROUP_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX},
     v1::{
         cluster_service_server::{self, ClusterServiceServer},
-        consume_service_server, produce_service_server,
+        consume_service_server,
+        group_service_server::{self, GroupServiceServer},
+        produce_service_server,
         topic_service_server::{self, TopicServiceServer},
     },
 };
@@ -29,6 +31,7 @@ use super::{
     cluster::Cluster,
     consume::Consume,
     framing::Single,
+    groups::Groups,
     health::HealthService,
     produce::Produce,
     reflection::{self, Boxed},
@@ -53,6 +56,7 @@ pub(super) struct Routes {
 struct Services {
     produce: Produce,
     consume: Consume,
+    groups: GroupServiceServer<Groups>,
     topics: TopicServiceServer<Topics>,
     cluster: ClusterServiceServer<Cluster>,
     health: HealthServer<HealthService>,
@@ -70,6 +74,7 @@ impl Routes {
         let names = vec![
             produce_service_server::SERVICE_NAME,
             consume_service_server::SERVICE_NAME,
+            group_service_server::SERVICE_NAME,
             topic_service_server::SERVICE_NAME,
             cluster_service_server::SERVICE_NAME,
         ];
@@ -84,6 +89,10 @@ impl Routes {
             stopping: stopping.clone(),
             partitions: Pool::new(Kind::Partitions, partitions_read_max),
         };
+        let groups = Groups {
+            broker: broker.clone(),
+            stopping: stopping.clone(),
+        };
         let topics = Topics {
             broker: broker.clone(),
         };
@@ -96,6 +105,8 @@ impl Routes {
             services: Arc::new(Services {
                 produce,
                 consume,
+                groups: GroupServiceServer::new(groups)
+                    .max_decoding_message_size(GROUP_REQUEST_BYTES_MAX),
                 // As GetStatus says to all clients; tonic would take less.
                 topics: TopicServiceServer::new(topics)
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
@@ -124,6 +135,9 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
         match service_name(request.uri().path()) {
             produce_service_server::SERVICE_NAME => services.produce.call(request),
             consume_service_server::SERVICE_NAME => services.consume.clone().call(request),
+            group_service_server::SERVICE_NAME => {
+                services.groups.clone().call(request.map(Single::new))
+            }
             topic_service_server::SERVICE_NAME => {
                 services.topics.clone().call(request.map(Single::new))
             }

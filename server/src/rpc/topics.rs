@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Most topics in a page.
-const PAGE_SIZE_MAX: i32 = 1000;
+pub(super) const PAGE_SIZE_MAX: i32 = 1000;
 
 /// Manages topics.
 pub(super) struct Topics {
@@ -34,7 +34,7 @@ pub(super) struct Topics {
 }
 
 /// Which partitions of a request are named twice.
-fn check_unique(checks: &mut Checks, partitions: impl Iterator<Item = i32>) {
+pub(super) fn check_unique(checks: &mut Checks, partitions: impl Iterator<Item = i32>) {
     let mut seen = BTreeSet::new();
     for (index, partition) in partitions.enumerate() {
         if !seen.insert(partition) {
@@ -44,12 +44,12 @@ fn check_unique(checks: &mut Checks, partitions: impl Iterator<Item = i32>) {
 }
 
 /// What a client sends to go on behind a topic: its name behind a checksum, so that nobody takes any name for a token.
-fn page_token(name: &str) -> String {
+pub(super) fn page_token(name: &str) -> String {
     format!("{:08x}{name}", crc32c(name.as_bytes()))
 }
 
 /// The name in a token that was made here; empty for the first page.
-fn name_in(token: &str) -> Option<&str> {
+pub(super) fn name_in(token: &str) -> Option<&str> {
     if token.is_empty() {
         return Some("");
     }

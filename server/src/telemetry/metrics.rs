@@ -19,8 +19,8 @@ use opentelemetry_sdk::metrics::{Instrument, SdkMeterProvider, Stream};
 use prometheus::{Registry, TextEncoder};
 
 use super::{
-    GossipMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics, TopicMetrics, Trace,
-    Traffic, logging, network,
+    GossipMetrics, GroupMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics,
+    TopicMetrics, Trace, Traffic, logging, network,
     otlp::{self, Export},
     process,
 };
@@ -47,22 +47,32 @@ pub struct Metrics {
     peer_messages: Arc<AtomicU64>,
     traffic: [Traffic; 3],
     topics: Arc<TopicMetrics>,
+    groups: GroupMetrics,
     log: LogMetrics,
     limits: LimitMetrics,
     rpc: RpcMetrics,
     gossip: GossipMetrics,
 }
 
+/// How many get series of their own.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NamedMax {
+    /// Topics.
+    pub topics: usize,
+    /// Consumer groups.
+    pub groups: usize,
+}
+
 impl Metrics {
     /// Makes the metrics of a node that runs this version of the software: without series by topic, and only for scrapes.
     pub fn new(version: &str) -> Arc<Self> {
-        Self::with(version, 0, None)
+        Self::with(version, NamedMax::default(), None)
     }
 
-    /// As [`Metrics::new`], with series for up to `topics_max` topics, and an export to a collector.
-    pub fn with(version: &str, topics_max: usize, export: Option<&Export>) -> Arc<Self> {
+    /// As [`Metrics::new`], with series by topic and consumer group, and an export to a collector.
+    pub fn with(version: &str, named_max: NamedMax, export: Option<&Export>) -> Arc<Self> {
         let registry = Registry::new();
-        let provider = provider(&registry, topics_max, export);
+        let provider = provider(&registry, named_max, export);
         let instruments = Instruments(provider.meter("kelda"));
         register_log_and_version(&instruments, version.to_owned());
         process::register(&instruments);
@@ -96,7 +106,8 @@ impl Metrics {
                 "Number of messages sent to other nodes: Raft messages, replies and calls.",
             ),
             traffic: network::register(&instruments),
-            topics: TopicMetrics::new(&instruments, topics_max),
+            topics: TopicMetrics::new(&instruments, named_max.topics),
+            groups: GroupMetrics::new(&instruments, named_max.groups),
             log: LogMetrics::new(&instruments),
             limits: LimitMetrics::new(&instruments),
             rpc: RpcMetrics::new(&instruments),
@@ -148,6 +159,11 @@ impl Metrics {
         &self.topics
     }
 
+    /// Lag and counts by consumer group.
+    pub fn groups(&self) -> &GroupMetrics {
+        &self.groups
+    }
+
     /// The way of records into the log.
     pub fn log(&self) -> &LogMetrics {
         &self.log
@@ -185,7 +201,7 @@ impl fmt::Debug for Metrics {
     }
 }
 
-fn provider(registry: &Registry, topics_max: usize, export: Option<&Export>) -> SdkMeterProvider {
+fn provider(registry: &Registry, named_max: NamedMax, export: Option<&Export>) -> SdkMeterProvider {
     let exporter = opentelemetry_prometheus::exporter()
         .with_registry(registry.clone())
         .without_target_info()
@@ -195,7 +211,10 @@ fn provider(registry: &Registry, topics_max: usize, export: Option<&Export>) -> 
     let limit_series = move |instrument: &Instrument| {
         let series = match instrument.name() {
             // In and out.
-            "kelda.topic.records" | "kelda.topic.bytes" => 2 * topics_max + FEW_SERIES,
+            "kelda.topic.records" | "kelda.topic.bytes" => 2 * named_max.topics + FEW_SERIES,
+            // By an operator, and by the breaker.
+            "kelda.group.paused" => 2 * named_max.groups + FEW_SERIES,
+            name if name.starts_with("kelda.group.") => named_max.groups + FEW_SERIES,
             "kelda.rpc.duration"
             | "kelda.clock_skew"
             | "kelda.replica_lag.entries"

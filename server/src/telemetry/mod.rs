@@ -6,6 +6,7 @@
 
 pub mod clock;
 mod gossip_metrics;
+mod group_metrics;
 mod heap;
 mod instruments;
 mod limit_metrics;
@@ -28,11 +29,12 @@ pub mod trace_context;
 mod trace_tests;
 
 pub use gossip_metrics::{GossipMetrics, GossipOutcome};
+pub use group_metrics::{GroupMetrics, GroupState, Lag};
 pub use heap::{AllocatorBytes, Heap};
 pub use instruments::{Instruments, Series};
 pub use limit_metrics::{Budget, LimitMetrics, Waiting};
 pub use log_metrics::LogMetrics;
-pub use metrics::Metrics;
+pub use metrics::{Metrics, NamedMax};
 pub use network::{Counted, Plane, Traffic};
 pub use rpc_metrics::{RpcMetrics, Shed};
 pub use stream_trace::StreamTrace;

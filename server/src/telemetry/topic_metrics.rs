@@ -11,8 +11,8 @@ use std::{
 use super::{Instruments, Series};
 use crate::types::{Amount, lock::Shared as _};
 
-/// Label of the rest. No topic can have this name.
-const OTHER: &str = "(other)";
+/// Label of the rest. No topic or consumer group can have this name.
+pub(super) const OTHER: &str = "(other)";
 
 /// Which way records go, seen from the broker.
 #[derive(Clone, Copy, Debug)]

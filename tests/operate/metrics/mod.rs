@@ -1,6 +1,7 @@
 //! Metrics have the right value after the event that they count.
 
 mod cluster;
+mod groups;
 mod labels;
 mod node;
 mod stalled;

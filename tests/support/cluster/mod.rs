@@ -25,7 +25,7 @@ pub(crate) use network::Network;
 pub(crate) use node::{Node, Options};
 pub(crate) use ports::Ports;
 pub(crate) use proxy::{Direction, Proxy};
-pub(crate) use workload::{Settings, Verdict, Workload};
+pub(crate) use workload::{Settings, Verdict, Workload, channel};
 
 use std::{
     fs::Permissions,
@@ -212,7 +212,7 @@ impl Cluster {
 
     /// Creates a topic through the first node.
     pub(crate) async fn create_topic(&self, name: &str, partitions: i32, replicas: i32) {
-        let channel = workload::channel(self.nodes[0].address());
+        let channel = channel(self.nodes[0].address());
         eventually("the topic is created", || {
             let request = CreateTopicRequest {
                 name: name.to_owned(),
@@ -238,7 +238,7 @@ impl Cluster {
 impl Cluster {
     /// Place of the node that leads partition 0 of a topic, as the node at `asked` says, once it is not `not`.
     pub(crate) async fn leader(&self, topic: &str, asked: usize, not: Option<usize>) -> usize {
-        let channel = workload::channel(self.nodes[asked].address());
+        let channel = channel(self.nodes[asked].address());
         eventually("partition 0 has a leader", || {
             let (channel, topic) = (channel.clone(), topic.to_owned());
             async move {

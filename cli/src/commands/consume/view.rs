@@ -106,6 +106,7 @@ mod tests {
                 value: Bytes::from_static(b"v"),
             }],
             timestamp_ms: Some(5),
+            ..Default::default()
         };
         let expected = json!({
             "topic": "orders", "partition": 1, "offset": 7, "timestamp_ms": 5, "key": "line\nfeed",

@@ -29,7 +29,7 @@ impl Template {
             key,
             value: Some(value),
             headers: self.headers.clone(),
-            timestamp_ms: None,
+            ..Default::default()
         }
     }
 }

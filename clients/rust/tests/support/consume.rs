@@ -6,7 +6,7 @@ use kelda_client::v1::*;
 use kelda_proto::batch;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::{Shared, status};
 
@@ -23,11 +23,33 @@ pub(crate) enum Script {
     End(usize),
 }
 
+/// The broker's end of a subscribe stream.
+pub(crate) struct Subscription {
+    /// Address of the node that was called.
+    pub(crate) address: String,
+    pub(crate) requests: Streaming<SubscribeRequest>,
+    pub(crate) answers: mpsc::Sender<Result<SubscribeResponse, Status>>,
+}
+
 type Answer = Result<ConsumeResponse, Status>;
 
 #[tonic::async_trait]
 impl ConsumeService for Shared {
     type ConsumeStream = ReceiverStream<Answer>;
+    type SubscribeStream = ReceiverStream<Result<SubscribeResponse, Status>>;
+
+    async fn subscribe(
+        &self,
+        request: Request<Streaming<SubscribeRequest>>,
+    ) -> Result<Response<Self::SubscribeStream>, Status> {
+        let (answers, stream) = mpsc::channel(64);
+        self.lock().subscriptions.push_back(Subscription {
+            address: request.local_addr().expect("it came by TCP").to_string(),
+            requests: request.into_inner(),
+            answers,
+        });
+        Ok(Response::new(ReceiverStream::new(stream)))
+    }
 
     async fn fetch(&self, _: Request<FetchRequest>) -> Result<Response<FetchResponse>, Status> {
         Err(Status::unimplemented("no test needs it"))

@@ -23,7 +23,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
 
-pub(crate) use consume::Script;
+pub(crate) use consume::{Script, Subscription};
 pub(crate) use produce::Fault;
 
 pub(crate) const TOPIC: &str = "orders";
@@ -44,6 +44,8 @@ pub(crate) struct Cluster {
     pub(crate) scripts: VecDeque<Script>,
     /// The requests of all consume streams.
     pub(crate) consumes: Vec<ConsumeRequest>,
+    /// Subscribe streams, for the test to answer.
+    pub(crate) subscriptions: VecDeque<Subscription>,
     sessions: HashMap<(String, i32), produce::SessionState>,
 }
 
@@ -63,6 +65,7 @@ impl Shared {
             hellos: Vec::new(),
             scripts: VecDeque::new(),
             consumes: Vec::new(),
+            subscriptions: VecDeque::new(),
             sessions: HashMap::new(),
         })))
     }

@@ -6,8 +6,11 @@ use std::time::Duration;
 use crate::{
     broker::{Broker, route::Place, topics::directory::TopicHandle},
     machine::catalog::Topic,
-    types::PartitionNumber,
+    types::{NodeId, PartitionNumber},
 };
+
+/// A node that is silent for so long is not just restarting.
+const GONE_AFTER: Duration = Duration::from_secs(300);
 
 impl Broker {
     /// Whether most replicas of a partition have been silent for so long that nobody can lead it who is heard of here.
@@ -16,12 +19,19 @@ impl Broker {
         topic: &TopicHandle,
         number: PartitionNumber,
     ) -> bool {
-        let Some(placed) = topic.topic.partition(number) else {
-            return false;
-        };
-        let lost = |node| self.shared.groups.is_lost(node);
-        let heard = placed.replicas.iter().filter(|node| !lost(**node)).count();
-        heard * 2 <= placed.replicas.len()
+        lacks_quorum(topic, number, |node| self.shared.groups.is_lost(node))
+    }
+
+    /// Whether most replicas of a partition have been silent for longer than a restart takes.
+    pub(in crate::broker) fn has_lost_quorum(
+        &self,
+        topic: &TopicHandle,
+        number: PartitionNumber,
+    ) -> bool {
+        let groups = &self.shared.groups;
+        lacks_quorum(topic, number, |node| {
+            groups.is_lost(node) && groups.silence(node) >= GONE_AFTER
+        })
     }
 
     /// How long ago the leader of a partition was heard of, as far as this node knows who that is.
@@ -40,4 +50,15 @@ impl Broker {
             _ => Duration::MAX,
         }
     }
+}
+
+fn lacks_quorum(
+    topic: &TopicHandle,
+    number: PartitionNumber,
+    is_lost: impl Fn(NodeId) -> bool,
+) -> bool {
+    topic.topic.partition(number).is_some_and(|placed| {
+        let heard = placed.replicas.iter().filter(|node| !is_lost(**node));
+        heard.count() * 2 <= placed.replicas.len()
+    })
 }

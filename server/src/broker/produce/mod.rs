@@ -118,6 +118,11 @@ impl Broker {
             &mut contexts,
         )
         .await?;
+        // Only once: by the leader's clock, a forwarded share could be refused after the others are stored.
+        if origin == Origin::Client {
+            let now_ms = || self.shared.groups.peers().clocks().now_ms();
+            validate::check_queue_times(&shares, &topic.config, now_ms)?;
+        }
         let session = call.session.map(|session| SessionStamp {
             id: session.id,
             epoch: session.epoch,

@@ -85,6 +85,7 @@ mod tests {
                 value: Some(header(("a".into(), "0".into())).encode_to_vec().into()),
                 headers: headers.into_iter().map(header).collect(),
                 timestamp_ms: Some(-1),
+                ..LogRecord::default()
             };
             let first = record.headers.iter().find(|it| it.key == "a");
             let encoded = record.encode_to_vec();

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use kelda_proto::{
     batch::{self, Rules},
+    limits::DELAY_MS_MAX,
     partitioner::partition_for_key,
     v1,
 };
@@ -78,6 +79,35 @@ pub(super) async fn shares(
     }
 }
 
+/// Refuses times that a queue cannot keep. It reads the clock only if a record is scheduled.
+pub(super) fn check_queue_times(
+    shares: &[Share],
+    config: &Effective,
+    now_ms: impl FnOnce() -> i64,
+) -> Result<(), Error> {
+    let times = || shares.iter().map(|share| share.batch.summary.queue_times);
+    if let Some(ttl_ms @ ..=0) = times().filter_map(|times| times.ttl_ms_min).min() {
+        let advice = format!("is {ttl_ms}: give a value above 0, or none");
+        return Err(Error::invalid("records.ttl_ms", advice));
+    }
+    let Some(latest_ms) = times().filter_map(|times| times.deliver_at_ms_max).max() else {
+        return Ok(());
+    };
+    let delay_ms = latest_ms.saturating_sub(now_ms());
+    let advice = match config.retention_ms {
+        _ if delay_ms > DELAY_MS_MAX => {
+            format!(
+                "{latest_ms} is more than 366 days ahead: give an earlier time, in milliseconds"
+            )
+        }
+        Some(retention_ms) if delay_ms > retention_ms => format!(
+            "is {delay_ms} ms ahead, but the topic keeps records for {retention_ms} ms: raise its retention_ms"
+        ),
+        _ => return Ok(()),
+    };
+    Err(Error::invalid("records.deliver_at_ms", advice))
+}
+
 fn take_long(records: &[v1::LogRecord]) -> bool {
     let bytes = || records.iter().map(Message::encoded_len).sum::<usize>();
     records.len() > INLINE_RECORDS_MAX || bytes() > INLINE_CHECK_BYTES_MAX
@@ -140,6 +170,7 @@ fn pack(records: &[(u32, &v1::LogRecord)], rules: &Rules) -> Result<Checked, Err
         max_timestamp_ms: None,
         timestamp_missing: false,
         largest_record_bytes: 0,
+        queue_times: batch::QueueTimes::default(),
     };
     let mut size = 0;
     for (index, record) in records {
@@ -150,6 +181,9 @@ fn pack(records: &[(u32, &v1::LogRecord)], rules: &Rules) -> Result<Checked, Err
         summary.max_timestamp_ms = summary.max_timestamp_ms.max(record.timestamp_ms);
         summary.timestamp_missing |= record.timestamp_ms.is_none();
         summary.largest_record_bytes = summary.largest_record_bytes.max(record_bytes);
+        summary
+            .queue_times
+            .include(record.deliver_at_ms, record.ttl_ms);
     }
     if size > rules.batch_bytes_max {
         return Err(refused(&batch::Error::BatchTooLarge {

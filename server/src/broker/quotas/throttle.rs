@@ -35,11 +35,6 @@ pub enum Cost<'a> {
 pub struct Throttled(AtomicI64);
 
 impl Throttled {
-    /// How long it is, in milliseconds.
-    pub fn ms(&self) -> i64 {
-        self.0.load(Relaxed)
-    }
-
     /// Takes it, in milliseconds.
     pub fn take_ms(&self) -> i64 {
         self.0.swap(0, Relaxed)

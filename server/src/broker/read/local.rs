@@ -210,6 +210,19 @@ impl LocalReader {
         }
     }
 
+    /// When the first record from an offset on was appended.
+    pub(in crate::broker) async fn append_time_ms(
+        &self,
+        from: Offset,
+    ) -> Result<Option<i64>, Error> {
+        let Bounds { log_start, end, .. } = self.bounds();
+        if from.max(log_start) >= end {
+            return Ok(None);
+        }
+        let row = self.find(Search::Contains(from.max(log_start))).await?;
+        Ok(row.map(|row| row.append_time_ms))
+    }
+
     async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
         let store = self.log.group.store();
         let found = store.find(search).await;

@@ -2,7 +2,9 @@
 
 pub(super) mod each;
 pub(super) mod local;
+mod nearby;
 pub(super) mod offsets;
+pub(super) mod pages;
 pub(super) mod remote;
 
 use std::{
@@ -26,7 +28,7 @@ use super::{
     topics::{demand::undemanded, directory::Directory},
 };
 use crate::{
-    machine::{catalog::Topic, topic_config::Effective},
+    machine::{catalog::Topic, group::PartitionId, topic_config::Effective},
     middleware::Answer,
     telemetry::Trace,
     types::{Offset, PartitionNumber, TopicId, lock::Locked as _},
@@ -69,6 +71,16 @@ impl Broker {
             numbers.extend(all.filter(|number| !named.contains(number)));
         }
         self.readers_of(&handle.topic, numbers).await
+    }
+
+    /// A reader of one partition of the topic of this name, for a consumer group.
+    pub async fn reader_of(&self, topic: &str, id: PartitionId) -> Result<PartitionReader, Error> {
+        let handle = self.find_topic(topic, Some(id.topic)).await?;
+        let reader = self.reader(&handle.topic, id.number).await?;
+        if let Source::There(remote) = &mut *reader.source.locked() {
+            remote.is_patient = true;
+        }
+        Ok(reader)
     }
 
     /// Readers of the partitions that are added to a topic of `known` ones; waits until there are some. Safe to cancel.

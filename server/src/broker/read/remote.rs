@@ -31,6 +31,8 @@ use crate::{
 
 /// How long one request waits for records; the next one follows.
 const WAIT: Duration = Duration::from_secs(10);
+/// The same for consumer groups, of which a node may have thousands that are idle.
+const PATIENT_WAIT: Duration = Duration::from_secs(120);
 /// Partitions of a topic whose leaders are asked at a time.
 pub(in crate::broker) const LEADERS_AT_ONCE: usize = 64;
 
@@ -41,6 +43,8 @@ pub(in crate::broker) struct RemoteReader {
     topic: Arc<Topic>,
     number: PartitionNumber,
     seen: Arc<Mutex<Seen>>,
+    /// Whether it waits for long, and then still looks for the next leader.
+    pub(super) is_patient: bool,
 }
 
 struct Seen {
@@ -60,6 +64,7 @@ impl RemoteReader {
             broker,
             topic: Arc::clone(topic),
             number,
+            is_patient: false,
             seen: Arc::new(Mutex::new(Seen {
                 bounds: Bounds {
                     log_start: Offset(0),
@@ -132,24 +137,25 @@ impl RemoteReader {
             offset: from.into(),
             bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
         }));
-        let batches = answer.await?.batches.into_iter().map(read_batch);
-        // Leaving one out would hide its records.
-        let batches: Option<Vec<_>> = batches.collect();
-        let mut batches = batches.ok_or_else(|| Error::Internal {
-            detail: "the partition's leader sent an empty batch".to_owned(),
-        })?;
+        let mut batches = read_batches(answer.await?)?;
         batches.retain(|batch| batch.base_offset < to);
         Ok(batches)
     }
 
     pub(in crate::broker) async fn wait(&self, more: More) -> Result<Bounds, Error> {
+        let wait = if self.is_patient { PATIENT_WAIT } else { WAIT };
         while !more.is_there(self.bounds()) {
-            self.ask(Question::Wait(read_request::Wait {
+            let question = Question::Wait(read_request::Wait {
                 offset: more.behind.into(),
                 end_bytes: more.end_bytes,
-                wait_ms_max: i32::try_from(WAIT.as_millis()).unwrap_or(i32::MAX),
-            }))
-            .await?;
+                wait_ms_max: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
+            });
+            match self.ask(question).await {
+                Err(Error::NoLeader { .. }) if self.is_patient => {
+                    self.resolve(Start::Latest).await?;
+                }
+                answer => _ = answer?,
+            }
         }
         Ok(self.bounds())
     }
@@ -246,12 +252,15 @@ impl Broker {
         self.read_from(&partition, request).await
     }
 
-    async fn read_from(
+    pub(super) async fn read_from(
         &self,
         partition: &Arc<Partition>,
         request: &ReadRequest,
     ) -> Result<ReadResponse, Error> {
-        let log = partition.log()?;
+        // Of a partition without records, a node asks only to find its leader.
+        let Ok(log) = partition.log() else {
+            return Ok(ReadResponse::default());
+        };
         let mut reader = self.local_reader(log);
         let mut answer = ReadResponse::default();
         match &request.question {
@@ -284,6 +293,9 @@ impl Broker {
                 if let Ok(waited) = timeout(request.patience(), reader.wait(more)).await {
                     waited?;
                 }
+            }
+            Some(Question::AppendTimeOffset(from)) => {
+                answer.append_time_ms = reader.append_time_ms(offset(*from)).await?;
             }
             None => return Err(Error::invalid("question", "must be given")),
         }
@@ -322,7 +334,10 @@ impl Broker {
         })
     }
 
-    async fn led_here(&self, ask: &impl Ask) -> Result<Arc<Partition>, Error> {
+    pub(in crate::broker) async fn led_here(
+        &self,
+        ask: &impl Ask,
+    ) -> Result<Arc<Partition>, Error> {
         self.check_ready()?;
         let (topic, number) = ask.partition();
         match self.place_of(topic, ask.topic_id(), number).await? {
@@ -383,11 +398,11 @@ pub(in crate::broker) fn known(error: Error) -> Error {
 }
 
 /// An offset of the contract; none of a node is negative.
-fn offset(offset: i64) -> Offset {
+pub(super) fn offset(offset: i64) -> Offset {
     Offset(u64::try_from(offset).unwrap_or_default())
 }
 
-fn position(start: Start) -> v1::StartPosition {
+pub(in crate::broker) fn position(start: Start) -> v1::StartPosition {
     let boundary = |boundary: v1::Boundary| Position::Boundary(boundary.into());
     let position = match start {
         Start::Earliest => boundary(v1::Boundary::Earliest),
@@ -400,7 +415,7 @@ fn position(start: Start) -> v1::StartPosition {
     }
 }
 
-fn from_position(start: &v1::StartPosition) -> Start {
+pub(in crate::broker) fn from_position(start: &v1::StartPosition) -> Start {
     match start.position {
         Some(Position::Offset(offset)) => Start::Offset(offset),
         Some(Position::TimestampMs(timestamp_ms)) => Start::Timestamp(timestamp_ms),
@@ -417,6 +432,14 @@ fn stored_batch(batch: &ReadBatch) -> v1::StoredBatch {
         append_time_ms: batch.append_time_ms,
         batch: Some(batch.packed()),
     }
+}
+
+pub(super) fn read_batches(answer: ReadResponse) -> Result<Vec<ReadBatch>, Error> {
+    // Leaving one out would hide its records.
+    let batches: Option<_> = answer.batches.into_iter().map(read_batch).collect();
+    batches.ok_or_else(|| Error::Internal {
+        detail: "the partition's leader sent an empty batch".to_owned(),
+    })
 }
 
 fn read_batch(stored: v1::StoredBatch) -> Option<ReadBatch> {

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kelda_proto::v1::ErrorReason;
+use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
 use tokio::time::timeout;
 
 use super::directory::TopicHandle;
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// How long this node may take to hear of a topic that a client knows already.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(in crate::broker) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a topic may take to be opened that was just created.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -24,8 +24,13 @@ impl Broker {
         name: &str,
         id: Option<TopicId>,
     ) -> Result<Arc<TopicHandle>, Error> {
-        let found = self.find(name, id).await;
-        found.map_err(Error::needs_topic)
+        match self.find(name, id).await {
+            Ok(found) if !found.topic.has_records() => Err(Error::own_topic("topic")),
+            Err(Error::UnknownTopic { .. }) if name == GROUPS_TOPIC => {
+                Err(Error::own_topic("topic"))
+            }
+            found => found.map_err(Error::needs_topic),
+        }
     }
 
     async fn find(&self, name: &str, id: Option<TopicId>) -> Result<Arc<TopicHandle>, Error> {

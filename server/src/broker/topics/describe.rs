@@ -93,12 +93,13 @@ fn elsewhere(
     let placed = handle.topic.partition(number);
     let report = placed.and_then(|placed| overview.report_of(placed.group));
     let reported = report.map(|(leader, _)| leader.0);
+    let log = told.filter(|_| handle.topic.has_records());
     v1::PartitionInfo {
         partition: number.0,
         leader_id: told.map_or(reported, |told| told.leader),
         replicas: replicas(number, handle, overview),
-        log_start_offset: told.map(|told| told.answer.log_start_offset),
-        end_offset: told.map(|told| told.answer.end_offset),
+        log_start_offset: log.map(|told| told.answer.log_start_offset),
+        end_offset: log.map(|told| told.answer.end_offset),
         size_bytes: report.map(|(_, bytes)| bytes.cast_signed()),
     }
 }

@@ -9,6 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use directory::TopicHandle;
 use kelda_proto::{
+    GROUPS_TOPIC,
     internal::v1::{CatalogCommand, MachineKind, ReplicaSet, catalog_command as command},
     limits::PARTITIONS_MAX,
     v1,
@@ -26,7 +27,7 @@ use crate::{
         topic_config,
     },
     telemetry::clock,
-    types::{NodeId, TopicId},
+    types::{NodeId, PartitionNumber, TopicId},
 };
 
 /// How long this node may take to carry out a change of the catalog that is committed.
@@ -63,11 +64,10 @@ impl Broker {
             return Err(Error::InvalidFields(violations));
         }
         check_name(name)?;
+        check_not_own(name)?;
         self.wait_for_joining_nodes().await;
-        let nodes = self.shared.catalog.view().present_nodes().count();
         let replicas = match replication_factor {
-            0 if count(nodes) >= REPLICATION_FACTOR_DEFAULT => REPLICATION_FACTOR_DEFAULT,
-            0 => 1,
+            0 => self.default_replication_factor(),
             asked => asked,
         };
         let partitions = self
@@ -84,6 +84,15 @@ impl Broker {
         };
         self.create(create).await?;
         self.get_topic(name, None).await
+    }
+
+    pub(super) fn default_replication_factor(&self) -> i32 {
+        let nodes = self.shared.catalog.view().present_nodes().count();
+        if count(nodes) >= REPLICATION_FACTOR_DEFAULT {
+            REPLICATION_FACTOR_DEFAULT
+        } else {
+            1
+        }
     }
 
     /// The topic of a request that has its name in `name`; only the one of this id, if the client demands one.
@@ -138,6 +147,7 @@ impl Broker {
         let mut violations = violations(merged.err().unwrap_or_default());
         violations.extend(check_replication_factor(change.replication_factor).err());
         if change.partition_count != 0 {
+            check_not_own(name)?;
             violations.extend(check_partition_count(change.partition_count).err());
             if (1..now).contains(&change.partition_count) {
                 let message = format!("must be at least {now}, the current number");
@@ -184,7 +194,15 @@ impl Broker {
     /// Deletes a topic. Its records are out of sight when this returns; their space is freed in the background.
     pub async fn delete_topic(&self, name: &str, id: Option<TopicId>) -> Result<(), Error> {
         self.check_ready()?;
-        let topic_id = self.named(name, id)?.topic.id;
+        let handle = self.named(name, id)?;
+        let mut numbers = (0..)
+            .map(PartitionNumber)
+            .take(handle.topic.partitions.len());
+        // If replicas are lost for good, consumer groups can only start over.
+        if !handle.topic.has_records() && !numbers.any(|it| self.has_lost_quorum(&handle, it)) {
+            check_not_own(name)?;
+        }
+        let topic_id = handle.topic.id;
         let delete = command::DeleteTopic {
             name: name.to_owned(),
             topic_id: topic_id.0,
@@ -204,6 +222,7 @@ impl Broker {
     ) -> Result<v1::Topic, Error> {
         self.check_ready()?;
         let topic = Arc::clone(&self.named(name, id)?.topic);
+        check_not_own(name)?;
         check_partition_count(partition_count)
             .map_err(|violation| Error::InvalidFields(vec![violation]))?;
         let now = count(topic.partitions.len());
@@ -252,7 +271,7 @@ impl Broker {
     }
 
     /// Chooses the replicas of new partitions of a topic; 0: one that is new too.
-    async fn place_new(
+    pub(super) async fn place_new(
         &self,
         topic: TopicId,
         partition_count: i32,
@@ -276,7 +295,7 @@ impl Broker {
     }
 
     /// Whoever sees a node in the list may ask for a replica on it at once.
-    async fn wait_for_joining_nodes(&self) {
+    pub(super) async fn wait_for_joining_nodes(&self) {
         let mut catalog = self.shared.catalog.watch();
         let joins = |node: &Node| !node.present && self.seems_alive(node.id);
         let joined = catalog.wait_for(|catalog| !catalog.nodes().any(joins));
@@ -326,6 +345,14 @@ pub(super) fn check_name(name: &str) -> Result<(), Error> {
     topic_config::validate_name(name).map_err(|_| Error::InvalidTopicName {
         topic: name.to_owned(),
     })
+}
+
+fn check_not_own(name: &str) -> Result<(), Error> {
+    if name == GROUPS_TOPIC {
+        Err(Error::own_topic("name"))
+    } else {
+        Ok(())
+    }
 }
 
 fn check_replication_factor(replication_factor: i32) -> Result<(), Violation> {

@@ -133,7 +133,11 @@ impl Group {
         self.write(command, None).await
     }
 
-    async fn write(&self, command: Command, term: Option<u64>) -> Result<Proposal, ProposeError> {
+    pub(in crate::consensus) async fn write(
+        &self,
+        command: Command,
+        term: Option<u64>,
+    ) -> Result<Proposal, ProposeError> {
         self.seat.touch();
         if !self.may_write() && self.may_lead() && !self.confirm_lead().await {
             return Err(ProposeError::NotLeader { leader: None });

@@ -4,6 +4,7 @@
 
 mod catalog;
 mod partition;
+mod table;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ pub(super) use catalog::CatalogMachine;
 pub use catalog::CatalogView;
 pub use partition::PartitionView;
 pub(super) use partition::{Extent, PartitionMachine, RetentionPoint};
+pub use table::TableGroup;
 
 use super::{
     Command, LogId, Reply, StoredMembership,

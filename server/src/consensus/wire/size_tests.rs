@@ -3,7 +3,7 @@
 use kelda_proto::{
     internal::v1::{
         CatalogNode, CatalogPartition, CatalogState, CatalogTopic, MachineKind, RaftRequest,
-        Snapshot, raft_request,
+        Snapshot, TableRow, TableWrite, raft_request,
     },
     limits::TOPIC_NAME_BYTES_MAX,
     v1::{Quota, QuotaKey, QuotaKind, QuotaScope, TopicConfig},
@@ -16,6 +16,7 @@ use crate::{
         QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
     },
     machine::protocol::PROTOCOL,
+    machine::table::{self, Table},
     peers::MESSAGE_BYTES_MAX,
     types::COUNTER_MAX,
 };
@@ -92,8 +93,28 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     };
     let full = Catalog::restore(catalog).expect("it is within all limits");
     assert_eq!(full.partition_count(), CLUSTER_PARTITIONS_MAX);
+    assert_fits(full.state().encode_to_vec());
+}
+
+#[test]
+fn a_full_table_fits_into_a_message_to_a_node_that_is_far_behind() {
+    let write = |size| TableWrite {
+        group: "g".to_owned(),
+        rows: vec![TableRow {
+            key: "k".into(),
+            value: Some(vec![0; size].into()),
+        }],
+    };
+    let mut full = Table::default();
+    full.apply(&write(0)).unwrap();
+    // One large row, since small ones count for more than they take.
+    full.apply(&write(table::BYTES_MAX - full.bytes())).unwrap();
+    assert_fits(full.snapshot().encode_to_vec());
+}
+
+fn assert_fits(machine: Vec<u8>) {
     let snapshot = Snapshot {
-        machine: full.state().encode_to_vec().into(),
+        machine: machine.into(),
         ..Default::default()
     };
     let message = RaftRequest {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use kelda_proto::internal::v1::{CatalogCommand, catalog_command::Command};
+use kelda_proto::internal::v1::{CatalogCommand, MachineKind, catalog_command::Command};
 use kelda_proto::v1::TopicConfig;
 
 use super::protocol::FIRST;
@@ -231,6 +231,14 @@ pub enum Rejection {
 }
 
 impl Topic {
+    /// Whether its partitions are logs of records.
+    pub fn has_records(&self) -> bool {
+        matches!(
+            MachineKind::try_from(self.machine),
+            Ok(MachineKind::Log | MachineKind::Unspecified)
+        )
+    }
+
     /// Returns a partition.
     pub fn partition(&self, number: PartitionNumber) -> Option<&Partition> {
         self.partitions.get(number.index())

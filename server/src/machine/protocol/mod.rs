@@ -89,7 +89,12 @@ mod tests {
     /// Everything that is in logs and state, each with the version that brought it.
     const FIELDS: &str = include_str!("fields.txt");
 
-    const FILES: [&str; 3] = ["catalog.proto", "partition.proto", "storage.proto"];
+    const FILES: [&str; 4] = [
+        "catalog.proto",
+        "group.proto",
+        "partition.proto",
+        "storage.proto",
+    ];
 
     fn fields(parent: &str, message: &DescriptorProto, found: &mut BTreeSet<String>) {
         let name = format!("{parent}{}", message.name());

@@ -23,7 +23,7 @@ use kelda_proto::v1::{
 };
 use plan::{HEARTBEAT_MS_MAX, Plan};
 use prost::Message as _;
-use read::Read;
+pub(super) use read::Read;
 pub(super) use share::Share;
 use tokio::{
     sync::mpsc,

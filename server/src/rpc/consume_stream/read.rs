@@ -1,4 +1,4 @@
-//! One read of a consume stream: it waits for quotas and for room, reads, and makes messages. It borrows nothing of its
+//! One read of a stream: it waits for quotas and for room, reads, and makes messages. It borrows nothing of its
 //! stream, which sends heartbeats meanwhile.
 
 use std::sync::Arc;
@@ -6,24 +6,27 @@ use std::sync::Arc;
 use super::Stream;
 use crate::{
     broker::{Broker, Cost, Error, PartitionReader, Throttled},
+    machine::group::PartitionId,
     middleware::Answer,
     rpc::{
-        convert::READ_BYTES_DEFAULT,
+        convert::{Format, READ_BYTES_DEFAULT},
         encoded::CONSUMED_RECORDS,
-        records::{Outgoing, Wanted, outgoing},
+        records::{Outgoing, Wanted, of_page, outgoing},
     },
     storage::Damage,
     types::{Amount, Offset},
 };
 
 /// See the module.
-pub(super) struct Read {
-    reader: PartitionReader,
-    wanted: Wanted,
-    to: Offset,
-    throttled: Arc<Throttled>,
-    answer: Arc<Answer>,
-    broker: Broker,
+pub(in crate::rpc) struct Read {
+    pub(in crate::rpc) reader: PartitionReader,
+    pub(in crate::rpc) wanted: Wanted,
+    pub(in crate::rpc) to: Offset,
+    /// A member of a consumer group reads from the nearest replica, and plain records from the cache of pages.
+    pub(in crate::rpc) is_for_member: bool,
+    pub(in crate::rpc) throttled: Arc<Throttled>,
+    pub(in crate::rpc) answer: Arc<Answer>,
+    pub(in crate::rpc) broker: Broker,
 }
 
 impl Read {
@@ -41,39 +44,34 @@ impl Read {
                 records_max: u64::MAX,
             },
             to: partition.stop_at.unwrap_or(Offset(u64::MAX)),
+            is_for_member: false,
             throttled: Arc::clone(&stream.throttled),
             answer: Arc::clone(&stream.answer),
             broker: stream.broker.clone(),
         }
     }
 
-    pub(super) async fn run(self) -> Result<Vec<Outgoing>, Error> {
+    pub(in crate::rpc) async fn run(self) -> Result<Vec<Outgoing>, Error> {
         let Self {
             reader,
             wanted,
             answer,
             broker,
             ..
-        } = self;
+        } = &self;
         let topic = &reader.topic().name;
         loop {
             broker
                 .pace_read(topic, Cost::NextRead, &self.throttled)
                 .await;
-            let wanted = within(wanted, broker.portion(topic));
+            let wanted = within(*wanted, broker.portion(topic));
             let room = answer.reserve(reader.room_for(wanted.bytes_max)).await;
             let wanted = Wanted {
                 bytes_max: room.limit(wanted.bytes_max),
                 in_all: if room.is_lean() { 0 } else { wanted.in_all },
                 ..wanted
             };
-            let batches = reader.read(wanted.from, self.to, wanted.bytes_max).await?;
-            let outgoing = outgoing(&batches, wanted, &broker).await;
-            let outgoing = outgoing.ok_or_else(|| Error::CorruptData {
-                topic: topic.clone(),
-                partition: reader.partition(),
-                damage: Damage::Changed,
-            })?;
+            let outgoing = self.read(wanted).await?;
             let bytes = outgoing.iter().map(Outgoing::bytes).sum();
             let amount = Amount {
                 records: outgoing.iter().map(|it| it.amount.records).sum(),
@@ -88,6 +86,40 @@ impl Read {
             }
         }
     }
+
+    async fn read(&self, wanted: Wanted) -> Result<Vec<Outgoing>, Error> {
+        let (topic, number) = (self.reader.topic(), self.reader.partition());
+        let (id, from) = (
+            PartitionId {
+                topic: topic.id,
+                number,
+            },
+            wanted.from.into(),
+        );
+        let batches = match (self.is_for_member, wanted.format) {
+            (false, _) => {
+                self.reader
+                    .read(wanted.from, self.to, wanted.bytes_max)
+                    .await?
+            }
+            (true, Format::Batches) => {
+                self.broker
+                    .read_nearby(&topic.name, id, from, wanted.bytes_max)
+                    .await?
+            }
+            (true, Format::Records) => {
+                let page = self.broker.page(&topic.name, id, from).await?;
+                return Ok(vec![of_page(&page, wanted)]);
+            }
+        };
+        outgoing(&batches, wanted, &self.broker)
+            .await
+            .ok_or_else(|| Error::CorruptData {
+                topic: topic.name.clone(),
+                partition: number,
+                damage: Damage::Changed,
+            })
+    }
 }
 
 /// As much of `wanted` as a portion of the quotas allows.
@@ -97,7 +129,7 @@ fn within(wanted: Wanted, portion: Amount) -> Wanted {
     Wanted {
         bytes_max,
         in_all: wanted.in_all.min(bytes - bytes_max),
-        records_max: portion.records,
+        records_max: wanted.records_max.min(portion.records),
         ..wanted
     }
 }

@@ -20,9 +20,10 @@ impl Share {
         Self(Taken::new(partitions, client))
     }
 
-    /// Takes room for so many partitions in all.
-    pub(super) fn fit(&self, partitions: usize) -> Result<(), Error> {
+    /// Takes or gives back room, for so many partitions in all.
+    pub(in crate::rpc) fn fit(&self, partitions: usize) -> Result<(), Error> {
         let (has, needs) = (self.0.amount(), partitions.saturating_sub(FREE));
+        self.0.give_back(has.saturating_sub(needs));
         if needs > has && self.0.add(needs - has).is_err() {
             let limit = "partitions that streams read";
             return Err(Error::Overloaded { limit });

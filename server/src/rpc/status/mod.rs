@@ -7,6 +7,7 @@ use tonic::Status;
 
 use crate::{
     broker::Error,
+    machine::group::Refusal,
     middleware::{from_decoder, reply::Reply},
     peers::Doubt,
 };
@@ -135,6 +136,11 @@ fn reply(error: &Error) -> Reply {
             offset,
             log_start,
             end,
+        }
+        | Error::NoDeadLetter {
+            offset,
+            log_start,
+            end,
         } => say(ErrorReason::OffsetOutOfRange)
             .with("offset", offset)
             .with("log_start_offset", log_start)
@@ -255,9 +261,34 @@ fn reply(error: &Error) -> Reply {
             .with("partition", partition)
             .with("node_id", node)
             .with_retry_after(LEADER_RETRY_AFTER),
+        Error::Group {
+            refusal: Refusal::Limit { what, limit },
+            ..
+        } => say(ErrorReason::LimitReached)
+            .with("limit", limit)
+            .with_quota(*what),
+        Error::Group { group, refusal } => say(reason_of(refusal)).with("group", group),
         Error::InPart(failure) => reply(failure).in_part(error.to_string()),
         Error::Remote(error) => Reply::from_item(error),
         Error::Internal { .. } => say(ErrorReason::Internal),
+    }
+}
+
+fn reason_of(refusal: &Refusal) -> ErrorReason {
+    match refusal {
+        Refusal::Unknown => ErrorReason::UnknownGroup,
+        Refusal::OtherMode(_)
+        | Refusal::NoMode
+        | Refusal::OtherTopics
+        | Refusal::NoTopics
+        | Refusal::NotRead => ErrorReason::GroupMismatch,
+        Refusal::Active => ErrorReason::GroupActive,
+        Refusal::SessionEnded(_) => ErrorReason::SessionEnded,
+        Refusal::Fenced => ErrorReason::MemberFenced,
+        Refusal::StaleEpoch => ErrorReason::StaleEpoch,
+        Refusal::LeaseLost => ErrorReason::LeaseLost,
+        Refusal::NotScheduled => ErrorReason::NotScheduled,
+        Refusal::Limit { .. } => ErrorReason::LimitReached,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use kelda_proto::v1::GroupMode;
 use prost::Message as _;
 use tonic::Code;
 use tonic_types::{RpcStatusExt as _, StatusExt as _};
@@ -25,6 +26,7 @@ fn errors() -> Vec<(Error, &'static str)> {
     let session = || "till 7".to_owned();
     let unknown_topic = |advice| Error::UnknownTopic { topic: topic(), advice };
     let out_of_order = |expected_sequence| Error::SequenceOutOfOrder { session: session(), sequence: 5, expected_sequence };
+    let refused = |refusal| Error::Group { group: "workers".to_owned(), refusal };
     vec![
         (Error::InvalidFields(vec![Violation::new("topic", "must be given"), Violation::new("acks", "must be ACKS_QUORUM or ACKS_NONE")]),
             "invalid request: topic must be given; acks must be ACKS_QUORUM or ACKS_NONE"),
@@ -114,6 +116,30 @@ fn errors() -> Vec<(Error, &'static str)> {
             "most replicas of partition 1 of topic orders are on silent nodes: start these nodes, or delete the topic"),
         (Error::ReplicaBehind { topic: topic(), partition: PartitionNumber(1), node: NodeId(2) },
             "node 2 lacks records of partition 1 of topic orders, has damaged ones, or does not answer: try again"),
+        (refused(Refusal::Unknown),
+            "consumer group workers does not exist: list the consumer groups, or create it by consuming a topic"),
+        (refused(Refusal::OtherMode(GroupMode::Log)),
+            "consumer group workers has the mode log, but this call is for another mode: use another consumer group"),
+        (refused(Refusal::OtherTopics),
+            "consumer group workers reads other topics: leave the topics out, change those of the consumer group, or use another name"),
+        (refused(Refusal::NoTopics),
+            "consumer group workers has no topics yet: name them"),
+        (refused(Refusal::NotRead),
+            "consumer group workers does not read this topic and partition: describe it to see which it reads"),
+        (refused(Refusal::Active),
+            "consumer group workers has members or leases: stop its members, and wait until their sessions and leases end"),
+        (refused(Refusal::SessionEnded("it was silent")),
+            "consumer group workers has ended the session of this stream, because it was silent: subscribe again"),
+        (refused(Refusal::Fenced),
+            "consumer group workers has another member with this instance id: stop this one, and give each process its own id"),
+        (refused(Refusal::StaleEpoch),
+            "consumer group workers does not let this member own the partition in this epoch: stop processing its records"),
+        (refused(Refusal::LeaseLost),
+            "consumer group workers has not leased the record to this caller, or the lease has ended: stop processing it"),
+        (refused(Refusal::NotScheduled),
+            "consumer group workers cannot cancel the record: it has no deliver_at_ms, or that time has come"),
+        (refused(Refusal::Limit { what: "members", limit: 1000 }),
+            "consumer group workers would exceed the limit of 1000 members: use fewer, or delete some first"),
         (Error::InPart(Box::new(Error::Overloaded { limit: "bytes" })),
             "too much is in flight (bytes): wait and try again; other records of the request may have been written"),
         (Error::Internal { detail: "bug".to_owned() },
@@ -164,7 +190,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 40);
+    assert_eq!(reasons.len(), 48);
 }
 
 #[test]

@@ -6,7 +6,7 @@ mod producer;
 mod reading;
 mod servers;
 
-pub(super) use servers::channel;
+pub(crate) use servers::channel;
 
 use std::{
     net::SocketAddr,
@@ -44,6 +44,8 @@ pub(crate) struct Settings {
     pub(crate) probes: usize,
     /// Between two sends or polls of a client.
     pub(crate) pause: Duration,
+    /// Number of different keys. 0: records have none.
+    pub(crate) keys: u32,
     /// Bytes that are added to each value.
     pub(crate) padding_bytes: usize,
     /// How long one attempt of a call may take.
@@ -65,6 +67,7 @@ impl Settings {
             batch_records_max: 5,
             probes: 0,
             pause: Duration::ZERO,
+            keys: 0,
             padding_bytes: 50,
             attempt: Duration::from_secs(2),
             give_up: Duration::from_secs(20),
@@ -147,6 +150,12 @@ impl Workload {
     /// How many records have been acknowledged so far.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.shared.recorder.acknowledged()
+    }
+
+    /// The offset after the highest that was acknowledged, of each partition.
+    pub(crate) fn ends(&self) -> Vec<i64> {
+        let ends = self.shared.ends.iter();
+        ends.map(|end| end.load(Ordering::Relaxed)).collect()
     }
 
     /// Now, as the recording counts: in microseconds since its beginning.

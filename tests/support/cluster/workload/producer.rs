@@ -9,7 +9,7 @@ use std::{
 
 use kelda_proto::{
     payload,
-    v1::{ProduceRequest, ProducerSession},
+    v1::{LogRecord, ProduceRequest, ProducerSession},
 };
 
 use super::{
@@ -104,9 +104,11 @@ pub(super) async fn run(shared: Arc<Shared>, mut servers: Servers, role: Role) {
 
 fn request(shared: &Shared, partition: i32, values: &[Value]) -> ProduceRequest {
     let padding = "-".repeat(shared.settings.padding_bytes);
-    let records = values
-        .iter()
-        .map(|value| record(&format!("{value} {padding}")));
+    let key = |value: &Value| value.number.checked_rem(shared.settings.keys);
+    let records = values.iter().map(|value| LogRecord {
+        key: key(value).map(|key| key.to_string().into()),
+        ..record(&format!("{value} {padding}"))
+    });
     ProduceRequest {
         topic: shared.settings.topic.clone(),
         partition: Some(partition),

@@ -46,6 +46,7 @@ fn pending() -> (Pending, Answer) {
         max_timestamp_ms: None,
         timestamp_missing: true,
         largest_record_bytes: packed.records.len(),
+        queue_times: batch::QueueTimes::default(),
     };
     let pending = Pending {
         trace: Default::default(),

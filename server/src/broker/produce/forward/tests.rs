@@ -28,6 +28,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, Answer) {
                 max_timestamp_ms: None,
                 timestamp_missing: true,
                 largest_record_bytes: 0,
+                queue_times: Default::default(),
             },
         },
         session,

@@ -58,6 +58,15 @@ pub(in crate::broker) struct Closed {
 }
 
 impl Opener {
+    /// Its partitions run on the current runtime.
+    pub(in crate::broker) fn new(groups: Groups) -> Self {
+        Self {
+            groups,
+            runtime: Handle::current(),
+            stored: Arc::default(),
+        }
+    }
+
     pub(in crate::broker) async fn open(&self, closed: Closed) -> (Closed, Slot) {
         let Closed {
             topic,

@@ -1,0 +1,149 @@
+//! The calls of operators, and of readers that assign partitions themselves.
+
+use futures::future::try_join_all;
+use kelda_proto::{
+    internal::v1::{CoordinateRequest, coordinate_request::Call},
+    v1::{
+        CancelScheduledRequest, CommitOffsetsRequest, ConsumerGroup, DescribeGroupResponse,
+        FetchOffsetsRequest, FetchOffsetsResponse, ListGroupsRequest, ListGroupsResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
+    },
+};
+use tokio::time::Instant;
+
+use super::{GroupCaller, topic::PARTITIONS};
+use crate::broker::{Broker, Error};
+
+impl Broker {
+    /// A page of consumer groups from all coordinators. Its tokens are plain names.
+    pub async fn list_groups(&self, list: &ListGroupsRequest) -> Result<ListGroupsResponse, Error> {
+        self.check_ready()?;
+        if !self.has_groups_topic(false).await? {
+            return Ok(ListGroupsResponse::default());
+        }
+        let asking = (0..PARTITIONS.cast_signed()).map(|partition| async move {
+            let request = CoordinateRequest {
+                partition,
+                call: Some(Call::List(list.clone())),
+                ..Default::default()
+            };
+            answer!(List, self.ask_leader(&request).await?)
+        });
+        Ok(merge(try_join_all(asking).await?, list.page_size as usize))
+    }
+}
+
+/// The page ends where the first of the coordinators' pages does: after that, names may be missing.
+fn merge(pages: Vec<ListGroupsResponse>, size: usize) -> ListGroupsResponse {
+    let tokens = pages.iter().map(|page| &page.next_page_token);
+    let last = tokens.filter(|token| !token.is_empty()).min().cloned();
+    let mut groups: Vec<ConsumerGroup> = pages.into_iter().flat_map(|page| page.groups).collect();
+    groups.retain(|group| last.as_ref().is_none_or(|last| group.name <= *last));
+    groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+    let has_more = last.is_some() || groups.len() > size;
+    groups.truncate(size);
+    let next = groups
+        .last()
+        .filter(|_| has_more)
+        .map(|group| group.name.clone());
+    ListGroupsResponse {
+        groups,
+        next_page_token: next.unwrap_or_default(),
+    }
+}
+
+impl GroupCaller {
+    /// Members, assignment and lag.
+    pub async fn describe(&self) -> Result<DescribeGroupResponse, Error> {
+        answer!(
+            Describe,
+            self.call(Call::Describe(Default::default())).await?
+        )
+    }
+
+    /// Changes topics or configuration, pauses or resumes.
+    pub async fn update(&self, change: UpdateGroupRequest) -> Result<UpdateGroupResponse, Error> {
+        answer!(Update, self.call(Call::Update(change)).await?)
+    }
+
+    /// Deletes the consumer group.
+    pub async fn delete(&self) -> Result<(), Error> {
+        self.call(Call::Delete(Default::default())).await.map(drop)
+    }
+
+    /// Stores all offsets, or none.
+    pub async fn commit_offsets(&self, commit: CommitOffsetsRequest) -> Result<(), Error> {
+        let started = Instant::now();
+        let all = (0..commit.offsets.len()).collect();
+        match self
+            .broker
+            .check_offsets(&commit.offsets, all, Instant::now())
+            .await
+            .into_iter()
+            .next()
+        {
+            Some((_, error)) => Err(error),
+            None => {
+                self.call(Call::Commit(commit)).await?;
+                self.broker
+                    .shared
+                    .metrics
+                    .groups()
+                    .committed(started.elapsed());
+                Ok(())
+            }
+        }
+    }
+
+    /// The stored offsets.
+    pub async fn fetch_offsets(
+        &self,
+        fetch: FetchOffsetsRequest,
+    ) -> Result<FetchOffsetsResponse, Error> {
+        answer!(Fetch, self.call(Call::Fetch(fetch)).await?)
+    }
+
+    /// Moves the consumer group.
+    pub async fn reset_offsets(
+        &self,
+        reset: ResetOffsetsRequest,
+    ) -> Result<ResetOffsetsResponse, Error> {
+        answer!(Reset, self.call(Call::Reset(reset)).await?)
+    }
+
+    /// Keeps a scheduled record from being delivered.
+    pub async fn cancel_scheduled(&self, cancel: CancelScheduledRequest) -> Result<(), Error> {
+        self.call(Call::Cancel(cancel)).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is a name.
+    fn page((names, next): (&str, &str)) -> ListGroupsResponse {
+        let group = |name: char| ConsumerGroup {
+            name: name.into(),
+            ..Default::default()
+        };
+        ListGroupsResponse {
+            groups: names.chars().map(group).collect(),
+            next_page_token: next.to_owned(),
+        }
+    }
+
+    #[test]
+    fn a_merged_page_is_sorted_and_passes_no_name_that_is_still_to_come() {
+        for (pages, merged) in [
+            ([("", ""), ("", "")], ("", "")),
+            ([("b", ""), ("ac", "")], ("abc", "")),
+            ([("bd", ""), ("ac", "")], ("abc", "c")),
+            ([("b", "b"), ("ad", "")], ("ab", "b")),
+            ([("ae", "e"), ("b", "b")], ("ab", "b")),
+            ([("ace", "e"), ("bdf", "f")], ("abc", "c")),
+        ] {
+            assert_eq!(merge(pages.map(page).into(), 3), page(merged));
+        }
+    }
+}

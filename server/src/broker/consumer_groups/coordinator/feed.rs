@@ -1,0 +1,270 @@
+//! What a queue needs from the logs: their ends, the keys and times of their records, and its dead letters written.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    time::Duration,
+};
+
+use crc_fast::{CrcAlgorithm, checksum};
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{AbortHandle, Abortable, BoxFuture, abortable},
+    stream::FuturesUnordered,
+};
+use kelda_proto::batch::queue_fields;
+use tokio::{task::yield_now, time::sleep};
+
+use super::running::{Running, State};
+use crate::{
+    broker::{Error, More, PageRecord, PartitionReader},
+    machine::group::{ConsumerGroup, Dead, Found, PartitionId, TAKE_BYTES_MAX},
+};
+
+/// Partitions that are read at a time, beside those that failed the last time.
+const READS_AT_ONCE: usize = 8;
+/// Records that one read adds to the queue: about a millisecond of work.
+const READ_RECORDS_MAX: usize = 1024;
+/// Dead letters that are written together.
+const DEAD_AT_ONCE: usize = 500;
+/// Pause after a failure.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// See the module.
+pub(super) struct Feed<'a> {
+    running: &'a Running,
+    /// The revision of the partitions that are watched.
+    revision: Option<u64>,
+    watched: BTreeMap<PartitionId, AbortHandle>,
+    watches: FuturesUnordered<Abortable<BoxFuture<'a, Watch>>>,
+    /// The partitions in `reads` and `retries`.
+    reading: BTreeSet<PartitionId>,
+    reads: FuturesUnordered<Read<'a>>,
+    retries: FuturesUnordered<Read<'a>>,
+    last_read: PartitionId,
+    /// At most one.
+    dead_letters: FuturesUnordered<BoxFuture<'a, ()>>,
+    last_dead: PartitionId,
+}
+
+/// Ends with whether it has succeeded.
+type Read<'a> = BoxFuture<'a, (PartitionId, bool)>;
+
+/// Waits for the end of a log to move.
+struct Watch {
+    id: PartitionId,
+    topic: String,
+    /// With what it has seen.
+    reader: Option<(PartitionReader, More)>,
+}
+
+impl<'a> Feed<'a> {
+    pub(super) fn new(running: &'a Running) -> Self {
+        Self {
+            running,
+            revision: None,
+            watched: BTreeMap::new(),
+            watches: FuturesUnordered::new(),
+            reading: BTreeSet::new(),
+            reads: FuturesUnordered::new(),
+            retries: FuturesUnordered::new(),
+            last_read: PartitionId::default(),
+            dead_letters: FuturesUnordered::new(),
+            last_dead: PartitionId::default(),
+        }
+    }
+
+    /// Starts what the consumer group needs now.
+    pub(super) fn start(&mut self, state: &State) {
+        let group = &state.group;
+        let revision =
+            (group.is_queue() && state.is_consumed).then(|| group.revisions().partitions);
+        if std::mem::replace(&mut self.revision, revision) != revision {
+            // All anew: a partition may have gone and come back, without what was known of its log.
+            std::mem::take(&mut self.watched)
+                .values()
+                .for_each(AbortHandle::abort);
+            for (id, topic) in group.partitions().filter(|_| revision.is_some()) {
+                self.watch(Watch {
+                    id,
+                    topic: topic.to_owned(),
+                    reader: None,
+                });
+            }
+        }
+        let mut unread = group.to_read(self.last_read);
+        while self.reads.len() < READS_AT_ONCE
+            && let Some((id, topic, from)) = unread.next()
+        {
+            if self.reading.insert(id) {
+                self.reads
+                    .push(read(self.running, id, topic.to_owned(), from).boxed());
+                self.last_read = id;
+            }
+        }
+        if self.dead_letters.is_empty() {
+            self.start_dead_letters(group);
+        }
+    }
+
+    fn watch(&mut self, watch: Watch) {
+        let id = watch.id;
+        let (watching, handle) = abortable(watch.wait(self.running).boxed());
+        self.watched.insert(id, handle);
+        self.watches.push(watching);
+    }
+
+    fn start_dead_letters(&mut self, group: &ConsumerGroup) {
+        let mut dead = group.dead(self.last_dead).peekable();
+        let Some(id) = dead.peek().map(|it| it.partition) else {
+            return;
+        };
+        let mut bytes = 0;
+        let dead = dead.take(DEAD_AT_ONCE).take_while(|it| {
+            let fits = bytes < TAKE_BYTES_MAX && it.partition == id;
+            bytes += i64::from(it.size_bytes);
+            fits
+        });
+        self.dead_letters
+            .push(write_dead_letters(self.running, id, dead.collect()).boxed());
+        self.last_dead = id;
+    }
+
+    /// Waits until something is done. Safe to cancel.
+    pub(super) async fn next(&mut self) {
+        // The futures stay in their sets.
+        let (id, has_succeeded) = tokio::select! {
+            Some(watch) = self.watches.next() => return watch.into_iter().for_each(|it| self.watch(it)),
+            Some(()) = self.dead_letters.next() => return,
+            Some(read) = self.reads.next() => read,
+            Some(read) = self.retries.next() => read,
+            else => pending().await,
+        };
+        if has_succeeded {
+            self.reading.remove(&id);
+        } else {
+            self.retries.push(read_again(self.running, id).boxed());
+        }
+    }
+}
+
+/// The driver polls all that is here, so it need not be woken.
+fn tell<T>(running: &Running, news: impl FnOnce(&mut ConsumerGroup) -> T) -> T {
+    running.with_state(|state, _| news(&mut state.group))
+}
+
+impl Watch {
+    async fn wait(mut self, running: &Running) -> Self {
+        while let Err(error) = self.try_wait(running).await {
+            tell(running, |group| {
+                group.set_unreachable(self.id, Some(error.to_string()));
+            });
+            sleep(RETRY).await;
+        }
+        self
+    }
+
+    async fn try_wait(&mut self, running: &Running) -> Result<(), Error> {
+        let reader = match self.reader.take() {
+            Some((reader, more)) => {
+                reader.wait(more).await?;
+                reader
+            }
+            None => {
+                let reader = Box::pin(running.broker.reader_of(&self.topic, self.id)).await?;
+                tell(running, |group| group.set_unreachable(self.id, None));
+                reader
+            }
+        };
+        let bounds = reader.bounds();
+        tell(running, |group| {
+            group.observe(self.id, bounds.log_start.into()..bounds.end.into());
+        });
+        self.reader = Some((
+            reader,
+            More {
+                behind: bounds.end,
+                end_bytes: 0,
+            },
+        ));
+        Ok(())
+    }
+}
+
+async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
+    let page = running.broker.page(&topic, id, from).await;
+    let found = page.map(|page| {
+        page.records_from(from)
+            .take(READ_RECORDS_MAX)
+            .map(found)
+            .collect::<Vec<_>>()
+    });
+    let has_succeeded = tell(running, |group| {
+        let failure = match found {
+            Ok(found) => {
+                group.admit(id, from, &found);
+                None
+            }
+            Err(error) => unless_deleted(group, id, &error),
+        };
+        group.set_failure(id, failure.clone());
+        failure.is_none()
+    });
+    // Pages from the cache never wait, and Raft runs on the same threads.
+    yield_now().await;
+    (id, has_succeeded)
+}
+
+async fn read_again(running: &Running, id: PartitionId) -> (PartitionId, bool) {
+    sleep(RETRY).await;
+    let wanted = tell(running, |group| {
+        let wanted = group.to_read(PartitionId::default()).find(|it| it.0 == id);
+        wanted.map(|(_, topic, from)| (topic.to_owned(), from))
+    });
+    let Some((topic, from)) = wanted else {
+        tell(running, |group| group.set_failure(id, None));
+        return (id, true);
+    };
+    read(running, id, topic, from).await
+}
+
+fn found(record: PageRecord<'_>) -> Found {
+    let fields = queue_fields(record.encoded);
+    Found {
+        key: fields.key.map(|key| checksum(CrcAlgorithm::Crc64Nvme, key)),
+        size_bytes: record.encoded.len() as u32,
+        append_time_ms: record.append_time_ms,
+        deliver_at_ms: fields.deliver_at_ms,
+        ttl_ms: fields.ttl_ms,
+    }
+}
+
+/// Skips records that are deleted. Any other error is a failure.
+fn unless_deleted(group: &mut ConsumerGroup, id: PartitionId, error: &Error) -> Option<String> {
+    let Some(deleted) = error.deleted() else {
+        return Some(error.to_string());
+    };
+    group.observe(id, deleted.end..deleted.end);
+    None
+}
+
+async fn write_dead_letters(running: &Running, id: PartitionId, dead: Vec<Dead>) {
+    // Otherwise the next coordinator could deliver a record that has a dead letter.
+    running.commit().await;
+    match running
+        .broker
+        .write_dead_letters(&running.name, &dead)
+        .await
+    {
+        Ok(()) => {
+            tell(running, |group| group.dead_letters_written(Ok(&dead)));
+            running.commit().await;
+        }
+        Err(error) => {
+            if let Some(failure) = tell(running, |group| unless_deleted(group, id, &error)) {
+                tell(running, |group| group.dead_letters_written(Err(failure)));
+                sleep(RETRY).await;
+            }
+        }
+    }
+}

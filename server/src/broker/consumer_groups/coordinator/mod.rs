@@ -1,0 +1,244 @@
+//! The coordinator of the consumer groups of one partition of `__groups`.
+//!
+//! While its node leads the partition it holds an [`Office`]. A consumer group is loaded from the table when it is first called, so
+//! taking over costs one commit however many there are. From then on it is `running.rs`, ahead of the table, and `driver.rs`
+//! commits its changes. After any doubt about a commit the office ends, and with it all that was not committed.
+
+mod calls;
+mod driver;
+mod feed;
+mod polls;
+mod running;
+pub(in crate::broker) mod survey;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use kelda_proto::{
+    internal::v1::{
+        CoordinateRequest, TableWrite, coordinate_request::Call, coordinate_response::Answer,
+    },
+    v1::{ConsumerGroup, ListGroupsRequest, ListGroupsResponse},
+};
+use prost::Message as _;
+use running::Running;
+use tokio::{
+    runtime::Handle,
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::creates;
+use crate::{
+    broker::{Broker, Error, log::Stopped, route::LOOK_AGAIN},
+    consensus::TableGroup,
+    machine::group::{Refusal, summary},
+    types::{NodeId, lock::Locked as _},
+};
+
+/// How long a call waits for a new leader to take office.
+const OFFICE_TIMEOUT: Duration = Duration::from_secs(1);
+/// One coordinator's part of a list ends after so many bytes.
+const LIST_BYTES: usize = 32 << 10;
+
+/// The caller looks for the coordinator again.
+const ASK_AGAIN: Error = Error::NotLeader {
+    leader: None,
+    address: None,
+};
+
+/// See the module.
+pub(in crate::broker) struct Coordinator {
+    office: watch::Receiver<Option<Arc<Office>>>,
+}
+
+/// A time in which this node alone writes to the table.
+struct Office {
+    table: TableGroup,
+    term: u64,
+    running: Mutex<HashMap<String, Arc<Running>>>,
+    drivers: TaskTracker,
+    ended: CancellationToken,
+}
+
+impl Coordinator {
+    /// Starts its task, which ends when the partition is stopped.
+    pub(in crate::broker) fn start(
+        table: TableGroup,
+        node: NodeId,
+        runtime: &Handle,
+        mut stopped: watch::Receiver<Stopped>,
+    ) -> Self {
+        let (offices, office) = watch::channel(None);
+        runtime.spawn(async move {
+            // An office ends when it is dropped, and a purge is made again.
+            tokio::select! {
+                () = hold_offices(&table, node, &offices) => {}
+                () = purge(&table) => {}
+                _ = stopped.wait_for(|it| *it != Stopped::No) => {}
+            }
+        });
+        Self { office }
+    }
+
+    /// Answers a call. The caller has confirmed that this node leads.
+    pub(super) async fn answer(
+        &self,
+        broker: &Broker,
+        request: &CoordinateRequest,
+    ) -> Result<Option<Answer>, Error> {
+        let office = self.office().await.ok_or(ASK_AGAIN)?;
+        let call = request
+            .call
+            .as_ref()
+            .ok_or_else(|| Error::invalid("call", "must be given"))?;
+        if let Call::List(list) = call {
+            return Ok(Some(Answer::List(office.list(broker, list))));
+        }
+        let running = office.run(broker, &request.group, creates(call))?;
+        // A call may be dropped anywhere: each change is whole, and the driver commits it.
+        tokio::select! {
+            answer = running.answer(request, call) => answer,
+            error = running.ended() => Err(error),
+        }
+    }
+
+    async fn office(&self) -> Option<Arc<Office>> {
+        let mut offices = self.office.clone();
+        let held = offices.wait_for(|office| office.as_ref().is_some_and(|it| it.is_held()));
+        timeout(OFFICE_TIMEOUT, held).await.ok()?.ok()?.clone()
+    }
+}
+
+async fn hold_offices(
+    table: &TableGroup,
+    node: NodeId,
+    offices: &watch::Sender<Option<Arc<Office>>>,
+) {
+    let group = table.group();
+    loop {
+        let leader = group.leader();
+        if leader != Some(node) {
+            group.leader_changed(leader).await;
+            continue;
+        }
+        if !group.may_lead() {
+            sleep(LOOK_AGAIN).await;
+            continue;
+        }
+        let office = Arc::new(Office {
+            table: table.clone(),
+            term: group.term(),
+            running: Mutex::default(),
+            drivers: TaskTracker::new(),
+            ended: CancellationToken::new(),
+        });
+        let ending = office.ended.clone().drop_guard();
+        // All only wait.
+        tokio::select! {
+            () = office.hold(offices) => {}
+            () = group.leader_changed(leader) => {}
+            () = group.lose_leader() => {}
+        }
+        drop(ending);
+        offices.send_replace(None);
+        // The next office may be in the same term: no write of this one must come after its first.
+        office.drivers.close();
+        office.drivers.wait().await;
+    }
+}
+
+async fn purge(table: &TableGroup) {
+    loop {
+        if let Err(error) = table.purge_when_due().await {
+            tracing::warn!(raft_group = %table.group().id(), %error, "cannot delete the old log of consumer groups yet");
+        }
+    }
+}
+
+impl Office {
+    async fn hold(self: &Arc<Self>, offices: &watch::Sender<Option<Arc<Self>>>) {
+        // After an empty write, the table has every write of earlier offices that will ever be committed.
+        if self
+            .table
+            .write(self.term, &TableWrite::default())
+            .await
+            .is_err()
+        {
+            return sleep(LOOK_AGAIN).await;
+        }
+        offices.send_replace(Some(Arc::clone(self)));
+        self.ended.cancelled().await;
+    }
+
+    fn is_held(&self) -> bool {
+        // This node may have lost the lead and won it again before anybody looked.
+        if self.table.group().term() != self.term {
+            self.ended.cancel();
+        }
+        !self.ended.is_cancelled()
+    }
+
+    /// The consumer group of a name; it begins to load if it does not run.
+    fn run(
+        self: &Arc<Self>,
+        broker: &Broker,
+        name: &str,
+        creates: bool,
+    ) -> Result<Arc<Running>, Error> {
+        let mut all = self.running.locked();
+        if let Some(running) = all.get(name) {
+            return Ok(Arc::clone(running));
+        }
+        let is_new = self.table.table().rows(name).is_none();
+        if is_new && !creates {
+            return Err(Error::Group {
+                group: name.to_owned(),
+                refusal: Refusal::Unknown,
+            });
+        }
+        // It outlives the client that has called first.
+        let running = Running::new(
+            broker.for_client(Arc::default()),
+            self.table.clone(),
+            name,
+            is_new,
+        )?;
+        all.insert(name.to_owned(), Arc::clone(&running));
+        drop(all);
+        self.drivers.spawn_on(
+            driver::drive(Arc::clone(self), Arc::clone(&running)),
+            &broker.shared.runtime,
+        );
+        Ok(running)
+    }
+
+    fn list(self: &Arc<Self>, broker: &Broker, list: &ListGroupsRequest) -> ListGroupsResponse {
+        let (mut page, mut bytes) = (ListGroupsResponse::default(), 0);
+        for (name, rows) in self.table.table().groups(&list.prefix, &list.page_token) {
+            if bytes >= LIST_BYTES || page.groups.len() >= list.page_size as usize {
+                page.next_page_token = page
+                    .groups
+                    .last()
+                    .map(|it| it.name.clone())
+                    .unwrap_or_default();
+                break;
+            }
+            let group = ConsumerGroup {
+                name: name.clone(),
+                ..summary(rows)
+            };
+            bytes += group.encoded_len();
+            page.groups.push(group);
+        }
+        // Members that died with the last coordinator expire only while their consumer group runs.
+        for group in page.groups.iter().filter(|group| group.member_count > 0) {
+            let _ = self.run(broker, &group.name, false);
+        }
+        page
+    }
+}

@@ -1,0 +1,192 @@
+//! A consumer group that runs on this node: its machine, and what its callers wait for.
+
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+
+use super::ASK_AGAIN;
+use crate::{
+    broker::{Broker, Error},
+    consensus::TableGroup,
+    machine::{
+        catalog::Catalog,
+        group::{ConsumerGroup, Now, Refusal, Room},
+    },
+    types::lock::Locked as _,
+};
+
+/// From so many partitions on, a node runs no further consumer group. Each takes memory, in a queue some kilobytes.
+const PARTITIONS_MAX: usize = 400_000;
+/// What a consumer group itself counts for.
+const PARTITIONS_EXTRA: usize = 8;
+
+/// See the module.
+pub(super) struct Running {
+    pub(super) name: String,
+    pub(super) broker: Broker,
+    table: TableGroup,
+    started: Instant,
+    state: Mutex<State>,
+    /// Writes that are committed, of which loading is the first.
+    pub(super) committed: watch::Sender<u64>,
+    pub(super) end: watch::Sender<Option<Error>>,
+    /// Wakes the driver.
+    pub(super) work: Notify,
+    /// Wakes the caller that has waited longest for records.
+    pub(super) offer: Notify,
+    /// Those of `Revisions`.
+    pub(super) members: watch::Sender<u64>,
+    pub(super) progress: watch::Sender<u64>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) group: ConsumerGroup,
+    /// The version of the catalog that it has followed.
+    pub(super) followed: u64,
+    /// Writes that have begun.
+    pub(super) writes: u64,
+    /// The last write that a caller waits for.
+    pub(super) awaited: u64,
+    /// Callers that wait for records.
+    pub(super) takers: usize,
+    /// Whether anybody has asked for records or joined: a queue that is only looked at reads nothing.
+    pub(super) is_consumed: bool,
+    /// Its part of the node's count of partitions.
+    counted: usize,
+}
+
+impl Running {
+    pub(super) fn new(
+        broker: Broker,
+        table: TableGroup,
+        name: &str,
+        is_new: bool,
+    ) -> Result<Arc<Self>, Error> {
+        // The rest is for those that it takes over from other nodes.
+        let limit = if is_new {
+            PARTITIONS_MAX / 2
+        } else {
+            PARTITIONS_MAX
+        };
+        if broker.shared.consumer_groups.partitions.load(Relaxed) >= limit {
+            return Err(Error::Overloaded {
+                limit: "partitions of active consumer groups",
+            });
+        }
+        Ok(Arc::new(Self {
+            name: name.to_owned(),
+            broker,
+            table,
+            started: Instant::now(),
+            state: Mutex::default(),
+            committed: watch::Sender::default(),
+            end: watch::Sender::default(),
+            work: Notify::new(),
+            offer: Notify::new(),
+            members: watch::Sender::default(),
+            progress: watch::Sender::default(),
+        }))
+    }
+
+    pub(super) fn now(&self) -> Now {
+        Now {
+            steady_ms: self.started.elapsed().as_millis() as i64,
+            wall_ms: self.broker.wall_ms(),
+        }
+    }
+
+    /// Uses the state as of now, and wakes the callers that this concerns. The driver is not woken.
+    pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
+        let room = Room::beside(self.table.table().bytes());
+        let mut state = self.state.locked();
+        let catalog = self.broker.catalog();
+        state.group.advance(self.now(), room);
+        if std::mem::replace(&mut state.followed, catalog.version()) != catalog.version() {
+            state.group.follow(&catalog);
+        }
+        let done = work(&mut state, &catalog);
+        let revisions = state.group.revisions();
+        for (told, now) in [
+            (&self.members, revisions.members),
+            (&self.progress, revisions.progress),
+        ] {
+            told.send_if_modified(|old| std::mem::replace(old, now) != now);
+        }
+        if state.takers > 0 && state.group.has_offer() {
+            self.offer.notify_one();
+        }
+        let count = state.group.partitions().len() + PARTITIONS_EXTRA;
+        self.partitions().fetch_add(count, Relaxed);
+        self.partitions()
+            .fetch_sub(std::mem::replace(&mut state.counted, count), Relaxed);
+        done
+    }
+
+    /// As [`Running::with_state`], and wakes the driver. No client may hear the result before [`Running::commit`].
+    pub(super) fn change<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
+        let done = self.with_state(work);
+        self.work.notify_one();
+        done
+    }
+
+    /// Waits until all changes up to now are committed. If it has ended, that is never.
+    pub(super) async fn commit(&self) {
+        let write = {
+            let mut state = self.state.locked();
+            state.awaited = state.writes + u64::from(state.group.has_changes());
+            state.awaited
+        };
+        self.work.notify_one();
+        self.wait_for_write(write).await;
+    }
+
+    pub(super) async fn wait_for_write(&self, write: u64) {
+        // It cannot fail, as `self` has the sender.
+        let _ = self.committed.subscribe().wait_for(|it| *it >= write).await;
+    }
+
+    /// Calls the machine, and returns its answer after the commit. A refusal waits, too: it may rest on a change.
+    pub(super) async fn call<T>(
+        &self,
+        work: impl FnOnce(&mut ConsumerGroup, &Catalog) -> Result<T, Refusal>,
+    ) -> Result<T, Error> {
+        let answer = self.with_state(|state, catalog| work(&mut state.group, catalog));
+        self.commit().await;
+        answer.map_err(|refusal| self.refused(refusal))
+    }
+
+    /// Waits until its driver has ended, and says why.
+    pub(super) async fn ended(&self) -> Error {
+        let mut end = self.end.subscribe();
+        let ended = end.wait_for(Option::is_some).await;
+        ended
+            .ok()
+            .and_then(|error| error.clone())
+            .unwrap_or(ASK_AGAIN)
+    }
+
+    pub(super) fn refused(&self, refusal: Refusal) -> Error {
+        Error::Group {
+            group: self.name.clone(),
+            refusal,
+        }
+    }
+
+    fn partitions(&self) -> &AtomicUsize {
+        &self.broker.shared.consumer_groups.partitions
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.partitions()
+            .fetch_sub(self.state.locked().counted, Relaxed);
+    }
+}

@@ -1,0 +1,146 @@
+//! Measures the consumer groups that this node coordinates, for its metrics. It does so only after a scrape.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream};
+use kelda_proto::{GROUPS_TOPIC, v1::GroupPosition};
+use tokio::time::{Instant, sleep};
+
+use super::{Coordinator, Office, Running, calls::LAG_PATIENCE, driver::load};
+use crate::{
+    broker::{Broker, consumer_groups::lag::Source},
+    machine::{
+        group::{ConsumerGroup, Now, PartitionId, Room},
+        table,
+    },
+    telemetry::{GroupState, Lag},
+    types::{PartitionNumber, lock::Locked as _},
+};
+
+/// Shortest pause between two surveys. After a long one, the pause is as long as that.
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+/// Consumer groups whose partitions are asked at a time.
+const GROUPS_AT_ONCE: usize = 8;
+
+/// What a consumer group knows itself.
+type Seen = (GroupState, Vec<(PartitionId, GroupPosition)>);
+
+/// See the module.
+pub(in crate::broker) async fn run(broker: Broker) {
+    let metrics = &broker.shared.metrics;
+    metrics.instruments().observe_gauge(
+        "kelda.coordinator.limit_bytes",
+        "Largest size of the consumer groups in a partition of __groups, in bytes.",
+        || Some(table::BYTES_MAX as i64),
+    );
+    loop {
+        metrics.groups().scraped().await;
+        let started = Instant::now();
+        Box::pin(survey(&broker)).await;
+        sleep(started.elapsed().max(PAUSE_MIN)).await;
+    }
+}
+
+async fn survey(broker: &Broker) {
+    let (metrics, offices) = (broker.shared.metrics.groups(), offices(broker));
+    metrics.set_table_bytes(
+        offices
+            .iter()
+            .map(|(number, it)| (*number, it.table.table().bytes()))
+            .collect(),
+    );
+    let office_of = |name: &str| {
+        offices
+            .iter()
+            .map(|it| &it.1)
+            .find(|it| it.table.table().rows(name).is_some())
+            .cloned()
+    };
+    for name in metrics.named() {
+        if office_of(&name).is_none() {
+            metrics.forget(&name);
+        }
+    }
+    for (_, office) in &offices {
+        metrics.name(office.table.table().groups("", "").map(|it| it.0));
+    }
+    let named: Vec<_> = metrics
+        .named()
+        .into_iter()
+        .filter_map(|name| Some((office_of(&name)?, name)))
+        .collect();
+    let measuring =
+        stream::iter(named).for_each_concurrent(GROUPS_AT_ONCE, |(office, name)| async move {
+            metrics.set_state(&name, measure(broker, &office, &name).await);
+        });
+    measuring.await;
+}
+
+/// Those that this node holds.
+fn offices(broker: &Broker) -> Vec<(PartitionNumber, Arc<Office>)> {
+    let directory = broker.directory();
+    let slots = directory
+        .topic(GROUPS_TOPIC)
+        .map(|it| it.slots())
+        .unwrap_or_default();
+    let held = slots.iter().flatten().filter_map(|partition| {
+        let office = partition
+            .machine::<Coordinator>()?
+            .office
+            .borrow()
+            .clone()?;
+        office.is_held().then_some((partition.number, office))
+    });
+    held.collect()
+}
+
+async fn measure(broker: &Broker, office: &Arc<Office>, name: &str) -> Option<GroupState> {
+    let (state, mut positions) = look(broker, office, name).await?;
+    let asked = positions
+        .iter_mut()
+        .map(|(id, position)| (*id, position))
+        .collect();
+    broker
+        .measure_lag_from(Source::QuietReplica, asked, LAG_PATIENCE)
+        .await;
+    let lag = positions
+        .iter()
+        .try_fold(Lag::default(), |lag, (_, position)| {
+            Some(Lag {
+                records: lag.records.saturating_add(position.lag_records),
+                oldest_ms: lag.oldest_ms.max(position.lag_ms?),
+            })
+        });
+    Some(GroupState { lag, ..state })
+}
+
+async fn look(broker: &Broker, office: &Arc<Office>, name: &str) -> Option<Seen> {
+    let is_loaded = |running: &Arc<Running>| *running.committed.borrow() > 0;
+    let running = office.running.locked().get(name).cloned();
+    if let Some(running) = running.filter(is_loaded) {
+        return running.with_state(|state, _| see(&state.group));
+    }
+    // A copy that is thrown away: an idle consumer group keeps no memory and writes nothing.
+    let now = Now {
+        steady_ms: 0,
+        wall_ms: broker.wall_ms(),
+    };
+    let mut group = load(office, name, now).await.ok()?;
+    group.advance(now, Room::default());
+    group.follow(&broker.catalog());
+    // Members that died with the last coordinator expire only while their consumer group runs.
+    if group.summary().member_count > 0 {
+        let _ = office.run(broker, name, false);
+    }
+    see(&group)
+}
+
+fn see(group: &ConsumerGroup) -> Option<Seen> {
+    let state = GroupState {
+        members: group.summary().member_count,
+        paused: group.paused(),
+        lag: None,
+    };
+    let positions = group.partitions().map(|(id, _)| (id, group.position(id)));
+    group.exists().then(|| (state, positions.collect()))
+}

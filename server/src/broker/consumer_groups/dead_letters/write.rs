@@ -1,0 +1,109 @@
+//! Writes dead letters, for the coordinator.
+
+use std::sync::Arc;
+
+use kelda_proto::v1::{LogRecord, TopicConfig};
+
+use super::{PARTITION, format, topic_name};
+use crate::{
+    broker::{Acks, Broker, Content, Error, Produce, topics::directory::TopicHandle},
+    machine::{catalog::Topic, group::Dead},
+    types::PartitionNumber,
+};
+
+impl Broker {
+    /// Returns when the dead letters of these ascending records of one partition are committed. After an error, some may be.
+    ///
+    /// # Errors
+    /// [`Error::OffsetOutOfRange`] if one of the records is deleted, and those of a produce.
+    pub(in crate::broker::consumer_groups) async fn write_dead_letters(
+        &self,
+        group: &str,
+        dead: &[Dead],
+    ) -> Result<(), Error> {
+        let Some(first) = dead.first() else {
+            return Ok(());
+        };
+        let handle = Box::pin(self.find_or_create(&topic_name(group))).await?;
+        let offsets: Vec<_> = dead.iter().map(|it| it.offset).collect();
+        let records = self
+            .pick(&first.topic, first.partition, &offsets, |it| it.decode())
+            .await?;
+        // All are checked first: otherwise each retry would write those before a refused one again.
+        for batch in batches(&handle, records, dead, self.wall_ms())? {
+            self.append(&handle.topic, Some(PARTITION), Content::Records(batch))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn find_or_create(&self, name: &str) -> Result<Arc<TopicHandle>, Error> {
+        match self.find_topic(name, None).await {
+            Err(Error::UnknownTopic { .. }) => {}
+            found => return found,
+        }
+        let for_ever = TopicConfig {
+            retention_ms: Some(-1),
+            ..TopicConfig::default()
+        };
+        match self
+            .create_topic(name, 1, self.default_replication_factor(), for_ever, false)
+            .await
+        {
+            Ok(_) | Err(Error::TopicExists { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        self.find_topic(name, None).await
+    }
+
+    /// Produces, and waits for the commit.
+    pub(super) async fn append(
+        &self,
+        topic: &Topic,
+        partition: Option<PartitionNumber>,
+        content: Content,
+    ) -> Result<(), Error> {
+        let call = Produce {
+            topic: topic.name.clone(),
+            topic_id: Some(topic.id),
+            partition,
+            content,
+            acks: Acks::Quorum,
+            session: None,
+            expected_offset: None,
+        };
+        Box::pin(self.begin_produce(call))
+            .await?
+            .wait()
+            .await
+            .map(drop)
+    }
+}
+
+fn batches(
+    handle: &TopicHandle,
+    records: Vec<LogRecord>,
+    dead: &[Dead],
+    now_ms: i64,
+) -> Result<Vec<Vec<LogRecord>>, Error> {
+    let (mut batches, mut room) = (Vec::<Vec<_>>::new(), 0);
+    for (record, dead) in records.into_iter().zip(dead) {
+        let letter = format::encode(record, dead, now_ms, &handle.config)
+            .ok_or_else(|| too_small(&handle.topic))?;
+        let bytes: usize = letter.iter().map(format::batch_bytes).sum();
+        match batches.last_mut() {
+            Some(batch) if bytes <= room => batch.extend(letter),
+            _ => {
+                batches.push(letter);
+                room = handle.config.batch_bytes_max;
+            }
+        }
+        room -= bytes;
+    }
+    Ok(batches)
+}
+
+fn too_small(topic: &Topic) -> Error {
+    let advice = "is too limited for a dead letter: raise its record_bytes_max and batch_bytes_max";
+    Error::invalid("topic", format!("{} {advice}", topic.name))
+}

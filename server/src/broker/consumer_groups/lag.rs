@@ -1,0 +1,186 @@
+//! What consumer groups need to know of the partitions that they read: lag, starts and racks.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kelda_proto::{
+    internal::v1::{ReadRequest, ReadResponse, read_request::Question},
+    v1::{GroupPosition, StartPosition},
+};
+use tokio::time::timeout;
+
+use crate::{
+    broker::{
+        Broker, Error,
+        partition::Partition,
+        read::remote::LEADERS_AT_ONCE,
+        route::{Ask as _, Place},
+    },
+    machine::group::PartitionId,
+    types::{NodeId, PartitionNumber},
+};
+
+/// Who says where a log ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    Leader,
+    /// The replica here while it is quiet, since a question to the leader would wake the partition. It may be a moment behind.
+    QuietReplica,
+}
+
+impl Broker {
+    /// The time that most nodes say, in milliseconds since the Unix epoch.
+    pub(super) fn wall_ms(&self) -> i64 {
+        self.shared.groups.peers().clocks().now_ms()
+    }
+
+    /// Asks the leaders where the logs end, and how long the records at these positions have waited. Those whose leader does
+    /// not answer in time are left without `lag_ms`.
+    pub async fn measure_lag(
+        &self,
+        positions: Vec<(PartitionId, &mut GroupPosition)>,
+        patience: Duration,
+    ) {
+        self.measure_lag_from(Source::Leader, positions, patience)
+            .await;
+    }
+
+    pub(super) async fn measure_lag_from(
+        &self,
+        source: Source,
+        positions: Vec<(PartitionId, &mut GroupPosition)>,
+        patience: Duration,
+    ) {
+        let mut questions = Vec::with_capacity(positions.len());
+        for (id, position) in positions {
+            // A queue knows better since when a scheduled record is due.
+            let known_ms = position.lag_ms.take().filter(|_| position.lag_records > 0);
+            questions.push((id, position, known_ms));
+        }
+        let asking = stream::iter(questions).for_each_concurrent(
+            LEADERS_AT_ONCE,
+            |(id, position, known_ms)| async move {
+                let question = Question::AppendTimeOffset(position.offset);
+                if let Ok(log) = self.ask_source(source, &position.topic, id, question).await {
+                    fit(position, &log);
+                    let waited_ms = log
+                        .append_time_ms
+                        .map_or(0, |it| self.wall_ms().saturating_sub(it).max(0));
+                    position.lag_ms = known_ms.or(Some(waited_ms));
+                }
+            },
+        );
+        let _ = timeout(patience, asking).await;
+    }
+
+    async fn ask_source(
+        &self,
+        source: Source,
+        topic: &str,
+        id: PartitionId,
+        question: Question,
+    ) -> Result<ReadResponse, Error> {
+        if source == Source::QuietReplica
+            && let Some(partition) = self.quiet_replica(topic, id)
+        {
+            let request = ReadRequest {
+                question: Some(question),
+                ..ReadRequest::default()
+            };
+            return request.here(self, &partition).await;
+        }
+        self.ask_log(topic, id, question).await
+    }
+
+    fn quiet_replica(&self, topic: &str, id: PartitionId) -> Option<Arc<Partition>> {
+        let directory = self.directory();
+        let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
+        let partition = handle.partition(id.number).ok()?;
+        (partition.group.is_quiet() && handle.is_replica(id.number, self.node()))
+            .then(|| Arc::clone(partition))
+    }
+
+    /// The offset that a start means in each of these partitions of named topics.
+    pub(super) async fn resolve_each(
+        &self,
+        partitions: Vec<(PartitionId, String)>,
+        start: StartPosition,
+    ) -> Result<Vec<(PartitionId, i64)>, Error> {
+        let asking = stream::iter(partitions).map(|(id, topic)| async move {
+            Ok((
+                id,
+                self.ask_log(&topic, id, Question::Start(start))
+                    .await?
+                    .offset,
+            ))
+        });
+        asking.buffered(LEADERS_AT_ONCE).try_collect().await
+    }
+
+    /// The rack of a partition's leader, as far as this node knows; empty if it has none.
+    pub(super) fn rack_of(&self, topic: &str, number: PartitionNumber) -> String {
+        let directory = self.directory();
+        let leader = directory.topic(topic).ok().and_then(|handle| {
+            match (handle.slot(number), self.place_elsewhere(handle, number)) {
+                (Ok(Ok(partition)), _) => partition.group.leader(),
+                (_, Place::There(node)) => Some(node),
+                _ => None,
+            }
+        });
+        leader
+            .map(|node| self.rack_of_node(node))
+            .unwrap_or_default()
+    }
+
+    pub(super) fn rack_of_node(&self, node: NodeId) -> String {
+        self.catalog()
+            .node(node)
+            .map(|it| it.rack.clone())
+            .unwrap_or_default()
+    }
+}
+
+/// New records add to the lag, deleted ones take from it.
+fn fit(position: &mut GroupPosition, log: &ReadResponse) {
+    let end_offset = position.end_offset.max(log.end_offset);
+    let lag = position.lag_records + (end_offset - position.end_offset);
+    position.offset = position.offset.max(log.log_start_offset);
+    position.lag_records = lag.min(end_offset - position.offset);
+    position.end_offset = end_offset;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lag_grows_with_the_log_and_shrinks_with_its_start() {
+        let position = |(offset, end_offset, lag_records)| GroupPosition {
+            offset,
+            end_offset,
+            lag_records,
+            ..Default::default()
+        };
+        for (known, log, fitted) in [
+            // The mode LOG knows only its offset.
+            ((4, 4, 0), 0..10, (4, 10, 6)),
+            ((0, 0, 0), 7..10, (7, 10, 3)),
+            // A queue has settled records after its offset.
+            ((4, 10, 2), 0..13, (4, 13, 5)),
+            ((4, 10, 2), 10..10, (10, 10, 0)),
+            // The answer is older than the position.
+            ((9, 10, 1), 0..8, (9, 10, 1)),
+        ] {
+            let mut known = position(known);
+            fit(
+                &mut known,
+                &ReadResponse {
+                    log_start_offset: log.start,
+                    end_offset: log.end,
+                    ..Default::default()
+                },
+            );
+            assert_eq!(known, position(fitted));
+        }
+    }
+}

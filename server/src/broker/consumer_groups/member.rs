@@ -1,0 +1,171 @@
+//! The calls of a member.
+
+use std::{future::ready, time::Duration};
+
+use futures::{StreamExt as _, stream};
+use kelda_proto::{
+    internal::v1::{
+        GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch, coordinate_request::Call,
+        read_request::Question,
+    },
+    v1::{
+        GroupOffset, GroupOutcome, SubscribeRequest, SubscribeWelcome, subscribe_request::Message,
+    },
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::{GroupCaller, is_unreached};
+use crate::{
+    broker::{
+        Broker, Error, Start,
+        read::remote::{LEADERS_AT_ONCE, position},
+    },
+    machine::group::{PartitionId, Refusal},
+};
+
+/// How long one call waits for news. It can be long: both nodes notice by their pulse when the other is lost.
+const WATCH_WAIT: Duration = Duration::from_secs(120);
+
+/// How long the leaders of partitions may take to check offsets: a little more than they are looked for.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// A commit, a settle or a revoke_done.
+#[derive(Debug)]
+pub struct Submitted {
+    /// The message.
+    pub message: Message,
+    /// Indexes of a commit's offsets that are not known to be within their logs.
+    pub unchecked: Vec<usize>,
+}
+
+/// What came of one, with its error beside it.
+pub type Outcome = (GroupOutcome, Option<Error>);
+
+impl GroupCaller {
+    /// Joins. From then on this speaks for the member, also if it is cancelled.
+    /// The gateway's own fields of the welcome are not set.
+    pub async fn join(&mut self, mut join: GroupJoin) -> Result<SubscribeWelcome, Error> {
+        let (broker, member) = (&self.broker, join.member.get_or_insert_default());
+        self.member.clone_from(&member.stream);
+        let description = member.description.get_or_insert_default();
+        description.node_id = broker.node().0;
+        description.client_address = broker.site.map(|it| it.to_string()).unwrap_or_default();
+        if description.rack.is_empty() {
+            description.rack = broker.rack_of_node(broker.node());
+        }
+        answer!(Join, self.call(Call::Join(join)).await?)
+    }
+
+    /// Waits for news; the member's session lasts meanwhile. Fails if the coordinator cannot be reached for some seconds.
+    pub async fn watch(&self, watch: GroupWatch) -> Result<GroupNews, Error> {
+        let answer = match self.call_waiting(Call::Watch(watch), WATCH_WAIT).await {
+            // A call that has waited for long has no time left to look for the next coordinator.
+            Err(error) if is_unreached(&error) => self.call(Call::Watch(watch)).await,
+            answer => answer,
+        };
+        answer!(Watch, answer?)
+    }
+
+    /// Ends the member's stream.
+    pub async fn leave(&self, leave: GroupLeave) -> Result<(), Error> {
+        self.call(Call::Leave(leave)).await.map(drop)
+    }
+
+    /// When a heartbeat is due next. Those of all streams are sent together, which costs an idle node least.
+    pub fn next_beat(&self, interval: Duration) -> Instant {
+        self.broker.shared.groups.beat().next(interval)
+    }
+
+    /// Carries messages out, in one commit. After an error, they may have taken effect or not.
+    pub async fn submit(&self, messages: Vec<Submitted>) -> Result<Vec<Outcome>, Error> {
+        let started = Instant::now();
+        let count = |is: fn(&Message) -> bool| messages.iter().filter(|it| is(&it.message)).count();
+        let commits = count(|it| matches!(it, Message::Commit(_)));
+        let settles = count(|it| matches!(it, Message::Settle(_)));
+        let (mut submit, mut causes) = (GroupSubmit::default(), Vec::new());
+        for Submitted {
+            mut message,
+            unchecked,
+        } in messages
+        {
+            causes.push(match &mut message {
+                Message::Commit(commit) => (
+                    Refusal::StaleEpoch,
+                    self.void_outside(&mut commit.offsets, unchecked, started)
+                        .await,
+                ),
+                _ => (Refusal::LeaseLost, None),
+            });
+            submit.requests.push(SubscribeRequest {
+                message: Some(message),
+            });
+        }
+        let outcomes = answer!(Submit, self.call(Call::Submit(submit)).await?)?.outcomes;
+        let (metrics, elapsed) = (self.broker.shared.metrics.groups(), started.elapsed());
+        (0..commits).for_each(|_| metrics.committed(elapsed));
+        (0..settles).for_each(|_| metrics.settled(elapsed));
+        let outcomes = outcomes
+            .into_iter()
+            .zip(causes)
+            .map(|(outcome, (refusal, outside))| {
+                let error = outcome.refused_indexes.first().map(|first| match outside {
+                    Some((index, error)) if index == *first as usize => error,
+                    _ => self.refused(refusal),
+                });
+                (outcome, error)
+            });
+        Ok(outcomes.collect())
+    }
+
+    /// Takes the epoch from offsets that may be outside their logs, so that the coordinator refuses them. Returns the first.
+    async fn void_outside(
+        &self,
+        offsets: &mut [GroupOffset],
+        unchecked: Vec<usize>,
+        started: Instant,
+    ) -> Option<(usize, Error)> {
+        let mut first = None;
+        for (index, error) in self.broker.check_offsets(offsets, unchecked, started).await {
+            offsets[index].epoch = 0;
+            // Nobody owns a partition that does not exist.
+            if !matches!(
+                error,
+                Error::UnknownTopic { .. } | Error::UnknownPartition { .. }
+            ) {
+                first.get_or_insert((index, error));
+            }
+        }
+        first
+    }
+}
+
+impl Broker {
+    /// Those of the offsets at these indexes that are in no log, or whose leader cannot tell: that must not fail the others.
+    pub(super) async fn check_offsets(
+        &self,
+        offsets: &[GroupOffset],
+        indexes: Vec<usize>,
+        started: Instant,
+    ) -> Vec<(usize, Error)> {
+        let checks = stream::iter(indexes).map(|index| async move {
+            let checked =
+                timeout_at(started + CHECK_TIMEOUT, self.check_offset(&offsets[index])).await;
+            Some((
+                index,
+                checked.unwrap_or(Err(Error::DeadlineExceeded)).err()?,
+            ))
+        });
+        checks
+            .buffered(LEADERS_AT_ONCE)
+            .filter_map(ready)
+            .collect()
+            .await
+    }
+
+    async fn check_offset(&self, offset: &GroupOffset) -> Result<(), Error> {
+        let topic = self.find_topic(&offset.topic, None).await?.topic.id;
+        let id = PartitionId::new(topic.0, offset.partition);
+        let question = Question::Start(position(Start::Offset(offset.offset)));
+        self.ask_log(&offset.topic, id, question).await.map(drop)
+    }
+}

@@ -1,0 +1,97 @@
+//! The topic `__groups`. It is created when it is first needed, so a cluster without consumer groups pays nothing for them.
+
+use kelda_proto::{
+    GROUPS_TOPIC,
+    internal::v1::{MachineKind, catalog_command::CreateTopic},
+    v1::UpdateTopicRequest,
+};
+use tokio::time::{Duration, sleep, timeout};
+
+use crate::{
+    broker::{Broker, Error, topics::demand::CATCH_UP_TIMEOUT},
+    types::TopicId,
+};
+
+/// The name of a consumer group decides its partition, so this never changes.
+pub(super) const PARTITIONS: u32 = 16;
+/// Pause after a change of the topic has failed.
+const RETRY: Duration = Duration::from_secs(30);
+
+impl Broker {
+    /// Whether the topic exists; with `create` it does afterwards.
+    pub(super) async fn has_groups_topic(&self, create: bool) -> Result<bool, Error> {
+        let is_open = || {
+            self.directory()
+                .topic(GROUPS_TOPIC)
+                .is_ok_and(|it| !it.topic.unopened)
+        };
+        if is_open() {
+            return Ok(true);
+        }
+        if !create {
+            let caught_up = timeout(CATCH_UP_TIMEOUT, self.catch_up()).await;
+            return caught_up.map(|()| is_open()).map_err(|_| Error::NotReady);
+        }
+        let _alone = self.shared.consumer_groups.creating.lock().await;
+        if !is_open() {
+            match self.create_groups_topic().await {
+                // Another node was first, and may have had to take it back.
+                Ok(()) | Err(Error::TopicExists { .. } | Error::UnknownTopic { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        is_open().then_some(true).ok_or(Error::NotReady)
+    }
+
+    async fn create_groups_topic(&self) -> Result<(), Error> {
+        self.wait_for_joining_nodes().await;
+        let replicas = self.default_replication_factor();
+        self.create(CreateTopic {
+            name: GROUPS_TOPIC.to_owned(),
+            partitions: self
+                .place_new(TopicId(0), PARTITIONS.cast_signed(), replicas)
+                .await?,
+            config: None,
+            machine: MachineKind::Table.into(),
+        })
+        .await
+    }
+}
+
+/// Gives the topic more replicas when a cluster grows to three nodes: nobody has chosen to have only one. An operator may lower
+/// the number again, to shrink the cluster. Every node that sees the growth asks for the same change.
+pub(in crate::broker) async fn replicate(broker: Broker) {
+    let mut directory = broker.shared.directory.clone();
+    let replicas = || {
+        Some(
+            broker
+                .catalog()
+                .topic(GROUPS_TOPIC)?
+                .replication_factor
+                .cast_signed(),
+        )
+    };
+    let has_too_few = || replicas().is_some_and(|has| has < broker.default_replication_factor());
+    if has_too_few() {
+        tracing::warn!(
+            "consumer groups have only one replica: raise the replication factor of {GROUPS_TOPIC}"
+        );
+    }
+    // The topic counts, too: the cluster may grow while it is created.
+    let wanted = || replicas().map(|_| broker.default_replication_factor());
+    let mut settled = wanted();
+    while directory.changed().await.is_ok() {
+        let before = std::mem::replace(&mut settled, wanted());
+        while settled > before && has_too_few() {
+            let change = UpdateTopicRequest {
+                name: GROUPS_TOPIC.to_owned(),
+                replication_factor: broker.default_replication_factor(),
+                ..Default::default()
+            };
+            if let Err(error) = broker.update_topic(change).await {
+                tracing::warn!(%error, "cannot give consumer groups more replicas yet");
+                sleep(RETRY).await;
+            }
+        }
+    }
+}

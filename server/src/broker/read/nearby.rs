@@ -1,0 +1,83 @@
+//! Reads for consumer groups. Committed records are the same on every replica, so those that this node has do not cross the network
+//! again. Only a deletion reaches a follower a moment later than its leader.
+
+use std::sync::Arc;
+
+use kelda_proto::internal::v1::{
+    ReadRequest, ReadResponse,
+    read_request::{Fetch, Question},
+};
+
+use super::remote::read_batches;
+use crate::{
+    broker::{Broker, Error, ReadBatch, partition::Partition},
+    machine::group::PartitionId,
+};
+
+impl Broker {
+    /// Committed batches from the one that holds an offset: about `bytes_max` of them, but at least one if there is one.
+    pub async fn read_nearby(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        offset: i64,
+        bytes_max: usize,
+    ) -> Result<Vec<ReadBatch>, Error> {
+        read_batches(self.fetch_nearby(topic, id, offset, bytes_max).await?)
+    }
+
+    pub(super) async fn fetch_nearby(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        offset: i64,
+        bytes_max: usize,
+    ) -> Result<ReadResponse, Error> {
+        let fetch = || {
+            Question::Fetch(Fetch {
+                offset,
+                bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
+            })
+        };
+        // If the replica here lacks the records, or cannot read them, the leader decides.
+        if let Some(partition) = self.replica_in_touch(topic, id)
+            && let Ok(read) = self
+                .read_from(&partition, &request(topic, id, fetch()))
+                .await
+            && !read.batches.is_empty()
+        {
+            return Ok(read);
+        }
+        Box::pin(self.ask_log(topic, id, fetch())).await
+    }
+
+    fn replica_in_touch(&self, topic: &str, id: PartitionId) -> Option<Arc<Partition>> {
+        let directory = self.directory();
+        let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
+        let partition = handle.partition(id.number).ok()?;
+        partition.group.leader_in_touch()?;
+        handle
+            .is_replica(id.number, self.node())
+            .then(|| Arc::clone(partition))
+    }
+
+    /// Asks the leader of a partition that another node may have named before this one has heard of it.
+    pub(in crate::broker) async fn ask_log(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        question: Question,
+    ) -> Result<ReadResponse, Error> {
+        self.find_topic(topic, Some(id.topic)).await?;
+        self.read_at_leader(&request(topic, id, question)).await
+    }
+}
+
+fn request(topic: &str, id: PartitionId, question: Question) -> ReadRequest {
+    ReadRequest {
+        topic: topic.to_owned(),
+        topic_id: id.topic.0,
+        partition: id.number.0,
+        question: Some(question),
+    }
+}

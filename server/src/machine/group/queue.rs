@@ -1,0 +1,296 @@
+//! The unsettled records of a queue, without their bytes, and indexes by state. Records that are settled are simply absent.
+//!
+//! ```text
+//! scheduled --> blocked --> ready --> leased --> acked
+//!                             ^        |  |
+//!                             delayed -+  +--> dead --> dead letter written
+//! ```
+//!
+//! From `ready` on, a record holds its key: all others of that key are scheduled or blocked.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashSet},
+    ops::{Bound, Range},
+};
+
+use super::{Death, PartitionId};
+
+/// Offsets that share a row. A change rewrites its row, and a row costs as much as some records.
+pub(super) const CHUNK_RECORDS: i64 = 32;
+
+/// Partition and offset of a record.
+pub(super) type At = (PartitionId, i64);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Queue {
+    records: BTreeMap<At, Record>,
+    /// By when they are due.
+    scheduled: BTreeSet<(i64, At)>,
+    /// All that are neither scheduled nor cancelled.
+    due: BTreeSet<At>,
+    /// By key.
+    blocked: BTreeSet<(u64, At)>,
+    /// Only looked up, so its order decides nothing.
+    held_keys: HashSet<(u64, PartitionId)>,
+    ready: BTreeSet<At>,
+    leased: BTreeSet<(Lease, At)>,
+    /// Ends of leases and delays.
+    timers: BTreeSet<(i64, At)>,
+    dead: BTreeSet<At>,
+    tallies: BTreeMap<PartitionId, Tally>,
+    /// Partitions whose log has records that the queue has not looked at.
+    pub(super) unread: BTreeSet<PartitionId>,
+    /// The first offsets of the rows that have changed.
+    pub(super) changed: BTreeSet<At>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Record {
+    pub(super) state: State,
+    /// Hash of its key. Two keys with the same hash are only more ordered than they need to be.
+    pub(super) key: Option<u64>,
+    pub(super) size_bytes: u32,
+    pub(super) attempts: u32,
+    /// By the wall clock.
+    pub(super) due_ms: i64,
+    /// 0: none.
+    pub(super) ttl_ms: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum State {
+    #[default]
+    Scheduled,
+    Blocked,
+    Ready,
+    Leased {
+        lease: Lease,
+        until_ms: i64,
+    },
+    Delayed {
+        until_ms: i64,
+    },
+    Dead(Box<Death>),
+    /// Before the queue came to it.
+    Cancelled,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lease {
+    /// The epoch in which its member joined; 0: it has no member.
+    pub(super) holder: u64,
+    pub(super) id: u64,
+}
+
+/// The records of a partition by state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tally {
+    pub(super) scheduled: i64,
+    pub(super) blocked: i64,
+    pub(super) ready: i64,
+    pub(super) ready_bytes: i64,
+    pub(super) leased: i64,
+    pub(super) delayed: i64,
+    pub(super) dead: i64,
+}
+
+impl Tally {
+    /// Those that always count towards the window.
+    pub(super) fn in_window(&self) -> i64 {
+        self.ready + self.leased + self.delayed + self.dead
+    }
+}
+
+fn mark<T: Ord>(set: &mut BTreeSet<T>, item: T, is_in: bool) {
+    if is_in {
+        set.insert(item);
+    } else {
+        set.remove(&item);
+    }
+}
+
+impl Queue {
+    pub(super) fn insert(&mut self, at: At, record: Record) {
+        self.index(at, &record, true);
+        let old = self.records.insert(at, record);
+        assert!(old.is_none(), "a record is in the queue once");
+    }
+
+    /// Takes a record out, to put it back in another state.
+    pub(super) fn take(&mut self, at: At) -> Record {
+        let record = self.records.remove(&at).expect("the caller has found it");
+        self.index(at, &record, false);
+        record
+    }
+
+    fn index(&mut self, at: At, record: &Record, is_in: bool) {
+        self.changed.insert((at.0, at.1 - at.1 % CHUNK_RECORDS));
+        let tally = self.tallies.entry(at.0).or_default();
+        let one = if is_in { 1 } else { -1 };
+        match record.state {
+            State::Cancelled => return,
+            State::Scheduled => {
+                tally.scheduled += one;
+                return mark(&mut self.scheduled, (record.due_ms, at), is_in);
+            }
+            State::Blocked => tally.blocked += one,
+            State::Ready => {
+                tally.ready += one;
+                tally.ready_bytes += one * i64::from(record.size_bytes);
+                mark(&mut self.ready, at, is_in);
+            }
+            State::Leased { lease, until_ms } => {
+                tally.leased += one;
+                mark(&mut self.leased, (lease, at), is_in);
+                mark(&mut self.timers, (until_ms, at), is_in);
+            }
+            State::Delayed { until_ms } => {
+                tally.delayed += one;
+                mark(&mut self.timers, (until_ms, at), is_in);
+            }
+            State::Dead(_) => {
+                tally.dead += one;
+                mark(&mut self.dead, at, is_in);
+            }
+        }
+        mark(&mut self.due, at, is_in);
+        match record.key {
+            Some(key) if record.state == State::Blocked => {
+                mark(&mut self.blocked, (key, at), is_in);
+            }
+            Some(key) if is_in => _ = self.held_keys.insert((key, at.0)),
+            Some(key) => _ = self.held_keys.remove(&(key, at.0)),
+            None => {}
+        }
+    }
+
+    pub(super) fn set_state(&mut self, at: At, state: State) {
+        let record = self.take(at);
+        self.insert(at, Record { state, ..record });
+    }
+
+    /// Adds a record that is due.
+    pub(super) fn line_up(&mut self, at: At, mut record: Record) {
+        let is_held = record
+            .key
+            .is_some_and(|key| self.held_keys.contains(&(key, at.0)));
+        record.state = if is_held {
+            State::Blocked
+        } else {
+            State::Ready
+        };
+        self.insert(at, record);
+    }
+
+    /// Removes a record for good. If it held its key, the next one of that key is ready.
+    pub(super) fn finish(&mut self, at: At) {
+        if let Some(key) = self.take(at).key
+            && !self.held_keys.contains(&(key, at.0))
+            && let Some((_, next)) = self
+                .blocked
+                .range((key, (at.0, 0))..(key, (at.0, i64::MAX)))
+                .next()
+        {
+            self.set_state(*next, State::Ready);
+        }
+    }
+
+    pub(super) fn clear(&mut self, id: PartitionId) {
+        for at in self
+            .range(id, 0..i64::MAX)
+            .map(|(at, _)| at)
+            .collect::<Vec<_>>()
+        {
+            self.take(at);
+        }
+        self.tallies.remove(&id);
+        self.unread.remove(&id);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(super) fn state(&self, at: At) -> Option<&State> {
+        self.records.get(&at).map(|record| &record.state)
+    }
+
+    /// A record that an index names.
+    pub(super) fn record(&self, at: At) -> &Record {
+        &self.records[&at]
+    }
+
+    pub(super) fn range(
+        &self,
+        id: PartitionId,
+        offsets: Range<i64>,
+    ) -> impl Iterator<Item = (At, &Record)> {
+        let records = self
+            .records
+            .range((id, offsets.start)..(id, offsets.end.max(offsets.start)));
+        records.map(|(at, record)| (*at, record))
+    }
+
+    pub(super) fn tally(&self, id: PartitionId) -> Tally {
+        self.tallies.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Offset of the first record that is due, and since when it is.
+    pub(super) fn oldest(&self, id: PartitionId) -> Option<(i64, i64)> {
+        let at = self.due.range((id, 0)..(id, i64::MAX)).next()?;
+        Some((at.1, self.records[at].due_ms))
+    }
+
+    pub(super) fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
+    pub(super) fn first_ready(&self, id: PartitionId) -> Option<At> {
+        self.ready.range((id, 0)..(id, i64::MAX)).next().copied()
+    }
+
+    /// The partitions after this one that have a ready record.
+    pub(super) fn ready_after(&self, id: PartitionId) -> impl Iterator<Item = PartitionId> {
+        let next = |id: &PartitionId| {
+            let mut later = self
+                .ready
+                .range((Bound::Excluded((*id, i64::MAX)), Bound::Unbounded));
+            later.next().map(|at| at.0)
+        };
+        std::iter::successors(next(&id), next)
+    }
+
+    pub(super) fn has_leases(&self) -> bool {
+        !self.leased.is_empty()
+    }
+
+    /// The records of a holder's leases after the lease `after`, in order of lease and offset.
+    pub(super) fn held_by(&self, holder: u64, after: u64) -> impl Iterator<Item = At> {
+        let first = Lease {
+            holder,
+            id: after.saturating_add(1),
+        };
+        let later = self.leased.range((first, At::default())..);
+        later.map_while(move |(lease, at)| (lease.holder == holder).then_some(*at))
+    }
+
+    pub(super) fn held_in(&self, lease: Lease, id: PartitionId, offsets: Range<i64>) -> Vec<At> {
+        let end = offsets.end.max(offsets.start);
+        let held = self
+            .leased
+            .range((lease, (id, offsets.start))..(lease, (id, end)));
+        held.map(|(_, at)| *at).collect()
+    }
+
+    pub(super) fn first_timer(&self) -> Option<(i64, At)> {
+        self.timers.first().copied()
+    }
+
+    pub(super) fn first_scheduled(&self) -> Option<(i64, At)> {
+        self.scheduled.first().copied()
+    }
+
+    pub(super) fn dead(&self) -> impl Iterator<Item = At> {
+        self.dead.iter().copied()
+    }
+}

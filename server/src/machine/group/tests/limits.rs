@@ -1,0 +1,67 @@
+//! What keeps one consumer group from costing the others their coordinator.
+
+use super::{queue_examples::queue_of, *};
+
+#[test]
+fn a_full_table_takes_commits_but_no_longer_metadata_and_few_members() {
+    let mut rig = Rig::new(GroupMode::Log, 1);
+    let with = |bytes| {
+        [GroupOffset {
+            metadata: "x".repeat(bytes),
+            ..offset("t", 0, 1)
+        }]
+    };
+    rig.group.commit_offsets(&with(100), &rig.catalog).unwrap();
+    rig.group.advance(rig.now, Room::Full);
+    assert_eq!(rig.group.commit_offsets(&with(100), &rig.catalog), Ok(()));
+    assert_eq!(
+        rig.group.commit_offsets(&with(101), &rig.catalog),
+        Err(Refusal::NO_ROOM)
+    );
+    let streams: Vec<_> = (1..=16)
+        .map(|it| rig.connect(&it.to_string(), it))
+        .collect();
+    assert_eq!(
+        rig.group.join(member(&stream("more", 17)), false),
+        Err(Refusal::NO_ROOM)
+    );
+    let [longer] = with(101);
+    assert_eq!(
+        rig.submit(streams.first(), commit(longer)),
+        Err(Refusal::NO_ROOM)
+    );
+}
+
+#[test]
+fn extensions_that_are_repeated_without_end_are_refused() {
+    let mut rig = queue_of(1000);
+    let extend = settlement(rig.receive(1000).id, SettleAction::Extend);
+    let outcome = rig.submit(None, settle(vec![extend; 23])).unwrap();
+    assert_eq!(
+        (outcome.accepted_count, outcome.refused_indexes),
+        (21_000, vec![21, 22])
+    );
+}
+
+#[test]
+fn records_of_an_unreachable_partition_are_not_leased_until_it_is_back() {
+    let mut rig = queue_of(1);
+    rig.group
+        .set_unreachable(partition(0), Some("no leader".to_owned()));
+    assert!(!rig.group.has_offer());
+    assert_eq!(rig.throttles(), [ThrottleReason::Unavailable]);
+    rig.group.set_unreachable(partition(0), None);
+    assert_eq!(rig.receive(1).attempts, [1]);
+}
+
+#[test]
+fn scheduled_records_fill_a_window_only_at_their_own_limit() {
+    let mut rig = queue_of(0);
+    let later = Found {
+        deliver_at_ms: Some(rig.now.wall_ms + HOUR_MS),
+        ..Found::default()
+    };
+    rig.feed(later, 250_001);
+    assert_eq!(rig.group.queue.len(), 250_000);
+    assert_eq!(rig.throttles(), [ThrottleReason::WindowFull]);
+}

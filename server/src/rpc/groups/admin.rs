@@ -1,0 +1,93 @@
+//! The calls of operators whose fields need checks.
+
+use kelda_proto::limits::GROUP_NAME_BYTES_MAX;
+use kelda_proto::v1::{
+    CommitOffsetsRequest, CommitOffsetsResponse, ListGroupsRequest, ListGroupsResponse,
+    ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
+    reset_offsets_request::Target,
+};
+
+use crate::{
+    broker::{Broker, Error, GroupCaller},
+    rpc::{
+        convert::{self, Checks},
+        topics::{PAGE_SIZE_MAX, check_unique, name_in, page_token},
+    },
+};
+
+pub(super) async fn list(
+    broker: &Broker,
+    request: ListGroupsRequest,
+) -> Result<ListGroupsResponse, Error> {
+    let mut checks = Checks::default();
+    let page_size = checks.number("page_size", request.page_size, PAGE_SIZE_MAX, PAGE_SIZE_MAX);
+    let is_name = |text: &&str| text.len() <= GROUP_NAME_BYTES_MAX;
+    let after = name_in(&request.page_token).filter(is_name);
+    if after.is_none() {
+        checks.fail(
+            "page_token",
+            "must be the next_page_token of the page before",
+        );
+    }
+    if !is_name(&&*request.prefix) {
+        checks.fail(
+            "prefix",
+            "must be no longer than the name of a consumer group",
+        );
+    }
+    checks.done()?;
+    let list = ListGroupsRequest {
+        page_size,
+        page_token: after.unwrap_or_default().to_owned(),
+        prefix: request.prefix,
+    };
+    let mut page = broker.list_groups(&list).await?;
+    if !page.next_page_token.is_empty() {
+        page.next_page_token = page_token(&page.next_page_token);
+    }
+    Ok(page)
+}
+
+pub(super) async fn update(
+    caller: &GroupCaller,
+    mut request: UpdateGroupRequest,
+) -> Result<UpdateGroupResponse, Error> {
+    let mut checks = Checks::default();
+    checks.topics(&request.group, &mut request.topics);
+    checks.config(request.config);
+    checks.done()?;
+    caller.update(request).await
+}
+
+pub(super) async fn commit(
+    caller: &GroupCaller,
+    request: CommitOffsetsRequest,
+) -> Result<CommitOffsetsResponse, Error> {
+    let mut checks = Checks::default();
+    if request.offsets.is_empty() {
+        checks.fail("offsets", "must be given");
+    }
+    checks.offsets("", &request.offsets);
+    checks.done()?;
+    caller.commit_offsets(request).await?;
+    Ok(CommitOffsetsResponse {})
+}
+
+pub(super) async fn reset(
+    caller: &GroupCaller,
+    request: ResetOffsetsRequest,
+) -> Result<ResetOffsetsResponse, Error> {
+    let mut checks = Checks::default();
+    checks.few("partitions", request.partitions.len())?;
+    check_unique(&mut checks, request.partitions.iter().copied());
+    if request.topic.is_empty() && !request.partitions.is_empty() {
+        checks.fail("topic", "must be given with partitions");
+    }
+    match request.target {
+        Some(Target::Position(position)) => _ = checks.take(convert::start(Some(position))),
+        Some(Target::AgoMs(ago_ms)) => checks.within("ago_ms", Some(ago_ms), 0..=i64::MAX),
+        None => checks.fail("target", "must be a position or ago_ms"),
+    }
+    checks.done()?;
+    caller.reset_offsets(request).await
+}

@@ -1,0 +1,165 @@
+//! `kelda.v1.GroupService`.
+
+mod admin;
+mod checks;
+mod queue;
+
+use kelda_proto::v1::{self, group_service_server::GroupService};
+pub(super) use queue::{first_topic, outcome};
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status};
+
+use super::{
+    answers::{List, room_of},
+    status::status,
+};
+use crate::{
+    broker::{Broker, Error, GroupCaller},
+    middleware::Client,
+};
+
+/// Elements that an answer has room for before it is made: 1 MiB. Only the coordinator knows how many there are.
+const ELEMENTS: usize = 2048;
+
+/// Consumer groups for operators, and for workers that do not stream.
+pub(super) struct Groups {
+    pub(super) broker: Broker,
+    pub(super) stopping: CancellationToken,
+}
+
+type Answered<T> = Result<Response<T>, Status>;
+
+fn respond<T>(answer: Result<T, Error>) -> Answered<T> {
+    answer.map(Response::new).map_err(|error| status(&error))
+}
+
+impl Groups {
+    fn broker_for<T>(&self, request: &Request<T>) -> Broker {
+        self.broker.for_client(Client::of(request.extensions()))
+    }
+
+    fn caller<T>(&self, request: &Request<T>, group: &str) -> Result<GroupCaller, Status> {
+        self.broker_for(request)
+            .consumer_group(group)
+            .map_err(|error| status(&error))
+    }
+}
+
+#[tonic::async_trait]
+impl GroupService for Groups {
+    async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answered<v1::ReceiveResponse> {
+        let (broker, answer) = (self.broker_for(&request), room_of(&request));
+        // A long poll must not hold up the stop. If it has just leased records, their lease runs out.
+        tokio::select! {
+            received = queue::receive(&broker, request.into_inner(), &answer) => respond(received),
+            () = self.stopping.cancelled() => respond(Err(Error::NotReady)),
+        }
+    }
+
+    async fn settle(&self, request: Request<v1::SettleRequest>) -> Answered<v1::SettleResponse> {
+        respond(queue::settle(&self.broker, request.into_inner()).await)
+    }
+
+    async fn cancel_scheduled(
+        &self,
+        request: Request<v1::CancelScheduledRequest>,
+    ) -> Answered<v1::CancelScheduledResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let cancelled = caller.cancel_scheduled(request.into_inner()).await;
+        respond(cancelled.map(|()| v1::CancelScheduledResponse {}))
+    }
+
+    async fn list_groups(
+        &self,
+        request: Request<v1::ListGroupsRequest>,
+    ) -> Answered<v1::ListGroupsResponse> {
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(admin::list(&self.broker, request.into_inner()).await)
+    }
+
+    async fn describe_group(
+        &self,
+        request: Request<v1::DescribeGroupRequest>,
+    ) -> Answered<v1::DescribeGroupResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(caller.describe().await)
+    }
+
+    async fn update_group(
+        &self,
+        request: Request<v1::UpdateGroupRequest>,
+    ) -> Answered<v1::UpdateGroupResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        respond(admin::update(&caller, request.into_inner()).await)
+    }
+
+    async fn delete_group(
+        &self,
+        request: Request<v1::DeleteGroupRequest>,
+    ) -> Answered<v1::DeleteGroupResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        respond(caller.delete().await.map(|()| v1::DeleteGroupResponse {}))
+    }
+
+    async fn commit_offsets(
+        &self,
+        request: Request<v1::CommitOffsetsRequest>,
+    ) -> Answered<v1::CommitOffsetsResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        respond(admin::commit(&caller, request.into_inner()).await)
+    }
+
+    async fn fetch_offsets(
+        &self,
+        request: Request<v1::FetchOffsetsRequest>,
+    ) -> Answered<v1::FetchOffsetsResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(caller.fetch_offsets(request.into_inner()).await)
+    }
+
+    async fn reset_offsets(
+        &self,
+        request: Request<v1::ResetOffsetsRequest>,
+    ) -> Answered<v1::ResetOffsetsResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(admin::reset(&caller, request.into_inner()).await)
+    }
+
+    async fn list_dead_letters(
+        &self,
+        request: Request<v1::ListDeadLettersRequest>,
+    ) -> Answered<v1::ListDeadLettersResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(caller.list_dead_letters(request.into_inner()).await)
+    }
+
+    async fn peek_dead_letter(
+        &self,
+        request: Request<v1::PeekDeadLetterRequest>,
+    ) -> Answered<v1::PeekDeadLetterResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(caller.peek_dead_letter(request.into_inner()).await)
+    }
+
+    async fn redrive_dead_letters(
+        &self,
+        request: Request<v1::RedriveDeadLettersRequest>,
+    ) -> Answered<v1::RedriveDeadLettersResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(caller.redrive_dead_letters(request.into_inner()).await)
+    }
+
+    async fn purge_dead_letters(
+        &self,
+        request: Request<v1::PurgeDeadLettersRequest>,
+    ) -> Answered<v1::PurgeDeadLettersResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        respond(caller.purge_dead_letters(request.into_inner()).await)
+    }
+}

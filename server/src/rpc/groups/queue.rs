@@ -1,0 +1,131 @@
+//! A queue without a stream: `Receive` and `Settle`.
+
+use std::time::Duration;
+
+use kelda_proto::{
+    internal::v1::{GroupTake, GroupTerms},
+    v1::{
+        Credit, GroupMode, GroupOutcome, ReceiveRequest, ReceiveResponse, SettleRequest,
+        SettleResponse, SubscribeSettle, subscribe_request::Message,
+    },
+};
+use tokio::time::Instant;
+
+use crate::{
+    broker::{Broker, Cost, Error, Outcome, Submitted},
+    machine::group::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX},
+    middleware::Answer,
+    rpc::{
+        convert::{Checks, FETCH_WAIT_MAX_MS},
+        status::item,
+    },
+};
+
+/// Long enough to load a consumer group and to read its first records.
+const WAIT_MS_DEFAULT: i32 = 1000;
+
+pub(super) async fn receive(
+    broker: &Broker,
+    request: ReceiveRequest,
+    answer: &Answer,
+) -> Result<ReceiveResponse, Error> {
+    let caller = broker.consumer_group(&request.group)?;
+    let mut checks = Checks::default();
+    if request.mode() == GroupMode::Log {
+        checks.fail(
+            "mode",
+            "must be a queue mode: a consumer group in the mode LOG needs Subscribe",
+        );
+    }
+    let ReceiveRequest {
+        group,
+        topics,
+        mode,
+        start,
+        config,
+        records_max,
+        wait_ms_max,
+    } = request;
+    let terms = checks.terms(
+        &group,
+        GroupTerms {
+            topics,
+            mode,
+            start,
+            config,
+        },
+    );
+    let records = checks
+        .number("records_max", records_max, 1, TAKE_RECORDS_MAX as i32)
+        .into();
+    let wait_ms = checks.number(
+        "wait_ms_max",
+        wait_ms_max,
+        WAIT_MS_DEFAULT,
+        FETCH_WAIT_MAX_MS,
+    );
+    checks.done()?;
+    broker.admit(first_topic(&terms), Cost::FirstRead)?;
+    let take = GroupTake {
+        terms: Some(terms),
+        credit: Some(Credit {
+            records,
+            bytes: TAKE_BYTES_MAX,
+        }),
+        last_lease_id: 0,
+    };
+    let deadline = Instant::now() + Duration::from_millis(wait_ms.unsigned_abs().into());
+    loop {
+        let wait = deadline.saturating_duration_since(Instant::now());
+        let delivery = caller.take(take.clone(), wait, answer).await?;
+        let is_empty = delivery.response == ReceiveResponse::default();
+        match delivery.exceeded {
+            Some(exceeded) if is_empty => return Err(broker.refusal(exceeded)),
+            _ if is_empty && Instant::now() < deadline => {}
+            _ => return Ok(delivery.response),
+        }
+    }
+}
+
+/// The topic whose quota of requests a call counts for; empty: none.
+pub(in crate::rpc) fn first_topic(terms: &GroupTerms) -> &str {
+    terms
+        .topics
+        .as_ref()
+        .and_then(|it| it.names.first())
+        .map_or("", String::as_str)
+}
+
+pub(super) async fn settle(
+    broker: &Broker,
+    request: SettleRequest,
+) -> Result<SettleResponse, Error> {
+    let caller = broker.consumer_group(&request.group)?;
+    let mut checks = Checks::default();
+    checks.settlements("", &request.settlements);
+    checks.done()?;
+    let message = Message::Settle(SubscribeSettle {
+        correlation_id: 0,
+        settlements: request.settlements,
+    });
+    match caller
+        .submit(vec![Submitted {
+            message,
+            unchecked: Vec::new(),
+        }])
+        .await?
+        .pop()
+    {
+        Some((outcome, Some(error))) if outcome.accepted_count == 0 => Err(error),
+        settled => Ok(SettleResponse {
+            outcome: settled.map(outcome),
+        }),
+    }
+}
+
+pub(in crate::rpc) fn outcome((outcome, error): Outcome) -> GroupOutcome {
+    GroupOutcome {
+        error: error.as_ref().map(item),
+        ..outcome
+    }
+}

@@ -1,0 +1,281 @@
+//! The first message of a stream: checks it, joins, and makes the welcome.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use kelda_proto::{
+    internal::v1::{GroupJoin, GroupLeave, GroupTerms, MemberStream, StoredMember},
+    limits::{
+        GROUP_MEMBERS_MAX, GROUP_PARTITIONS_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX,
+    },
+    v1::{
+        GroupLimits, GroupMember, GroupMode, SubscribeHello, SubscribeRequest, SubscribeWelcome,
+        subscribe_request::Message,
+    },
+};
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::{Context, Sender, liveness::Times};
+use crate::{
+    broker::{Cost, Error, GroupCaller, Violation, random},
+    machine::topic_config::validate_name,
+    rpc::{
+        convert::{self, Checks, Format, most},
+        framing::Requests,
+        groups::first_topic,
+        produce_stream::HELLO_WAIT,
+        status::{received, status},
+    },
+};
+
+/// Longest id, rack or version that a client gives.
+const TEXT_BYTES_MAX: usize = 100;
+const HOUR_MS: i64 = 3_600_000;
+
+/// A member that has joined.
+pub(super) struct Joined {
+    pub(super) caller: GroupCaller,
+    pub(super) welcome: SubscribeWelcome,
+    pub(super) times: Times,
+    pub(super) format: Format,
+    pub(super) last_lease_id: u64,
+}
+
+/// What a resume token holds.
+struct Token {
+    member_id: String,
+    session: u64,
+    /// In which the member joined. If it has another now, it was removed in between.
+    epoch: u64,
+}
+
+pub(super) async fn join(
+    context: &Context,
+    requests: &mut Requests,
+    sender: &Sender,
+) -> Result<Joined, Status> {
+    let first = timeout(HELLO_WAIT, requests.message::<SubscribeRequest>()).await;
+    let first = first.unwrap_or(Ok(None)).map_err(received)?;
+    let Some(Message::Hello(hello)) = first.and_then(|first| first.message) else {
+        let rule = format!(
+            "must be the first message, and come within {} seconds",
+            HELLO_WAIT.as_secs()
+        );
+        return Err(status(&Error::invalid("hello", rule)));
+    };
+    join_with(context, hello, sender)
+        .await
+        .map_err(|error| status(&in_hello(error)))
+}
+
+async fn join_with(
+    context: &Context,
+    hello: SubscribeHello,
+    sender: &Sender,
+) -> Result<Joined, Error> {
+    let mut caller = context.broker.consumer_group(&hello.group)?;
+    let mut checks = Checks::default();
+    let format = checks.take(convert::format(hello.format));
+    let terms = terms(&mut checks, &hello, format);
+    let mut token = token(&mut checks, &hello)?;
+    let member = member(&mut checks, &hello, &token)?;
+    let processing_ms = setting(
+        &mut checks,
+        "processing_timeout_ms",
+        hello.processing_timeout_ms,
+        300_000,
+        1000..=24 * HOUR_MS,
+    );
+    checks.done()?;
+    let times = Times::new(millis(member.session_timeout_ms), millis(processing_ms));
+    // Both only wait.
+    tokio::select! {
+        () = context.broker.pace_read(first_topic(&terms), Cost::FirstRead, &context.throttled) => {}
+        () = sender.closed() => return Err(Error::NotReady),
+    }
+    let resumes = !hello.resume_token.is_empty();
+    let join = GroupJoin {
+        terms: Some(terms),
+        member: Some(member),
+        resumes,
+    };
+    let mut welcome = join_unless_gone(&mut caller, join, sender).await?;
+    welcome.resumed &= std::mem::replace(&mut token.epoch, welcome.epoch) == welcome.epoch;
+    let welcome = SubscribeWelcome {
+        resume_token: format!("{}:{:x}:{}", token.member_id, token.session, token.epoch),
+        heartbeat_interval_ms: times.heartbeat.as_millis() as i32,
+        silence_ms_max: times.silence.as_millis() as i32,
+        limits: Some(GroupLimits {
+            members_max: most(GROUP_MEMBERS_MAX),
+            partitions_max: most(GROUP_PARTITIONS_MAX),
+            request_bytes_max: most(GROUP_REQUEST_BYTES_MAX),
+            request_items_max: most(GROUP_REQUEST_ITEMS_MAX),
+        }),
+        ..welcome
+    };
+    let last_lease_id = if welcome.resumed {
+        hello.last_lease_id
+    } else {
+        0
+    };
+    Ok(Joined {
+        caller,
+        welcome,
+        times,
+        format,
+        last_lease_id,
+    })
+}
+
+async fn join_unless_gone(
+    caller: &mut GroupCaller,
+    join: GroupJoin,
+    sender: &Sender,
+) -> Result<SubscribeWelcome, Error> {
+    let resumes = join.resumes;
+    // If the join went on without its client, it could fence the session that the client has begun elsewhere.
+    tokio::select! {
+        welcome = caller.join(join) => return welcome,
+        () = sender.closed() => {}
+    }
+    if !resumes {
+        // Nobody can resume it, so the others need not wait for its session to end.
+        caller.leave(GroupLeave::default()).await?;
+    }
+    Err(Error::NotReady)
+}
+
+fn terms(checks: &mut Checks, hello: &SubscribeHello, format: Format) -> GroupTerms {
+    let mut terms = GroupTerms {
+        topics: hello.topics.clone(),
+        mode: hello.mode,
+        start: hello.start,
+        config: hello.config,
+    };
+    match (format, GroupMode::try_from(hello.mode)) {
+        (Format::Batches, Ok(GroupMode::Unspecified)) => terms.set_mode(GroupMode::Log),
+        (Format::Batches, Ok(GroupMode::Queue | GroupMode::QueueByKey)) => {
+            checks.fail("format", "must be RECORD_FORMAT_RECORDS in a queue");
+        }
+        _ => {}
+    }
+    checks.terms(&hello.group, terms)
+}
+
+/// The token that the hello has, or that of a new session.
+fn token(checks: &mut Checks, hello: &SubscribeHello) -> Result<Token, Error> {
+    for (field, id) in [
+        ("member_id", &hello.member_id),
+        ("instance_id", &hello.instance_id),
+    ] {
+        if id.len() > TEXT_BYTES_MAX || !(id.is_empty() || validate_name(id).is_ok()) {
+            checks.fail(field, "must match [a-zA-Z0-9._-]{0,100}");
+        }
+    }
+    let is_own =
+        |token: &Token| hello.instance_id.is_empty() || token.member_id == hello.instance_id;
+    match parse_token(&hello.resume_token).filter(is_own) {
+        Some(token) => return Ok(token),
+        None if hello.resume_token.is_empty() => {}
+        None => checks.fail("resume_token", "must be from a welcome of this member"),
+    }
+    let member_id = match (&*hello.instance_id, &*hello.member_id) {
+        ("", "") => format!("member-{:012x}", random()? >> 16),
+        ("", start) => format!("{start}-{:012x}", random()? >> 16),
+        (instance_id, _) => instance_id.to_owned(),
+    };
+    Ok(Token {
+        member_id,
+        session: random()?,
+        epoch: 0,
+    })
+}
+
+fn parse_token(text: &str) -> Option<Token> {
+    let (member_id, rest) = text.split_once(':')?;
+    let (session, epoch) = rest.split_once(':')?;
+    validate_name(member_id).ok()?;
+    Some(Token {
+        member_id: member_id.to_owned(),
+        session: u64::from_str_radix(session, 16).ok()?,
+        epoch: epoch.parse().ok()?,
+    })
+}
+
+fn member(
+    checks: &mut Checks,
+    hello: &SubscribeHello,
+    token: &Token,
+) -> Result<StoredMember, Error> {
+    for (field, text) in [
+        ("rack", &hello.rack),
+        ("client_version", &hello.client_version),
+    ] {
+        if text.len() > TEXT_BYTES_MAX {
+            checks.fail(field, format!("must have at most {TEXT_BYTES_MAX} bytes"));
+        }
+    }
+    let partitions = most(GROUP_PARTITIONS_MAX);
+    Ok(StoredMember {
+        stream: Some(MemberStream {
+            member_id: token.member_id.clone(),
+            session: token.session,
+            stream: random()?,
+        }),
+        epoch: 0,
+        description: Some(GroupMember {
+            is_static: !hello.instance_id.is_empty(),
+            client_version: hello.client_version.clone(),
+            rack: hello.rack.clone(),
+            ..GroupMember::default()
+        }),
+        session_timeout_ms: setting(
+            checks,
+            "session_timeout_ms",
+            hello.session_timeout_ms,
+            10_000,
+            1000..=HOUR_MS,
+        ),
+        revoke_timeout_ms: setting(
+            checks,
+            "revoke_timeout_ms",
+            hello.revoke_timeout_ms,
+            30_000,
+            100..=HOUR_MS,
+        ),
+        partitions_max: checks
+            .number(
+                "partitions_max",
+                hello.partitions_max,
+                partitions,
+                partitions,
+            )
+            .unsigned_abs(),
+    })
+}
+
+/// A number in a range that does not start at 0, which stands for the default.
+fn setting(
+    checks: &mut Checks,
+    field: &str,
+    value: i32,
+    default: u32,
+    range: RangeInclusive<i64>,
+) -> u32 {
+    let given = Some(value).filter(|value| *value != 0);
+    checks.within(field, given, range);
+    given.map_or(default, i32::unsigned_abs)
+}
+
+fn millis(ms: u32) -> Duration {
+    Duration::from_millis(ms.into())
+}
+
+fn in_hello(mut error: Error) -> Error {
+    if let Error::InvalidFields(violations) = &mut error {
+        for Violation { field, .. } in violations {
+            field.insert_str(0, "hello.");
+        }
+    }
+    error
+}

@@ -1,0 +1,394 @@
+//! The records of a member in the mode LOG: its partitions are read in turn, as those of a consume stream. One that fails is tried
+//! again by itself, and the others go on.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{AbortHandle, Abortable, BoxFuture, abortable},
+    stream::FuturesUnordered,
+};
+use kelda_proto::v1::{
+    AssignedPartition, Credit, GroupGap, GroupOffset, GroupPosition, GroupRecords, GroupThrottle,
+    SubscribeAssign, SubscribeHeartbeat, SubscribeRevoke, ThrottleReason,
+    subscribe_response::Event,
+};
+use tokio::time::sleep;
+
+use super::{Context, Slot, outbox::Outbox};
+use crate::{
+    broker::{Cost, Error, More, PartitionReader},
+    machine::group::{PartitionId, most_lagging},
+    rpc::{
+        consume_stream::{Read, Share},
+        convert::{Format, READ_BYTES_DEFAULT},
+        encoded::CONSUMED_RECORDS,
+        records::{Outgoing, Wanted},
+    },
+    types::Offset,
+};
+
+/// Pause before a partition is opened again.
+const RETRY: Duration = Duration::from_millis(250);
+/// How long a heartbeat waits to hear how old the unread records are.
+const LAG_PATIENCE: Duration = Duration::from_millis(200);
+
+/// A partition in the epoch of its assignment.
+type Key = (PartitionId, u64);
+type Opened = (Key, Result<PartitionReader, Error>);
+
+pub(super) struct LogFeed {
+    context: Context,
+    format: Format,
+    share: Share,
+    /// `None` until the member is told its first assignment.
+    topic_ids: Option<BTreeMap<String, u64>>,
+    partitions: BTreeMap<Key, Partition>,
+    /// A partition that is not revoked is in one of these three.
+    waiting: FuturesUnordered<Abortable<BoxFuture<'static, Opened>>>,
+    ready: VecDeque<(Key, PartitionReader)>,
+    reading: Slot<(Key, Result<Vec<Outgoing>, Error>)>,
+}
+
+struct Partition {
+    topic: String,
+    /// `None`: the oldest record.
+    position: Option<Offset>,
+    /// It stays after a failure, for what it has seen.
+    reader: Option<PartitionReader>,
+    is_open: bool,
+    waiting: Option<AbortOnDrop>,
+    failure: Option<Error>,
+    is_revoked: bool,
+}
+
+struct AbortOnDrop(AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+fn key_of(assigned: &AssignedPartition) -> Key {
+    (
+        PartitionId::new(assigned.topic_id, assigned.partition),
+        assigned.epoch,
+    )
+}
+
+impl Partition {
+    fn new(assigned: &AssignedPartition) -> Self {
+        Self {
+            topic: assigned.topic.clone(),
+            position: assigned.offset.map(|offset| Offset(offset.unsigned_abs())),
+            reader: None,
+            is_open: false,
+            waiting: None,
+            failure: None,
+            is_revoked: false,
+        }
+    }
+
+    /// Log start, position and end, as far as the stream has seen.
+    fn offsets(&self) -> Option<[i64; 3]> {
+        let (bounds, position) = (self.reader.as_ref()?.bounds(), self.position?);
+        Some([bounds.log_start, position, bounds.end.max(position)].map(i64::from))
+    }
+}
+
+impl LogFeed {
+    pub(super) fn new(context: Context, format: Format, share: Share) -> Self {
+        Self {
+            context,
+            format,
+            share,
+            topic_ids: None,
+            partitions: BTreeMap::new(),
+            waiting: FuturesUnordered::new(),
+            ready: VecDeque::new(),
+            reading: Slot::default(),
+        }
+    }
+
+    /// Tells the member what has changed. Partitions that stay are not touched.
+    pub(super) fn reassign(
+        &mut self,
+        assign: SubscribeAssign,
+        mut revoke: SubscribeRevoke,
+        outbox: &mut Outbox,
+    ) -> Result<(), Error> {
+        self.share.fit(assign.partitions.len())?;
+        let mut old = std::mem::take(&mut self.partitions);
+        let mut has_changed = self.topic_ids.is_none();
+        for assigned in &assign.partitions {
+            let key = key_of(assigned);
+            let kept = old.remove(&key);
+            let is_new = kept.is_none();
+            self.partitions
+                .insert(key, kept.unwrap_or_else(|| Partition::new(assigned)));
+            if is_new {
+                has_changed = true;
+                self.wait(key);
+            }
+        }
+        if has_changed || !old.is_empty() {
+            self.topic_ids = Some(
+                assign
+                    .partitions
+                    .iter()
+                    .map(|it| (it.topic.clone(), it.topic_id))
+                    .collect(),
+            );
+            outbox.add(Event::Assign(assign));
+        }
+        revoke.partitions.retain(|revoked| {
+            let Some(partition) = self.active(key_of(revoked)) else {
+                return false;
+            };
+            (partition.is_revoked, partition.waiting, partition.failure) = (true, None, None);
+            true
+        });
+        if !revoke.partitions.is_empty() {
+            outbox.add(Event::Revoke(revoke));
+        }
+        self.ready
+            .retain(|(key, _)| self.partitions.get(key).is_some_and(|it| !it.is_revoked));
+        Ok(())
+    }
+
+    fn active(&mut self, key: Key) -> Option<&mut Partition> {
+        self.partitions.get_mut(&key).filter(|it| !it.is_revoked)
+    }
+
+    /// Lets a partition wait until it is open, and then until it has records.
+    fn wait(&mut self, key: Key) {
+        let broker = self.context.broker.clone();
+        let Some(partition) = self.active(key) else {
+            return;
+        };
+        let waiting = match (partition.reader.clone(), partition.position) {
+            (Some(reader), Some(behind)) if partition.is_open => {
+                let bounds = reader.bounds();
+                if behind < bounds.end {
+                    return self.ready.push_back((key, reader));
+                }
+                partition.failure = None;
+                async move {
+                    (
+                        key,
+                        reader
+                            .wait(More {
+                                behind,
+                                end_bytes: 0,
+                            })
+                            .await
+                            .map(|_| reader),
+                    )
+                }
+                .boxed()
+            }
+            _ => {
+                let (topic, has_failed) = (partition.topic.clone(), partition.failure.is_some());
+                async move {
+                    if has_failed {
+                        sleep(RETRY).await;
+                    }
+                    (key, broker.reader_of(&topic, key.0).await)
+                }
+                .boxed()
+            }
+        };
+        self.wait_for(key, waiting);
+    }
+
+    fn wait_for(&mut self, key: Key, waiting: BoxFuture<'static, Opened>) {
+        if let Some(partition) = self.active(key) {
+            let (waiting, handle) = abortable(waiting);
+            partition.waiting = Some(AbortOnDrop(handle));
+            self.waiting.push(waiting);
+        }
+    }
+
+    /// The next ready partition that the quotas allow. The others wait aside, so that the quota of one topic stops no other.
+    fn next_allowed(&mut self) -> Option<(Key, PartitionReader)> {
+        loop {
+            let ((key, reader), context) = (self.ready.pop_front()?, self.context.clone());
+            let mut pacing = Box::pin(async move {
+                context
+                    .broker
+                    .pace_read(&reader.topic().name, Cost::NextRead, &context.throttled)
+                    .await;
+                reader
+            });
+            match (&mut pacing).now_or_never() {
+                Some(reader) => return Some((key, reader)),
+                None => self.wait_for(key, pacing.map(move |reader| (key, Ok(reader))).boxed()),
+            }
+        }
+    }
+
+    pub(super) fn start(&mut self, credit: Credit) {
+        if self.reading.is_free()
+            && let Some((key, reader)) = self.next_allowed()
+        {
+            let Context {
+                broker,
+                answer,
+                throttled,
+            } = self.context.clone();
+            let wanted = Wanted {
+                format: self.format,
+                from: self.partitions[&key].position.unwrap_or_default(),
+                field: CONSUMED_RECORDS,
+                bytes_max: credit.bytes.min(READ_BYTES_DEFAULT as i64) as usize,
+                in_all: 0,
+                records_max: credit.records.unsigned_abs(),
+            };
+            let read = Read {
+                reader,
+                wanted,
+                to: Offset(u64::MAX),
+                is_for_member: true,
+                throttled,
+                answer,
+                broker,
+            };
+            self.reading.start(read.run().map(move |read| (key, read)));
+        }
+    }
+
+    /// Waits until a partition is open, has records, or was read. Safe to cancel.
+    pub(super) async fn next(&mut self, outbox: &mut Outbox) {
+        // The futures stay where they are.
+        let (key, done) = tokio::select! {
+            Some(opened) = self.waiting.next() => {
+                let Ok((key, reader)) = opened else { return };
+                (key, reader.map(|reader| self.opened(key, reader)))
+            }
+            (key, read) = self.reading.done() => (key, read.map(|read| self.send(key, read, outbox))),
+        };
+        if let (Err(error), Some(partition)) = (done, self.active(key)) {
+            match error.deleted() {
+                Some(deleted) => {
+                    partition.position = Some(Offset(deleted.end.unsigned_abs()));
+                    outbox.add(Event::Gap(GroupGap {
+                        topic: partition.topic.clone(),
+                        partition: key.0.number.0,
+                        from_offset: deleted.start,
+                        to_offset: deleted.end,
+                    }));
+                }
+                None => (partition.is_open, partition.failure) = (false, Some(error)),
+            }
+        }
+        self.wait(key);
+    }
+
+    fn opened(&mut self, key: Key, reader: PartitionReader) {
+        if let Some(partition) = self.active(key) {
+            partition.position.get_or_insert(reader.bounds().log_start);
+            (partition.reader, partition.is_open) = (Some(reader), true);
+        }
+    }
+
+    fn send(&mut self, key: Key, read: Vec<Outgoing>, outbox: &mut Outbox) {
+        let Some(partition) = self.active(key) else {
+            return self.context.answer.shrink_to(0);
+        };
+        partition.failure = None;
+        for Outgoing {
+            records,
+            batches,
+            next_offset,
+            amount,
+        } in read.into_iter().filter(|it| it.amount.records > 0)
+        {
+            let event = GroupRecords {
+                topic: partition.topic.clone(),
+                partition: key.0.number.0,
+                epoch: key.1,
+                batches,
+                first_offset: partition
+                    .position
+                    .replace(next_offset)
+                    .unwrap_or_default()
+                    .into(),
+                next_offset: next_offset.into(),
+                credit: Some(Credit {
+                    records: amount.records.cast_signed(),
+                    bytes: amount.bytes.cast_signed(),
+                }),
+                ..GroupRecords::default()
+            };
+            outbox.add_records(event, records);
+        }
+    }
+
+    /// Whether the stream has seen that an offset is within its log.
+    pub(super) fn vouches_for(&self, offset: &GroupOffset) -> bool {
+        let topic_id = self
+            .topic_ids
+            .as_ref()
+            .and_then(|ids| ids.get(&offset.topic));
+        let key = topic_id.map(|id| (PartitionId::new(*id, offset.partition), offset.epoch));
+        let offsets = key.and_then(|key| self.partitions.get(&key)?.offsets());
+        offsets.is_some_and(|[start, _, end]| (start..=end).contains(&offset.offset))
+    }
+
+    pub(super) fn has_lag(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    pub(super) fn failure(&self) -> Option<GroupThrottle> {
+        self.partitions.iter().find_map(|((id, _), it)| {
+            let message = format!(
+                "partition {} of topic {} cannot be read: {}",
+                id.number,
+                it.topic,
+                it.failure.as_ref()?
+            );
+            Some(GroupThrottle {
+                reason: ThrottleReason::Unavailable.into(),
+                message,
+            })
+        })
+    }
+
+    pub(super) fn heartbeat(&self) -> impl Future<Output = SubscribeHeartbeat> + use<> {
+        let positions = self.partitions.iter().filter_map(|((id, _), it)| {
+            let [_, offset, end_offset] = it.offsets()?;
+            let (topic, partition, lag_records) =
+                (it.topic.clone(), id.number.0, end_offset - offset);
+            Some((
+                *id,
+                GroupPosition {
+                    topic,
+                    partition,
+                    offset,
+                    end_offset,
+                    lag_records,
+                    lag_ms: (lag_records == 0).then_some(0),
+                },
+            ))
+        });
+        let (mut positions, broker) = (positions.collect(), self.context.broker.clone());
+        most_lagging(&mut positions, |(_, it): &(_, GroupPosition)| {
+            it.lag_records
+        });
+        async move {
+            let lagging = positions.iter_mut().filter(|(_, it)| it.lag_records > 0);
+            let lagging: Vec<_> = lagging.map(|(id, it)| (*id, it)).collect();
+            if !lagging.is_empty() {
+                broker.measure_lag(lagging, LAG_PATIENCE).await;
+            }
+            SubscribeHeartbeat {
+                positions: positions.into_iter().map(|(_, it)| it).collect(),
+                lease_left_ms: None,
+            }
+        }
+    }
+}
