@@ -6,6 +6,7 @@ mod groups {
     mod assignment;
     mod bad_input;
     mod calls;
+    mod client;
     mod dead_letters;
     mod keys;
     mod leases;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kelda_proto::limits;
 use kelda_proto::v1::cluster_service_client::ClusterServiceClient;
 use kelda_proto::v1::consume_service_client::ConsumeServiceClient;
+use kelda_proto::v1::group_service_client::GroupServiceClient;
 use kelda_proto::v1::produce_service_client::ProduceServiceClient;
 use kelda_proto::v1::topic_service_client::TopicServiceClient;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -16,6 +17,7 @@ use tonic::{Request, Response, Status};
 use crate::cluster::Cluster;
 use crate::connection::{Connections, Pool};
 use crate::error::Error;
+use crate::groups::Groups;
 use crate::retry::{Backoff, Retry};
 use crate::topics::Topics;
 
@@ -100,6 +102,16 @@ impl Client {
     /// Manages topics.
     pub fn topics(&self) -> Topics {
         Topics::new(self.clone())
+    }
+
+    /// Manages consumer groups and their dead letters.
+    pub fn groups(&self) -> Groups {
+        Groups::new(self.clone())
+    }
+
+    /// The bare stub, on one of the connections. Its calls are not repeated.
+    pub fn group_service(&self) -> GroupServiceClient<Channel> {
+        group_service(self.pool().channel())
     }
 
     /// The bare stub, on one of the connections. Its calls are not repeated.
@@ -244,6 +256,12 @@ pub(crate) fn cluster_service(channel: Channel) -> ClusterServiceClient<Channel>
 
 pub(crate) fn consume_service(channel: Channel) -> ConsumeServiceClient<Channel> {
     ConsumeServiceClient::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
+pub(crate) fn group_service(channel: Channel) -> GroupServiceClient<Channel> {
+    GroupServiceClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }

@@ -90,6 +90,18 @@ pub enum Error {
         /// Why the earlier one failed.
         cause: Box<Error>,
     },
+    /// A handler in LOG mode failed, so its partition cannot go on.
+    #[error("offset {offset} in partition {partition} of {topic} was not processed: {detail}")]
+    Unprocessed {
+        /// Topic.
+        topic: String,
+        /// Partition.
+        partition: u32,
+        /// First offset of the job.
+        offset: u64,
+        /// The detail of the verdict.
+        detail: String,
+    },
     /// The producer is closed, or was dropped with this record unsent.
     #[error("the producer is closed")]
     Closed,
@@ -115,6 +127,7 @@ impl Error {
             | Error::UnknownPartition { .. }
             | Error::Protocol { .. }
             | Error::Abandoned { .. }
+            | Error::Unprocessed { .. }
             | Error::Closed => false,
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! All logic is in the broker, and the generated stubs of [`kelda_proto`] suffice to use it; this crate adds
 //! comfort: [`Client`] finds a node that answers and moves on when it stops, [`Producer`] batches records and
-//! repeats them without doubling, [`Consumer`] resumes by itself.
+//! repeats them without doubling, [`Consumer`] resumes by itself, and [`Member`] runs a handler for the records of a
+//! consumer group; `examples/worker.rs` shows it.
 //!
 //! ```no_run
 //! use kelda_client::{Client, Event, Options, ProducerOptions, v1};
@@ -38,6 +39,8 @@ mod cluster;
 mod connection;
 mod consumer;
 mod error;
+mod groups;
+mod member;
 mod producer;
 mod random;
 mod retry;
@@ -47,7 +50,9 @@ pub use client::{Client, Options};
 pub use cluster::Cluster;
 pub use consumer::{ConsumedRecord, Consumer, Event, PartitionPosition};
 pub use error::Error;
+pub use groups::Groups;
 pub use kelda_proto::v1;
+pub use member::{Job, JobRecord, Member, MemberOptions, Notice, Verdict};
 pub use producer::{Delivery, Producer, ProducerOptions, RecordPosition, Summary};
 pub use retry::Retry;
 pub use topics::Topics;

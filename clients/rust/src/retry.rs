@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
+use crate::client::Options;
+use crate::error::Error;
 use crate::random;
 
 /// How a failed call is repeated.
@@ -66,6 +70,63 @@ impl Backoff {
         let half = doubled / 2;
         let jitter = half.mul_f64((random % 1000) as f64 / 1000.0);
         (half + jitter).max(asked.unwrap_or_default())
+    }
+}
+
+/// Decides how long a reader goes on opening streams that get nowhere.
+pub(crate) struct Patience {
+    backoff: Backoff,
+    call_timeout: Duration,
+    /// Since when it gets nowhere.
+    stuck_since: Option<Instant>,
+    /// What a broker said last while it does.
+    said: Option<Error>,
+}
+
+impl Patience {
+    /// For a reader that begins to open its first stream.
+    pub(crate) fn new(options: &Options) -> Self {
+        Patience {
+            backoff: Backoff::new(options.retry),
+            call_timeout: options.call_timeout,
+            stuck_since: Some(Instant::now()),
+            said: None,
+        }
+    }
+
+    /// A stream has sent its first message.
+    pub(crate) fn opened(&mut self) {
+        self.stuck_since = None;
+    }
+
+    /// It has sent a further one.
+    pub(crate) fn progressed(&mut self) {
+        self.backoff.reset();
+        self.said = None;
+    }
+
+    /// How long it may go on to get nowhere.
+    pub(crate) fn time_left(&self) -> Duration {
+        let spent = self.stuck_since.map(|since| since.elapsed());
+        self.call_timeout.saturating_sub(spent.unwrap_or_default())
+    }
+
+    /// The pause before the next stream, at least `asked`, or the error to give up with.
+    pub(crate) fn pause(
+        &mut self,
+        error: Error,
+        asked: Option<Duration>,
+    ) -> Result<Duration, Error> {
+        self.stuck_since.get_or_insert_with(Instant::now);
+        let left = self.time_left();
+        let pause = self.backoff.next_attempt(asked);
+        let Some(pause) = pause.filter(|pause| error.retryable() && *pause < left) else {
+            return Err(error.after(self.said.take(), self.call_timeout));
+        };
+        if !matches!(error, Error::Timeout { .. }) {
+            self.said = Some(error);
+        }
+        Ok(pause)
     }
 }
 

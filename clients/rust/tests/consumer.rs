@@ -1,5 +1,7 @@
 //! Consumers against a broker with scripted faults.
 
+#[path = "consumer/member.rs"]
+mod member;
 mod support;
 
 use std::time::Duration;

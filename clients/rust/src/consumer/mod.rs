@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use kelda_proto::v1::consume_response::Event as Message;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, LogRecord, RecordFormat};
-use tokio::time::Instant;
 use tonic::Streaming;
 
 use crate::client::{Client, consume_service};
 use crate::error::Error;
-use crate::retry::Backoff;
+use crate::retry::Patience;
 use progress::Progress;
 
 /// Silence of this many heartbeat intervals means that the stream is dead.
@@ -98,11 +97,7 @@ pub struct Consumer {
     /// Connections to give up before the next stream is opened.
     failed: Option<u64>,
     silence_max: Duration,
-    backoff: Backoff,
-    /// Since when it gets nowhere.
-    stuck_since: Option<Instant>,
-    /// What a broker said last while it does.
-    said: Option<Error>,
+    patience: Patience,
     finished: bool,
     throttled: Duration,
 }
@@ -125,9 +120,7 @@ impl Client {
             generation: 0,
             failed: None,
             silence_max: self.options().request_timeout,
-            backoff: Backoff::new(self.options().retry),
-            stuck_since: Some(Instant::now()),
-            said: None,
+            patience: Patience::new(self.options()),
             finished: false,
             throttled: Duration::ZERO,
         };
@@ -186,9 +179,7 @@ impl Consumer {
         };
         self.throttled = self.throttled.saturating_add(throttled(&message));
         let event = self.progress.take(message)?;
-        self.backoff.reset();
-        self.stuck_since = None;
-        self.said = None;
+        self.patience.progressed();
         self.finished = matches!(event, Some(Event::End { .. }));
         Ok(event)
     }
@@ -196,7 +187,8 @@ impl Consumer {
     /// Opens a stream at the present positions and takes its first message.
     async fn open(&mut self) -> Result<(), Error> {
         let request = self.progress.resume(&self.request);
-        let after = self.client.options().request_timeout.min(self.time_left());
+        let time_left = self.patience.time_left();
+        let after = self.client.options().request_timeout.min(time_left);
         let opening = async {
             let pool = match self.failed {
                 Some(failed) => self.client.replace(failed).await?,
@@ -232,36 +224,19 @@ impl Consumer {
         self.silence_max = Duration::from_millis(interval) * SILENT_INTERVALS_MAX;
         self.stream = Some(stream);
         self.failed = None;
-        self.stuck_since = None;
+        self.patience.opened();
         Ok(())
-    }
-
-    /// How long it may go on to get nowhere.
-    fn time_left(&self) -> Duration {
-        let spent = self
-            .stuck_since
-            .map_or(Duration::ZERO, |since| since.elapsed());
-        self.client.options().call_timeout.saturating_sub(spent)
     }
 
     /// Waits before the next stream, or gives up with `error`.
     async fn recover(&mut self, error: Error) -> Result<(), Error> {
-        self.stuck_since.get_or_insert_with(Instant::now);
-        let left = self.time_left();
-        let pause = self.backoff.next_attempt(error.retry_after());
-        let is_silence = matches!(error, Error::Timeout { .. });
-        let Some(pause) = pause.filter(|pause| error.retryable() && *pause < left) else {
-            self.finished = true;
-            let spent = self.client.options().call_timeout;
-            return Err(error.after(self.said.take(), spent));
-        };
-        if !is_silence {
-            self.said = Some(error.clone());
-        }
         if error.blames_server() {
             self.failed = Some(self.generation);
         }
-        tokio::time::sleep(pause).await;
+        let asked = error.retry_after();
+        let pause = self.patience.pause(error, asked);
+        self.finished = pause.is_err();
+        tokio::time::sleep(pause?).await;
         Ok(())
     }
 }

@@ -1,0 +1,187 @@
+//! Managing consumer groups and their dead letters, with calls that are repeated.
+
+use kelda_proto::v1::{self, ErrorReason};
+
+use crate::client::{Called, Client, group_service};
+use crate::error::Error;
+
+/// Calls a method of the service, and repeats it while that may help.
+macro_rules! call {
+    ($groups:ident.$method:ident($request:ident)) => {
+        $groups.client.call(|channel| {
+            let request = $groups.client.request($request.clone());
+            async move { group_service(channel).$method(request).await }
+        })
+    };
+}
+
+/// The calls of `GroupService`, repeated as [`crate::Options::retry`] says. To process records, see [`Client::member`].
+#[derive(Clone)]
+pub struct Groups {
+    client: Client,
+}
+
+impl Groups {
+    pub(crate) fn new(client: Client) -> Self {
+        Groups { client }
+    }
+
+    /// Lists all consumer groups whose names start with `prefix`, in ascending order of name.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<v1::ConsumerGroup>, Error> {
+        let mut groups = Vec::new();
+        let mut request = v1::ListGroupsRequest {
+            prefix: prefix.to_owned(),
+            ..Default::default()
+        };
+        loop {
+            let page = call!(self.list_groups(request)).await.result?;
+            groups.extend(page.groups);
+            if page.next_page_token.is_empty() {
+                return Ok(groups);
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+
+    /// Returns members, assignment and lag.
+    pub async fn describe(&self, group: &str) -> Result<v1::DescribeGroupResponse, Error> {
+        let request = v1::DescribeGroupRequest {
+            group: group.to_owned(),
+        };
+        call!(self.describe_group(request)).await.result
+    }
+
+    /// Changes topics or configuration, pauses or resumes.
+    pub async fn update(
+        &self,
+        request: v1::UpdateGroupRequest,
+    ) -> Result<v1::ConsumerGroup, Error> {
+        let response = call!(self.update_group(request)).await.result?;
+        response.group.ok_or(Error::Protocol {
+            detail: "an answer lacks its consumer group",
+        })
+    }
+
+    /// Deletes a consumer group with its offsets, but not its dead letters.
+    pub async fn delete(&self, group: &str) -> Result<(), Error> {
+        let request = v1::DeleteGroupRequest {
+            group: group.to_owned(),
+        };
+        let Called { result, unsure } = call!(self.delete_group(request)).await;
+        match result {
+            Err(error) if unsure && error.reason() == Some(ErrorReason::UnknownGroup) => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    /// Stores offsets, all or none, for readers that assign partitions themselves.
+    pub async fn commit_offsets(
+        &self,
+        group: &str,
+        offsets: Vec<v1::GroupOffset>,
+    ) -> Result<(), Error> {
+        let request = v1::CommitOffsetsRequest {
+            group: group.to_owned(),
+            offsets,
+        };
+        call!(self.commit_offsets(request)).await.result.map(drop)
+    }
+
+    /// Returns the stored offsets of all topics.
+    pub async fn fetch_offsets(&self, group: &str) -> Result<Vec<v1::GroupOffset>, Error> {
+        let request = v1::FetchOffsetsRequest {
+            group: group.to_owned(),
+            ..Default::default()
+        };
+        Ok(call!(self.fetch_offsets(request)).await.result?.offsets)
+    }
+
+    /// Moves a consumer group to another position.
+    pub async fn reset_offsets(
+        &self,
+        request: v1::ResetOffsetsRequest,
+    ) -> Result<Vec<v1::OffsetReset>, Error> {
+        Ok(call!(self.reset_offsets(request)).await.result?.resets)
+    }
+
+    /// Leases records of a queue. Keep `wait_ms_max` below [`crate::Options::request_timeout`].
+    pub async fn receive(&self, request: v1::ReceiveRequest) -> Result<v1::ReceiveResponse, Error> {
+        call!(self.receive(request)).await.result
+    }
+
+    /// Settles records that [`Groups::receive`] has leased.
+    pub async fn settle(
+        &self,
+        group: &str,
+        settlements: Vec<v1::Settlement>,
+    ) -> Result<v1::GroupOutcome, Error> {
+        let request = v1::SettleRequest {
+            group: group.to_owned(),
+            settlements,
+        };
+        let response = call!(self.settle(request)).await.result?;
+        Ok(response.outcome.unwrap_or_default())
+    }
+
+    /// Keeps a scheduled record from being delivered to one consumer group.
+    pub async fn cancel_scheduled(&self, request: v1::CancelScheduledRequest) -> Result<(), Error> {
+        call!(self.cancel_scheduled(request)).await.result.map(drop)
+    }
+
+    /// Returns one page of dead letters, without their values and headers.
+    pub async fn list_dead_letters(
+        &self,
+        request: v1::ListDeadLettersRequest,
+    ) -> Result<v1::ListDeadLettersResponse, Error> {
+        call!(self.list_dead_letters(request)).await.result
+    }
+
+    /// Returns the dead letter at an offset of the dead-letter topic.
+    pub async fn peek_dead_letter(
+        &self,
+        group: &str,
+        offset: i64,
+    ) -> Result<v1::DeadLetter, Error> {
+        let request = v1::PeekDeadLetterRequest {
+            group: group.to_owned(),
+            offset,
+        };
+        let response = call!(self.peek_dead_letter(request)).await.result?;
+        response.dead_letter.ok_or(Error::Protocol {
+            detail: "an answer lacks its dead letter",
+        })
+    }
+
+    /// Takes all steps of a redrive, and returns their sum. A step that is repeated may produce some records twice.
+    pub async fn redrive_dead_letters(
+        &self,
+        mut request: v1::RedriveDeadLettersRequest,
+    ) -> Result<v1::RedriveDeadLettersResponse, Error> {
+        let mut sum = v1::RedriveDeadLettersResponse::default();
+        loop {
+            let step = call!(self.redrive_dead_letters(request)).await.result?;
+            sum.redriven_count = sum.redriven_count.saturating_add(step.redriven_count);
+            sum.skipped_count = sum.skipped_count.saturating_add(step.skipped_count);
+            sum.end_offset = step.end_offset;
+            let Some(next_offset) = step.next_offset else {
+                return Ok(sum);
+            };
+            request.start_offset = next_offset;
+            request.end_offset = Some(step.end_offset);
+        }
+    }
+
+    /// Deletes the dead letters below `end_offset`, or all, and returns their number.
+    pub async fn purge_dead_letters(
+        &self,
+        group: &str,
+        end_offset: Option<i64>,
+    ) -> Result<i64, Error> {
+        let request = v1::PurgeDeadLettersRequest {
+            group: group.to_owned(),
+            end_offset,
+        };
+        let response = call!(self.purge_dead_letters(request)).await.result?;
+        Ok(response.purged_count)
+    }
+}

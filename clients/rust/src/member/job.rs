@@ -1,0 +1,110 @@
+//! The values that a member and its program exchange.
+
+use std::fmt;
+use std::time::Duration;
+
+use kelda_proto::v1::{GroupGap, GroupThrottle, LogRecord};
+
+use crate::error::Error;
+
+/// Records of one partition, for one call of a handler.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Job {
+    /// Topic.
+    pub topic: String,
+    /// Partition.
+    pub partition: u32,
+    /// From one to [`crate::MemberOptions::job_records_max`] records, in ascending order of offset.
+    pub records: Vec<JobRecord>,
+}
+
+/// A record of a job.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JobRecord {
+    /// Its offset.
+    pub offset: u64,
+    /// In a queue: how many times it was delivered, this time included. In LOG mode: 1.
+    pub attempt: u32,
+    /// The record.
+    pub record: LogRecord,
+}
+
+/// A handler's decision about all records of its job.
+///
+/// LOG mode cannot pass a record. There, `Nack` and `Reject` end the member with [`Error::Unprocessed`], and the next
+/// owner of the partition gets the records again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// They are done: ack or commit them.
+    Ack,
+    /// This attempt failed. They come again, or become dead letters after the last attempt.
+    Nack {
+        /// Why, for the dead letter.
+        detail: String,
+        /// Time until the next attempt. None: the retry delay of the consumer group.
+        delay: Option<Duration>,
+    },
+    /// No attempt can succeed: they become dead letters now.
+    Reject {
+        /// Why, for the dead letter.
+        detail: String,
+    },
+    /// This member cannot go on: return them without counting the attempt, and shut down.
+    Stop,
+}
+
+/// An event that a program may want to log. The member deals with it by itself.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Notice {
+    /// A stream has opened.
+    Joined {
+        /// Id of the member.
+        member_id: String,
+        /// Whether it continues the session of the stream before.
+        resumed: bool,
+    },
+    /// The stream has ended, and the member opens another.
+    Disconnected(Error),
+    /// The session could not be resumed. Records that were in progress are delivered again.
+    SessionLost,
+    /// The broker refused a commit or a settlement, mostly with `StaleEpoch` or `LeaseLost`. The records may be delivered
+    /// again.
+    Refused(Error),
+    /// Records were deleted before the consumer group had processed them.
+    Gap(GroupGap),
+    /// Records are held back. It is repeated while that lasts.
+    Throttled(GroupThrottle),
+}
+
+impl Verdict {
+    /// A nack with the retry delay of the consumer group.
+    pub fn nack(detail: impl Into<String>) -> Self {
+        Verdict::Nack {
+            detail: detail.into(),
+            delay: None,
+        }
+    }
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Notice::Joined { member_id, resumed } => {
+                let verb = if *resumed { "resumed" } else { "joined" };
+                write!(f, "{verb} as {member_id}")
+            }
+            Notice::Disconnected(error) => write!(f, "reconnecting: {error}"),
+            Notice::SessionLost => {
+                f.write_str("the session has ended: records in progress are delivered again")
+            }
+            Notice::Refused(error) => write!(f, "records may be delivered again: {error}"),
+            Notice::Gap(gap) => write!(
+                f,
+                "partition {} of {} continues at offset {} instead of {}",
+                gap.partition, gap.topic, gap.to_offset, gap.from_offset
+            ),
+            Notice::Throttled(throttle) => f.write_str(&throttle.message),
+        }
+    }
+}

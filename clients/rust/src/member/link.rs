@@ -1,0 +1,237 @@
+//! The stream of a member: opening, heartbeats, silence, and the move to another server.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use kelda_proto::v1::subscribe_request::Message;
+use kelda_proto::v1::subscribe_response::Event;
+use kelda_proto::v1::{
+    MemberHeartbeat, SubscribeHello, SubscribeRequest, SubscribeResponse, SubscribeWelcome,
+};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+
+use super::session::duration;
+use crate::client::{Client, consume_service};
+use crate::connection::Pool;
+use crate::error::Error;
+use crate::retry::Patience;
+
+/// Most messages that wait for the transport.
+const OUTGOING_MAX: usize = 64;
+/// Pause before the next look whether the transport has taken some of them.
+const FULL_PAUSE: Duration = Duration::from_millis(10);
+
+/// One stream after another.
+pub(super) struct Link {
+    client: Client,
+    state: State,
+    /// Connections of the last stream, or attempt to open one.
+    generation: u64,
+    patience: Patience,
+    /// Keeps the last stream open until the session has moved: closing it would make the member leave.
+    abandoned: Option<mpsc::Sender<SubscribeRequest>>,
+}
+
+enum State {
+    Opening(BoxFuture<'static, (u64, Result<Opened, Error>)>),
+    Open(Box<Stream>),
+}
+
+type Opened = (Box<Stream>, SubscribeWelcome);
+
+struct Stream {
+    outgoing: mpsc::Sender<SubscribeRequest>,
+    incoming: Streaming<SubscribeResponse>,
+    heartbeat_interval: Duration,
+    silence_max: Duration,
+    send_at: Instant,
+    silent_at: Instant,
+    /// How long its node has asked to be left alone.
+    drain: Duration,
+}
+
+impl Link {
+    pub(super) fn new(client: Client, hello: SubscribeHello) -> Self {
+        let patience = Patience::new(client.options());
+        let opening = open(client.clone(), hello, None, patience.time_left());
+        Link {
+            client,
+            state: State::Opening(Box::pin(opening)),
+            generation: 0,
+            patience,
+            abandoned: None,
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.state, State::Open(_))
+    }
+
+    pub(super) fn is_alive(&self, now: Instant) -> bool {
+        matches!(&self.state, State::Open(stream) if now < stream.silent_at)
+    }
+
+    /// Sends as many messages as there is room for, or a heartbeat if one is due.
+    pub(super) fn send(&mut self, now: Instant, mut next: impl FnMut() -> Option<Message>) {
+        let State::Open(stream) = &mut self.state else {
+            return;
+        };
+        while let Ok(room) = stream.outgoing.try_reserve() {
+            let heartbeat = Message::Heartbeat(MemberHeartbeat {});
+            let message = next().or((stream.send_at <= now).then_some(heartbeat));
+            if message.is_none() {
+                return;
+            }
+            room.send(SubscribeRequest { message });
+            // Early, because timers fire late.
+            stream.send_at = now + stream.heartbeat_interval * 3 / 4;
+        }
+        stream.send_at = now + FULL_PAUSE;
+    }
+
+    /// The next event; nothing if it is time to send, which `wake_at` may ask for. Safe to cancel. After an error, the
+    /// caller MUST call [`Link::reopen`] or stop.
+    pub(super) async fn next(&mut self, wake_at: Option<Instant>) -> Result<Option<Event>, Error> {
+        match &mut self.state {
+            State::Opening(opening) => {
+                let (generation, opened) = opening.await;
+                self.generation = generation;
+                let (stream, welcome) = opened?;
+                self.state = State::Open(stream);
+                self.abandoned = None;
+                self.patience.opened();
+                Ok(Some(Event::Welcome(welcome)))
+            }
+            State::Open(stream) => {
+                let event = stream.next(wake_at).await?;
+                match &event {
+                    Some(Event::Drain(drain)) => stream.drain = duration(drain.retry_after_ms),
+                    None | Some(Event::Assign(_)) => {}
+                    Some(_) => self.patience.progressed(),
+                }
+                Ok(event)
+            }
+        }
+    }
+
+    /// Begins to open the next stream, or gives up with `error`.
+    pub(super) fn reopen(&mut self, hello: SubscribeHello, error: Error) -> Result<(), Error> {
+        let failed = error.blames_server().then_some(self.generation);
+        let asked = match &self.state {
+            // The session runs out meanwhile, and the next server has not asked for a pause.
+            State::Open(_) if failed.is_some() && self.client.options().servers.len() > 1 => None,
+            State::Open(stream) => error.retry_after().max(Some(stream.drain)),
+            State::Opening(_) => error.retry_after(),
+        };
+        let pause = self.patience.pause(error, asked)?;
+        let left = self.patience.time_left().saturating_sub(pause);
+        if let State::Open(stream) = &self.state {
+            self.abandoned = Some(stream.outgoing.clone());
+        }
+        let client = self.client.clone();
+        self.state = State::Opening(Box::pin(async move {
+            sleep(pause).await;
+            open(client, hello, failed, left).await
+        }));
+        Ok(())
+    }
+
+    /// Closes this side, and waits for the broker to close its own. If that fails, the session timeout removes the member.
+    pub(super) async fn leave(self) {
+        if let State::Open(mut stream) = self.state {
+            drop(stream.outgoing);
+            let end = Instant::now() + stream.silence_max;
+            while let Ok(Ok(Some(_))) = timeout_at(end, stream.incoming.message()).await {}
+        }
+    }
+}
+
+impl Stream {
+    async fn open(pool: &Pool, hello: SubscribeHello) -> Result<Opened, Error> {
+        let (outgoing, requests) = mpsc::channel(OUTGOING_MAX);
+        let message = Some(Message::Hello(hello));
+        outgoing
+            .try_send(SubscribeRequest { message })
+            .expect("a new channel has room");
+        let mut service = consume_service(pool.channel());
+        let response = service.subscribe(ReceiverStream::new(requests)).await?;
+        let mut incoming = response.into_inner();
+        let first = incoming.message().await?.ok_or_else(ended)?;
+        let Some(Event::Welcome(welcome)) = first.event else {
+            return Err(Error::Protocol {
+                detail: "a stream did not begin with Welcome",
+            });
+        };
+        if welcome.heartbeat_interval_ms <= 0 || welcome.silence_ms_max <= 0 {
+            return Err(Error::Protocol {
+                detail: "a heartbeat interval is not positive",
+            });
+        }
+        let silence_max = duration(welcome.silence_ms_max.into());
+        let now = Instant::now();
+        let stream = Stream {
+            outgoing,
+            incoming,
+            heartbeat_interval: duration(welcome.heartbeat_interval_ms.into()),
+            silence_max,
+            send_at: now,
+            silent_at: now + silence_max,
+            drain: Duration::ZERO,
+        };
+        Ok((Box::new(stream), welcome))
+    }
+
+    async fn next(&mut self, wake_at: Option<Instant>) -> Result<Option<Event>, Error> {
+        let due = self.send_at.min(self.silent_at);
+        let due = wake_at.map_or(due, |at| at.min(due));
+        let heard = timeout_at(due, self.incoming.message()).await;
+        let heard = heard.ok().transpose()?;
+        let now = Instant::now();
+        // Also with a message: if this process was frozen, the message is stale.
+        if now >= self.silent_at {
+            return Err(Error::Timeout {
+                after: self.silence_max,
+            });
+        }
+        let Some(message) = heard else {
+            return Ok(None);
+        };
+        self.silent_at = now + self.silence_max;
+        Ok(message.ok_or_else(ended)?.event)
+    }
+}
+
+/// Opens a stream, on other connections than those that have `failed`. Also returns the generation of those it used.
+async fn open(
+    client: Client,
+    hello: SubscribeHello,
+    failed: Option<u64>,
+    time_left: Duration,
+) -> (u64, Result<Opened, Error>) {
+    let after = client.options().request_timeout.min(time_left);
+    let mut pool = client.pool();
+    let opening = async {
+        if let Some(failed) = failed {
+            pool = client.replace(failed).await?;
+        }
+        tokio::select! {
+            // A stream that is cancelled has had no credit, and so no records.
+            opened = Stream::open(&pool, hello) => opened,
+            error = client.outdone(&pool) => Err(error),
+        }
+    };
+    let opened = timeout(after, opening).await;
+    (
+        pool.generation,
+        opened.unwrap_or(Err(Error::Timeout { after })),
+    )
+}
+
+fn ended() -> Error {
+    Error::Disconnected {
+        detail: "the broker ended the stream".to_owned(),
+    }
+}

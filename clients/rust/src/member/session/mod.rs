@@ -1,0 +1,282 @@
+//! The bookkeeping of a member: events and verdicts go in, jobs and messages come out. Time is an argument.
+//!
+//! Records wait in `backlog`. `partitions` decides about them in LOG mode, `leases` in a queue; the other of the two
+//! stays empty.
+
+mod backlog;
+mod credit;
+mod leases;
+mod partitions;
+mod settlements;
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use kelda_proto::limits::DELAY_MS_MAX;
+use kelda_proto::v1::subscribe_request::Message;
+use kelda_proto::v1::subscribe_response::Event;
+use kelda_proto::v1::{
+    GroupMode, GroupRecords, RecordFormat, SubscribeCommit, SubscribeConfirm, SubscribeHello,
+    SubscribeSettle, SubscribeWelcome,
+};
+use tokio::time::Instant;
+
+use super::{Job, MemberOptions, Notice, Verdict};
+use crate::error::Error;
+use backlog::Backlog;
+pub(super) use backlog::Ticket;
+use credit::Credits;
+use leases::Leases;
+use partitions::Partitions;
+
+/// Most commits and settles on their way. Further verdicts gather meanwhile, and go in one message.
+const UNCONFIRMED_MAX: usize = 4;
+/// Most partitions or settlements in a message, which keeps it below the broker's limit with the longest names.
+const ENTRIES_MAX: usize = 1000;
+
+/// All that a member knows, across its streams.
+pub(super) struct Session {
+    /// For the next stream.
+    hello: SubscribeHello,
+    options: MemberOptions,
+    backlog: Backlog,
+    partitions: Partitions,
+    leases: Leases,
+    credits: Credits,
+    /// Commits and settles with their correlation ids, oldest first.
+    unconfirmed: VecDeque<(u64, Message)>,
+    /// How many of them were sent on this stream.
+    sent_count: usize,
+    correlation_id: u64,
+    /// Records that handlers may still get. With 0, the member shuts down.
+    records_left: usize,
+    failure: Option<Error>,
+    notices: Vec<Notice>,
+}
+
+impl Session {
+    pub(super) fn new(mut hello: SubscribeHello, mut options: MemberOptions) -> Self {
+        // Credit counts compressed bytes of batches, and so would not bound the memory.
+        hello.set_format(RecordFormat::Records);
+        if hello.client_version.is_empty() {
+            hello.client_version = concat!("kelda-rust/", env!("CARGO_PKG_VERSION")).to_owned();
+        }
+        options.concurrency = options.concurrency.max(1);
+        options.job_records_max = options.job_records_max.max(1);
+        let records_max = options.records_max.and_then(|max| max.try_into().ok());
+        Session {
+            hello,
+            options,
+            backlog: Backlog::default(),
+            partitions: Partitions::default(),
+            leases: Leases::default(),
+            credits: Credits::default(),
+            unconfirmed: VecDeque::new(),
+            sent_count: 0,
+            correlation_id: 0,
+            records_left: records_max.unwrap_or(usize::MAX),
+            failure: None,
+            notices: Vec::new(),
+        }
+    }
+
+    /// The first message of the next stream.
+    pub(super) fn hello(&self) -> SubscribeHello {
+        self.hello.clone()
+    }
+
+    /// Takes an event of the broker.
+    pub(super) fn take(&mut self, event: Event, now: Instant) -> Result<(), Error> {
+        match event {
+            Event::Welcome(welcome) => self.welcome(welcome),
+            Event::Records(records) => self.records(records, now)?,
+            Event::Assign(assign) => self.partitions.assign(assign.partitions, &mut self.backlog),
+            Event::Revoke(revoke) => self.partitions.revoke(revoke.partitions, &mut self.backlog),
+            Event::Confirm(confirm) => self.confirm(confirm, now)?,
+            Event::Gap(gap) => {
+                self.partitions.skip(&gap);
+                self.notices.push(Notice::Gap(gap));
+            }
+            Event::Throttled(throttle) => self.notices.push(Notice::Throttled(throttle)),
+            Event::Heartbeat(_) | Event::Drain(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Extends leases, and releases records that will not start. It MUST come before [`Session::start`].
+    pub(super) fn tick(&mut self, now: Instant) {
+        // Without running jobs the member is about to leave, which releases all. Before that, they could come back to it.
+        let release_all = self.records_left == 0 && self.backlog.job_count() > 0;
+        self.leases.release(now, release_all, &mut self.backlog);
+        self.leases.extend(now);
+    }
+
+    /// When [`Session::tick`] has a lease to extend.
+    pub(super) fn wake_at(&self) -> Option<Instant> {
+        self.leases.wake_at()
+    }
+
+    /// The next job that may run now.
+    pub(super) fn start(&mut self) -> Option<(Job, Ticket)> {
+        if self.records_left == 0 || self.backlog.job_count() >= self.options.concurrency {
+            return None;
+        }
+        let records_max = self.options.job_records_max.min(self.records_left);
+        let (job, ticket) = self.backlog.start(self.hello.mode(), records_max)?;
+        self.records_left -= job.records.len();
+        self.partitions.start(&ticket);
+        Some((job, ticket))
+    }
+
+    /// Takes the verdict of a job.
+    pub(super) fn finish(&mut self, ticket: &Ticket, verdict: Verdict) {
+        self.backlog.finish(ticket);
+        if verdict == Verdict::Stop {
+            self.stop();
+        }
+        if self.hello.mode() != GroupMode::Log {
+            return self.leases.finish(ticket, verdict);
+        }
+        self.partitions.finish(ticket, verdict == Verdict::Ack);
+        if let Verdict::Nack { detail, .. } | Verdict::Reject { detail } = verdict {
+            self.stop();
+            self.failure.get_or_insert(Error::Unprocessed {
+                topic: ticket.place.0.clone(),
+                partition: ticket.place.1.unsigned_abs(),
+                offset: ticket.offsets[0].unsigned_abs(),
+                detail,
+            });
+        }
+    }
+
+    /// The next message for the stream.
+    pub(super) fn message(&mut self) -> Option<Message> {
+        if self.sent_count == self.unconfirmed.len() && self.has_verdicts() {
+            // Nothing passes them: a partition is given up after its commit, and credit would let them pile up.
+            if self.unconfirmed.len() >= UNCONFIRMED_MAX {
+                return None;
+            }
+            self.seal();
+        }
+        if let Some((_, message)) = self.unconfirmed.get(self.sent_count) {
+            self.sent_count += 1;
+            return Some(message.clone());
+        }
+        if let Some(done) = self.partitions.revoke_done() {
+            return Some(Message::RevokeDone(done));
+        }
+        let credit = self.credits.grant(&self.backlog, self.records_left);
+        credit.map(Message::Credit)
+    }
+
+    pub(super) fn notices(&mut self) -> impl Iterator<Item = Notice> {
+        self.notices.drain(..)
+    }
+
+    /// Starts no more jobs.
+    pub(super) fn stop(&mut self) {
+        self.records_left = 0;
+    }
+
+    /// Whether it has stopped, and the broker has confirmed the verdicts of all jobs.
+    pub(super) fn is_finished(&self) -> bool {
+        self.records_left == 0
+            && self.backlog.job_count() == 0
+            && !self.has_verdicts()
+            && self.unconfirmed.is_empty()
+    }
+
+    pub(super) fn result(self) -> Result<(), Error> {
+        self.failure.map_or(Ok(()), Err)
+    }
+
+    fn has_verdicts(&self) -> bool {
+        self.partitions.has_commits() || !self.leases.settlements.is_empty()
+    }
+
+    /// Makes a message of the verdicts that have gathered.
+    fn seal(&mut self) {
+        self.correlation_id += 1;
+        let correlation_id = self.correlation_id;
+        let message = if self.partitions.has_commits() {
+            Message::Commit(SubscribeCommit {
+                correlation_id,
+                offsets: self.partitions.take_commits(),
+            })
+        } else {
+            Message::Settle(SubscribeSettle {
+                correlation_id,
+                settlements: self.leases.settlements.take(),
+            })
+        };
+        self.unconfirmed.push_back((correlation_id, message));
+    }
+
+    fn welcome(&mut self, welcome: SubscribeWelcome) {
+        if !welcome.resumed && !self.hello.resume_token.is_empty() {
+            self.backlog.remove(|_| true);
+            self.partitions = Partitions::default();
+            self.leases = Leases::default();
+            self.unconfirmed.clear();
+            self.hello.last_lease_id = 0;
+            self.notices.push(Notice::SessionLost);
+        }
+        self.partitions.rewind(&mut self.backlog);
+        self.leases.lease_ms = welcome.config.unwrap_or_default().lease_ms().into();
+        self.credits = Credits::new(&self.options, welcome.mode());
+        self.sent_count = 0;
+        self.hello.mode = welcome.mode;
+        self.hello.resume_token = welcome.resume_token;
+        // An operator may change them while this member runs.
+        self.hello.topics = None;
+        self.notices.push(Notice::Joined {
+            member_id: welcome.member_id,
+            resumed: welcome.resumed,
+        });
+    }
+
+    fn records(&mut self, mut message: GroupRecords, now: Instant) -> Result<(), Error> {
+        let mut offsets = message.records.iter().map(|record| record.offset);
+        if message.partition < 0 || offsets.any(|offset| !(0..i64::MAX).contains(&offset)) {
+            return Err(Error::Protocol {
+                detail: "an offset or a partition is out of range",
+            });
+        }
+        self.credits.spend(message.credit.unwrap_or_default());
+        if self.hello.mode() == GroupMode::Log {
+            self.partitions.admit(&mut message);
+        } else {
+            self.hello.last_lease_id = self.hello.last_lease_id.max(message.lease_id);
+            self.leases.admit(&mut message, now);
+        }
+        self.backlog.push(message);
+        Ok(())
+    }
+
+    fn confirm(&mut self, confirm: SubscribeConfirm, now: Instant) -> Result<(), Error> {
+        let oldest = self.unconfirmed.pop_front();
+        let oldest = oldest.filter(|(id, _)| *id == confirm.correlation_id && self.sent_count > 0);
+        let (_, message) = oldest.ok_or(Error::Protocol {
+            detail: "a confirm is out of order",
+        })?;
+        self.sent_count -= 1;
+        let outcome = confirm.outcome.unwrap_or_default();
+        if let Message::Settle(settle) = message {
+            for (index, settlement) in (0..).zip(&settle.settlements) {
+                let is_refused = outcome.refused_indexes.contains(&index);
+                self.leases.confirm(settlement, is_refused, now);
+            }
+        }
+        let refused = outcome.error.map(|error| Notice::Refused(error.into()));
+        self.notices.extend(refused);
+        Ok(())
+    }
+}
+
+/// A duration of a message, within bounds that any instant can add.
+pub(super) fn duration(milliseconds: i64) -> Duration {
+    Duration::from_millis(milliseconds.clamp(0, DELAY_MS_MAX).unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests;

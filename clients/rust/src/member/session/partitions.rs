@@ -1,0 +1,148 @@
+//! LOG mode: the partitions that a member owns, their commits, and giving them up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::{iter, mem};
+
+use kelda_proto::v1::{
+    AssignedPartition, GroupGap, GroupOffset, GroupRecords, SubscribeRevokeDone,
+};
+
+use super::ENTRIES_MAX;
+use super::backlog::{Backlog, Place, Ticket};
+
+#[derive(Default)]
+pub(super) struct Partitions {
+    owned: BTreeMap<Place, Owned>,
+    /// Those of `owned` whose commit is still to be sent.
+    uncommitted: BTreeSet<Place>,
+    /// Those of `owned` whose revoke is still to be answered.
+    revoking: BTreeSet<Place>,
+}
+
+/// A partition in one epoch.
+#[derive(Default)]
+struct Owned {
+    epoch: u64,
+    topic_id: u64,
+    /// Offset after the records that handlers have had.
+    started_offset: i64,
+    /// Offset after the records that are acked or deleted.
+    done_offset: i64,
+    /// Whether a job of this epoch runs.
+    is_running: bool,
+}
+
+impl Partitions {
+    /// A new stream repeats the assignment, the revokes, and the records from the committed offsets on.
+    pub(super) fn rewind(&mut self, backlog: &mut Backlog) {
+        backlog.remove(|chunk| self.owned.contains_key(&chunk.place));
+        self.revoking.clear();
+    }
+
+    pub(super) fn assign(&mut self, partitions: Vec<AssignedPartition>, backlog: &mut Backlog) {
+        let mut lost = mem::take(&mut self.owned);
+        for assigned in partitions {
+            let (epoch, topic_id) = (assigned.epoch, assigned.topic_id);
+            let place = (assigned.topic, assigned.partition);
+            let kept = match lost.get(&place) {
+                Some(old) if (old.epoch, old.topic_id) == (epoch, topic_id) => lost.remove(&place),
+                _ => None,
+            };
+            let new = Owned {
+                epoch,
+                topic_id,
+                ..Owned::default()
+            };
+            self.owned.insert(place, kept.unwrap_or(new));
+        }
+        backlog.remove(|chunk| lost.contains_key(&chunk.place));
+        self.uncommitted.retain(|place| !lost.contains_key(place));
+        self.revoking.retain(|place| !lost.contains_key(place));
+    }
+
+    pub(super) fn revoke(&mut self, partitions: Vec<AssignedPartition>, backlog: &mut Backlog) {
+        for revoked in partitions {
+            let place = (revoked.topic, revoked.partition);
+            if self.owned.get(&place).map(|owned| owned.epoch) == Some(revoked.epoch) {
+                self.revoking.insert(place);
+            }
+        }
+        backlog.remove(|chunk| self.revoking.contains(&chunk.place));
+    }
+
+    /// Leaves only the records that are this member's, and that no handler has had in this epoch.
+    pub(super) fn admit(&self, message: &mut GroupRecords) {
+        let records = &mut message.records;
+        match self.owned.get(&(message.topic.clone(), message.partition)) {
+            Some(owned) if owned.epoch == message.epoch => {
+                records.retain(|record| record.offset >= owned.started_offset);
+            }
+            _ => records.clear(),
+        }
+    }
+
+    /// Commits past deleted records, or every later owner would be told of them again.
+    pub(super) fn skip(&mut self, gap: &GroupGap) {
+        self.commit((gap.topic.clone(), gap.partition), gap.to_offset);
+    }
+
+    pub(super) fn start(&mut self, ticket: &Ticket) {
+        if let Some(owned) = self.owned.get_mut(&ticket.place) {
+            owned.started_offset = ticket.end_offset();
+            owned.is_running = true;
+        }
+    }
+
+    pub(super) fn finish(&mut self, ticket: &Ticket, is_done: bool) {
+        let owned = self.owned.get_mut(&ticket.place);
+        if owned.is_some_and(|owned| mem::take(&mut owned.is_running)) && is_done {
+            self.commit(ticket.place.clone(), ticket.end_offset());
+        }
+    }
+
+    pub(super) fn has_commits(&self) -> bool {
+        !self.uncommitted.is_empty()
+    }
+
+    /// The offsets for one message.
+    pub(super) fn take_commits(&mut self) -> Vec<GroupOffset> {
+        let places = iter::from_fn(|| self.uncommitted.pop_first());
+        let offsets = places.take(ENTRIES_MAX).map(|place| GroupOffset {
+            offset: self.owned[&place].done_offset,
+            epoch: self.owned[&place].epoch,
+            topic: place.0,
+            partition: place.1,
+            metadata: String::new(),
+        });
+        offsets.collect()
+    }
+
+    /// Gives up the revoked partitions that have no running job. Their commits MUST have been sent.
+    pub(super) fn revoke_done(&mut self) -> Option<SubscribeRevokeDone> {
+        let mut partitions = Vec::new();
+        self.revoking.retain(|place| {
+            let owned = &self.owned[place];
+            let stays = owned.is_running || partitions.len() == ENTRIES_MAX;
+            if !stays {
+                partitions.push(AssignedPartition {
+                    topic: place.0.clone(),
+                    partition: place.1,
+                    epoch: owned.epoch,
+                    topic_id: owned.topic_id,
+                    ..Default::default()
+                });
+            }
+            stays
+        });
+        (!partitions.is_empty()).then_some(SubscribeRevokeDone { partitions })
+    }
+
+    fn commit(&mut self, place: Place, offset: i64) {
+        if let Some(owned) = self.owned.get_mut(&place)
+            && offset > owned.done_offset
+        {
+            owned.done_offset = offset;
+            self.uncommitted.insert(place);
+        }
+    }
+}

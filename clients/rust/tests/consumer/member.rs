@@ -1,0 +1,147 @@
+//! Members of consumer groups, with the test as their broker.
+
+use std::future::pending;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use kelda_client::v1::subscribe_request::Message;
+use kelda_client::v1::subscribe_response::Event;
+use kelda_client::v1::*;
+use kelda_client::{MemberOptions, Verdict};
+use tokio::time::{sleep, timeout};
+
+use crate::support::{Node, Shared, Subscription, client, status};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+const NEVER_MS: i32 = 600_000;
+
+impl Subscription {
+    /// Waits until there is a stream to accept.
+    async fn called(shared: &Shared) {
+        let called = async {
+            while shared.lock().subscriptions.is_empty() {
+                sleep(Duration::from_millis(2)).await;
+            }
+        };
+        timeout(PATIENCE, called).await.expect("the member calls");
+    }
+
+    /// Welcomes the next stream.
+    async fn accept(shared: &Shared, silence_ms_max: i32) -> (Self, SubscribeHello) {
+        Self::called(shared).await;
+        let mut stream = shared.lock().subscriptions.pop_front().expect("a stream");
+        let Some(Message::Hello(hello)) = stream.find(|_| true).await else {
+            panic!("the first message is no hello");
+        };
+        stream.say(Event::Welcome(SubscribeWelcome {
+            resume_token: format!("{}+", hello.resume_token),
+            resumed: !hello.resume_token.is_empty(),
+            mode: GroupMode::Queue.into(),
+            heartbeat_interval_ms: 20,
+            silence_ms_max,
+            ..Default::default()
+        }));
+        (stream, hello)
+    }
+
+    fn say(&self, event: Event) {
+        let response = SubscribeResponse { event: Some(event) };
+        self.answers.try_send(Ok(response)).expect("it is open");
+    }
+
+    fn end(&self, reason: ErrorReason) {
+        self.answers
+            .try_send(Err(status(reason)))
+            .expect("it is open");
+    }
+
+    fn deliver(&self, lease_id: u64) {
+        self.say(Event::Records(GroupRecords {
+            records: vec![ConsumedRecord::default()],
+            lease_id,
+            lease_left_ms: NEVER_MS.into(),
+            ..Default::default()
+        }));
+    }
+
+    /// The next such message; nothing if the member closes its side first.
+    async fn find(&mut self, is_wanted: fn(&Message) -> bool) -> Option<Message> {
+        let found = async {
+            loop {
+                let message = self.requests.message().await.expect("no break")?.message?;
+                if is_wanted(&message) {
+                    return Some(message);
+                }
+            }
+        };
+        timeout(PATIENCE, found).await.expect("a message")
+    }
+}
+
+#[tokio::test]
+async fn a_drained_member_repeats_its_unconfirmed_ack_at_another_node_before_it_leaves() {
+    let shared = Shared::new(1);
+    let (one, other) = (Node::start(&shared), Node::start(&shared));
+    let options = MemberOptions {
+        records_max: Some(1),
+        ..Default::default()
+    };
+    let client = client(&[&one, &other]).await;
+    let member = client.member(SubscribeHello::default(), options);
+    let member = tokio::spawn(member.run(|_| async { Verdict::Ack }, pending()));
+    let is_settle = |message: &Message| matches!(message, Message::Settle(_));
+
+    let (mut first, _) = Subscription::accept(&shared, NEVER_MS).await;
+    first.deliver(7);
+    let ack = first.find(is_settle).await.expect("an ack");
+    first.say(Event::Drain(SubscribeDrain {
+        retry_after_ms: NEVER_MS.into(),
+    }));
+    first.end(ErrorReason::NotReady);
+
+    let (mut second, hello) = Subscription::accept(&shared, NEVER_MS).await;
+    assert_ne!(second.address, first.address);
+    assert_eq!((hello.resume_token.as_str(), hello.last_lease_id), ("+", 7));
+    assert_eq!(second.find(is_settle).await, Some(ack));
+    second.say(Event::Confirm(SubscribeConfirm {
+        correlation_id: 1,
+        outcome: None,
+    }));
+    assert_eq!(second.find(is_settle).await, None);
+    drop(second);
+    assert_eq!(member.await.unwrap(), Ok(()));
+}
+
+#[tokio::test]
+async fn a_member_resumes_after_silence_without_leaving_and_stops_when_it_is_fenced() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let member = client.member(SubscribeHello::default(), MemberOptions::default());
+    let member = tokio::spawn(member.run(|_| pending(), pending()));
+    let (mut silent, _) = Subscription::accept(&shared, 50).await;
+    Subscription::called(&shared).await;
+    while let Some(request) = silent.requests.message().now_or_never() {
+        assert!(request.unwrap().is_some(), "to close a stream is to leave");
+    }
+    let (second, hello) = Subscription::accept(&shared, NEVER_MS).await;
+    assert_eq!(hello.resume_token, "+");
+    second.end(ErrorReason::MemberFenced);
+    let ended = timeout(PATIENCE, member).await.unwrap().unwrap();
+    assert_eq!(ended.unwrap_err().reason(), Some(ErrorReason::MemberFenced));
+}
+
+#[tokio::test]
+async fn heartbeats_go_on_while_a_handler_runs() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let member = client.member(SubscribeHello::default(), MemberOptions::default());
+    tokio::spawn(member.run(|_| pending(), pending()));
+    let (mut stream, _) = Subscription::accept(&shared, NEVER_MS).await;
+    stream.deliver(1);
+    for _ in 0..10 {
+        let heartbeat = stream.find(|it| matches!(it, Message::Heartbeat(_)));
+        assert!(heartbeat.await.is_some());
+    }
+}
