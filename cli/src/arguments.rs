@@ -14,7 +14,9 @@ use crate::{
         cluster::Cluster,
         completions::Completions,
         consume::Consume,
+        dlq::DeadLetters,
         doctor::Doctor,
+        group::Group,
         health::Health,
         produce::Produce,
         profile::Profile,
@@ -44,7 +46,13 @@ enum Command {
     #[command(subcommand)]
     Topic(Topic),
     Produce(Produce),
-    Consume(Consume),
+    Consume(Box<Consume>),
+    /// Show, reset, change and delete consumer groups
+    #[command(subcommand)]
+    Group(Group),
+    /// Show, redrive and delete the dead letters of a consumer group
+    #[command(subcommand)]
+    Dlq(DeadLetters),
     /// Show and manage the cluster: nodes, health, balance
     #[command(subcommand)]
     Cluster(Cluster),
@@ -96,6 +104,8 @@ impl Arguments {
             Command::Topic(command) => block_on(command.run(&options)),
             Command::Produce(command) => block_on(command.run(&options)),
             Command::Consume(command) => block_on(command.run(&options)),
+            Command::Group(command) => block_on(command.run(&options)),
+            Command::Dlq(command) => block_on(command.run(&options)),
             Command::Cluster(command) => block_on(command.run(&options)),
             Command::Top(command) => block_on(command.run(&options)),
             Command::Health(command) => block_on(command.run(&options)),

@@ -93,6 +93,7 @@ fn exit(error: &Error) -> Exit {
                 Some(
                     ErrorReason::UnknownTopic
                     | ErrorReason::UnknownPartition
+                    | ErrorReason::UnknownGroup
                     | ErrorReason::UnknownNode,
                 ),
             ..

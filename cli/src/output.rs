@@ -48,17 +48,29 @@ impl Output {
     ) -> Result<(), Failure> {
         let mut rendered = match self {
             Self::Text => printable_lines(&text(value)),
-            Self::Json => json(value)?,
+            Self::Json => json(serde_json::to_string_pretty(value))?,
         };
         if !rendered.ends_with('\n') {
             rendered.push('\n');
         }
         write_stdout(rendered.as_bytes())
     }
+
+    /// The same on one line, for commands that print one value after another.
+    pub(crate) fn print_line<T: Serialize>(
+        self,
+        value: &T,
+        text: impl FnOnce(&T) -> String,
+    ) -> Result<(), Failure> {
+        write_line(&match self {
+            Self::Text => text(value),
+            Self::Json => json(serde_json::to_string(value))?,
+        })
+    }
 }
 
-fn json<T: Serialize>(value: &T) -> Result<String, Failure> {
-    serde_json::to_string_pretty(value)
+fn json(written: serde_json::Result<String>) -> Result<String, Failure> {
+    written
         .map(|json| printable_json(&json))
         .map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))
 }

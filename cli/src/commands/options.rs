@@ -3,6 +3,8 @@
 use clap::{ValueEnum, builder::RangedI64ValueParser};
 use kelda_proto::v1::Compression as WireCompression;
 
+use crate::parse::duration::duration;
+
 /// How batches are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Compression {
@@ -21,6 +23,11 @@ impl From<Compression> for WireCompression {
             Compression::Gzip => Self::Gzip,
         }
     }
+}
+
+/// Reads a duration for a field of milliseconds.
+pub(crate) fn milliseconds<T: TryFrom<u128>>(text: &str) -> Result<T, String> {
+    T::try_from(duration(text)?.as_millis()).map_err(|_| "the duration is too long".to_owned())
 }
 
 /// A parser of partition numbers.

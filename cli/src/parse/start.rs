@@ -19,6 +19,12 @@ pub(crate) fn start(text: &str) -> Result<StartPosition, String> {
     })
 }
 
+/// Reads a time as milliseconds since 1970. It may have the `@` that a position needs.
+pub(crate) fn moment(text: &str) -> Result<i64, String> {
+    let expected = "expected a time such as 2026-01-31T12:00:00Z, or milliseconds since 1970";
+    timestamp_ms(text.strip_prefix('@').unwrap_or(text)).map_err(|_| expected.to_owned())
+}
+
 fn offset(text: &str) -> Result<i64, String> {
     let expected = "expected earliest, latest, an offset such as 1500, or a time such as \
                     @2026-01-31T12:00:00Z or @1769860800000";

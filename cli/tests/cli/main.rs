@@ -6,6 +6,7 @@ mod crash;
 mod dev;
 mod doctor;
 mod errors;
+mod groups;
 mod health;
 mod json;
 mod kills;

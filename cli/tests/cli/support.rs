@@ -12,7 +12,7 @@ use std::{
 use rustix::process::Pid;
 use serde_json::Value;
 
-const KELDA: &str = env!("CARGO_BIN_EXE_kelda");
+pub(crate) const KELDA: &str = env!("CARGO_BIN_EXE_kelda");
 /// Longest wait for anything: a machine under load is slow, a hang is a fault.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 

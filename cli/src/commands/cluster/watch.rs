@@ -12,8 +12,7 @@ use tokio::time::sleep;
 use super::{AGAIN, state};
 use crate::{
     failure::Failure,
-    output::{Output, OutputOption, closed_stdout, counted, write_stdout},
-    printable::{printable, printable_json},
+    output::{OutputOption, closed_stdout, counted},
 };
 
 /// Show the nodes, topics and partitions of the cluster, then each change, until interrupted
@@ -83,23 +82,10 @@ impl Watch {
             Some(Event::Heartbeat(_)) | None => return Ok(()),
         };
         for what in whats(update) {
-            self.print(&Line { event, what })?;
+            let text = |line: &Line| format!("{event:<6}  {}", line.what.sentence());
+            self.output.output.print_line(&Line { event, what }, text)?;
         }
         Ok(())
-    }
-
-    fn print(&self, line: &Line) -> Result<(), Failure> {
-        let mut text = match self.output.output {
-            Output::Text => {
-                let sentence = line.what.sentence();
-                format!("{:<6}  {}", line.event, printable(&sentence))
-            }
-            Output::Json => serde_json::to_string(line)
-                .map(|json| printable_json(&json))
-                .map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?,
-        };
-        text.push('\n');
-        write_stdout(text.as_bytes())
     }
 }
 

@@ -1,6 +1,11 @@
-//! `kelda consume`: records of a topic to standard output.
+//! `kelda consume`: records of a topic to standard output, alone or as a member of a consumer group.
 
-mod view;
+mod attempts;
+mod group;
+mod handler;
+mod member;
+mod terms;
+pub(super) mod view;
 mod writer;
 
 use std::{
@@ -15,10 +20,10 @@ use kelda_client::{Consumer, Event};
 use kelda_proto::v1::{ConsumeRequest, OutOfRangePolicy, PartitionStart, StartPosition};
 use tokio::time::timeout;
 
-use self::writer::Writer;
+use self::{group::GroupOptions, writer::Writer};
 use crate::{
     client::ClientOptions,
-    commands::{options::partition, quota::note_throttled},
+    commands::{group::QueueOptions, options::partition, quota::note_throttled},
     failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
     output::{Output, OutputOption, closed_stdout, write_stderr},
@@ -33,13 +38,19 @@ use crate::{
 ///
 /// With -o json each record is one object per line: topic, partition, offset, timestamp_ms, key, value, headers
 /// [{key, value}]. A key or value that is not valid UTF-8 is null, and key_base64 or value_base64 has its bytes.
+/// deliver_at_ms and ttl_ms are there if the record has them.
+///
+/// With --group, members share the records, and the broker remembers which are done. Without --follow, a member ends when
+/// the consumer group has no lag. After Ctrl-C or SIGTERM, it finishes its running commands and leaves.
 #[derive(Debug, Args)]
 pub(crate) struct Consume {
-    /// Name of the topic
-    topic: String,
+    /// Name of the topic; a consumer group that exists knows its topics
+    #[arg(required_unless_present = "group")]
+    topic: Option<String>,
     /// Position to start from: earliest, latest, an offset, or a time such as @2026-01-31T12:00:00Z or @1769860800000
-    #[arg(long, value_name = "POSITION", default_value = "earliest", value_parser = start)]
-    from: StartPosition,
+    /// [default: earliest]
+    #[arg(long, value_name = "POSITION", value_parser = start)]
+    from: Option<StartPosition>,
     /// Read only this partition; may be repeated
     #[arg(long = "partition", short, value_name = "N", value_parser = partition())]
     partitions: Vec<i32>,
@@ -61,6 +72,10 @@ pub(crate) struct Consume {
     topic_id: Option<u64>,
     #[command(flatten)]
     output: OutputOption,
+    #[command(flatten)]
+    member: GroupOptions,
+    #[command(flatten)]
+    queue: QueueOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -83,6 +98,9 @@ impl Consume {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let form = self.form()?;
         let client = options.connect().await?;
+        if let Some(group) = &self.member.group {
+            return Box::pin(self.run_member(&client, group, form)).await;
+        }
         let mut consumer = client.consume(self.request()).await?;
         let mut writer = Writer::new();
         let interrupted = interrupt::listen()?;
@@ -102,7 +120,7 @@ impl Consume {
     }
 
     fn form(&self) -> Result<Form, Failure> {
-        let for_terminal = io::stdout().is_terminal();
+        let for_terminal = self.member.exec.is_none() && io::stdout().is_terminal();
         match (self.output.output, &self.format) {
             (Output::Json, Some(_)) => Err(Failure::new(
                 Exit::Usage,
@@ -127,9 +145,9 @@ impl Consume {
             start: None,
         });
         ConsumeRequest {
-            topic: self.topic.clone(),
+            topic: self.topic.clone().unwrap_or_default(),
             partitions: partitions.collect(),
-            start: Some(self.from),
+            start: self.from,
             follow: self.follow,
             on_out_of_range: policy.into(),
             topic_id: self.topic_id,
@@ -162,7 +180,7 @@ impl Consume {
                         .take(usize::try_from(left).unwrap_or(usize::MAX))
                     {
                         let located = Located {
-                            topic: &self.topic,
+                            topic: self.topic.as_deref().unwrap_or_default(),
                             partition,
                             offset: consumed.offset,
                             record: &consumed.record,

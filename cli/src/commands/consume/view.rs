@@ -6,13 +6,24 @@ use serde::Serialize;
 
 use crate::parse::format::Located;
 
-/// A record as JSON. Bytes that are no UTF-8 text stand in the field of the same name with `_base64`.
+/// A record as JSON, with its place.
 #[derive(Debug, Serialize)]
 struct Record<'a> {
     topic: &'a str,
     partition: u32,
     offset: u64,
+    #[serde(flatten)]
+    content: Content<'a>,
+}
+
+/// The record itself. Bytes that are no UTF-8 text stand in the field of the same name with `_base64`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Content<'a> {
     timestamp_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deliver_at_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<i64>,
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
@@ -33,22 +44,31 @@ struct Header<'a> {
 
 /// Appends the record as one line of JSON.
 pub(super) fn write(located: &Located<'_>, out: &mut Vec<u8>) {
-    let record = located.record;
-    let (key, key_base64) = record.key.as_deref().map_or((None, None), text_or_base64);
-    let (value, value_base64) = record.value.as_deref().map_or((None, None), text_or_base64);
     let record = Record {
         topic: located.topic,
         partition: located.partition,
         offset: located.offset,
-        timestamp_ms: record.timestamp_ms,
-        key,
-        key_base64,
-        value,
-        value_base64,
-        headers: record.headers.iter().map(Header::from).collect(),
+        content: located.record.into(),
     };
     serde_json::to_writer(&mut *out, &record).expect("a Vec takes all bytes and every key is text");
     out.push(b'\n');
+}
+
+impl<'a> From<&'a v1::LogRecord> for Content<'a> {
+    fn from(record: &'a v1::LogRecord) -> Self {
+        let (key, key_base64) = record.key.as_deref().map_or((None, None), text_or_base64);
+        let (value, value_base64) = record.value.as_deref().map_or((None, None), text_or_base64);
+        Self {
+            timestamp_ms: record.timestamp_ms,
+            deliver_at_ms: record.deliver_at_ms,
+            ttl_ms: record.ttl_ms,
+            key,
+            key_base64,
+            value,
+            value_base64,
+            headers: record.headers.iter().map(Header::from).collect(),
+        }
+    }
 }
 
 impl<'a> From<&'a v1::Header> for Header<'a> {

@@ -25,11 +25,17 @@ use self::{
 };
 use crate::{
     client::ClientOptions,
-    commands::{options::Compression, quota::note_throttled},
+    commands::{
+        options::{Compression, milliseconds},
+        quota::note_throttled,
+    },
     failure::Failure,
     interrupt::{self, SETTLE_MAX},
     output::OutputOption,
-    parse::{duration::duration, format::unescape, header::header, size::size_at_least_one},
+    parse::{
+        duration::duration, format::unescape, header::header, size::size_at_least_one,
+        start::moment,
+    },
 };
 
 /// How often it is looked whether records have failed, and the progress is shown, while input is slow.
@@ -56,6 +62,15 @@ pub(crate) struct Produce {
     /// Header of every record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<Header>,
+    /// Queues get each record this long after its line was read, by this machine's clock; other readers get it at once
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>, conflicts_with = "deliver_at")]
+    delay: Option<i64>,
+    /// Queues get the records at this time, such as 2026-01-31T12:00:00Z; other readers get them at once
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    deliver_at: Option<i64>,
+    /// Queues drop a record instead of delivering it, after it has been due for this long
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]
+    ttl: Option<i64>,
     /// Write all records to this partition [default: by key; without keys, each batch goes to the next partition]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(..=i64::from(i32::MAX)))]
     partition: Option<u32>,
@@ -143,6 +158,9 @@ impl Produce {
             key: self.key.clone().map(Bytes::from),
             separator: self.key_separator.clone(),
             headers: self.headers.clone(),
+            delay_ms: self.delay,
+            deliver_at_ms: self.deliver_at,
+            ttl_ms: self.ttl,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kelda_proto::v1::{Header, LogRecord};
+use kelda_server::telemetry::clock::now_ms;
 
 /// What is the same for every line.
 #[derive(Clone, Debug, Default)]
@@ -12,6 +13,12 @@ pub(super) struct Template {
     pub(super) separator: Option<Bytes>,
     /// Headers of every record.
     pub(super) headers: Vec<Header>,
+    /// Queues get each record so long after it is made.
+    pub(super) delay_ms: Option<i64>,
+    /// Or at this time.
+    pub(super) deliver_at_ms: Option<i64>,
+    /// Time to live of every record.
+    pub(super) ttl_ms: Option<i64>,
 }
 
 impl Template {
@@ -25,11 +32,14 @@ impl Template {
             Some((key, value)) => (Some(key), value),
             None => (self.key.clone(), line),
         };
+        let delayed = self.delay_ms.map(|delay| now_ms().saturating_add(delay));
         LogRecord {
             key,
             value: Some(value),
             headers: self.headers.clone(),
-            ..Default::default()
+            timestamp_ms: None,
+            deliver_at_ms: delayed.or(self.deliver_at_ms),
+            ttl_ms: self.ttl_ms,
         }
     }
 }

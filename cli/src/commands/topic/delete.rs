@@ -1,11 +1,11 @@
 //! `kelda topic delete`.
 
-use std::io::{self, IsTerminal, Write};
-
 use clap::Args;
 use serde_json::json;
 
-use crate::{client::ClientOptions, failure::Failure, output::OutputOption, printable::printable};
+use crate::{
+    client::ClientOptions, commands::confirm::confirmed, failure::Failure, output::OutputOption,
+};
 
 /// Delete a topic and all its records; asks for confirmation in a terminal
 ///
@@ -23,7 +23,8 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
-        if !self.yes && io::stdin().is_terminal() && !self.confirmed()? {
+        let question = format!("Delete topic {} and all its records?", self.name);
+        if !self.yes && !confirmed(&question)? {
             return Err(Failure::failed(format!(
                 "topic {} was not deleted",
                 self.name
@@ -35,16 +36,5 @@ impl Delete {
         self.output
             .output
             .print(&deleted, |_| format!("deleted topic {}", self.name))
-    }
-
-    fn confirmed(&self) -> Result<bool, Failure> {
-        let name = printable(&self.name);
-        write!(
-            io::stderr(),
-            "Delete topic {name} and all its records? [y/N] "
-        )?;
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
     }
 }

@@ -1,6 +1,9 @@
 //! How topics are shown.
 
-use kelda_proto::v1::{PartitionInfo, Topic, TopicConfig};
+use kelda_proto::{
+    GROUPS_TOPIC,
+    v1::{PartitionInfo, Topic, TopicConfig},
+};
 
 use crate::{
     commands::replica::trouble,
@@ -64,6 +67,10 @@ fn config(topic: &Topic) -> TopicConfig {
 }
 
 fn retention(topic: &Topic) -> String {
+    // It holds no records, so its setting has no effect.
+    if topic.name == GROUPS_TOPIC {
+        return "none".to_owned();
+    }
     let retention_ms = config(topic).retention_ms;
     retention_ms.map(duration::human).unwrap_or_default()
 }

@@ -1,0 +1,130 @@
+//! The options of `kelda consume --group`.
+
+use clap::{Args, ValueEnum};
+use kelda_client::MemberOptions;
+use kelda_proto::v1::{GroupMode, GroupTopics, StartPosition, SubscribeHello};
+
+use crate::commands::{group::QueueOptions, options::milliseconds};
+
+/// Most records that are written to standard output, and then acknowledged, at once.
+const PRINTED_RECORDS_MAX: u16 = 1000;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Consumer group")]
+#[group(requires = "group", conflicts_with_all = ["partitions", "on_out_of_range", "topic_id"])]
+pub(super) struct GroupOptions {
+    /// Join this consumer group, and create it if there is none; --from applies only to a new one
+    #[arg(long, short, value_name = "NAME")]
+    pub(super) group: Option<String>,
+    /// How members share the records [default: as the consumer group does; log for a new one]
+    #[arg(long, value_enum, ignore_case = true)]
+    mode: Option<Mode>,
+    /// Also read all topics whose name starts with this
+    #[arg(long, value_name = "PREFIX")]
+    topic_prefix: Option<String>,
+    /// Run this shell command for each record, with the formatted record as its input. Its environment has RECORD_TOPIC,
+    /// RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT and RECORD_KEY of the first record, and RECORD_COUNT
+    #[arg(long, value_name = "COMMAND")]
+    pub(super) exec: Option<String>,
+    /// When a record is done [default: after-command with --exec, otherwise auto]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "WHEN",
+        requires_if("after-command", "exec")
+    )]
+    pub(super) ack: Option<Ack>,
+    /// Give a command up to this many records of one partition; they succeed or fail together [default: 1]
+    #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    batch: Option<u16>,
+    /// Run up to this many commands at a time; the order of the mode still holds [default: 1]
+    #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=256))]
+    concurrency: Option<u16>,
+    /// Fetch this many records ahead [default: 1000 in mode log, 0 in a queue]
+    #[arg(long, value_name = "N")]
+    prefetch: Option<usize>,
+    /// Start of this member's id in `kelda group describe`
+    #[arg(long, value_name = "NAME", conflicts_with = "instance_id")]
+    member_id: Option<String>,
+    /// Be a static member with this id, which keeps its partitions across a restart
+    #[arg(long, value_name = "ID")]
+    instance_id: Option<String>,
+    /// How long this member keeps its partitions and leases after it dies [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
+    session_timeout: Option<i32>,
+    /// How long this member may let records wait before it is removed [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
+    processing_timeout: Option<i32>,
+    /// How long a running command may delay the move of its partition to another member [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
+    revoke_timeout: Option<i32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Ack {
+    /// After it is written out, or after its command has ended with any status but 126 and 127, which stop the member
+    Auto,
+    /// After its command has exited with 0; otherwise a queue retries it, and a member in mode log fails
+    AfterCommand,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Mode {
+    /// Each partition has one owner, which reads it in order
+    #[value(alias = "group_mode_log")]
+    Log,
+    /// Any member gets any record
+    #[value(alias = "group_mode_queue")]
+    Queue,
+    /// As queue, but the records of one key come in order, one at a time
+    #[value(aliases = ["queue_by_key", "group_mode_queue_by_key"])]
+    QueueByKey,
+}
+
+impl GroupOptions {
+    pub(super) fn hello(
+        &self,
+        topic: Option<&str>,
+        start: Option<StartPosition>,
+        queue: &QueueOptions,
+    ) -> SubscribeHello {
+        let topics = GroupTopics {
+            names: topic.into_iter().map(str::to_owned).collect(),
+            prefix: self.topic_prefix.clone().unwrap_or_default(),
+        };
+        let mode = match self.mode {
+            None => GroupMode::Unspecified,
+            Some(Mode::Log) => GroupMode::Log,
+            Some(Mode::Queue) => GroupMode::Queue,
+            Some(Mode::QueueByKey) => GroupMode::QueueByKey,
+        };
+        SubscribeHello {
+            group: self.group.clone().unwrap_or_default(),
+            topics: (topics != GroupTopics::default()).then_some(topics),
+            mode: mode.into(),
+            start,
+            config: queue.config(),
+            member_id: self.member_id.clone().unwrap_or_default(),
+            instance_id: self.instance_id.clone().unwrap_or_default(),
+            session_timeout_ms: self.session_timeout.unwrap_or_default(),
+            processing_timeout_ms: self.processing_timeout.unwrap_or_default(),
+            revoke_timeout_ms: self.revoke_timeout.unwrap_or_default(),
+            client_version: concat!("kelda/", env!("CARGO_PKG_VERSION")).to_owned(),
+            ..Default::default()
+        }
+    }
+
+    pub(super) fn member_options(&self, records_max: Option<u64>) -> MemberOptions {
+        let job_records_max = match self.exec {
+            Some(_) => self.batch.unwrap_or(1),
+            None => PRINTED_RECORDS_MAX,
+        };
+        MemberOptions {
+            concurrency: self.concurrency.unwrap_or(1).into(),
+            job_records_max: job_records_max.into(),
+            prefetch_records: self.prefetch,
+            records_max,
+            ..Default::default()
+        }
+    }
+}

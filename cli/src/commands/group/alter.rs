@@ -1,0 +1,98 @@
+//! `kelda group alter`.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use kelda_client::Client;
+use kelda_proto::{
+    DEAD_LETTER_SUFFIX,
+    v1::{GroupTopics, UpdateGroupRequest},
+};
+
+use super::{QueueOptions, topic_exists};
+use crate::{
+    failure::{Exit, Failure},
+    output::OutputOption,
+};
+
+/// Replace the topics of a consumer group, or change the settings of a queue
+///
+/// --topic and --topic-prefix replace all topics; the position in a topic that is left out is forgotten. JSON: the consumer
+/// group, as in `kelda group list`.
+#[derive(Debug, Args)]
+pub(crate) struct Alter {
+    /// Name of the consumer group
+    group: String,
+    /// Replace all its topics with this one; repeat it for each topic to keep or add
+    #[arg(long = "topic", value_name = "NAME")]
+    topics: Vec<String>,
+    /// Replace all its topics with those whose name starts with this
+    #[arg(long, value_name = "PREFIX")]
+    topic_prefix: Option<String>,
+    /// Forget the position in topics that are left out, and accept topics that do not exist yet
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    output: OutputOption,
+    #[command(flatten)]
+    queue: QueueOptions,
+}
+
+impl Alter {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let topics = GroupTopics {
+            names: self.topics,
+            prefix: self.topic_prefix.unwrap_or_default(),
+        };
+        let request = UpdateGroupRequest {
+            group: self.group,
+            topics: (topics != GroupTopics::default()).then_some(topics),
+            config: self.queue.config(),
+            paused: None,
+        };
+        if request.topics.is_none() && request.config.is_none() {
+            let message = "nothing to change: see kelda group alter --help";
+            return Err(Failure::new(Exit::Usage, message));
+        }
+        if let Some(topics) = &request.topics
+            && !self.force
+        {
+            check_topics(client, &request.group, topics).await?;
+        }
+        let group = client.groups().update(request).await?;
+        self.output
+            .output
+            .print(&group, |it| format!("altered consumer group {}", it.name))
+    }
+}
+
+/// Names all objections at once, since --force overrides them all.
+async fn check_topics(client: &Client, group: &str, topics: &GroupTopics) -> Result<(), Failure> {
+    let partitions = client.groups().describe(group).await?.partitions;
+    let read = partitions
+        .into_iter()
+        .filter_map(|it| Some(it.position?.topic));
+    let lost: BTreeSet<_> = read.filter(|name| !selects(topics, name)).collect();
+    let (mut exit, mut objections) = (Exit::Failed, Vec::new());
+    for name in &topics.names {
+        if !topic_exists(client, name).await? {
+            exit = Exit::NotFound;
+            objections.push(format!("topic {name} does not exist"));
+        }
+    }
+    if !lost.is_empty() {
+        let lost = Vec::from_iter(lost).join(", ");
+        objections.push(format!("consumer group {group} would stop reading {lost} and forget which records are done there"));
+    }
+    if objections.is_empty() {
+        return Ok(());
+    }
+    let objections = objections.join("; ");
+    let message = format!("{objections}: name every topic that it should read, or add --force");
+    Err(Failure::new(exit, message))
+}
+
+fn selects(topics: &GroupTopics, name: &str) -> bool {
+    let has_prefix = !topics.prefix.is_empty() && name.starts_with(&topics.prefix);
+    topics.names.iter().any(|it| it == name) || (has_prefix && !name.ends_with(DEAD_LETTER_SUFFIX))
+}

@@ -1,0 +1,42 @@
+//! `kelda group describe`.
+
+use clap::Args;
+use kelda_client::Client;
+
+use super::{topic_exists, view};
+use crate::{failure::Failure, output::OutputOption};
+
+/// Show a consumer group's settings, members, and lag in each partition
+///
+/// JSON: group (as in `kelda group list`), epoch, members [{member_id, is_static, state, client_address, client_version,
+/// rack, node_id, partition_count, leased_records}], partitions [{position {topic, partition, offset, end_offset,
+/// lag_records, lag_ms}, member_id, epoch, revoking, leased_records, delayed_records, scheduled_records, blocked_records}],
+/// counts {rebalances, acked, redeliveries, dead_letters, expired, skipped}, throttles [{reason, message}],
+/// coordinator_partition, coordinator_id. The state is active, disconnected or stalled.
+#[derive(Debug, Args)]
+pub(crate) struct Describe {
+    /// Name of the consumer group
+    group: String,
+    #[command(flatten)]
+    output: OutputOption,
+}
+
+impl Describe {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let described = client.groups().describe(&self.group).await?;
+        let topics = described.group.as_ref().and_then(|it| it.topics.as_ref());
+        let mut missing = Vec::new();
+        for name in topics.iter().flat_map(|it| &it.names) {
+            let mut positions = described.partitions.iter().flat_map(|it| &it.position);
+            // A topic without positions may also be new, or beyond the limit of partitions.
+            if !positions.any(|it| it.topic == *name)
+                && topic_exists(client, name).await == Ok(false)
+            {
+                missing.push(name.as_str());
+            }
+        }
+        self.output
+            .output
+            .print(&described, |it| view::description(it, &missing))
+    }
+}

@@ -1,0 +1,79 @@
+//! `kelda group reset`.
+
+use clap::Args;
+use kelda_client::Groups;
+use kelda_proto::v1::{
+    OffsetReset, ResetOffsetsRequest, StartPosition, reset_offsets_request::Target,
+};
+
+use crate::{
+    commands::options::{milliseconds, partition},
+    failure::Failure,
+    output::{OutputOption, Table, write_stderr},
+    parse::start::start,
+};
+
+/// Move a consumer group to another position; try it with --dry-run first
+///
+/// JSON: an array of objects with topic, partition, from_offset (null if it had none), to_offset.
+#[derive(Debug, Args)]
+pub(crate) struct Reset {
+    /// Name of the consumer group
+    group: String,
+    /// New position: earliest, latest, an offset, or a time such as @2026-01-31T12:00:00Z
+    #[arg(long, value_name = "POSITION", value_parser = start, required_unless_present = "ago")]
+    to: Option<StartPosition>,
+    /// Go to the first record that is at most this old
+    #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>, conflicts_with = "to")]
+    ago: Option<i64>,
+    /// Reset only this topic
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Reset only this partition of --topic; may be repeated
+    #[arg(long = "partition", short, value_name = "N", value_parser = partition(), requires = "topic")]
+    partitions: Vec<i32>,
+    /// Show the changes without making them
+    #[arg(long)]
+    dry_run: bool,
+    /// End the sessions of active members instead of failing; they may join again at once
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    output: OutputOption,
+}
+
+impl Reset {
+    pub(super) async fn run(self, groups: &Groups) -> Result<(), Failure> {
+        let request = ResetOffsetsRequest {
+            group: self.group,
+            topic: self.topic.unwrap_or_default(),
+            partitions: self.partitions,
+            target: self
+                .to
+                .map(Target::Position)
+                .or(self.ago.map(Target::AgoMs)),
+            dry_run: self.dry_run,
+            force: self.force,
+        };
+        let resets = groups.reset_offsets(request).await?;
+        self.output.output.print(&resets, |resets| table(resets))?;
+        if self.dry_run {
+            write_stderr("note: this was a dry run, so nothing has changed");
+        }
+        Ok(())
+    }
+}
+
+fn table(resets: &[OffsetReset]) -> String {
+    let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO"]);
+    for reset in resets {
+        let from = reset.from_offset.map(|offset| offset.to_string());
+        table.row([
+            reset.topic.clone(),
+            reset.partition.to_string(),
+            from.unwrap_or_else(|| "-".to_owned()),
+            reset.to_offset.to_string(),
+        ]);
+    }
+    table.render()
+}
