@@ -2,11 +2,14 @@
 //!
 //! `make chaos CHAOS="[--scale FACTOR] [--results DIRECTORY] [KIND]..."`. Without kinds all are injected, as often as
 //! they say, times the factor. Exit code 1 means that something was lost, or that a fault was never really there.
+//! The word `groups` stands for all faults of consumer groups, which have a report of their own.
 
 mod support;
 
 #[path = "cluster/faults/mod.rs"]
 mod faults;
+#[path = "cluster/group_faults/mod.rs"]
+mod group_faults;
 /// As the benchmarks describe it.
 #[allow(unused_imports, reason = "its tests are run with the benchmarks")]
 #[path = "../bench/src/machine.rs"]
@@ -14,6 +17,7 @@ mod machine;
 
 mod chaos {
     pub(crate) mod arguments;
+    pub(crate) mod groups;
     pub(crate) mod report;
     pub(crate) mod tally;
 }
@@ -27,6 +31,7 @@ use faults::{Kind, Outcome, Stage};
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> anyhow::Result<ExitCode> {
+    group_faults::serve_as_member().await;
     let mut arguments = std::env::args().skip(1);
     // It is built with all other tests, and called with what is meant for them.
     if arguments.next().as_deref() != Some("inject-faults") {
@@ -35,6 +40,7 @@ async fn main() -> anyhow::Result<ExitCode> {
     }
     let arguments = Arguments::parse(arguments)?;
     let machine = machine::describe(&std::env::temp_dir())?;
+    let groups_hold = arguments.group_kinds.is_empty() || chaos::groups::run(&machine, &arguments)?;
     let mut report = Report::new(machine, &arguments);
     for kind in &arguments.kinds {
         let tally = run(*kind, arguments.count(*kind)).await;
@@ -42,8 +48,10 @@ async fn main() -> anyhow::Result<ExitCode> {
         // After each kind, so that a run that is stopped has told what it has found.
         report.write(&arguments.results)?;
     }
-    print!("{}", report.markdown());
-    Ok(if report.faults().is_empty() {
+    if !arguments.kinds.is_empty() {
+        print!("{}", report.markdown());
+    }
+    Ok(if groups_hold && report.faults().is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -60,7 +68,7 @@ async fn run(kind: Kind, count: u32) -> Tally {
         // What never recovers panics, and says why on standard error. The other kinds are still worth a try.
         match ended.catch_unwind().await {
             Ok(Some(outcome)) => tally.add(outcome),
-            Ok(None) => tally.fail("this machine cannot make its networks or clocks: run it as root, with a C compiler"),
+            Ok(None) => tally.fail(chaos::report::UNFIT),
             Err(_) => tally.fail("a cluster did not recover: standard error says how"),
         }
         if tally.has_failed() {

@@ -2,8 +2,12 @@
 
 mod support;
 
+#[path = "cluster/group_faults/checker/mod.rs"]
+mod group_checker;
+
 mod checker {
     mod dumps;
+    mod groups;
     mod legal;
     mod model;
     mod mutations;

@@ -17,6 +17,8 @@ mod cluster {
     mod forming;
     mod gone_back;
     mod gossip;
+    mod group_faults;
+    mod group_survival;
     mod handing_over;
     mod joining;
     mod minority;

@@ -15,6 +15,10 @@ const GOALS: [(Kind, &str, f64, f64); 3] = [
     (Kind::Roll, "p99", 0.99, 0.3),
 ];
 
+/// Why a fault cannot be injected here.
+pub(crate) const UNFIT: &str =
+    "this machine cannot make its networks or clocks: run it as root, with a C compiler";
+
 /// A run.
 pub(crate) struct Report {
     machine: Machine,
@@ -24,13 +28,9 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn new(machine: Machine, arguments: &Arguments) -> Self {
-        let command = match arguments.given.as_str() {
-            "" => "make chaos".to_owned(),
-            given => format!("make chaos CHAOS=\"{given}\""),
-        };
         Self {
             machine,
-            command,
+            command: arguments.command(),
             tallies: Vec::new(),
         }
     }
@@ -46,20 +46,11 @@ impl Report {
 
     /// Writes both forms, named by date.
     pub(crate) fn write(&self, directory: &Path) -> anyhow::Result<()> {
-        fs::create_dir_all(directory).context("cannot make the directory of --results")?;
-        let date = today()?;
-        let file = directory.join(format!("{date}-chaos"));
-        let json = serde_json::to_string_pretty(&self.json(&date))? + "\n";
-        fs::write(file.with_extension("json"), json).context("cannot write to --results")?;
-        fs::write(file.with_extension("md"), self.markdown())
-            .context("cannot write to --results")?;
-        Ok(())
+        save(directory, "chaos", self.json(), &self.markdown())
     }
 
-    fn json(&self, date: &str) -> Json {
+    fn json(&self) -> Json {
         json!({
-            "name": "chaos",
-            "date": date,
             "command": self.command,
             "machine": self.machine,
             "kinds": self.tallies.iter().map(Tally::json).collect::<Vec<_>>(),
@@ -69,21 +60,12 @@ impl Report {
     }
 
     pub(crate) fn markdown(&self) -> String {
-        let machine = &self.machine;
         let mut text = String::from("# Kelda under faults\n\n");
         text += &format!(
             "Made by `{}`. Three nodes, three partitions with three replicas each, and all clients share the machine.\n\n",
             self.command
         );
-        text += &format!(
-            "- {} cores, {}\n- {} GiB of memory\n- {}\n- disk: {}; {}\n\n",
-            machine.cores,
-            machine.processor,
-            machine.memory_gib,
-            machine.kernel,
-            machine.disk,
-            machine.file_system
-        );
+        text += &described(&self.machine);
         text += "The gap is the time from a fault to the first acknowledgement that each of three retrying producers gets for an attempt that it began after the fault; that of the slowest counts. For `roll` it is that of stopping a leader in order; for `grow` there is one each for joining, draining, and leaving.\n\n";
         text += "| fault | injected | operations ok | failed | unknown | ok outside of faults | violations | repeats stored once | entries compared | gap p50 | gap p99 | longest | minutes |\n";
         text += "|---|---|---|---|---|---|---|---|---|---|---|---|---|\n";
@@ -108,6 +90,31 @@ impl Report {
             "| {kind}, gap {name} at most {most} s | {gap:.3} s | {met} |\n"
         ))
     }
+}
+
+/// Writes both forms of a report, named by date.
+pub(super) fn save(directory: &Path, name: &str, mut json: Json, text: &str) -> anyhow::Result<()> {
+    fs::create_dir_all(directory).context("cannot make the directory of --results")?;
+    let date = today()?;
+    let file = directory.join(format!("{date}-{name}"));
+    json["name"] = name.into();
+    json["date"] = date.into();
+    let json = serde_json::to_string_pretty(&json)? + "\n";
+    fs::write(file.with_extension("json"), json).context("cannot write to --results")?;
+    fs::write(file.with_extension("md"), text).context("cannot write to --results")
+}
+
+/// A machine, as a list.
+pub(super) fn described(machine: &Machine) -> String {
+    format!(
+        "- {} cores, {}\n- {} GiB of memory\n- {}\n- disk: {}; {}\n\n",
+        machine.cores,
+        machine.processor,
+        machine.memory_gib,
+        machine.kernel,
+        machine.disk,
+        machine.file_system
+    )
 }
 
 fn row(tally: &Tally) -> String {
