@@ -34,6 +34,7 @@ def healthy_load(stack):
     for topic, partitions, replicas in [("single", 3, 1), ("orders", 3, 3), ("limited", 1, 3)]:
         stack.run("topic", "create", topic, f"--partitions={partitions}", f"--replication-factor={replicas}")
     stack.start_load("orders")
+    stack.start_groups("orders")
     stack.holds(
         "Prometheus sees the load",
         "sum(kelda_quiesced_partitions) > 0",
@@ -47,6 +48,12 @@ def healthy_load(stack):
 def faults(stack):
     stack.start_load("limited")
     stack.holds("a quota and a missing collector alert", *alerts("ClientsThrottled", "ExportDropping"))
+    stack.holds(
+        "a worker that fails alerts, and the others work",
+        "ALERTS{alertname='KeldaGroupBreakerTripped', group='failing'}",
+        "rate(kelda_group_acked_records_total{group='workers'}[10s]) > 0",
+        "rate(kelda_offset_commit_duration_seconds_count[10s]) > 0",
+    )
     for n in NODES:
         promtool("check", "metrics", page=stack.page(n, "/metrics"))
     for _ in range(2):
@@ -82,6 +89,8 @@ def check_rules(stack):
         else:
             require(f"### {name}\n" in runbook, f"docs/operations.md has no section on {name}")
             require(f"- alertname: {name}\n" in cases, f"{name} has no case in which it fires")
+    # Lag is absent by now if the faults have left a partition without a leader.
+    needed = {f"last_over_time({it}[1h])" if it.startswith("kelda_group_lag") else it for it in needed}
     stack.holds(f"all {len(rules)} rules run, and their {len(needed)} selectors find series", *needed)
 
 

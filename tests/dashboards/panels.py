@@ -8,10 +8,11 @@ import time
 
 from stack import SHIPPED, require, wait_for
 
-VALUES = {"job": "kelda", "instance": "node1", "topic": "orders"}
+VALUES = {"job": "kelda", "instance": "node1", "topic": "orders", "group": "workers"}
 # Queries of these metrics must return numbers, but the load and the faults need not raise them above 0.
 MAY_BE_ZERO = re.compile(
     "kelda_(budget_|clock_skew|closed_replicas|gossip_announcements|otlp_exported|peer_throttled|shed|storage_reusable)"
+    "|kelda_group_(expired|rebalances|skipped)"
 )
 
 
@@ -45,7 +46,8 @@ def variables(stack, name, dashboard):
     for variable in dashboard["templating"]["list"]:
         if variable["type"] == "query":
             query = string.Template(variable["query"]).substitute(chosen)
-            value = chosen[variable["name"]] = VALUES[variable["name"]]
+            value = VALUES[variable["name"]]
+            chosen[variable["name"]] = variable.get("allValue", value)
             require(value in menu(stack, variable, query), f"{name}: {query} lacks {value}")
     return chosen
 
@@ -62,7 +64,7 @@ def has_data(stack, since, query, legend):
 def check(stack, since):
     """Every query must have had data at some time after `since`."""
     paths = sorted((SHIPPED / "grafana/dashboards").glob("*.json"))
-    require({path.stem for path in paths} >= {"clients", "idle", "node", "overview", "topic"}, "a dashboard is missing")
+    require({path.stem for path in paths} >= {"clients", "groups", "idle", "node", "overview", "topic"}, "a dashboard is missing")
     for path in paths:
         dashboard = json.loads(path.read_text())
         require(dashboard["uid"] == f"kelda-{path.stem}", f"{path.name}: links need the uid kelda-{path.stem}")

@@ -58,6 +58,19 @@ def field(number, value):
     return bytes([number << 3 | 2, len(value)]) + value
 
 
+def repeat(step):
+    """Takes a step four times a second, in the background."""
+
+    def run():
+        while True:
+            # Calls may fail during faults. If all fail, the panels stay empty.
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                step()
+            time.sleep(0.25)
+
+    threading.Thread(target=run, daemon=True).start()
+
+
 class Stack:
     """Ports from the first on: Prometheus, three for clients, three for gossip, and a collector that is down."""
 
@@ -121,22 +134,24 @@ class Stack:
         server = f"--server={self.address(1)}"
         self.spawn("consumers", self.kelda, "consume", topic, "--follow", server)
         producer = self.spawn("producers", self.kelda, "produce", topic, server, stdin=subprocess.PIPE, bufsize=0)
-        message = field(1, topic.encode()) + field(3, field(1, field(2, b"unary")))
+        repeat(lambda: producer.stdin.write(b"streamed\n" * 3))
+        self.keep_calling("ProduceService/Produce", field(1, topic.encode()) + field(3, field(1, field(2, b"unary"))))
+
+    def start_groups(self, topic):
+        """A reader of the log, a worker that acks, and one that settles nothing until its breaker trips."""
+        for group, mode in [("readers", "log"), ("workers", "queue")]:
+            self.spawn(group, self.kelda, "consume", topic, "--follow", f"--group={group}", f"--mode={mode}", f"--server={self.address(1)}")
+        # lease_ms, attempts_max, retry_delay_ms and breaker_percent.
+        config = bytes([1 << 3, 100, 2 << 3, 2, 3 << 3, 0, 6 << 3, 8])
+        self.keep_calling("GroupService/Receive", field(1, b"failing") + field(2, field(1, topic.encode())) + field(5, config))
+
+    def keep_calling(self, method, message):
         call = urllib.request.Request(
-            f"http://{self.address(1)}/kelda.v1.ProduceService/Produce",
+            f"http://{self.address(1)}/kelda.v1.{method}",
             len(message).to_bytes(5, "big") + message,
             {"content-type": "application/grpc-web+proto"},
         )
-
-        def repeat(step):
-            while True:
-                # Calls may fail during faults. If all fail, the panels stay empty.
-                with contextlib.suppress(OSError, http.client.HTTPException):
-                    step()
-                time.sleep(0.25)
-
-        for step in (lambda: producer.stdin.write(b"streamed\n" * 3), lambda: HTTP.open(call, timeout=5).read()):
-            threading.Thread(target=repeat, args=[step], daemon=True).start()
+        repeat(lambda: HTTP.open(call, timeout=5).read())
 
     def page(self, offset, path):
         with HTTP.open(f"http://{self.address(offset)}{path}", timeout=PATIENCE_SECONDS) as response:

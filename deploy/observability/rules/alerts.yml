@@ -127,3 +127,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops {{ $labels.signal }} that should go to the collector."
           runbook: docs/operations.md#keldaexportdropping
+
+      # By time, not records: that also finds a stuck consumer of a topic with little traffic.
+      - alert: KeldaGroupLagGrowing
+        expr: |
+          max by (job, group) (kelda_group_lag_seconds) > 60
+          and max by (job, group) (kelda_group_lag_seconds) > max by (job, group) (kelda_group_lag_seconds offset 5m)
+          unless max by (job, group) (kelda_group_paused) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer group {{ $labels.group }} falls further behind."
+          runbook: docs/operations.md#keldagrouplaggrowing
+
+      - alert: KeldaGroupBreakerTripped
+        expr: max by (job, group) (kelda_group_paused{reason="breaker"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Consumer group {{ $labels.group }} is paused because too many records died."
+          runbook: docs/operations.md#keldagroupbreakertripped
+
+      - alert: KeldaCoordinatorNearLimit
+        expr: max by (job, partition) (kelda_coordinator_used_bytes / ignoring (partition) group_left kelda_coordinator_limit_bytes) > 0.6
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partition {{ $labels.partition }} of __groups is running out of room for consumer groups."
+          runbook: docs/operations.md#keldacoordinatornearlimit

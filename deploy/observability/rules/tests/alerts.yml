@@ -318,3 +318,55 @@ tests:
             exp_annotations:
               summary: node1 drops traces that should go to the collector.
               runbook: docs/operations.md#keldaexportdropping
+
+  - name: lag grows across a change of coordinator; small, steady, falling or paused lag does not count
+    interval: 1m
+    input_series:
+      - {series: 'kelda_group_lag_seconds{job="kelda", instance="node1", group="slow"}', values: 0+30x10 stale}
+      - {series: 'kelda_group_lag_seconds{job="kelda", instance="node2", group="slow"}', values: _x11 330+30x20}
+      - {series: 'kelda_group_paused{job="kelda", instance="node1", group="slow", reason="operator"}', values: 0x30}
+      - {series: 'kelda_group_lag_seconds{job="kelda", instance="node1", group="small"}', values: 0+1x30}
+      - {series: 'kelda_group_lag_seconds{job="kelda", instance="node1", group="steady"}', values: 600x30}
+      - {series: 'kelda_group_lag_seconds{job="kelda", instance="node1", group="falling"}', values: 3000-30x30}
+      - {series: 'kelda_group_lag_seconds{job="kelda", instance="node1", group="paused"}', values: 0+60x30}
+      - {series: 'kelda_group_paused{job="kelda", instance="node1", group="paused", reason="operator"}', values: 1x30}
+    alert_rule_test:
+      - {alertname: KeldaGroupLagGrowing, eval_time: 19m}
+      - alertname: KeldaGroupLagGrowing
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, group: slow}
+            exp_annotations:
+              summary: Consumer group slow falls further behind.
+              runbook: docs/operations.md#keldagrouplaggrowing
+
+  - name: a pause by the breaker counts, one by an operator does not
+    interval: 1m
+    input_series:
+      - {series: 'kelda_group_paused{job="kelda", instance="node1", group="workers", reason="breaker"}', values: 0x9 1x20}
+      - {series: 'kelda_group_paused{job="kelda", instance="node1", group="resting", reason="operator"}', values: 1x30}
+    alert_rule_test:
+      - {alertname: KeldaGroupBreakerTripped, eval_time: 10m}
+      - alertname: KeldaGroupBreakerTripped
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda, group: workers}
+            exp_annotations:
+              summary: Consumer group workers is paused because too many records died.
+              runbook: docs/operations.md#keldagroupbreakertripped
+
+  - name: one coordinator fills up
+    interval: 1m
+    input_series:
+      - {series: 'kelda_coordinator_used_bytes{job="kelda", instance="node1", partition="3"}', values: 50x9 65x20}
+      - {series: 'kelda_coordinator_used_bytes{job="kelda", instance="node1", partition="4"}', values: 55x30}
+      - {series: 'kelda_coordinator_limit_bytes{job="kelda", instance="node1"}', values: 100x30}
+    alert_rule_test:
+      - {alertname: KeldaCoordinatorNearLimit, eval_time: 19m}
+      - alertname: KeldaCoordinatorNearLimit
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, partition: "3"}
+            exp_annotations:
+              summary: Partition 3 of __groups is running out of room for consumer groups.
+              runbook: docs/operations.md#keldacoordinatornearlimit
