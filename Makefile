@@ -16,7 +16,7 @@ FAULTS ?= mixed
 FROM ?= 1
 # Which benchmark `make bench` runs: see `cargo run -p kelda-bench -- --help`.
 BENCH ?= all
-# Which faults `make chaos` injects and how often, such as "--scale 0.1" or "kill-leader wipe": see tests/chaos.rs.
+# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups" or "kill-leader wipe": see tests/chaos.rs.
 CHAOS ?=
 # The binary in the image of `make compose-test`: prebuilt, the debug binary; or source, a release build inside Docker.
 IMAGE_BINARY ?= prebuilt
@@ -28,7 +28,7 @@ BINARY = $(if $(BUILT),,$(BUILD) --quiet)
 # One release build for benchmarks and faults, for the same reason.
 RELEASE = cargo build --release --locked -p kelda-cli -p kelda-bench
 
-.PHONY: help run test verify fmt lint doc unit deny buf baseline grpcurl h2spec examples python dashboards languages browser test_cluster compose-test kubernetes rolling simulation fuzz bench chaos tools
+.PHONY: help run test verify fmt lint doc unit deny buf baseline grpcurl h2spec examples python workers dashboards languages browser test_cluster compose-test kubernetes rolling simulation fuzz bench chaos tools
 .PHONY: test-tools test-build fmt-check fuzz-build
 
 help: ## Lists the targets.
@@ -47,12 +47,12 @@ run: ## Builds the release binary and runs a broker on this machine, with its da
 test: tools ## Sets up what it needs and runs every check and every test.
 	@tools/beside "$(MAKE) fmt-check buf deny test-tools" "$(MAKE) test-build"
 	@tools/beside \
-		"$(MAKE) BUILT=yes unit grpcurl h2spec examples python dashboards languages browser test_cluster compose-test kubernetes rolling fuzz" \
+		"$(MAKE) BUILT=yes unit grpcurl h2spec examples python workers dashboards languages browser test_cluster compose-test kubernetes rolling fuzz" \
 		"$(MAKE) fuzz-build lint doc simulation"
 
 test-tools: tools
 	$(STEP) "tools"
-	@tools/install grpcurl h2spec prometheus languages chromium
+	@tools/install grpcurl jq h2spec prometheus languages chromium
 
 test-build: tools
 	$(STEP) "build"
@@ -130,6 +130,12 @@ python: tools ## Runs the Python of docs/clients.md against three nodes.
 	@$(BINARY)
 	tests/python.sh target/debug/kelda
 
+workers: tools ## Runs the workers of examples/workers against a broker, breaks their streams, and checks their results.
+	$(STEP) "workers"
+	@tools/install grpcio grpcurl jq
+	@$(BINARY)
+	.tools/venv/bin/python tests/workers.py target/debug/kelda
+
 dashboards: tools ## Runs every panel query and rule of deploy/observability in a real Prometheus that scrapes three nodes.
 	$(STEP) "dashboards and alerts"
 	@tools/install prometheus
@@ -192,6 +198,6 @@ bench: tools ## Measures Kelda beside the raw disk and writes bench/results/ (BE
 	$(RELEASE)
 	target/release/kelda-bench $(BENCH)
 
-chaos: tools ## Injects faults into clusters under load, some twenty minutes of them, and writes bench/results/ (CHAOS="--scale 0.1" for less).
+chaos: tools ## Injects faults into clusters under load, some forty minutes of them, and writes bench/results/ (CHAOS="--scale 0.1" for less).
 	$(RELEASE)
 	KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda cargo test --workspace --locked --test chaos -- inject-faults $(CHAOS)
