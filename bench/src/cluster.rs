@@ -174,6 +174,11 @@ impl Node {
         })
     }
 
+    /// Where it listens for clients.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
     /// CPU time of the process.
     pub(crate) fn cpu(&self) -> Result<Duration> {
         process::cpu(self.child.id()).with_context(|| self.last_words())

@@ -22,7 +22,11 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::{Context, Result};
 use clap::Parser;
 
-use crate::{cases::Case, report::Report, workspace::Workspace};
+use crate::{
+    cases::{Case, Part},
+    report::Report,
+    workspace::Workspace,
+};
 
 /// Measures Kelda beside the raw disk and writes bench/results/.
 #[derive(Debug, Parser)]
@@ -52,6 +56,9 @@ struct Arguments {
     /// How much is stored before the restart, in MiB
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u64).range(1..))]
     restart_mib: u64,
+    /// Only these parts of `groups`, separated by commas
+    #[arg(long, value_enum, value_delimiter = ',')]
+    part: Vec<Part>,
 }
 
 /// What every case needs to know.
@@ -67,6 +74,8 @@ pub(crate) struct Plan {
     pub(crate) idle: Duration,
     /// Payload to store before the restart.
     pub(crate) restart_bytes: u64,
+    /// Parts of `groups`; none: all.
+    pub(crate) parts: Vec<Part>,
 }
 
 fn main() -> Result<()> {
@@ -81,6 +90,7 @@ fn main() -> Result<()> {
         run: Duration::from_secs(arguments.seconds),
         idle: Duration::from_secs(arguments.idle_seconds),
         restart_bytes: arguments.restart_mib << 20,
+        parts: arguments.part.clone(),
     };
     let machine = machine::describe(&arguments.disk).context("cannot describe this machine")?;
     let mut report = Report::new(arguments.case.name(), machine, &arguments.settings());
@@ -101,13 +111,18 @@ fn main() -> Result<()> {
 impl Arguments {
     /// The options that decide about the figures, as they were in force.
     fn settings(&self) -> String {
+        let parts = self
+            .part
+            .iter()
+            .map(|part| format!(" --part {}", part.name()));
         format!(
-            "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {}",
+            "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {}{}",
             self.case.name(),
             self.repeat,
             self.seconds,
             self.idle_seconds,
-            self.restart_mib
+            self.restart_mib,
+            parts.collect::<String>()
         )
     }
 }

@@ -79,7 +79,19 @@ impl Measure {
         }
     }
 
-    fn row(&self) -> String {
+    /// Takes the runs of `other` if it is the same figure, and says whether it is.
+    pub(crate) fn absorb(&mut self, other: &Self) -> bool {
+        let is_same = self.name == other.name && self.unit == other.unit;
+        if is_same {
+            self.runs.extend(&other.runs);
+            self.median = median(&self.runs);
+            self.met = self.goal.map(|goal| goal.met(self.median));
+        }
+        is_same
+    }
+
+    /// Its line in the table.
+    pub(crate) fn row(&self) -> String {
         let low = self.runs.iter().copied().fold(f64::INFINITY, f64::min);
         let high = self.runs.iter().copied().fold(f64::NEG_INFINITY, f64::max);
         let goal = self.goal.map_or_else(|| "-".to_owned(), Goal::text);
@@ -201,6 +213,14 @@ mod tests {
         assert_eq!(measure.clone().goal(Goal::AtLeast(0.6)).met, Some(true));
         assert_eq!(measure.clone().goal(Goal::AtMost(0.6)).met, Some(false));
         assert_eq!(measure.met, None);
+    }
+
+    #[test]
+    fn later_runs_of_the_same_figure_change_its_verdict() {
+        let mut measure = Measure::new("rate", "x", vec![0.9]).goal(Goal::AtLeast(0.6));
+        assert!(!measure.absorb(&Measure::new("rate", "MB/s", vec![7.0])));
+        assert!(measure.absorb(&Measure::new("rate", "x", vec![0.1, 0.2])));
+        assert_eq!((measure.median, measure.met), (0.2, Some(false)));
     }
 
     #[test]

@@ -1,13 +1,11 @@
 //! A node that dies with a third of a thousand leaders, until all partitions are writable again.
 
 use std::{
-    collections::BTreeMap,
     thread,
     time::{Duration, Instant},
 };
 
 use anyhow::{Result, anyhow, ensure};
-use kelda_proto::partitioner::partition_for_key;
 
 use super::cluster_idle::{PARTITIONS, PATIENCE};
 use crate::{
@@ -87,19 +85,14 @@ fn to_each(client: &Client<'_>, lines: &[String]) -> Result<()> {
 
 /// A line for `kelda produce` for each partition, with a key that belongs there.
 fn one_for_each() -> Vec<String> {
-    let mut keys = BTreeMap::new();
-    let mut number = 0_u64;
-    while keys.len() < PARTITIONS as usize {
-        let key = number.to_string();
-        keys.entry(partition_for_key(key.as_bytes(), PARTITIONS))
-            .or_insert(key);
-        number += 1;
-    }
-    keys.values().map(|key| format!("{key} x\n")).collect()
+    let keys = super::key_for_each(PARTITIONS);
+    keys.iter().map(|key| format!("{key} x\n")).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use kelda_proto::partitioner::partition_for_key;
+
     use super::*;
 
     #[test]

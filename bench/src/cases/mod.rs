@@ -5,6 +5,7 @@ mod cluster_idle;
 mod consume;
 mod cpu_study;
 mod failover;
+mod groups;
 mod idle;
 mod latency;
 mod overload;
@@ -17,8 +18,12 @@ mod storm;
 mod telemetry;
 mod unary;
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use clap::ValueEnum;
+pub(crate) use groups::Part;
+use kelda_proto::partitioner::partition_for_key;
 
 use crate::{Plan, report::Measure};
 
@@ -62,6 +67,8 @@ pub(crate) enum Case {
     Overload,
     /// Quotas, traces and a scrape beside a node without them.
     Telemetry,
+    /// Consumer groups and queues: see --part.
+    Groups,
 }
 
 impl Case {
@@ -85,6 +92,7 @@ impl Case {
             Self::Storm => "storm",
             Self::Overload => "overload",
             Self::Telemetry => "telemetry",
+            Self::Groups => "groups",
         }
     }
 
@@ -123,8 +131,21 @@ impl Case {
             Self::Storm => storm::measure(plan),
             Self::Overload => overload::measure(plan),
             Self::Telemetry => telemetry::measure(plan),
+            Self::Groups => Ok(groups::measure(plan)),
         }
     }
+}
+
+/// For each partition, the lowest number whose digits are a key that belongs there.
+fn key_for_each(partitions: u32) -> Vec<u32> {
+    let mut keys = BTreeMap::new();
+    let mut number = 0_u32;
+    while keys.len() < partitions as usize {
+        let partition = partition_for_key(number.to_string().as_bytes(), partitions);
+        keys.entry(partition).or_insert(number);
+        number += 1;
+    }
+    keys.into_values().collect()
 }
 
 /// Size for people.
