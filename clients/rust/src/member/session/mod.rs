@@ -152,9 +152,11 @@ impl Session {
     /// The next message for the stream.
     pub(super) fn message(&mut self) -> Option<Message> {
         if self.sent_count == self.unconfirmed.len() && self.has_verdicts() {
-            // Nothing passes them: a partition is given up after its commit, and credit would let them pile up.
             if self.unconfirmed.len() >= UNCONFIRMED_MAX {
-                return None;
+                // A partition is given up only after its commit. Credit passes commits, which replace each other, but not
+                // settlements, which would pile up.
+                let may_pass = self.partitions.has_commits();
+                return may_pass.then(|| self.credit()).flatten();
             }
             self.seal();
         }
@@ -165,6 +167,10 @@ impl Session {
         if let Some(done) = self.partitions.revoke_done() {
             return Some(Message::RevokeDone(done));
         }
+        self.credit()
+    }
+
+    fn credit(&mut self) -> Option<Message> {
         let credit = self.credits.grant(&self.backlog, self.records_left);
         credit.map(Message::Credit)
     }

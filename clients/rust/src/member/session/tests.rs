@@ -360,3 +360,20 @@ fn a_record_beyond_the_buffer_stops_the_credit_until_it_is_done() {
     stage.finish(0, Verdict::Ack);
     assert_eq!(stage.credit(), Some((0, 10)));
 }
+
+#[test]
+fn a_log_is_read_on_while_its_commits_wait_for_confirms() {
+    let options = MemberOptions {
+        concurrency: 1,
+        prefetch_records: Some(0),
+        ..Default::default()
+    };
+    let mut stage = Stage::with(GroupMode::Log, options);
+    stage.assign(&[7]);
+    for offset in 0..2 * UNCONFIRMED_MAX as i64 {
+        assert_eq!(stage.credit().unwrap().0, 1);
+        stage.deliver(7, offset..offset + 1);
+        stage.start();
+        stage.finish(offset, Verdict::Ack);
+    }
+}
