@@ -137,6 +137,7 @@ pub fn place(cluster: &Cluster, wanted: Wanted) -> Option<Vec<Vec<NodeId>>> {
         return None;
     }
     let mut state = State::new(cluster);
+    state.presume_leaders();
     let place = (0..wanted.partitions).map(|_| state.place(wanted));
     Some(place.collect())
 }

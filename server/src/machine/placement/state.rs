@@ -109,6 +109,16 @@ impl State {
         }
     }
 
+    /// Counts each partition without a known leader for its first replica, which was placed to lead it. Leaders are reported a
+    /// moment after their topic is created, and the next topic may come sooner.
+    pub(super) fn presume_leaders(&mut self) {
+        for at in 0..self.partitions.len() {
+            let partition = &self.partitions[at];
+            let first = partition.replicas.first().copied();
+            self.set_leader(at, partition.leader.or(first));
+        }
+    }
+
     /// Chooses the replicas of a new partition, and counts them.
     pub(super) fn place(&mut self, wanted: Wanted) -> Vec<NodeId> {
         let at = self.partitions.len();

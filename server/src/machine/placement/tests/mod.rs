@@ -277,6 +277,22 @@ fn new_partitions_go_round_the_nodes() {
 }
 
 #[test]
+fn leaders_that_are_not_reported_yet_count_where_they_were_placed() {
+    let mut young = cluster(&["", "", ""], &[&[1], &[1], &[2], &[2], &[3], &[3]]);
+    for unreported in &mut young.partitions[2..] {
+        unreported.leader = None;
+    }
+    let wanted = Wanted {
+        topic: TopicId(0),
+        partitions: 3,
+        replication_factor: 3,
+    };
+    let placed = place(&young, wanted).expect("there are enough");
+    let leaders: Vec<_> = placed.iter().map(|replicas| replicas[0].0).collect();
+    assert_eq!(leaders, [1, 2, 3]);
+}
+
+#[test]
 fn new_partitions_avoid_nodes_that_leave_or_are_silent_while_others_are_enough() {
     let mut five = cluster(&["", "", "", "", ""], &[]);
     five.nodes[0].draining = true;
