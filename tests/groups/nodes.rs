@@ -252,7 +252,7 @@ async fn members_get_the_partitions_that_are_led_in_their_rack_and_wait_for_thos
         };
         members.push(join(&through(&cluster, at).await, hello).await);
     }
-    operator::at_rest(&cluster, 0).await;
+    operator::rebalance(&cluster, 0).await;
     let (ids, topic) = (cluster.ids().await, cluster.topic(0, TOPIC).await);
     through(&cluster, 0)
         .await

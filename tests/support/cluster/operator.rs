@@ -2,7 +2,7 @@
 
 use kelda_proto::v1::{
     DrainNodeRequest, GetAssignmentPlanRequest, ListNodesRequest, Node, PartitionAssignment,
-    RemoveNodeRequest, TransferLeadershipRequest, WatchClusterRequest,
+    RebalanceRequest, RemoveNodeRequest, TransferLeadershipRequest, WatchClusterRequest,
     cluster_service_client::ClusterServiceClient, watch_cluster_response::Event,
 };
 use tonic::{Status, transport::Channel};
@@ -112,11 +112,25 @@ pub(crate) async fn remove(cluster: &Cluster, node: u64, force: bool) -> Result<
 /// Waits until no partition is on its way, and none is to go anywhere.
 pub(crate) async fn at_rest(cluster: &Cluster, at: usize) {
     eventually("all is where it belongs", async || {
-        let request = GetAssignmentPlanRequest { moves_max: 0 };
-        let mut service = service(cluster, at).await;
-        let plan = service.get_assignment_plan(request);
-        let plan = plan.await.ok()?.into_inner();
-        (plan.moving_partition_count == 0 && plan.moves.is_empty()).then_some(())
+        has_no_moves(cluster, at).await
     })
     .await;
+}
+
+/// The same for a cluster that moves no leaders by itself: any election may leave them uneven.
+pub(crate) async fn rebalance(cluster: &Cluster, at: usize) {
+    eventually("all is moved where it belongs", async || {
+        let mut service = service(cluster, at).await;
+        service.rebalance(RebalanceRequest {}).await.ok()?;
+        has_no_moves(cluster, at).await
+    })
+    .await;
+}
+
+async fn has_no_moves(cluster: &Cluster, at: usize) -> Option<()> {
+    let request = GetAssignmentPlanRequest { moves_max: 0 };
+    let mut service = service(cluster, at).await;
+    let plan = service.get_assignment_plan(request);
+    let plan = plan.await.ok()?.into_inner();
+    (plan.moving_partition_count == 0 && plan.moves.is_empty()).then_some(())
 }
