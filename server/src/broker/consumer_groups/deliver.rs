@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use kelda_proto::{
-    internal::v1::{GroupLease, GroupSubmit, GroupTake, MemberStream, coordinate_request::Call},
+    internal::v1::{
+        GroupLease, GroupSubmit, GroupTake, LogStart, MemberStream, coordinate_request::Call,
+    },
     v1::{
-        ConsumedRecord, Credit, GroupGap, GroupRecords, GroupThrottle, LogRecord, OffsetRange,
+        ConsumedRecord, Credit, GroupRecords, GroupThrottle, LogRecord, OffsetRange,
         ReceiveResponse, SettleAction, Settlement, SubscribeRequest, SubscribeSettle,
         ThrottleReason, subscribe_request::Message,
     },
@@ -42,7 +44,7 @@ pub struct Delivery {
 #[derive(Default)]
 pub(super) struct Unsent {
     settlements: Vec<Settlement>,
-    gaps: Vec<GroupGap>,
+    log_starts: Vec<LogStart>,
 }
 
 /// Gives the leases of a cancelled call back.
@@ -83,7 +85,7 @@ impl Unsent {
         }));
         Some(GroupSubmit {
             requests: vec![SubscribeRequest { message }],
-            gaps: self.gaps,
+            log_starts: self.log_starts,
         })
     }
 
@@ -107,12 +109,10 @@ impl Unsent {
     /// A lease whose records cannot be read. Returns what to tell the client, unless the coordinator will.
     fn unread(&mut self, lease: &GroupLease, error: &Error) -> Option<GroupThrottle> {
         if let Some(deleted) = error.deleted() {
-            let (topic, partition) = (lease.topic.clone(), lease.partition);
-            self.gaps.push(GroupGap {
-                topic,
-                partition,
-                from_offset: deleted.start,
-                to_offset: deleted.end,
+            self.log_starts.push(LogStart {
+                topic_id: lease.topic_id,
+                partition: lease.partition,
+                offset: deleted.end,
             });
             self.release(lease, 0, 0);
             return None;

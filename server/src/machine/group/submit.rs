@@ -78,10 +78,9 @@ impl ConsumerGroup {
                 _ => GroupOutcome::default(),
             });
         let outcomes = outcomes.collect();
-        for gap in submit.gaps.iter().filter(|it| is_counter(it.to_offset)) {
-            if let Some(id) = self.find(&gap.topic, gap.partition) {
-                self.observe(id, gap.to_offset..gap.to_offset);
-            }
+        for start in submit.log_starts.iter().filter(|it| is_counter(it.offset)) {
+            let id = PartitionId::new(start.topic_id, start.partition);
+            self.observe(id, start.offset..start.offset);
         }
         Ok(outcomes)
     }

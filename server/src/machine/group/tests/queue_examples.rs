@@ -230,6 +230,18 @@ fn a_queue_without_records_writes_nothing() {
 }
 
 #[test]
+fn the_log_start_of_a_deleted_topic_skips_nothing_of_its_successor() {
+    let mut rig = queue_of(9);
+    rig.find_trimmed(1, 5);
+    assert_eq!(rig.group.counts().skipped, 5);
+    rig.commit();
+    rig.set_topics(&[("t", 2, 1)]);
+    rig.find_trimmed(1, 9);
+    let successor = &rig.group.partitions[&PartitionId::new(2, 0)];
+    assert_eq!(successor.stored.offset, None);
+}
+
+#[test]
 fn redriven_ranges_are_joined_and_belong_to_the_newest_dead_letter_topic() {
     let redriven = |topic_id, ranges: &[(i64, i64)]| Redriven {
         topic_id,

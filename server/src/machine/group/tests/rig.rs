@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use kelda_proto::internal::v1::TableWrite;
+use kelda_proto::internal::v1::{LogStart, TableWrite};
 
 use super::*;
 use crate::machine::{
@@ -88,9 +88,22 @@ impl Rig {
             requests: vec![SubscribeRequest {
                 message: Some(message),
             }],
-            gaps: Vec::new(),
+            log_starts: Vec::new(),
         };
         Ok(self.group.submit(stream, &submit)?.remove(0))
+    }
+
+    /// A gateway says where the first partition of a topic starts.
+    pub(super) fn find_trimmed(&mut self, topic_id: u64, offset: i64) {
+        let submit = GroupSubmit {
+            requests: Vec::new(),
+            log_starts: vec![LogStart {
+                topic_id,
+                partition: 0,
+                offset,
+            }],
+        };
+        self.group.submit(None, &submit).unwrap();
     }
 
     pub(super) fn throttles(&self) -> Vec<ThrottleReason> {

@@ -126,21 +126,7 @@ fn no_call_of_another_node_makes_a_row_that_cannot_be_loaded() {
             ..offset("t", 0, to_offset)
         });
         assert_eq!(log.submit(Some(&stream), message), Ok(outcome(0, true)));
-        let gaps = vec![GroupGap {
-            topic: "t".to_owned(),
-            to_offset,
-            ..Default::default()
-        }];
-        queue
-            .group
-            .submit(
-                None,
-                &GroupSubmit {
-                    requests: Vec::new(),
-                    gaps,
-                },
-            )
-            .unwrap();
+        queue.find_trimmed(1, to_offset);
         queue.commit();
     }
 }
