@@ -199,6 +199,23 @@ async fn a_receive_over_a_quota_is_refused_and_has_no_effect() {
 }
 
 #[tokio::test]
+async fn an_ack_of_a_whole_lease_spares_the_records_that_a_quota_held_back() {
+    let (node, group) = start(1, 0).await;
+    produce(&node.channel, TOPIC, 0, vec![keyed(&"x".repeat(1000)); 3]).await;
+    group.create(Queue, patient()).await;
+    let undo = restrict(&node, QuotaKind::BytesOut).await;
+    let request = v1::ReceiveRequest {
+        wait_ms_max: 20_000,
+        ..group.asking(3)
+    };
+    let first = group.receive(request).await.unwrap().leases;
+    assert_eq!(deliveries(&first), [(0, 1)]);
+    group.settle(&first, Ack).await;
+    node.cluster().delete_quota(undo).await.unwrap();
+    assert_eq!(deliveries(&group.take(2).await), [(1, 1), (2, 1)]);
+}
+
+#[tokio::test]
 async fn the_quota_of_one_topic_stops_no_other_partition_of_an_owner() {
     let (node, _) = start(1, 0).await;
     node.create_topic("free", 1).await;

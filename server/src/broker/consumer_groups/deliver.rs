@@ -89,6 +89,21 @@ impl Unsent {
         })
     }
 
+    /// Submits the releases with `submit`, which says whether they are confirmed. If not, no part of their leases stays in
+    /// `sent`: an ack without ranges would also settle the records that the client has never seen.
+    async fn give_back<F: Future<Output = bool>>(
+        self,
+        sent: &mut Vec<GroupRecords>,
+        submit: impl FnOnce(GroupSubmit) -> F,
+    ) {
+        let shortened: Vec<_> = self.settlements.iter().map(|it| it.lease_id).collect();
+        if let Some(releases) = self.into_submit()
+            && !submit(releases).await
+        {
+            sent.retain(|it| !shortened.contains(&it.lease_id));
+        }
+    }
+
     /// All of a lease but the first `sent` records.
     fn release(&mut self, lease: &GroupLease, sent: usize, delay_ms: i64) {
         self.settlements
@@ -198,9 +213,9 @@ impl GroupCaller {
                 }
             }
         }
-        if let Some(submit) = unsent.into_submit() {
-            self.give_back(submit).await;
-        }
+        unsent
+            .give_back(&mut response.leases, |it| self.give_back(it))
+            .await;
         // Another member may have the records of a lease that has run out meanwhile.
         response.leases.retain_mut(|records| {
             records.lease_left_ms -= leased.elapsed().as_millis() as i64;
@@ -273,9 +288,38 @@ impl GroupCaller {
         Ok((records, amount))
     }
 
-    async fn give_back(&self, submit: GroupSubmit) {
-        if let Err(error) = self.call(Call::Submit(submit)).await {
+    /// Returns whether the coordinator has confirmed it.
+    async fn give_back(&self, submit: GroupSubmit) -> bool {
+        let submitted = self.call(Call::Submit(submit)).await;
+        if let Err(error) = &submitted {
             tracing::debug!(consumer_group = self.group, %error, "records that were not sent stay leased until their lease ends");
+        }
+        submitted.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_part_of_a_lease_is_sent_only_if_the_rest_was_given_back() {
+        for (is_confirmed, expected) in [(true, &[1, 2][..]), (false, &[2])] {
+            let (mut unsent, mut sent) = (Unsent::default(), Vec::new());
+            for (id, sent_count) in [(1, 1), (2, 2)] {
+                let lease = GroupLease {
+                    id,
+                    offsets: vec![0, 1],
+                    ..GroupLease::default()
+                };
+                unsent.release(&lease, sent_count, 0);
+                sent.push(GroupRecords {
+                    lease_id: id,
+                    ..GroupRecords::default()
+                });
+            }
+            unsent.give_back(&mut sent, async |_| is_confirmed).await;
+            assert_eq!(Vec::from_iter(sent.iter().map(|it| it.lease_id)), expected);
         }
     }
 }
