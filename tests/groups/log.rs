@@ -323,3 +323,19 @@ async fn an_owner_is_told_of_records_that_were_deleted_before_it_read_them() {
         }
     );
 }
+
+#[tokio::test]
+async fn partitions_with_a_backlog_share_a_large_credit() {
+    let (node, _) = start(4, 0).await;
+    for partition in 0..4 {
+        produce(&node.channel, TOPIC, partition, numbered(4000)).await;
+    }
+    let mut member = Member::join(&node.channel, hello(Log)).await;
+    // A heartbeat names the partitions that are open.
+    while member.heartbeat().await.positions.len() < 4 {}
+    let mut counts = [0; 4];
+    for records in member.take(4000).await {
+        counts[records.partition as usize] += records.records.len();
+    }
+    assert!(counts.iter().all(|count| *count >= 500), "{counts:?}");
+}

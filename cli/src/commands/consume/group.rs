@@ -40,7 +40,7 @@ pub(super) struct GroupOptions {
     /// Run up to this many commands at a time; the order of the mode still holds [default: 1]
     #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=256))]
     concurrency: Option<u16>,
-    /// Fetch this many records ahead [default: 1000 in mode log, 0 in a queue]
+    /// Fetch this many records ahead [default: 0 in a queue; in mode log 1000 times --concurrency, up to 32000]
     #[arg(long, value_name = "N")]
     prefetch: Option<usize>,
     /// Start of this member's id in `kelda group describe`

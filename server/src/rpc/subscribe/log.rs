@@ -35,6 +35,8 @@ use crate::{
 const RETRY: Duration = Duration::from_millis(250);
 /// How long a heartbeat waits to hear how old the unread records are.
 const LAG_PATIENCE: Duration = Duration::from_millis(200);
+/// A partition's turn may take so many records of any credit: smaller reads cost more per record.
+const TURN_RECORDS_MIN: u64 = 500;
 
 /// A partition in the epoch of its assignment.
 type Key = (PartitionId, u64);
@@ -240,13 +242,16 @@ impl LogFeed {
                 answer,
                 throttled,
             } = self.context.clone();
+            // A member that works on its partitions in parallel needs records of each.
+            let records = credit.records.unsigned_abs();
+            let turn = (records / self.partitions.len() as u64).max(TURN_RECORDS_MIN);
             let wanted = Wanted {
                 format: self.format,
                 from: self.partitions[&key].position.unwrap_or_default(),
                 field: CONSUMED_RECORDS,
                 bytes_max: credit.bytes.min(READ_BYTES_DEFAULT as i64) as usize,
                 in_all: 0,
-                records_max: credit.records.unsigned_abs(),
+                records_max: records.min(turn),
             };
             let read = Read {
                 reader,

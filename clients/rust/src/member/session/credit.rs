@@ -5,8 +5,11 @@ use kelda_proto::v1::{Credit, GroupMode};
 use super::backlog::Backlog;
 use crate::member::MemberOptions;
 
-/// A partition has no other reader, so reading ahead takes nothing from anybody.
+/// A partition has no other reader, so reading ahead takes nothing from anybody. It is for each handler, since the broker
+/// sends at least half as many of one partition before it turns to the next.
 const LOG_PREFETCH_RECORDS: usize = 1000;
+/// Small records take much more memory than `buffer_bytes` counts.
+const LOG_PREFETCH_HANDLERS_MAX: usize = 32;
 
 /// The credit of one stream. Together with the backlog, it stays within the window.
 #[derive(Default)]
@@ -22,7 +25,9 @@ impl Credits {
     pub(super) fn new(options: &MemberOptions, mode: GroupMode) -> Self {
         let prefetch = bounded(match options.prefetch_records {
             Some(records) => records,
-            None if mode == GroupMode::Log => LOG_PREFETCH_RECORDS,
+            None if mode == GroupMode::Log => {
+                LOG_PREFETCH_RECORDS * options.concurrency.min(LOG_PREFETCH_HANDLERS_MAX)
+            }
             None => 0,
         });
         let running = bounded(options.concurrency.saturating_mul(options.job_records_max));

@@ -377,3 +377,11 @@ fn a_log_is_read_on_while_its_commits_wait_for_confirms() {
         stage.finish(offset, Verdict::Ack);
     }
 }
+
+#[test]
+fn a_log_is_read_ahead_for_each_handler() {
+    for (concurrency, records) in [(1, 1001), (8, 8008), (256, 32_256)] {
+        let mut stage = Stage::new(GroupMode::Log, concurrency);
+        assert_eq!(stage.credit().unwrap().0, records);
+    }
+}
