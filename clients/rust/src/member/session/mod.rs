@@ -98,7 +98,9 @@ impl Session {
                 self.notices.push(Notice::Gap(gap));
             }
             Event::Throttled(throttle) => self.notices.push(Notice::Throttled(throttle)),
-            Event::Heartbeat(_) | Event::Drain(_) => {}
+            // Its interval is the pause before the repeat.
+            Event::Heartbeat(_) => self.partitions.repeat_unchecked(),
+            Event::Drain(_) => {}
         }
         Ok(())
     }
@@ -267,14 +269,25 @@ impl Session {
         })?;
         self.sent_count -= 1;
         let outcome = confirm.outcome.unwrap_or_default();
-        if let Message::Settle(settle) = message {
-            for (index, settlement) in (0..).zip(&settle.settlements) {
-                let is_refused = outcome.refused_indexes.contains(&index);
-                self.leases.confirm(settlement, is_refused, now);
+        let error = outcome.error.map(Error::from);
+        match message {
+            Message::Settle(settle) => {
+                for (index, settlement) in (0..).zip(&settle.settlements) {
+                    let is_refused = outcome.refused_indexes.contains(&index);
+                    self.leases.confirm(settlement, is_refused, now);
+                }
             }
+            Message::Commit(commit) => {
+                // The error is that of the first. The repeat tells that of the next.
+                let is_final = error.as_ref().is_some_and(|it| !it.retryable());
+                let refused = outcome.refused_indexes.iter().skip(is_final.into());
+                for offset in refused.filter_map(|index| commit.offsets.get(*index as usize)) {
+                    self.partitions.note_unchecked(offset);
+                }
+            }
+            _ => {}
         }
-        let refused = outcome.error.map(|error| Notice::Refused(error.into()));
-        self.notices.extend(refused);
+        self.notices.extend(error.map(Notice::Refused));
         Ok(())
     }
 }

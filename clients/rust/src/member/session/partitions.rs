@@ -1,6 +1,7 @@
 //! LOG mode: the partitions that a member owns, their commits, and giving them up.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::{iter, mem};
 
 use kelda_proto::v1::{
@@ -15,6 +16,8 @@ pub(super) struct Partitions {
     owned: BTreeMap<Place, Owned>,
     /// Those of `owned` whose commit is still to be sent.
     uncommitted: BTreeSet<Place>,
+    /// Those of `owned` whose commit the broker could not check.
+    unchecked: BTreeSet<Place>,
     /// Those of `owned` whose revoke is still to be answered.
     revoking: BTreeSet<Place>,
 }
@@ -24,10 +27,14 @@ pub(super) struct Partitions {
 struct Owned {
     epoch: u64,
     topic_id: u64,
+    /// Offset after the records that wait, or that handlers have had.
+    received_offset: i64,
     /// Offset after the records that handlers have had.
     started_offset: i64,
     /// Offset after the records that are acked or deleted.
     done_offset: i64,
+    /// The newest gap, from the `received_offset` of its time on.
+    gap: Range<i64>,
     /// Whether a job of this epoch runs.
     is_running: bool,
 }
@@ -37,6 +44,9 @@ impl Partitions {
     pub(super) fn rewind(&mut self, backlog: &mut Backlog) {
         backlog.remove(|chunk| self.owned.contains_key(&chunk.place));
         self.revoking.clear();
+        for owned in self.owned.values_mut() {
+            owned.received_offset = owned.started_offset;
+        }
     }
 
     pub(super) fn assign(&mut self, partitions: Vec<AssignedPartition>, backlog: &mut Backlog) {
@@ -57,6 +67,7 @@ impl Partitions {
         }
         backlog.remove(|chunk| lost.contains_key(&chunk.place));
         self.uncommitted.retain(|place| !lost.contains_key(place));
+        self.unchecked.retain(|place| !lost.contains_key(place));
         self.revoking.retain(|place| !lost.contains_key(place));
     }
 
@@ -71,19 +82,43 @@ impl Partitions {
     }
 
     /// Leaves only the records that are this member's, and that no handler has had in this epoch.
-    pub(super) fn admit(&self, message: &mut GroupRecords) {
+    pub(super) fn admit(&mut self, message: &mut GroupRecords) {
         let records = &mut message.records;
-        match self.owned.get(&(message.topic.clone(), message.partition)) {
+        match self
+            .owned
+            .get_mut(&(message.topic.clone(), message.partition))
+        {
             Some(owned) if owned.epoch == message.epoch => {
                 records.retain(|record| record.offset >= owned.started_offset);
+                if let Some(last) = records.last() {
+                    owned.received_offset = last.offset + 1;
+                }
             }
             _ => records.clear(),
         }
     }
 
-    /// Commits past deleted records, or every later owner would be told of them again.
+    /// Commits past deleted records, or every later owner would be told of them again. That waits for the records before them:
+    /// if these are never processed, the next owner must be told that they are missed, too.
     pub(super) fn skip(&mut self, gap: &GroupGap) {
-        self.commit((gap.topic.clone(), gap.partition), gap.to_offset);
+        let place = (gap.topic.clone(), gap.partition);
+        if let Some(owned) = self.owned.get_mut(&place) {
+            owned.gap = owned.received_offset..gap.to_offset;
+            let done_offset = owned.done_offset;
+            self.commit(place, done_offset);
+        }
+    }
+
+    /// The broker could not check this commit; [`Partitions::repeat_unchecked`] sends it again.
+    pub(super) fn note_unchecked(&mut self, offset: &GroupOffset) {
+        let place = (offset.topic.clone(), offset.partition);
+        if self.owned.get(&place).map(|owned| owned.epoch) == Some(offset.epoch) {
+            self.unchecked.insert(place);
+        }
+    }
+
+    pub(super) fn repeat_unchecked(&mut self) {
+        self.uncommitted.append(&mut self.unchecked);
     }
 
     pub(super) fn start(&mut self, ticket: &Ticket) {
@@ -138,9 +173,14 @@ impl Partitions {
     }
 
     fn commit(&mut self, place: Place, offset: i64) {
-        if let Some(owned) = self.owned.get_mut(&place)
-            && offset > owned.done_offset
-        {
+        let Some(owned) = self.owned.get_mut(&place) else {
+            return;
+        };
+        let offset = match owned.gap.contains(&offset) {
+            true => owned.gap.end,
+            false => offset,
+        };
+        if offset > owned.done_offset {
             owned.done_offset = offset;
             self.uncommitted.insert(place);
         }

@@ -229,17 +229,63 @@ fn a_failure_in_a_log_commits_the_other_jobs_and_ends_the_member() {
     assert!(matches!(error, Error::Unprocessed { offset: 100, .. }));
 }
 
-#[test]
-fn a_gap_is_told_and_committed() {
-    let mut stage = log();
-    let gap = v1::GroupGap {
+fn gap() -> v1::GroupGap {
+    v1::GroupGap {
+        from_offset: 3,
         to_offset: 50,
         ..Default::default()
-    };
-    stage.take(Event::Gap(gap.clone()));
+    }
+}
+
+#[test]
+fn a_gap_is_told_at_once_and_committed_after_the_records_before_it() {
+    let mut stage = log();
+    stage.take(Event::Gap(gap()));
+    assert_eq!(stage.session.notices().last(), Some(Notice::Gap(gap())));
+    assert_eq!(stage.sent(), "");
+    for (offset, sent) in [(0, 1), (1, 2), (2, 50)] {
+        stage.finish(offset, Verdict::Ack);
+        assert_eq!(stage.sent(), format!("Commit {sent} in 7"));
+        stage.start();
+    }
+}
+
+#[test]
+fn a_gap_of_a_new_stream_does_not_wait_for_the_records_of_the_old_one() {
+    let mut stage = log();
     stage.finish(0, Verdict::Ack);
+    stage.welcome(true);
+    stage.take(Event::Gap(gap()));
     assert_eq!(stage.sent(), "Commit 50 in 7");
-    assert_eq!(stage.session.notices().last(), Some(Notice::Gap(gap)));
+}
+
+#[test]
+fn a_commit_that_the_broker_could_not_check_is_repeated_after_its_next_heartbeat() {
+    for (code, repeated) in [
+        (tonic::Code::Unavailable, "Commit 1 in 7"),
+        (tonic::Code::OutOfRange, ""),
+    ] {
+        let mut stage = log();
+        stage.finish(0, Verdict::Ack);
+        stage.finish(100, Verdict::Ack);
+        assert_eq!(stage.sent(), "Commit 1 in 7, Commit 101 in 7");
+        stage.take(Event::Confirm(SubscribeConfirm {
+            correlation_id: 1,
+            outcome: Some(v1::GroupOutcome {
+                accepted_count: 1,
+                refused_indexes: vec![0],
+                error: Some(kelda_proto::rpc::Status {
+                    code: code.into(),
+                    ..Default::default()
+                }),
+            }),
+        }));
+        assert_eq!(stage.sent(), "");
+        for sent in [repeated, ""] {
+            stage.take(Event::Heartbeat(Default::default()));
+            assert_eq!(stage.sent(), sent);
+        }
+    }
 }
 
 #[test]
