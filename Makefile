@@ -52,7 +52,7 @@ test: tools ## Sets up what it needs and runs every check and every test.
 
 test-tools: tools
 	$(STEP) "tools"
-	@tools/install grpcurl jq h2spec prometheus languages chromium
+	@tools/install grpcurl ip jq h2spec prometheus languages chromium
 
 test-build: tools
 	$(STEP) "build"

@@ -198,7 +198,9 @@ async fn a_silent_stream_ends_and_its_session_goes_on(channel: &Channel) {
     member.fall_silent();
     let partitions = member.owns(1).await;
     assert_reason(&member.error().await, ErrorReason::SessionEnded);
-    assert!(started.elapsed().as_millis() >= member.welcome.silence_ms_max as u128);
+    assert_eq!(member.welcome.silence_ms_max, 9000);
+    // With time to spare for a loaded machine.
+    assert!((9..18).contains(&started.elapsed().as_secs()));
     hello.resume_token = member.welcome.resume_token;
     let mut member = Member::join(channel, hello).await;
     assert!(member.welcome.resumed);

@@ -32,6 +32,13 @@ use tonic_types::StatusExt as _;
 /// How long a condition may take to come true.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
+/// Says why a test does nothing on this machine. With `CI=true` that is a failure.
+pub(crate) fn skip(reason: &str) {
+    let is_ci = std::env::var("CI").is_ok_and(|it| it == "true");
+    assert!(!is_ci, "the test cannot run: {reason}");
+    println!("skipped: {reason}");
+}
+
 /// A node and a channel to it.
 pub(crate) struct TestNode {
     pub(crate) node: Node,

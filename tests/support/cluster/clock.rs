@@ -69,7 +69,7 @@ impl Clock {
             clock.suspend(Duration::ZERO);
             return Some(clock);
         }
-        println!("skipped: there is no C compiler");
+        crate::support::skip("there is no C compiler");
         None
     }
 

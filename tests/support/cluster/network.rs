@@ -62,7 +62,7 @@ impl Network {
         let hub = network.hub();
         let made = run(&format!("netns add {hub}"));
         if !made.is_ok_and(|output| output.status.success()) {
-            println!("skipped: this user cannot make networks");
+            crate::support::skip("this user cannot make networks");
             return None;
         }
         let (mine, host) = (network.link(), network.host(1));
