@@ -41,6 +41,10 @@ impl Running {
             (Call::Watch(watch), Some(member)) => Some(Answer::Watch(
                 self.watch(member, *watch, request.patience()).await?,
             )),
+            // It would be woken for each ready record, take none, and never wait.
+            (Call::Take(take), _) if take.credit.is_none_or(|it| it.records.min(it.bytes) <= 0) => {
+                return Err(Error::invalid("credit", "must be above 0"));
+            }
             (Call::Take(take), _) => {
                 if let Some(terms) = &take.terms {
                     self.wait_for_catalog(request).await?;

@@ -184,6 +184,7 @@ impl Driver<'_> {
 
     fn write(&mut self, state: &mut State) {
         let (office, running) = (self.office, self.running);
+        assert!(!running.is_broken(), "half a change must not be committed");
         let write = TableWrite {
             group: running.name.clone(),
             rows: state.group.changes(),

@@ -162,6 +162,11 @@ impl Running {
         answer.map_err(|refusal| self.refused(refusal))
     }
 
+    /// Whether a caller has panicked in the middle of a change.
+    pub(super) fn is_broken(&self) -> bool {
+        self.state.is_poisoned()
+    }
+
     /// Waits until its driver has ended, and says why.
     pub(super) async fn ended(&self) -> Error {
         let mut end = self.end.subscribe();

@@ -126,12 +126,12 @@ async fn look(broker: &Broker, office: &Arc<Office>, name: &str) -> Option<Seen>
         wall_ms: broker.wall_ms(),
     };
     let mut group = load(office, name, now).await.ok()?;
-    group.advance(now, Room::default());
-    group.follow(&broker.catalog());
-    // Members that died with the last coordinator expire only while their consumer group runs.
-    if group.summary().member_count > 0 {
+    // Members and leases that the last coordinator has left expire, and dead letters are written, only while it runs.
+    if !group.is_idle() {
         let _ = office.run(broker, name, false);
     }
+    group.advance(now, Room::default());
+    group.follow(&broker.catalog());
     see(&group)
 }
 
