@@ -69,6 +69,7 @@ impl ConsumerGroup {
 
     pub(super) fn count_for_breaker(&mut self, is_dead: bool) {
         self.deaths = (self.deaths << 1 | u128::from(is_dead)) & ((1 << BREAKER_RECORDS) - 1);
+        self.changed.insert(Key::Counters);
         let is_too_many = self.deaths.count_ones() > self.config().breaker_percent().unsigned_abs();
         if is_too_many && self.paused().is_none() {
             self.set_paused(ThrottleReason::Breaker);

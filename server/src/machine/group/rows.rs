@@ -107,6 +107,8 @@ impl ConsumerGroup {
                 epoch: self.epoch,
                 lease_id: self.lease_id,
                 counts: Some(self.counts),
+                deaths: self.deaths as u64,
+                earlier_deaths: (self.deaths >> u64::BITS) as u64,
             }),
             Key::Member(id) => Row::Member(self.members.get(id)?.stored.clone()),
             Key::Position(id) => Row::Position(self.partitions.get(id)?.stored.clone()),
@@ -231,6 +233,8 @@ impl ConsumerGroup {
             && counters.epoch.max(counters.lease_id) <= COUNTER_MAX;
         ensure(is_sound, "a counter is out of range")?;
         (self.epoch, self.lease_id, self.counts) = (counters.epoch, counters.lease_id, counts);
+        self.deaths =
+            u128::from(counters.earlier_deaths) << u64::BITS | u128::from(counters.deaths);
         Ok(Key::Counters)
     }
 

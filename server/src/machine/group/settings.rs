@@ -193,7 +193,7 @@ impl ConsumerGroup {
     pub(super) fn set_paused(&mut self, reason: ThrottleReason) {
         self.settings.set_paused(reason);
         self.deaths = 0;
-        self.changed.insert(Key::Settings);
+        self.changed.extend([Key::Settings, Key::Counters]);
     }
 
     /// Deletes all its rows.

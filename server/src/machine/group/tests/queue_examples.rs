@@ -83,6 +83,25 @@ fn the_breaker_looks_at_the_last_hundred_records() {
 }
 
 #[test]
+fn the_next_coordinator_knows_which_of_the_last_records_died() {
+    let mut rig = queue_of(100);
+    let config = QueueConfig {
+        breaker_percent: Some(2),
+        ..Default::default()
+    };
+    rig.update(Some(config), None);
+    for acked in [70, 27] {
+        rig.work(1, SettleAction::Reject);
+        rig.work(acked, SettleAction::Ack);
+        rig.commit();
+        rig.take_over(0);
+    }
+    assert_eq!(rig.throttles(), []);
+    rig.work(1, SettleAction::Reject);
+    assert_eq!(rig.throttles(), [ThrottleReason::Breaker]);
+}
+
+#[test]
 fn the_fuller_the_table_the_fewer_records_wait_for_their_key() {
     for (quarters, tracked) in [(1, 100), (2, 50), (3, 32)] {
         let mut rig = queue_of(0);

@@ -392,7 +392,6 @@ impl Run {
         self.model = Model {
             turn: 0,
             gaps: Vec::new(),
-            endings: Vec::new(),
             ..self.committed.clone()
         };
         for stream in self.model.callers.iter().flatten() {
