@@ -128,7 +128,8 @@ impl ConsumerGroup {
         if !self.exists() {
             self.settings.set_mode(mode);
             self.settings.config = self.is_queue().then_some(CONFIG_DEFAULT);
-            // No lease of a deleted consumer group of this name may fit.
+            // No epoch and no lease of a deleted consumer group of this name may fit.
+            self.epoch = self.epoch.max(self.fresh_counter());
             self.lease_id = self.lease_id.max(self.fresh_counter());
             self.changed.extend([Key::Settings, Key::Counters]);
         }
@@ -206,6 +207,8 @@ impl ConsumerGroup {
         *self = Self {
             now: self.now,
             room: self.room,
+            is_node_full: self.is_node_full,
+            epoch: self.epoch,
             lease_id: self.lease_id,
             revisions: self.revisions,
             // It is empty, but knows which rows are to go.

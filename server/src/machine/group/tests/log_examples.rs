@@ -193,3 +193,38 @@ fn offsets_without_a_member_are_stored_all_or_none() {
     assert_eq!(store(&mut rig, &[offset("t", 1, 4)]), Err(Refusal::Active));
     assert_eq!(rig.group.offsets(""), Ok(vec![offset("t", 1, 3)]));
 }
+
+#[test]
+fn no_epoch_of_a_deleted_consumer_group_fits_the_next_of_its_name() {
+    for is_taken_over in [false, true] {
+        let mut rig = Rig::new(GroupMode::Log, 1);
+        rig.connect("a", 1);
+        rig.commit();
+        let late = commit(GroupOffset {
+            epoch: rig.group.epoch,
+            ..offset("t", 0, 5000)
+        });
+        rig.delete();
+        if is_taken_over {
+            rig.take_over(0);
+        }
+        rig.open(&terms(GroupMode::Log)).unwrap();
+        let stream = rig.connect("a", 2);
+        rig.commit();
+        assert_eq!(rig.submit(Some(&stream), late), Ok(outcome(0, true)));
+    }
+}
+
+#[test]
+fn a_coordinator_whose_catalog_lags_takes_no_topic_for_deleted() {
+    let mut rig = Rig::new(GroupMode::Log, 1);
+    let lagging = rig.catalog.clone();
+    rig.set_topics(&[("t", 1, 1), ("t2", 2, 1)]);
+    let offsets = [offset("t2", 0, 7)];
+    rig.group.commit_offsets(&offsets, &rig.catalog).unwrap();
+    rig.commit();
+    rig.take_over(0);
+    rig.group.follow(&lagging);
+    assert_eq!(rig.group.offsets("t2").unwrap(), offsets);
+    assert!(!rig.group.has_changes());
+}

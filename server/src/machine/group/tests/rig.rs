@@ -187,9 +187,9 @@ fn lasting(group: &ConsumerGroup) -> impl PartialEq + Debug {
     (
         (&group.settings, &group.redriven),
         (
-            group.epoch,
-            group.exists().then_some(group.lease_id),
+            group.exists().then_some((group.epoch, group.lease_id)),
             group.counts,
+            group.deaths,
         ),
         Vec::from_iter(
             group
