@@ -42,11 +42,16 @@ use crate::types::{PartitionNumber, TopicId};
 /// After a change of the coordinator, sessions and leases last at least this long, as nobody could renew them meanwhile.
 const GRACE_MS: i64 = 5000;
 
+/// Most partitions of all consumer groups that run on a node. Each takes memory, in a queue some kilobytes.
+pub const NODE_PARTITIONS_MAX: usize = 400_000;
+
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerGroup {
     now: Now,
     room: Room,
+    /// Whether its node has [`NODE_PARTITIONS_MAX`].
+    is_node_full: bool,
     /// Without a mode, the consumer group does not exist.
     settings: GroupSettings,
     epoch: u64,
@@ -57,8 +62,8 @@ pub struct ConsumerGroup {
     /// When each partition that is being revoked moves without consent.
     revoking: BTreeMap<PartitionId, i64>,
     balance: Balance,
-    /// Whether partitions of its topics are left out.
-    is_over_limit: bool,
+    /// Why partitions of its topics are left out, if some are.
+    left_out: Option<Refusal>,
     queue: Queue,
     /// The partition of the last lease: they take turns.
     last_leased: PartitionId,
@@ -91,7 +96,7 @@ pub enum Room {
     Plenty,
     /// Scheduled and blocked records count towards the window of their partition.
     Little,
-    /// Windows are small, and clients can add no consumer groups or topics.
+    /// Windows are small, and no consumer groups or partitions are added.
     Full,
 }
 
@@ -184,6 +189,11 @@ impl Refusal {
         what: "bytes for the consumer groups of its coordinator",
         limit: table::BYTES_MAX,
     };
+    /// The node has no room.
+    pub const NODE_FULL: Self = Self::Limit {
+        what: "partitions for the active consumer groups of a node",
+        limit: NODE_PARTITIONS_MAX,
+    };
 }
 
 impl Room {
@@ -212,6 +222,11 @@ impl ConsumerGroup {
     pub fn advance(&mut self, now: Now, room: Room) {
         (self.now, self.room) = (now, room);
         self.end_timers();
+    }
+
+    /// Says how many partitions the consumer groups on its node have, for the calls that follow.
+    pub fn set_node_partitions(&mut self, count: usize) {
+        self.is_node_full = count >= NODE_PARTITIONS_MAX;
     }
 
     /// Removes members and takes partitions whose time is over, and rebalances: once for all calls since the last tick.

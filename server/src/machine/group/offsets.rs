@@ -65,7 +65,8 @@ impl ConsumerGroup {
             self.create(GroupMode::Log);
             self.follow_topics(&topics, catalog);
         }
-        let ids = find_all(self).ok_or(Refusal::NotRead)?;
+        let ids =
+            find_all(self).ok_or_else(|| self.left_out.clone().unwrap_or(Refusal::NotRead))?;
         for (id, offset) in ids.into_iter().zip(offsets) {
             self.store_offset(id, offset.offset, &offset.metadata);
         }

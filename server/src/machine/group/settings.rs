@@ -51,6 +51,13 @@ pub fn selected<'a>(topics: &'a GroupTopics, catalog: &'a Catalog) -> Vec<&'a To
     found
 }
 
+impl Refusal {
+    const TOO_MANY_PARTITIONS: Self = Self::Limit {
+        what: "partitions",
+        limit: GROUP_PARTITIONS_MAX,
+    };
+}
+
 impl ConsumerGroup {
     /// Whether it has topics. If not, [`ConsumerGroup::open`] uses its [`Defaults`].
     pub fn has_topics(&self) -> bool {
@@ -113,15 +120,30 @@ impl ConsumerGroup {
     pub(super) fn check_room_for(&self, topics: &[&Topic]) -> Result<(), Refusal> {
         let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
         if partitions > GROUP_PARTITIONS_MAX {
-            return Err(Refusal::Limit {
-                what: "partitions",
-                limit: GROUP_PARTITIONS_MAX,
-            });
+            return Err(Refusal::TOO_MANY_PARTITIONS);
         }
-        if self.room == Room::Full && (partitions > self.partitions.len() || !self.exists()) {
-            return Err(Refusal::NO_ROOM);
+        if partitions > self.partitions.len() || !self.exists() {
+            self.check_growth()?;
         }
         Ok(())
+    }
+
+    /// Fails unless it may have one more partition.
+    fn check_growth(&self) -> Result<(), Refusal> {
+        if self.partitions.len() >= GROUP_PARTITIONS_MAX {
+            Err(Refusal::TOO_MANY_PARTITIONS)
+        } else if self.room == Room::Full {
+            Err(Refusal::NO_ROOM)
+        } else if self.is_node_full {
+            Err(Refusal::NODE_FULL)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether [`ConsumerGroup::follow`] would now add partitions that were left out.
+    pub fn has_room_again(&self) -> bool {
+        self.left_out.is_some() && self.check_growth().is_ok()
     }
 
     pub(super) fn create(&mut self, mode: GroupMode) {
@@ -260,8 +282,10 @@ impl ConsumerGroup {
         if self.partitions.len() < wanted {
             topics.iter().for_each(|topic| self.add_partitions(topic));
         }
-        if self.is_over_limit != (self.partitions.len() < wanted) {
-            self.is_over_limit = !self.is_over_limit;
+        let limit = self.check_growth().err();
+        let left_out = limit.filter(|_| self.partitions.len() < wanted);
+        if self.left_out != left_out {
+            self.left_out = left_out;
             self.revisions.progress += 1;
             self.member_ids().iter().for_each(|id| self.tell(id));
         }
@@ -290,7 +314,7 @@ impl ConsumerGroup {
     fn add_partitions(&mut self, topic: &Topic) {
         for number in (0..).take(topic.partitions.len()) {
             let id = PartitionId::new(topic.id.0, number);
-            if self.partitions.len() < GROUP_PARTITIONS_MAX && !self.partitions.contains_key(&id) {
+            if self.check_growth().is_ok() && !self.partitions.contains_key(&id) {
                 let stored = StoredPosition {
                     topic_id: topic.id.0,
                     partition: number,

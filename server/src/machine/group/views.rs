@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use kelda_proto::{
     internal::v1::{GroupNews, GroupSettings, MemberStream},
-    limits::GROUP_PARTITIONS_MAX,
     v1::{
         self, AssignedPartition, DescribeGroupResponse, GroupCounts, GroupMember, GroupPartition,
         GroupPosition, GroupThrottle, SubscribeAssign, SubscribeHeartbeat, SubscribeRevoke,
@@ -196,7 +195,9 @@ impl ConsumerGroup {
             .next()
             .and(self.dead_letter_failure.as_ref());
         let unwritten = unwritten.map(|why| format!("dead letters cannot be written: {why}"));
-        let over = self.is_over_limit.then(|| format!("only {GROUP_PARTITIONS_MAX} partitions are read: give the consumer group fewer topics"));
+        let over = self.left_out.as_ref();
+        let over =
+            over.map(|why| format!("some partitions are not read, as the consumer group {why}"));
         let all = [
             (self.settings.paused(), paused),
             (ThrottleReason::WindowFull, full),

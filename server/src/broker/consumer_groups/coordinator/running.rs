@@ -16,13 +16,11 @@ use crate::{
     consensus::TableGroup,
     machine::{
         catalog::Catalog,
-        group::{ConsumerGroup, Now, Refusal, Room},
+        group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal, Room},
     },
     types::lock::Locked as _,
 };
 
-/// From so many partitions on, a node runs no further consumer group. Each takes memory, in a queue some kilobytes.
-const PARTITIONS_MAX: usize = 400_000;
 /// What a consumer group itself counts for.
 const PARTITIONS_EXTRA: usize = 8;
 
@@ -71,9 +69,9 @@ impl Running {
     ) -> Result<Arc<Self>, Error> {
         // The rest is for those that it takes over from other nodes.
         let limit = if is_new {
-            PARTITIONS_MAX / 2
+            NODE_PARTITIONS_MAX / 2
         } else {
-            PARTITIONS_MAX
+            NODE_PARTITIONS_MAX
         };
         if broker.shared.consumer_groups.partitions.load(Relaxed) >= limit {
             return Err(Error::Overloaded {
@@ -108,7 +106,10 @@ impl Running {
         let mut state = self.state.locked();
         let catalog = self.broker.catalog();
         state.group.advance(self.now(), room);
-        if std::mem::replace(&mut state.followed, catalog.version()) != catalog.version() {
+        let node_partitions = self.partitions().load(Relaxed);
+        state.group.set_node_partitions(node_partitions);
+        let followed = std::mem::replace(&mut state.followed, catalog.version());
+        if followed != catalog.version() || state.group.has_room_again() {
             state.group.follow(&catalog);
         }
         let done = work(&mut state, &catalog);

@@ -65,3 +65,33 @@ fn scheduled_records_fill_a_window_only_at_their_own_limit() {
     assert_eq!(rig.group.queue.len(), 250_000);
     assert_eq!(rig.throttles(), [ThrottleReason::WindowFull]);
 }
+
+#[test]
+fn partitions_that_come_while_the_table_or_the_node_is_full_are_left_out_until_there_is_room() {
+    for (room, node_partitions, refusal) in [
+        (Room::Full, 0, Refusal::NO_ROOM),
+        (Room::Plenty, NODE_PARTITIONS_MAX, Refusal::NODE_FULL),
+    ] {
+        let mut rig = Rig::new(GroupMode::Log, 1);
+        rig.connect("a", 1);
+        rig.commit();
+        rig.group.advance(rig.now, room);
+        rig.group.set_node_partitions(node_partitions);
+        rig.set_topics(&[("t", 1, 100)]);
+        rig.group.tick(rack_of);
+        assert!(!rig.group.has_changes() && !rig.group.has_room_again());
+        assert_eq!(rig.throttles(), [ThrottleReason::PartitionLimit]);
+        let change = UpdateGroupRequest {
+            topics: Some(prefixed("t")),
+            ..Default::default()
+        };
+        assert_eq!(rig.group.update(&change, &rig.catalog), Err(refusal));
+
+        rig.group.advance(rig.now, Room::Little);
+        rig.group.set_node_partitions(NODE_PARTITIONS_MAX - 1);
+        assert!(rig.group.has_room_again());
+        rig.group.follow(&rig.catalog);
+        assert_eq!(rig.group.partitions().len(), 100);
+        assert_eq!(rig.throttles(), []);
+    }
+}

@@ -222,6 +222,18 @@ fn a_deleted_topic_takes_its_leases_along() {
 }
 
 #[test]
+fn the_log_start_of_a_deleted_topic_skips_nothing_of_its_successor() {
+    let mut rig = queue_of(9);
+    rig.find_trimmed(1, 5);
+    assert_eq!(rig.group.counts().skipped, 5);
+    rig.commit();
+    rig.set_topics(&[("t", 2, 1)]);
+    rig.find_trimmed(1, 9);
+    let successor = &rig.group.partitions[&PartitionId::new(2, 0)];
+    assert_eq!(successor.stored.offset, None);
+}
+
+#[test]
 fn no_lease_of_a_deleted_consumer_group_fits_the_next_of_its_name() {
     let mut rig = queue_of(1);
     let old = rig.receive(1).id;
@@ -246,18 +258,6 @@ fn a_queue_without_records_writes_nothing() {
     rig.group.end_watch(&stream);
     rig.group.tick(rack_of);
     assert!(!rig.group.has_changes());
-}
-
-#[test]
-fn the_log_start_of_a_deleted_topic_skips_nothing_of_its_successor() {
-    let mut rig = queue_of(9);
-    rig.find_trimmed(1, 5);
-    assert_eq!(rig.group.counts().skipped, 5);
-    rig.commit();
-    rig.set_topics(&[("t", 2, 1)]);
-    rig.find_trimmed(1, 9);
-    let successor = &rig.group.partitions[&PartitionId::new(2, 0)];
-    assert_eq!(successor.stored.offset, None);
 }
 
 #[test]
