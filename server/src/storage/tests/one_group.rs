@@ -248,6 +248,8 @@ async fn a_group_that_comes_back_does_not_wait_for_its_old_rows_to_go() {
     let old = entries(1, 0..20, &[100_000]);
     fill(&storage.group(BAD), &old).await;
     let vote = Bytes::from_static(b"vote");
+    // Otherwise the writer could delete all old rows before the kill.
+    spoil(&disk, &old[19]);
     storage.empty_group(BAD, vote.clone()).await.unwrap();
     let disk = Disk::new(disk.after_kill(), None);
     drop(storage);
