@@ -18,7 +18,7 @@ use super::{
     calls::*,
     member::{Member, hello},
 };
-use crate::support::{TestNode, config, connect};
+use crate::support::{TestNode, config, connect, wait::soon};
 
 #[tokio::test]
 async fn a_full_window_is_told_again_and_again_and_any_ack_makes_room() {
@@ -179,6 +179,22 @@ async fn a_stream_over_a_quota_waits_and_says_so() {
         );
     };
     tokio::join!(check(Log), check(Queue));
+}
+
+#[tokio::test]
+async fn members_join_and_resume_while_a_quota_is_used_up() {
+    let (node, _) = start(1, 0).await;
+    produce(&node.channel, TOPIC, 0, vec![keyed(&"x".repeat(1000)); 2]).await;
+    restrict(&node, QuotaKind::BytesOut).await;
+    let mut first = Member::join(&node.channel, hello(Log)).await;
+    first.take(1).await;
+    let resumed = Member::join(&node.channel, first.resuming());
+    let mut resumed = soon("it resumes", resumed).await;
+    assert!(resumed.welcome.resumed);
+    resumed.credit(1).await;
+    soon("another joins", Member::join(&node.channel, hello(Log))).await;
+    assert_eq!(resumed.throttled().await.reason(), Quota);
+    resumed.assert_no_records();
 }
 
 #[tokio::test]

@@ -88,12 +88,21 @@ async fn join_with(
     );
     checks.done()?;
     let times = Times::new(millis(member.session_timeout_ms), millis(processing_ms));
+    let resumes = !hello.resume_token.is_empty();
+    // Until the welcome, the member hears nothing and its session runs out. Its reads wait for the quotas in any case.
+    let patience = if resumes {
+        Duration::ZERO
+    } else {
+        times.heartbeat
+    };
+    let pacing = context
+        .broker
+        .pace_read(first_topic(&terms), Cost::FirstRead, &context.throttled);
     // Both only wait.
     tokio::select! {
-        () = context.broker.pace_read(first_topic(&terms), Cost::FirstRead, &context.throttled) => {}
+        _ = timeout(patience, pacing) => {}
         () = sender.closed() => return Err(Error::NotReady),
     }
-    let resumes = !hello.resume_token.is_empty();
     let join = GroupJoin {
         terms: Some(terms),
         member: Some(member),
