@@ -183,6 +183,7 @@ fn between_nodes(call: &str, next: u64, topic_id: u64) -> Vec<u8> {
             offset: i64::MAX,
             end_bytes: 0,
             wait_ms_max: 60_000,
+            log_start_offset: None,
         }))),
         "ReadEach" => framed(&ReadEachRequest {
             request: Some(read(read_request::Question::Start(

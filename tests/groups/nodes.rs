@@ -5,15 +5,16 @@ use kelda_proto::{
     partitioner::partition_for_key,
     v1::{
         self, ErrorReason,
-        GroupMode::{Log, Queue},
-        SettleAction::{Ack, Reject},
+        GroupMode::{Log, Queue, QueueByKey},
+        SettleAction::{Ack, Nack, Reject},
         subscribe_request::Message,
+        topic_service_client::TopicServiceClient,
     },
 };
 
 use super::{
     calls::*,
-    member::{Member, hello},
+    member::{HOUR_MS, Member, hello},
     storage::{PARTITIONS, outgrow_log, purges},
 };
 use crate::support::{
@@ -209,6 +210,38 @@ async fn serves_all_modes(group: &Group) {
         .list_groups(v1::ListGroupsRequest::default())
         .await;
     assert_eq!(listed.expect("listed").into_inner().groups.len(), 2);
+}
+
+#[tokio::test]
+async fn a_deleted_record_frees_its_key_in_a_quiet_partition_wherever_the_coordinator_is() {
+    let cluster = three().await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    let group = through(&cluster, 0).await;
+    produce(&group.channel, TOPIC, 0, vec![keyed("a"); 4]).await;
+    let slow = v1::QueueConfig {
+        retry_delay_ms: Some(HOUR_MS),
+        retry_delay_ms_max: Some(HOUR_MS),
+        ..patient()
+    };
+    let hello = v1::SubscribeHello {
+        config: Some(slow),
+        ..hello(QueueByKey)
+    };
+    let mut member = join(&group, hello).await;
+    let mut lease = member.take(1).await;
+    for at in 0..3 {
+        coordinate(&cluster, at).await;
+        member.settle(all(&lease, Nack)).await;
+        let request = v1::DeleteRecordsRequest {
+            topic: TOPIC.to_owned(),
+            partitions: vec![v1::PartitionTrim::before(0, at as i64 + 1)],
+            topic_id: None,
+        };
+        let mut topics = TopicServiceClient::new(group.channel.clone());
+        topics.delete_records(request).await.expect("trimmed");
+        lease = member.take(1).await;
+        assert_eq!(offsets(&lease), [at as i64 + 1]);
+    }
 }
 
 #[tokio::test]

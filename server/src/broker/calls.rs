@@ -162,13 +162,24 @@ pub struct More {
     pub behind: Offset,
     /// So many [`Bounds::end_bytes`].
     pub end_bytes: u64,
+    /// Or, instead of all that, a log that starts after this offset.
+    pub log_start: Option<Offset>,
 }
 
 impl More {
+    /// Any record from this offset on.
+    pub fn behind(behind: Offset) -> Self {
+        Self {
+            behind,
+            end_bytes: 0,
+            log_start: None,
+        }
+    }
+
     /// Whether it is there.
     pub(super) fn is_there(self, bounds: Bounds) -> bool {
-        let Self { behind, end_bytes } = self;
-        bounds.log_start > behind || bounds.end > behind && bounds.end_bytes >= end_bytes
+        bounds.log_start > self.log_start.unwrap_or(self.behind)
+            || bounds.end > self.behind && bounds.end_bytes >= self.end_bytes
     }
 }
 

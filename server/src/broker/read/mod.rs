@@ -211,8 +211,8 @@ impl Broker {
             // Many may wait at a time: none of them holds what it will read again.
             drop((batches, room));
             let more = More {
-                behind: from,
                 end_bytes: known.end_bytes.saturating_add((wanted - bytes) as u64),
+                ..More::behind(from)
             };
             if let Ok(found) = timeout(left, trace.span("wait").around(reader.wait(more))).await {
                 found?;

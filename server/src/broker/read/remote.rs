@@ -148,6 +148,7 @@ impl RemoteReader {
             let question = Question::Wait(read_request::Wait {
                 offset: more.behind.into(),
                 end_bytes: more.end_bytes,
+                log_start_offset: more.log_start.map(i64::from),
                 wait_ms_max: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
             });
             match self.ask(question).await {
@@ -288,6 +289,7 @@ impl Broker {
                 let more = More {
                     behind: offset(wait.offset),
                     end_bytes: wait.end_bytes,
+                    log_start: wait.log_start_offset.map(offset),
                 };
                 // If there is none until then, the answer says so.
                 if let Ok(waited) = timeout(request.patience(), reader.wait(more)).await {

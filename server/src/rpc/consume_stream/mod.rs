@@ -293,10 +293,7 @@ impl Stream {
             return;
         }
         let reader = partition.reader.clone();
-        let more = More {
-            behind: position,
-            end_bytes: 0,
-        };
+        let more = More::behind(position);
         let waiting = async move { Woken::More(index, reader.wait(more).await) };
         self.waiting.push(waiting.boxed());
     }

@@ -179,19 +179,8 @@ impl LogFeed {
                     return self.ready.push_back((key, reader));
                 }
                 partition.failure = None;
-                async move {
-                    (
-                        key,
-                        reader
-                            .wait(More {
-                                behind,
-                                end_bytes: 0,
-                            })
-                            .await
-                            .map(|_| reader),
-                    )
-                }
-                .boxed()
+                async move { (key, reader.wait(More::behind(behind)).await.map(|_| reader)) }
+                    .boxed()
             }
             _ => {
                 let (topic, has_failed) = (partition.topic.clone(), partition.failure.is_some());

@@ -50,7 +50,7 @@ pub(super) struct Feed<'a> {
 /// Ends with whether it has succeeded.
 type Read<'a> = BoxFuture<'a, (PartitionId, bool)>;
 
-/// Waits for the end of a log to move.
+/// Waits for the start or the end of a log to move.
 struct Watch {
     id: PartitionId,
     topic: String,
@@ -180,13 +180,12 @@ impl Watch {
         tell(running, |group| {
             group.observe(self.id, bounds.log_start.into()..bounds.end.into());
         });
-        self.reader = Some((
-            reader,
-            More {
-                behind: bounds.end,
-                end_bytes: 0,
-            },
-        ));
+        // Deleted records must give up their keys and their room in the window.
+        let more = More {
+            log_start: Some(bounds.log_start),
+            ..More::behind(bounds.end)
+        };
+        self.reader = Some((reader, more));
         Ok(())
     }
 }
