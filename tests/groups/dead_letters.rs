@@ -292,6 +292,7 @@ async fn a_topic_that_is_too_limited_holds_dead_letters_up_and_a_deleted_one_is_
                 .any(|it| it.message.contains("batch_bytes_max"))
         })
         .await;
+    assert_fails(group.delete().await, ErrorReason::GroupActive);
     // The detached headers would fit into the second batch, but not their record.
     limit_batches(&node, DEAD, 900).await;
     group.dead_letters(5).await;

@@ -15,8 +15,10 @@ use kelda_server::telemetry::clock::now_ms;
 
 use super::{
     calls::*,
+    dead_letters::peek,
     member::{HOUR_MS, Member, hello},
 };
+use crate::support::wait::{eventually, soon};
 
 async fn list(group: &Group, prefix: &str, page_size: i32) -> Vec<String> {
     let mut request = v1::ListGroupsRequest {
@@ -193,6 +195,30 @@ async fn a_consumer_group_is_deleted_only_without_members_and_leases_and_leaves_
         group.settle(&leases, Nack).await;
         old = all(&leases, Ack);
     }
+}
+
+#[tokio::test]
+async fn a_deletion_waits_for_the_dead_letters_of_confirmed_rejects() {
+    let (_node, group) = start(1, 1000).await;
+    group.create(Queue, patient()).await;
+    let leases = group.take(1000).await;
+    group.settle(&leases, v1::SettleAction::Reject).await;
+    eventually("it is deleted", async || group.delete().await.ok()).await;
+    group.create(Queue, patient()).await;
+    peek(&group, 999).await.expect("all dead letters are there");
+}
+
+#[tokio::test]
+async fn a_deletion_ends_the_calls_that_wait_for_records() {
+    let (_node, group) = start(1, 0).await;
+    let request = v1::ReceiveRequest {
+        topics: named(&[TOPIC]),
+        wait_ms_max: 60_000,
+        ..group.asking(1)
+    };
+    let deleting = eventually("it is deleted", async || group.delete().await.ok());
+    let (received, ()) = tokio::join!(soon("the call ends", group.receive(request)), deleting);
+    assert_fails(received, ErrorReason::UnknownGroup);
 }
 
 #[tokio::test]

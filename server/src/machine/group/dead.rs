@@ -76,6 +76,11 @@ impl ConsumerGroup {
         }
     }
 
+    /// Whether dead letters are still to be written.
+    pub fn has_dead(&self) -> bool {
+        self.queue.dead().next().is_some()
+    }
+
     /// The records whose dead letters are to be written, in order of partition and offset, from the partition after `last` on.
     pub fn dead(&self, last: PartitionId) -> impl Iterator<Item = Dead> {
         let later = self.queue.dead().skip_while(move |at| at.0 <= last);

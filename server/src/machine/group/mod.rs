@@ -142,6 +142,10 @@ pub enum Refusal {
         "has members or leases: stop its members, and wait until their sessions and leases end"
     )]
     Active,
+    #[error(
+        "has dead letters that are not written yet: describe it to see why, or force a reset to drop them"
+    )]
+    DeadLettersUnwritten,
     #[error("has ended the session of this stream, because {0}: subscribe again")]
     SessionEnded(&'static str),
     #[error(
@@ -262,7 +266,7 @@ impl ConsumerGroup {
 
     /// Whether nothing is to be done until the next call, so that its rows can stand for it.
     pub fn is_idle(&self) -> bool {
-        let is_busy = self.queue.first_timer().is_some() || self.queue.dead().next().is_some();
+        let is_busy = self.queue.first_timer().is_some() || self.has_dead();
         self.members.is_empty() && !is_busy && !self.has_changes()
     }
 
@@ -329,10 +333,12 @@ impl ConsumerGroup {
     }
 
     fn check_inactive(&self) -> Result<(), Refusal> {
-        if self.members.is_empty() && !self.queue.has_leases() {
-            Ok(())
-        } else {
+        if !self.members.is_empty() || self.queue.has_leases() {
             Err(Refusal::Active)
+        } else if self.has_dead() {
+            Err(Refusal::DeadLettersUnwritten)
+        } else {
+            Ok(())
         }
     }
 }

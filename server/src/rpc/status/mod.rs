@@ -282,7 +282,7 @@ fn reason_of(refusal: &Refusal) -> ErrorReason {
         | Refusal::OtherTopics
         | Refusal::NoTopics
         | Refusal::NotRead => ErrorReason::GroupMismatch,
-        Refusal::Active => ErrorReason::GroupActive,
+        Refusal::Active | Refusal::DeadLettersUnwritten => ErrorReason::GroupActive,
         Refusal::SessionEnded(_) => ErrorReason::SessionEnded,
         Refusal::Fenced => ErrorReason::MemberFenced,
         Refusal::StaleEpoch => ErrorReason::StaleEpoch,

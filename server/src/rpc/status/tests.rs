@@ -128,6 +128,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "consumer group workers does not read this topic and partition: describe it to see which it reads"),
         (refused(Refusal::Active),
             "consumer group workers has members or leases: stop its members, and wait until their sessions and leases end"),
+        (refused(Refusal::DeadLettersUnwritten),
+            "consumer group workers has dead letters that are not written yet: describe it to see why, or force a reset to drop them"),
         (refused(Refusal::SessionEnded("it was silent")),
             "consumer group workers has ended the session of this stream, because it was silent: subscribe again"),
         (refused(Refusal::Fenced),

@@ -28,6 +28,8 @@ use crate::{
 
 /// How long the leaders of partitions may take to say where their logs end.
 pub(super) const LAG_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a deletion or a reset waits for dead letters to be written. The first of them has to create its topic.
+const DEAD_LETTERS_PATIENCE: Duration = Duration::from_secs(4);
 
 impl Running {
     pub(super) async fn answer(
@@ -91,7 +93,7 @@ impl Running {
                     self.call(|group, catalog| group.commit_offsets(&commit.offsets, catalog));
                 return committed.await.map(|()| None);
             }
-            Call::Delete(_) => return self.call(|group, _| group.delete()).await.map(|()| None),
+            Call::Delete(_) => return self.delete().await.map(|()| None),
             Call::Cancel(cancel) => return self.cancel(cancel).await.map(|()| None),
             Call::Watch(_) | Call::Leave(_) | Call::Take(_) | Call::Submit(_) | Call::List(_) => {
                 return Err(Error::invalid("member", "must be given"));
@@ -191,6 +193,26 @@ impl Running {
         })
     }
 
+    async fn delete(&self) -> Result<(), Error> {
+        self.wait_for_dead_letters().await;
+        self.call(|group, _| group.delete()).await?;
+        // Calls that wait for records must not get those of the next consumer group of this name.
+        self.offer.notify_waiters();
+        Ok(())
+    }
+
+    /// A reject is confirmed before its dead letter is written, so the caller's next call could be refused for it.
+    async fn wait_for_dead_letters(&self) {
+        let mut progress = self.progress.subscribe();
+        let written = async {
+            while self.with_state(|state, _| state.group.has_dead()) {
+                // It cannot fail, as `self` has the sender.
+                let _ = progress.changed().await;
+            }
+        };
+        let _ = timeout(DEAD_LETTERS_PATIENCE, written).await;
+    }
+
     async fn reset(&self, reset: &ResetOffsetsRequest) -> Result<ResetOffsetsResponse, Error> {
         let start = match reset.target {
             Some(Target::Position(start)) => start,
@@ -201,6 +223,7 @@ impl Running {
         };
         let partitions = self.call(|group, _| group.to_reset(reset)).await?;
         let targets = self.broker.resolve_each(partitions, start).await?;
+        self.wait_for_dead_letters().await;
         let resets = self.call(|group, _| group.reset(reset, &targets)).await?;
         if !reset.dry_run {
             tracing::info!(

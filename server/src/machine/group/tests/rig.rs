@@ -162,6 +162,11 @@ impl Rig {
             .iter()
             .for_each(|id| self.group.remove_member(id));
         self.pass(HOUR_MS);
+        let dead: Vec<_> = self.group.dead(PartitionId::default()).collect();
+        if !dead.is_empty() {
+            assert_eq!(self.group.delete(), Err(Refusal::DeadLettersUnwritten));
+            self.group.dead_letters_written(Ok(&dead));
+        }
         self.group.delete().unwrap();
         self.commit();
         assert_eq!(self.table, Table::default());
