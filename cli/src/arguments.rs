@@ -48,6 +48,8 @@ enum Command {
     Produce(Produce),
     Consume(Box<Consume>),
     /// Show, reset, change and delete consumer groups
+    ///
+    /// `kelda consume TOPIC --group NAME` creates one.
     #[command(subcommand)]
     Group(Group),
     /// Show, redrive and delete the dead letters of a consumer group

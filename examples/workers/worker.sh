@@ -10,6 +10,8 @@ PATH=$PATH:$(dirname "$0")/../../.tools/bin
 
 address=$1 group=$2 topic=$3 stopping=
 shift 3
+# Otherwise every record would use up its attempts.
+command -v "$1" >/dev/null || { echo "no such command: $1; give its arguments separately" >&2; exit 1; }
 trap 'stopping=yes' TERM INT
 
 # call METHOD JSON: repeats the call while the broker is away or busy.

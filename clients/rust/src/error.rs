@@ -91,7 +91,9 @@ pub enum Error {
         cause: Box<Error>,
     },
     /// A handler in LOG mode failed, so its partition cannot go on.
-    #[error("offset {offset} in partition {partition} of {topic} was not processed: {detail}")]
+    #[error(
+        "offset {offset} in partition {partition} of {topic} was not processed: {detail}; the mode log stops at a failed record, only queues retry it"
+    )]
     Unprocessed {
         /// Topic.
         topic: String,

@@ -43,7 +43,7 @@ pub(super) struct GroupOptions {
     /// Fetch this many records ahead [default: 0 in a queue; in mode log 1000 times --concurrency, up to 32000]
     #[arg(long, value_name = "N")]
     prefetch: Option<usize>,
-    /// Start of this member's id in `kelda group describe`
+    /// Prefix of this member's id in `kelda group describe`
     #[arg(long, value_name = "NAME", conflicts_with = "instance_id")]
     member_id: Option<String>,
     /// Be a static member with this id, which keeps its partitions across a restart
@@ -52,7 +52,7 @@ pub(super) struct GroupOptions {
     /// How long this member keeps its partitions and leases after it dies [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
     session_timeout: Option<i32>,
-    /// How long this member may let records wait before it is removed [default: 5m]
+    /// How long this member may ask for no records while some wait, before it is removed [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
     processing_timeout: Option<i32>,
     /// How long a running command may delay the move of its partition to another member [default: 30s]
@@ -62,7 +62,7 @@ pub(super) struct GroupOptions {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Ack {
-    /// After it is written out, or after its command has ended with any status but 126 and 127, which stop the member
+    /// After it is printed, or its command has ended, even with a failure. Status 126 or 127 (cannot run) stops the member
     Auto,
     /// After its command has exited with 0; otherwise a queue retries it, and a member in mode log fails
     AfterCommand,

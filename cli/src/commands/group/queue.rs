@@ -25,7 +25,7 @@ pub(crate) struct QueueOptions {
     /// Most unsettled records of a partition [new queue: 10000]
     #[arg(long, value_name = "N")]
     window_records: Option<i32>,
-    /// Pause the queue when more than this many of the last 100 records became dead letters [new queue: 100, never]
+    /// Pause the queue when more than this many of the last 100 records became dead letters [new queue: 100, which never pauses]
     #[arg(long, value_name = "N")]
     breaker_percent: Option<i32>,
 }

@@ -26,7 +26,7 @@ pub(crate) enum Quotas {
 struct KeyArguments {
     /// The clients that share the quota: node, address, address/IP, topic or topic/NAME
     ///
-    /// node: all clients of each node. address, topic: each address or topic that has no quota of this kind by name.
+    /// node: all clients of each node. address or topic without a name: each one separately, unless it has its own quota of this kind.
     #[arg(value_parser = quota::subject)]
     subject: Subject,
     /// The unit to count: requests, records-in, bytes-in, records-out or bytes-out

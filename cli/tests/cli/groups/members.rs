@@ -84,7 +84,7 @@ fn a_failed_command_stops_a_log_unless_the_ack_is_automatic() {
     let error = fails(&broker, "consume jobs -g g --exec grep -v b", 1);
     assert_eq!(
         error,
-        "error: offset 1 in partition 0 of jobs was not processed: exit status: 1"
+        "error: offset 1 in partition 0 of jobs was not processed: exit status: 1; the mode log stops at a failed record, only queues retry it"
     );
     let automatic = "consume jobs -g g --ack auto --exec cat; false";
     assert_eq!(ok(&broker, automatic), "b\nc\n");

@@ -126,7 +126,9 @@ pub struct Revisions {
 pub enum Refusal {
     #[error("does not exist: list the consumer groups, or create it by consuming a topic")]
     Unknown,
-    #[error("has the mode {0}, but this call is for another mode: use another consumer group")]
+    #[error(
+        "has the mode {0}, which cannot change, and this call needs another: use another consumer group"
+    )]
     OtherMode(GroupMode),
     #[error("does not exist, and has a configuration only as a queue: name a queue mode")]
     NoMode,

@@ -119,7 +119,7 @@ fn errors() -> Vec<(Error, &'static str)> {
         (refused(Refusal::Unknown),
             "consumer group workers does not exist: list the consumer groups, or create it by consuming a topic"),
         (refused(Refusal::OtherMode(GroupMode::Log)),
-            "consumer group workers has the mode log, but this call is for another mode: use another consumer group"),
+            "consumer group workers has the mode log, which cannot change, and this call needs another: use another consumer group"),
         (refused(Refusal::OtherTopics),
             "consumer group workers reads other topics: leave the topics out, change those of the consumer group, or use another name"),
         (refused(Refusal::NoTopics),
