@@ -161,6 +161,9 @@ fn only_a_log_repeats_records_on_a_resumed_stream() {
     let script = "a gets 1 0, a resumes, a owns 1 0, a does 1 0";
     breaks(LOG, 1, script, &[]);
     breaks(QUEUES, 1, script, &[Rule::Duplicate]);
+    let script = "a gets 1 0, a resumes, a owns 1 0, a settles 1 0, a gets 1 0";
+    breaks(LOG, 1, script, &[]);
+    breaks(QUEUES, 1, script, &[Rule::Redelivered]);
     breaks(
         QUEUES,
         1,

@@ -15,6 +15,8 @@ pub(super) struct Facts<'a> {
     pub(super) deliveries: Vec<Delivery<'a>>,
     sent: BTreeMap<Ticket, usize>,
     answers: BTreeMap<Ticket, (usize, Answer)>,
+    /// By member: when its newest stream began.
+    streams: BTreeMap<u32, usize>,
     /// By member.
     strikes: BTreeMap<u32, Vec<Range<usize>>>,
 }
@@ -23,6 +25,8 @@ pub(super) struct Facts<'a> {
 #[derive(Debug)]
 pub(super) struct Delivery<'a> {
     pub(super) moment: usize,
+    /// When its stream began.
+    pub(super) joined: usize,
     pub(super) member: u32,
     pub(super) ticket: Ticket,
     pub(super) key: &'a str,
@@ -37,6 +41,7 @@ impl<'a> Facts<'a> {
             deliveries: Vec::new(),
             sent: BTreeMap::new(),
             answers: BTreeMap::new(),
+            streams: BTreeMap::new(),
             strikes: BTreeMap::new(),
         };
         for entry in entries.iter().filter(|entry| entry.mode == mode) {
@@ -54,6 +59,7 @@ impl<'a> Facts<'a> {
             Event::Delivered { ticket, key, value } => {
                 self.deliveries.push(Delivery {
                     moment,
+                    joined: self.streams.get(&member).copied().unwrap_or_default(),
                     member,
                     ticket: *ticket,
                     key,
@@ -64,6 +70,7 @@ impl<'a> Facts<'a> {
             Event::Answered(ticket, answer) => {
                 self.answers.entry(*ticket).or_insert((moment, *answer));
             }
+            Event::Joined { .. } => _ = self.streams.insert(member, moment),
             Event::Struck => strikes.push(moment..usize::MAX),
             Event::Recovered => strikes.last_mut().expect("it was struck").end = moment,
             _ => {}

@@ -24,7 +24,8 @@ pub(crate) enum Rule {
     Lost,
     /// A record was delivered with another value than the log has.
     Altered,
-    /// A record was delivered again, though its ack or commit was confirmed. No fault excuses that.
+    /// A record was delivered again, though its ack or commit was confirmed: in the mode LOG, before the stream began or in
+    /// an earlier epoch. No fault excuses that.
     Redelivered,
     /// A record was processed again. That is allowed only under a later grant, and only if the member before was struck
     /// between the delivery and the answer to its ack or commit. The death of a node excuses nothing: members resume.

@@ -32,7 +32,12 @@ pub(super) fn repeats(facts: &Facts<'_>, report: &mut Report) {
         };
         let is_later = before.ticket.grant < delivery.ticket.grant;
         let taken = facts.taken(before.ticket);
-        if taken.is_some_and(|moment| is_later || moment < delivery.moment) {
+        // A LOG stream starts at the offsets that were committed when it began, whatever it confirms later.
+        let chosen = match facts.mode {
+            Mode::Log => delivery.joined,
+            Mode::Queue | Mode::QueueByKey => delivery.moment,
+        };
+        if taken.is_some_and(|moment| is_later || moment < chosen) {
             report.add(Rule::Redelivered, (facts.mode, before, delivery));
         } else if is_later && facts.is_struck(before) {
             report.processed += 1;
