@@ -30,7 +30,7 @@ async fn connect(node: &TestNode) -> Client {
     let options = Options {
         servers: vec![node.node.address().to_string()],
         retry: Retry {
-            attempts: 100,
+            attempts: 150,
             backoff: Duration::from_millis(10),
             backoff_max: Duration::from_millis(100),
         },

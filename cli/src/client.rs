@@ -53,8 +53,11 @@ impl ClientOptions {
     pub(crate) fn options(&self) -> Options {
         Options {
             servers: self.server.clone(),
+            // A command that tells about one node asks it several times.
+            spread: false,
             connect_timeout: self.timeout,
             request_timeout: self.timeout,
+            keepalive_timeout: Duration::from_secs(1),
             call_timeout: self.timeout,
             ..Options::default()
         }

@@ -14,7 +14,14 @@ const HOMES: [(&str, &[&str]); 9] = [
     ("openraft", &["server/src/consensus"]),
     ("redb", &["server/src/storage"]),
     ("memberlist", &["server/src/membership"]),
-    ("opentelemetry", &["server/src/telemetry"]),
+    (
+        "opentelemetry",
+        &[
+            "server/src/telemetry",
+            "clients/rust/src/trace",
+            "clients/rust/driver",
+        ],
+    ),
     ("prometheus", &["server/src/telemetry"]),
     ("pprof", &["server/src/telemetry"]),
     ("clap", &["server/src/config", "cli/"]),

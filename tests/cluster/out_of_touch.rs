@@ -84,6 +84,8 @@ async fn a_consumer_of_a_node_that_is_cut_off_goes_on_at_another() {
     let order = [old, (old + 1) % 3, (old + 2) % 3];
     let client = Client::connect(Options {
         servers: order.map(|at| addresses[at].to_string()).to_vec(),
+        spread: false,
+        keepalive_timeout: Duration::from_secs(1),
         ..Options::default()
     });
     let client = client.await.expect("connected");

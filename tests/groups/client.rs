@@ -76,6 +76,8 @@ impl Held {
 async fn connect(addresses: &[SocketAddr]) -> Client {
     let options = Options {
         servers: addresses.iter().map(ToString::to_string).collect(),
+        spread: false,
+        keepalive_timeout: std::time::Duration::from_secs(1),
         ..Default::default()
     };
     Client::connect(options).await.expect("connected")

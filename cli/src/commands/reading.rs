@@ -77,6 +77,7 @@ impl Reader {
         Options {
             servers: vec![self.address.clone()],
             connect_timeout: self.timeout,
+            keepalive_timeout: Duration::from_secs(1),
             ..Options::default()
         }
     }

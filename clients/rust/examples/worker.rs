@@ -1,16 +1,22 @@
-//! A worker for the topic `jobs` on 127.0.0.1:8080, which squares numbers. Start as many as you like; Ctrl-C ends one
-//! after its running jobs.
+//! A worker that squares the numbers in a topic: its argument, otherwise `jobs`. It uses the broker at KELDA_SERVER,
+//! otherwise 127.0.0.1:8080. Start as many as you like; Ctrl-C ends one after its running jobs.
 
 use kelda_client::v1::{GroupMode, GroupTopics, SubscribeHello};
 use kelda_client::{Client, Error, Job, MemberOptions, Options, Verdict};
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    let client = Client::connect(Options::default()).await?;
+    let topic = std::env::args().nth(1).unwrap_or("jobs".to_owned());
+    let server = std::env::var("KELDA_SERVER").unwrap_or("127.0.0.1:8080".to_owned());
+    let options = Options {
+        servers: vec![server],
+        ..Default::default()
+    };
+    let client = Client::connect(options).await?;
     let hello = SubscribeHello {
         group: "squares".to_owned(),
         topics: Some(GroupTopics {
-            names: vec!["jobs".to_owned()],
+            names: vec![topic],
             ..Default::default()
         }),
         mode: GroupMode::Queue.into(),

@@ -8,9 +8,9 @@ use futures::stream::FuturesUnordered;
 use kelda_proto::v1::GetStatusRequest;
 use kelda_proto::v1::cluster_service_client::ClusterServiceClient;
 use tokio::time::{sleep, timeout};
-use tonic::transport::{Channel, Endpoint};
 
-use crate::error::{Error, root_cause};
+use crate::error::Error;
+use crate::transport::{Channel, Route};
 
 /// How long a server has for itself before the next one is asked too: far more than one that is well needs.
 const HEAD_START: Duration = Duration::from_millis(300);
@@ -30,15 +30,15 @@ pub(crate) struct Choice {
 ///
 /// # Errors
 /// Why the last one did not answer, if none does.
-pub(crate) async fn choose(endpoints: &[Endpoint], first: usize) -> Result<Choice, String> {
-    let mut next = (0..endpoints.len()).map(|turn| (first + turn) % endpoints.len());
+pub(crate) async fn choose(routes: &[Route], first: usize) -> Result<Choice, String> {
+    let mut next = (0..routes.len()).map(|turn| (first + turn) % routes.len());
     let mut asked = FuturesUnordered::new();
     let mut spare = None;
     let mut detail = "no server address was given".to_owned();
     loop {
         let has_more = match next.next() {
             Some(server) => {
-                asked.push(ask(server, &endpoints[server]));
+                asked.push(ask(server, &routes[server]));
                 true
             }
             None => false,
@@ -58,9 +58,9 @@ pub(crate) async fn choose(endpoints: &[Endpoint], first: usize) -> Result<Choic
     }
 }
 
-async fn ask(server: usize, endpoint: &Endpoint) -> Result<Choice, String> {
-    let channel = endpoint.connect().await;
-    let channel = channel.map_err(|error| root_cause(&error))?;
+/// Connects to one server, and asks it.
+pub(crate) async fn ask(server: usize, route: &Route) -> Result<Choice, String> {
+    let channel = route.connect().await?;
     let is_ready = is_ready(channel.clone()).await;
     Ok(Choice {
         server,

@@ -11,15 +11,17 @@ use kelda_proto::v1::group_service_client::GroupServiceClient;
 use kelda_proto::v1::produce_service_client::ProduceServiceClient;
 use kelda_proto::v1::topic_service_client::TopicServiceClient;
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use crate::cluster::Cluster;
 use crate::connection::{Connections, Pool};
 use crate::error::Error;
 use crate::groups::Groups;
 use crate::retry::{Backoff, Retry};
+use crate::tls::Tls;
+use crate::token::{Token, TokenVersion};
 use crate::topics::Topics;
+use crate::transport::Channel;
 
 /// Largest message either way: the largest request, and room for what is around its records.
 const MESSAGE_BYTES_MAX: usize = limits::REQUEST_BYTES_MAX + (1 << 20);
@@ -38,18 +40,27 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// How to reach a cluster.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Addresses of nodes, `host:port`. Any node takes any call. The first that says that it can serve is used, until it
-    /// does not any more while another one does.
+    /// Addresses of nodes, `host:port`. Any node takes any call. The first that says that it can serve is used at once,
+    /// and until it does not any more while another one does.
     pub servers: Vec<String>,
+    /// Whether further calls and streams take turns on all servers that can serve. Otherwise they use one at a time.
+    pub spread: bool,
+    /// TLS. None: plain HTTP/2.
+    pub tls: Option<Tls>,
+    /// The token for a proxy in front of the nodes. Without TLS it is sent in the clear.
+    pub token: Option<Token>,
     /// How long to wait for a connection to one of them; of several each gets 2 seconds at most.
     pub connect_timeout: Duration,
     /// How long to wait for the answer to one attempt of a call. A connection that goes silent meanwhile is given up
-    /// after 2 seconds, whatever this says.
+    /// after `keepalive_timeout`, whatever this says.
     pub request_timeout: Duration,
+    /// How long a server may take to answer a ping, which it gets after a second of silence while an answer is awaited.
+    /// Too short a time drops the connections to a busy server.
+    pub keepalive_timeout: Duration,
     /// How long all attempts of a call may take together, and the pauses between them. A producer goes by its delivery
     /// timeout instead, and for a consumer it is how long it may get nowhere.
     pub call_timeout: Duration,
-    /// Connections to the server in use, taken in turn. More than one helps only when a single connection's task
+    /// Connections to each server in use, taken in turn. More than one helps only when a single connection's task
     /// is busy all the time.
     pub channels: usize,
     /// How failed calls are repeated.
@@ -60,8 +71,12 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             servers: vec!["127.0.0.1:8080".to_owned()],
+            spread: true,
+            tls: None,
+            token: None,
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
+            keepalive_timeout: Duration::from_secs(5),
             call_timeout: Duration::from_secs(60),
             channels: 1,
             retry: Retry::default(),
@@ -80,7 +95,7 @@ impl Client {
     /// Connects to the first of the servers that can serve, or else to one that answers.
     ///
     /// # Errors
-    /// [`Error::Address`], [`Error::Connect`].
+    /// [`Error::Address`], [`Error::Credentials`], [`Error::Connect`].
     pub async fn connect(options: Options) -> Result<Client, Error> {
         let connections = Connections::open(&options).await?;
         Ok(Client {
@@ -134,7 +149,7 @@ impl Client {
         cluster_service(self.pool().channel())
     }
 
-    /// The connections in use.
+    /// The connections to use next.
     pub(crate) fn pool(&self) -> Arc<Pool> {
         self.connections.current()
     }
@@ -142,6 +157,24 @@ impl Client {
     /// Connections to the next server, when those of generation `failed` did.
     pub(crate) async fn replace(&self, failed: u64) -> Result<Arc<Pool>, Error> {
         self.connections.replace(failed).await
+    }
+
+    /// The version of the token, which an attempt notes for [`Client::renew`].
+    pub(crate) fn token_version(&self) -> TokenVersion {
+        let bearer = self.connections.bearer.as_ref();
+        bearer.map(|it| it.version()).unwrap_or_default()
+    }
+
+    /// The error of an attempt that began with the token `used`: one that may pass, if a refused token has a successor.
+    pub(crate) fn renew(&self, error: Error, used: TokenVersion) -> Error {
+        match &self.connections.bearer {
+            Some(bearer)
+                if error.code() == Code::Unauthenticated && bearer.has_changed_since(used) =>
+            {
+                Error::TokenRenewed
+            }
+            _ => error,
+        }
     }
 
     /// A request with the deadline of an attempt, for the broker to know.
@@ -164,6 +197,7 @@ impl Client {
         let mut said = None;
         let mut pool = self.pool();
         loop {
+            let token = self.token_version();
             let error = match self
                 .within_timeout(&pool, attempt(pool.channel()), deadline)
                 .await
@@ -174,7 +208,7 @@ impl Client {
                         unsure,
                     };
                 }
-                Err(error) => error,
+                Err(error) => self.renew(error, token),
             };
             let pause = backoff.next_attempt(error.retry_after());
             let pause =

@@ -1,27 +1,20 @@
-//! Connections to one of the servers, and moving on to the next.
+//! Connections to the servers in use, and moving on from one that fails.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tonic::transport::{Channel, Endpoint};
+use futures::future::join_all;
+use tokio::task::AbortHandle;
 
 use crate::choice::{self, Choice};
 use crate::client::Options;
-use crate::error::{Error, root_cause};
+use crate::error::Error;
+use crate::token::Bearer;
+use crate::transport::{Channel, Route};
 
-/// Lets one stream fill the pipe: the default of 64 KiB stalls on every larger batch.
-const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// Room for several streams of a connection.
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-/// Fewer, larger reads and writes: together with the windows more than twice the rate of the default 16 KiB. From
-/// 128 KiB to this, reading batches of 1 MiB gains 18 %; 1 MiB would add 2 % and hold up small answers for longer.
-const FRAME_BYTES: u32 = 256 << 10;
-/// How long nothing may come while an answer is awaited before the server is asked for a sign of life, and how long
-/// that may take: one that is frozen or cut off closes nothing. A connection that waits for nothing costs nothing.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// How long one of several servers may take to connect.
-const TURN_MAX: Duration = Duration::from_secs(2);
+/// Pause between two probes of a server that is not in use, when calls are spread.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Connections to one server.
 pub(crate) struct Pool {
@@ -42,198 +35,173 @@ impl Pool {
     }
 }
 
-/// The pool in use.
+/// The pools in use.
 pub(crate) struct Connections {
-    servers: Vec<String>,
-    endpoints: Vec<Endpoint>,
-    channels: usize,
-    current: RwLock<Arc<Pool>>,
+    pub(crate) bearer: Option<Arc<Bearer>>,
+    servers: Arc<Servers>,
     /// Held while a new pool is made: those who find the old one broken wait for one of them.
     replacing: tokio::sync::Mutex<()>,
+    /// If calls are spread: the task that brings servers into use.
+    prober: Option<AbortHandle>,
+}
+
+struct Servers {
+    addresses: Vec<String>,
+    routes: Vec<Route>,
+    channels: usize,
+    /// At most one for each server, and never none once the client is made. The first is next.
+    in_use: Mutex<Vec<Arc<Pool>>>,
+    generations: AtomicU64,
 }
 
 impl Connections {
     /// Connects to the first server that answers.
     pub(crate) async fn open(options: &Options) -> Result<Connections, Error> {
-        let endpoints = options
-            .servers
-            .iter()
-            .map(|server| endpoint(server, options))
-            .collect::<Result<Vec<_>, _>>()?;
-        let channels = options.channels.max(1);
-        let pool = connect(&options.servers, &endpoints, channels, 0, 0).await?;
+        let bearer = options.token.as_ref().map(Bearer::new).transpose()?;
+        let bearer = bearer.map(Arc::new);
+        let routes = options.servers.iter();
+        let routes = routes.map(|server| Route::new(server, options, bearer.clone()));
+        let servers = Arc::new(Servers {
+            addresses: options.servers.clone(),
+            routes: routes.collect::<Result<_, _>>()?,
+            channels: options.channels.max(1),
+            in_use: Mutex::default(),
+            generations: AtomicU64::new(0),
+        });
+        servers.take(servers.choose(0).await?, None);
+        let prober = (options.spread && servers.routes.len() > 1)
+            .then(|| tokio::spawn(Arc::clone(&servers).probe_all()).abort_handle());
         Ok(Connections {
-            servers: options.servers.clone(),
-            endpoints,
-            channels,
-            current: RwLock::new(Arc::new(pool)),
+            bearer,
+            servers,
             replacing: tokio::sync::Mutex::new(()),
+            prober,
         })
     }
 
-    /// The pool in use.
+    /// The pools in use, in turn.
     pub(crate) fn current(&self) -> Arc<Pool> {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(&current)
+        let mut in_use = self.servers.in_use();
+        let pool = Arc::clone(&in_use[0]);
+        in_use.rotate_left(1);
+        pool
     }
 
-    /// The pool that follows the one of generation `failed`: connects to the next server that answers, unless
-    /// somebody else has done so. Tries each server once, the one that failed last.
+    /// A pool to follow the one of generation `failed`: another one in use, otherwise a new one to the next server that
+    /// answers. Tries each server once, the one that failed last.
     pub(crate) async fn replace(&self, failed: u64) -> Result<Arc<Pool>, Error> {
         let _replacing = self.replacing.lock().await;
-        let current = self.current();
+        let current = self.without(failed);
         if current.generation != failed {
             return Ok(current);
         }
-        Ok(self.take(self.next(&current).await?))
+        let next = self.servers.choose(current.server + 1).await?;
+        Ok(self.servers.take(next, Some(failed)))
     }
 
     /// Whether the server of `pool` does not say that it can serve, while another one does. That one is in use then.
     pub(crate) async fn is_outdone(&self, pool: &Pool) -> bool {
-        if self.endpoints.len() < 2 || matches!(choice::is_ready(pool.channel()).await, Ok(true)) {
+        let is_alone = self.servers.routes.len() < 2;
+        if is_alone || matches!(choice::is_ready(pool.channel()).await, Ok(true)) {
             return false;
         }
         let _replacing = self.replacing.lock().await;
-        let current = self.current();
+        let current = self.without(pool.generation);
         if current.generation != pool.generation && current.is_ready {
             return true;
         }
-        match self.next(&current).await {
+        match self.servers.choose(current.server + 1).await {
             Ok(next) if next.is_ready => {
-                self.take(next);
+                self.servers.take(next, Some(current.generation));
                 true
             }
             _ => false,
         }
     }
 
-    async fn next(&self, current: &Pool) -> Result<Pool, Error> {
-        connect(
-            &self.servers,
-            &self.endpoints,
-            self.channels,
-            current.server + 1,
-            current.generation + 1,
-        )
-        .await
-    }
-
-    fn take(&self, pool: Pool) -> Arc<Pool> {
-        let pool = Arc::new(pool);
-        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        *current = Arc::clone(&pool);
-        pool
+    /// Gives the pool of generation `failed` up, unless it is the only one. Returns the next.
+    fn without(&self, failed: u64) -> Arc<Pool> {
+        let mut in_use = self.servers.in_use();
+        if in_use.len() > 1 {
+            in_use.retain(|pool| pool.generation != failed);
+        }
+        drop(in_use);
+        self.current()
     }
 }
 
-/// Connects to the first of the servers, from `first` on, that can serve, or else to one that answers.
-async fn connect(
-    servers: &[String],
-    endpoints: &[Endpoint],
-    channels: usize,
-    first: usize,
-    generation: u64,
-) -> Result<Pool, Error> {
-    let chosen = match endpoints {
-        // There is no choice, and so nothing to ask.
-        [only] => match only.connect().await {
-            Ok(channel) => Ok(Choice {
+impl Drop for Connections {
+    fn drop(&mut self) {
+        if let Some(prober) = &self.prober {
+            prober.abort();
+        }
+    }
+}
+
+impl Servers {
+    fn in_use(&self) -> MutexGuard<'_, Vec<Arc<Pool>>> {
+        self.in_use.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Connects to the first of the servers, from `first` on, that can serve, or else to one that answers.
+    async fn choose(&self, first: usize) -> Result<Choice, Error> {
+        let chosen = match self.routes.as_slice() {
+            // There is no choice, and so nothing to ask.
+            [only] => only.connect().await.map(|channel| Choice {
                 server: 0,
                 channel,
                 is_ready: true,
             }),
-            Err(error) => Err(root_cause(&error)),
-        },
-        // Seldom needed, and large for every call to carry along.
-        several => Box::pin(choice::choose(several, first)).await,
-    };
-    let Choice {
-        server,
-        channel,
-        is_ready,
-    } = chosen.map_err(|detail| Error::Connect {
-        servers: servers.to_vec(),
-        detail,
-    })?;
-    // The others connect when they are used.
-    let more = (1..channels).map(|_| endpoints[server].connect_lazy());
-    Ok(Pool {
-        generation,
-        server,
-        is_ready,
-        channels: std::iter::once(channel).chain(more).collect(),
-        next: AtomicUsize::new(0),
-    })
-}
+            // Seldom needed, and large for every call to carry along.
+            several => Box::pin(choice::choose(several, first)).await,
+        };
+        chosen.map_err(|detail| Error::Connect {
+            servers: self.addresses.clone(),
+            detail,
+        })
+    }
 
-fn endpoint(server: &str, options: &Options) -> Result<Endpoint, Error> {
-    let address = |detail: String| Error::Address {
-        server: server.to_owned(),
-        detail,
-    };
-    let uri = if server.contains("://") {
-        server.to_owned()
-    } else {
-        format!("http://{server}")
-    };
-    let endpoint = Endpoint::from_shared(uri).map_err(|error| address(root_cause(&error)))?;
-    if endpoint.uri().scheme_str() != Some("http") {
-        return Err(address("only plain http is supported".to_owned()));
+    /// Brings a server into use, in place of the pool of generation `failed` and of any that could not serve.
+    fn take(&self, choice: Choice, failed: Option<u64>) -> Arc<Pool> {
+        // The others connect when they are used.
+        let more = (1..self.channels).map(|_| self.routes[choice.server].connect_lazy());
+        let pool = Arc::new(Pool {
+            generation: self.generations.fetch_add(1, Ordering::Relaxed),
+            server: choice.server,
+            is_ready: choice.is_ready,
+            channels: std::iter::once(choice.channel).chain(more).collect(),
+            next: AtomicUsize::new(0),
+        });
+        let mut in_use = self.in_use();
+        in_use
+            .retain(|it| it.is_ready && it.server != pool.server && Some(it.generation) != failed);
+        in_use.push(Arc::clone(&pool));
+        pool
     }
-    if endpoint.uri().port().is_none() {
-        return Err(address("the port is missing".to_owned()));
+
+    async fn probe_all(self: Arc<Self>) {
+        join_all((0..self.routes.len()).map(|server| self.probe(server))).await;
     }
-    let endpoint = endpoint
-        .user_agent(concat!("kelda-rust/", env!("CARGO_PKG_VERSION")))
-        .map_err(|error| address(root_cause(&error)))?;
-    let turn = if options.servers.len() > 1 {
-        options.connect_timeout.min(TURN_MAX)
-    } else {
-        options.connect_timeout
-    };
-    Ok(endpoint
-        .connect_timeout(turn)
-        .http2_keep_alive_interval(SILENCE_MAX)
-        .keep_alive_timeout(SILENCE_MAX)
-        .tcp_nodelay(true)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES))
+
+    /// Brings a server into use whenever it is not, and says that it can serve.
+    async fn probe(&self, server: usize) {
+        let is_it = |pool: &Arc<Pool>| pool.server == server && pool.is_ready;
+        loop {
+            let is_in_use = self.in_use().iter().any(is_it);
+            if !is_in_use
+                && let Ok(choice) = choice::ask(server, &self.routes[server]).await
+                && choice.is_ready
+            {
+                self.take(choice, None);
+            }
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn addresses_need_a_host_and_a_port() {
-        let options = Options::default();
-        for good in [
-            "localhost:8080",
-            "127.0.0.1:1",
-            "[::1]:8080",
-            "http://broker:80",
-        ] {
-            assert!(endpoint(good, &options).is_ok(), "{good}");
-        }
-        for bad in [
-            "",
-            "localhost",
-            "https://broker:443",
-            "a b:1",
-            "http://broker",
-            "::1:8080",
-        ] {
-            let error = endpoint(bad, &options).map(|endpoint| endpoint.uri().clone());
-            assert!(
-                matches!(error, Err(Error::Address { .. })),
-                "{bad}: {error:?}"
-            );
-        }
-        // It could be a port, or the end of the address.
-        let error = endpoint("::1:8080", &options).expect_err("it has no brackets");
-        assert!(error.to_string().contains("[::1]:8080"), "{error}");
-    }
 
     #[tokio::test]
     async fn an_unreachable_server_is_named_in_the_error() {

@@ -1,9 +1,11 @@
 //! Rust client of Kelda.
 //!
 //! All logic is in the broker, and the generated stubs of [`kelda_proto`] suffice to use it; this crate adds
-//! comfort: [`Client`] finds a node that answers and moves on when it stops, [`Producer`] batches records and
-//! repeats them without doubling, [`Consumer`] resumes by itself, and [`Member`] runs a handler for the records of a
-//! consumer group; `examples/worker.rs` shows it.
+//! comfort: [`Client`] finds the nodes that answer and moves on when one stops, [`Producer`] batches records and
+//! repeats them without doubling, [`Reader`] and [`Consumer`] resume by themselves, and [`Member`] runs a handler for the
+//! records of a consumer group; `examples/worker.rs` shows it.
+//!
+//! The feature `tls` enables [`Tls`]. The feature `opentelemetry` adds spans, and `traceparent` to the headers of records.
 //!
 //! ```no_run
 //! use kelda_client::{Client, Event, Options, ProducerOptions, v1};
@@ -41,10 +43,16 @@ mod consumer;
 mod error;
 mod groups;
 mod member;
+mod position;
 mod producer;
 mod random;
+mod reader;
 mod retry;
+mod tls;
+mod token;
 mod topics;
+mod trace;
+mod transport;
 
 pub use client::{Client, Options};
 pub use cluster::Cluster;
@@ -53,6 +61,12 @@ pub use error::Error;
 pub use groups::Groups;
 pub use kelda_proto::v1;
 pub use member::{Job, JobRecord, Member, MemberOptions, Notice, Verdict};
-pub use producer::{Delivery, Producer, ProducerOptions, RecordPosition, Summary};
+pub use position::Position;
+pub use producer::{Delivery, Producer, ProducerOptions, ProducerService, RecordPosition, Summary};
+pub use reader::{Gap, Reader, Record};
 pub use retry::Retry;
+pub use tls::{Identity, Tls};
+pub use token::Token;
+pub use tonic::Code;
 pub use topics::Topics;
+pub use transport::Channel;

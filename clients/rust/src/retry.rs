@@ -15,7 +15,7 @@ pub struct Retry {
     /// [`crate::Options::call_timeout`] ends them. A producer goes by its delivery timeout instead, and for a consumer only
     /// attempts in a row without progress count.
     pub attempts: u32,
-    /// Pause behind the first failure, which doubles with every further one.
+    /// Longest pause after the first failure, which doubles with every further one. A pause is a random part of it.
     pub backoff: Duration,
     /// Longest pause.
     pub backoff_max: Duration,
@@ -48,7 +48,7 @@ impl Backoff {
         self.failures = 0;
     }
 
-    /// A call failed: how long to pause before the next one. Between half and the whole of the doubled pause, so
+    /// A call failed: how long to pause before the next one. Any part of the doubled pause (full jitter), so
     /// that clients which failed together do not come back together; never less than the broker asks for.
     pub(crate) fn pause(&mut self, asked: Option<Duration>) -> Duration {
         self.pause_with(asked, random::number())
@@ -67,9 +67,8 @@ impl Backoff {
             .saturating_mul(1 << self.failures.min(20))
             .min(self.retry.backoff_max);
         self.failures = self.failures.saturating_add(1);
-        let half = doubled / 2;
-        let jitter = half.mul_f64((random % 1000) as f64 / 1000.0);
-        (half + jitter).max(asked.unwrap_or_default())
+        let jittered = doubled.mul_f64((random % 1000) as f64 / 1000.0);
+        jittered.max(asked.unwrap_or_default())
     }
 }
 
@@ -143,11 +142,12 @@ mod tests {
         };
         let mut backoff = Backoff::new(retry);
         let pauses: Vec<_> = (0..4)
-            .map(|_| backoff.pause_with(None, 0).as_millis())
+            .map(|_| backoff.pause_with(None, 500).as_millis())
             .collect();
         assert_eq!(pauses, [50, 100, 175, 175]);
         backoff.reset();
-        assert_eq!(backoff.pause_with(None, 999).as_micros(), 99_950);
+        assert_eq!(backoff.pause_with(None, 999).as_micros(), 99_900);
+        assert_eq!(backoff.pause_with(None, 0), Duration::ZERO);
         for _ in 0..100 {
             assert!(backoff.pause(None) <= retry.backoff_max);
         }

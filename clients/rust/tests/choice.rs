@@ -120,7 +120,12 @@ impl Server {
 }
 
 async fn connect(servers: &[SocketAddr]) -> Client {
+    connect_with(servers, false).await
+}
+
+async fn connect_with(servers: &[SocketAddr], spread: bool) -> Client {
     let options = Options {
+        spread,
         servers: servers.iter().map(ToString::to_string).collect(),
         connect_timeout: PATIENCE,
         request_timeout: PATIENCE,
@@ -167,4 +172,30 @@ async fn a_call_goes_on_at_the_next_server_when_its_own_cannot_serve_any_more() 
     assert_eq!(answer.expect("long before its own time is up"), "well");
     // It is remembered.
     assert_eq!(answering(&client).await, "well");
+}
+
+#[tokio::test]
+async fn calls_spread_over_the_servers_that_can_serve() {
+    let late = Server::new(Some("late"), false);
+    let servers = [
+        Server::new(Some("first"), true).start().await,
+        late.start().await,
+        Server::new(Some("third"), true).start().await,
+    ];
+    let client = connect_with(&servers, true).await;
+    let until = async |wanted: &str, unwanted: &str| loop {
+        match answering(&client).await {
+            name if name == wanted => break,
+            name => assert_ne!(name, unwanted),
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    };
+    let spreading = async {
+        until("third", "late").await;
+        until("first", "late").await;
+        late.is_ready.store(true, Ordering::Relaxed);
+        until("late", "").await;
+    };
+    let spread = tokio::time::timeout(PATIENCE, spreading).await;
+    spread.expect("each has had its turn");
 }

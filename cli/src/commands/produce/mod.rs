@@ -148,6 +148,8 @@ impl Produce {
             compression: self.compression.into(),
             batch_bytes: self.batch_bytes,
             delivery_timeout: self.delivery_timeout,
+            // --timeout limits it.
+            ack_timeout: Duration::MAX,
             topic_id: self.topic_id,
             ..ProducerOptions::default()
         }

@@ -7,13 +7,16 @@ mod progress;
 
 use std::time::Duration;
 
+use futures::Stream;
 use kelda_proto::v1::consume_response::Event as Message;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, LogRecord, RecordFormat};
 use tonic::Streaming;
 
 use crate::client::{Client, consume_service};
 use crate::error::Error;
+use crate::position::Position;
 use crate::retry::Patience;
+use crate::token::TokenVersion;
 use progress::Progress;
 
 /// Silence of this many heartbeat intervals means that the stream is dead.
@@ -82,7 +85,7 @@ pub enum Event {
     },
 }
 
-/// Reads a topic. Made by [`Client::consume`].
+/// Reads a topic, event by event. Made by [`Client::consume`]. A [`crate::Reader`] gives single records instead.
 ///
 /// When the stream breaks or falls silent it goes on from the last position, on the next server, as often in a row
 /// and for as long as [`crate::Options`] allow. No record is returned twice. If the topic was deleted and created again
@@ -96,6 +99,8 @@ pub struct Consumer {
     generation: u64,
     /// Connections to give up before the next stream is opened.
     failed: Option<u64>,
+    /// The token that the stream was opened with.
+    token: TokenVersion,
     silence_max: Duration,
     patience: Patience,
     finished: bool,
@@ -119,6 +124,7 @@ impl Client {
             stream: None,
             generation: 0,
             failed: None,
+            token: TokenVersion::default(),
             silence_max: self.options().request_timeout,
             patience: Patience::new(self.options()),
             finished: false,
@@ -151,6 +157,24 @@ impl Consumer {
     /// Where each partition is, in ascending order of partition.
     pub fn positions(&self) -> Vec<PartitionPosition> {
         self.progress.positions()
+    }
+
+    /// The position after the last event.
+    pub fn position(&self) -> Position {
+        let positions = self.positions().into_iter();
+        Position {
+            topic_id: self.progress.topic_id(),
+            offsets: positions.map(|it| (it.partition, it.next_offset)).collect(),
+        }
+    }
+
+    /// The events as a stream, which ends after [`Event::End`] or an error.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Event, Error>> + Send + 'static {
+        let events = futures::stream::unfold(self, |mut consumer| async move {
+            let event = consumer.next().await.transpose()?;
+            Some((event, consumer))
+        });
+        futures::StreamExt::fuse(events)
     }
 
     /// How long quotas have held its streams back, as of the last event.
@@ -187,6 +211,7 @@ impl Consumer {
     /// Opens a stream at the present positions and takes its first message.
     async fn open(&mut self) -> Result<(), Error> {
         let request = self.progress.resume(&self.request);
+        self.token = self.client.token_version();
         let time_left = self.patience.time_left();
         let after = self.client.options().request_timeout.min(time_left);
         let opening = async {
@@ -230,6 +255,7 @@ impl Consumer {
 
     /// Waits before the next stream, or gives up with `error`.
     async fn recover(&mut self, error: Error) -> Result<(), Error> {
+        let error = self.client.renew(error, self.token);
         if error.blames_server() {
             self.failed = Some(self.generation);
         }

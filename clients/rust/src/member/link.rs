@@ -18,6 +18,7 @@ use crate::client::{Client, consume_service};
 use crate::connection::Pool;
 use crate::error::Error;
 use crate::retry::Patience;
+use crate::token::TokenVersion;
 
 /// Most messages that wait for the transport.
 const OUTGOING_MAX: usize = 64;
@@ -30,6 +31,8 @@ pub(super) struct Link {
     state: State,
     /// Connections of the last stream, or attempt to open one.
     generation: u64,
+    /// The token as it was before that.
+    token: TokenVersion,
     patience: Patience,
     /// Keeps the last stream open until the session has moved: closing it would make the member leave.
     abandoned: Option<mpsc::Sender<SubscribeRequest>>,
@@ -58,6 +61,7 @@ impl Link {
         let patience = Patience::new(client.options());
         let opening = open(client.clone(), hello, None, patience.time_left());
         Link {
+            token: client.token_version(),
             client,
             state: State::Opening(Box::pin(opening)),
             generation: 0,
@@ -119,6 +123,8 @@ impl Link {
 
     /// Begins to open the next stream, or gives up with `error`.
     pub(super) fn reopen(&mut self, hello: SubscribeHello, error: Error) -> Result<(), Error> {
+        let error = self.client.renew(error, self.token);
+        self.token = self.client.token_version();
         let failed = error.blames_server().then_some(self.generation);
         let asked = match &self.state {
             // The session runs out meanwhile, and the next server has not asked for a pause.

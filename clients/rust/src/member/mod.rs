@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::trace::Processing;
 pub use job::{Job, JobRecord, Notice, Verdict};
 use link::Link;
 use session::{Session, Ticket};
@@ -148,7 +149,9 @@ impl Member {
         while self.link.is_alive(now)
             && let Some((job, ticket)) = self.session.start()
         {
-            let work = AssertUnwindSafe(handler(job)).catch_unwind();
+            let span = Processing::start(self.session.group(), &job);
+            let work = span.within(|| handler(job));
+            let work = AssertUnwindSafe(span.around(work)).catch_unwind();
             self.running.spawn(async move {
                 let panicked = |_| Verdict::nack("the handler panicked");
                 (ticket, work.await.unwrap_or_else(panicked))

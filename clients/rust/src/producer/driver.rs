@@ -4,18 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelda_proto::batch;
-use kelda_proto::v1::ProduceAck;
 use kelda_proto::v1::produce_ack::Result as AckResult;
-use kelda_proto::v1::{Compression, ErrorReason, ProduceResponse, RecordBatch};
+use kelda_proto::v1::{ErrorReason, ProduceAck};
 use tokio::time::Instant;
 
 use super::accumulator::Sealed;
-use super::delivery::{Outcome, RecordPosition};
+use super::delivery::Outcome;
 use super::doubt::Doubt;
 use super::outbox::{Entry, Outbox};
 use super::stream::{Session, Stream};
 use super::target::Target;
+use super::wire::{pack, position};
 use super::{ProducerOptions, Shared};
 use crate::client::Client;
 use crate::connection::Pool;
@@ -116,7 +115,7 @@ impl Driver {
                 stream.finish(&self.target.client).await;
                 return Leave::Finished;
             }
-            let ack_timeout = self.target.client.options().request_timeout;
+            let ack_timeout = self.target.options.ack_timeout;
             let sent_at = self.outbox.oldest_sent_at();
             doubt.note(sent_at, &self.target.client, &stream.pool);
             let ack_due = sent_at.map(|sent| sent + ack_timeout);
@@ -133,7 +132,7 @@ impl Driver {
                             self.throttled(Duration::ZERO);
                             None
                         }
-                        Err(error) => Some(broken(error)),
+                        Err(error) => Some(broken(self.target.client.renew(error, stream.token))),
                     };
                     if let Some(leave) = leave {
                         return leave;
@@ -435,6 +434,16 @@ impl Driver {
     }
 }
 
+impl Drop for Driver {
+    /// The task was aborted, by a drop or at the deadline of a close: its records get their result.
+    fn drop(&mut self) {
+        let is_stopped = self.shared.lock().stopped.is_some();
+        if !is_stopped && !self.is_finished() && !std::thread::panicking() {
+            self.stop(&Error::Closed);
+        }
+    }
+}
+
 /// A stream is left for an error of its own.
 fn broken(error: Error) -> Leave {
     if error.retryable() {
@@ -442,38 +451,4 @@ fn broken(error: Error) -> Leave {
     } else {
         Leave::Stop(error)
     }
-}
-
-/// Packs a batch, compressed if that makes it smaller.
-fn pack(sealed: &Sealed, compression: Compression) -> Result<RecordBatch, batch::Error> {
-    let count = sealed.record_count as usize;
-    let packed = batch::pack_encoded(&sealed.records, count, compression)?;
-    if packed.records.len() < sealed.records.len() || compression == Compression::None {
-        return Ok(packed);
-    }
-    batch::pack_encoded(&sealed.records, count, Compression::None)
-}
-
-/// Where the batch is, by its ack, and whether it was there before.
-fn position(entry: &Entry, response: &ProduceResponse) -> Result<(RecordPosition, bool), Error> {
-    let [ack] = response.partitions.as_slice() else {
-        return Err(Error::Protocol {
-            detail: "an ack of one batch does not name one partition",
-        });
-    };
-    let partition = entry.sealed.partition;
-    let same_partition = u32::try_from(ack.partition) == Ok(partition);
-    let same_count = u32::try_from(ack.record_count) == Ok(entry.sealed.record_count);
-    if !same_partition || !same_count {
-        return Err(Error::Protocol {
-            detail: "an ack is not about the batch that was sent",
-        });
-    }
-    let position = RecordPosition {
-        partition,
-        offset: ack
-            .base_offset
-            .and_then(|offset| u64::try_from(offset).ok()),
-    };
-    Ok((position, ack.duplicate))
 }

@@ -7,74 +7,36 @@ mod accumulator;
 mod delivery;
 mod doubt;
 mod driver;
+mod options;
 mod outbox;
+mod service;
 mod stream;
 mod target;
+mod wire;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::{self, BoxFuture};
 use kelda_proto::batch;
-use kelda_proto::v1::{Acks, Compression, Limits, LogRecord};
+use kelda_proto::v1::{Limits, LogRecord};
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::trace::Sending;
 use accumulator::{Accumulator, Bounds, Taken};
 pub use delivery::{Delivery, RecordPosition};
 use driver::Driver;
+pub use options::ProducerOptions;
+pub use service::ProducerService;
 use stream::Session;
 
 /// Brokers forget a session after 24 hours: a batch must be settled well before.
 const DELIVERY_TIMEOUT_MAX: Duration = Duration::from_secs(12 * 60 * 60);
-
-/// How a producer writes.
-#[derive(Clone, Debug)]
-pub struct ProducerOptions {
-    /// Write to this partition only. None: by key; records without one stay together for a batch at a time.
-    pub partition: Option<u32>,
-    /// What acks wait for.
-    pub acks: Acks,
-    /// Compression of batches. One that would grow by it is sent as it is.
-    pub compression: Compression,
-    /// Bytes of a full batch before compression; what the topic allows is the most.
-    pub batch_bytes: usize,
-    /// Records of a full batch.
-    pub batch_records: usize,
-    /// How long a batch waits for more records. Zero: it is sent at once, and batches fill while `in_flight`
-    /// others are on their way.
-    pub linger: Duration,
-    /// Most batches without an ack. The producer holds at most twice their bytes.
-    pub in_flight: usize,
-    /// Session id; None: a random one. A producer takes over from one of the same id that started at least a second
-    /// earlier, which then fails. Without meaning for `Acks::None`, which has no session: there a repeat after a
-    /// lost connection may write records twice.
-    pub session: Option<String>,
-    /// How long a record may be on its way, repeats included, before it counts as failed. At most 12 hours.
-    /// It begins anew whenever the broker says that a quota slows the producer.
-    pub delivery_timeout: Duration,
-    /// Id that the topic must have. None: that of whichever topic has the name when the producer is made.
-    pub topic_id: Option<u64>,
-}
-
-impl Default for ProducerOptions {
-    fn default() -> Self {
-        ProducerOptions {
-            partition: None,
-            acks: Acks::Quorum,
-            compression: Compression::None,
-            batch_bytes: 256 << 10,
-            batch_records: 10_000,
-            linger: Duration::from_millis(2),
-            in_flight: 8,
-            session: None,
-            delivery_timeout: Duration::from_secs(120),
-            topic_id: None,
-        }
-    }
-}
 
 /// What a producer has done so far, in records.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -102,8 +64,11 @@ pub struct Summary {
 /// session over. Dropping it drops what is not yet acknowledged: [`Producer::close`] first.
 pub struct Producer {
     shared: Arc<Shared>,
+    topic: String,
     rules: batch::Rules,
-    driver: JoinHandle<()>,
+    driver: AbortHandle,
+    /// Ready when the driver has ended.
+    ended: future::Shared<BoxFuture<'static, ()>>,
 }
 
 /// What callers and driver share.
@@ -126,6 +91,17 @@ struct State {
     stopped: Option<Error>,
 }
 
+impl State {
+    /// Whether records are taken.
+    fn check_open(&self) -> Result<(), Error> {
+        match &self.stopped {
+            Some(error) => Err(error.clone()),
+            None if self.closing => Err(Error::Closed),
+            None => Ok(()),
+        }
+    }
+}
+
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -144,6 +120,7 @@ impl Client {
     ) -> Result<Producer, Error> {
         options.delivery_timeout = options.delivery_timeout.min(DELIVERY_TIMEOUT_MAX);
         options.linger = options.linger.min(options.delivery_timeout);
+        options.ack_timeout = options.ack_timeout.min(self.options().request_timeout);
         let session = Session::new(&options);
         let (stream, welcome) = stream::open_first(self, topic, &options, session).await?;
         // Later streams are of the same topic, whatever is created under its name.
@@ -158,12 +135,15 @@ impl Client {
         let rules = rules(&welcome.limits);
         let batch_bytes = options.batch_bytes.clamp(1, rules.batch_bytes_max);
         let in_flight = options.in_flight.max(1);
+        let in_flight_bytes = batch_bytes.saturating_mul(in_flight);
         let bounds = Bounds {
             batch_bytes,
             batch_records: options.batch_records.clamp(1, rules.batch_records_max),
             linger: options.linger,
             batches_max: in_flight,
-            buffer_bytes_max: batch_bytes.saturating_mul(in_flight).saturating_mul(2),
+            buffer_bytes_max: options
+                .buffer_bytes
+                .unwrap_or(in_flight_bytes.saturating_mul(2)),
         };
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
@@ -177,10 +157,13 @@ impl Client {
             results: Notify::new(),
         });
         let driver = Driver::new(self, topic, options, Arc::clone(&shared), &stream);
+        let driver = tokio::spawn(driver.run(stream));
         Ok(Producer {
             shared,
+            topic: topic.to_owned(),
             rules,
-            driver: tokio::spawn(driver.run(stream)),
+            driver: driver.abort_handle(),
+            ended: driver.map(drop).boxed().shared(),
         })
     }
 }
@@ -189,15 +172,24 @@ impl Producer {
     /// Sends a record: waits until there is room for it, and returns a handle to learn what became of it.
     ///
     /// # Errors
-    /// [`Error::Batch`] if the record breaks a limit; what stopped the producer, if it is stopped.
+    /// [`Error::Batch`] if the record breaks a limit; [`Error::Closed`]; what stopped the producer, if it is stopped.
     pub async fn send(&self, record: LogRecord) -> Result<Delivery, Error> {
-        let delivery = self.push(&record, true).await?;
+        let delivery = self.trace(&record, None, true).await?;
+        Ok(delivery.expect("a delivery that is asked for is given"))
+    }
+
+    /// As [`Producer::send`], to this partition whatever the key is.
+    ///
+    /// # Errors
+    /// Also [`Error::UnknownPartition`].
+    pub async fn send_to(&self, partition: u32, record: LogRecord) -> Result<Delivery, Error> {
+        let delivery = self.trace(&record, Some(partition), true).await?;
         Ok(delivery.expect("a delivery that is asked for is given"))
     }
 
     /// As [`Producer::send`], but only counted in the [`Summary`]: costs no allocation for a record.
     pub async fn post(&self, record: &LogRecord) -> Result<(), Error> {
-        self.push(record, false).await.map(drop)
+        self.trace(record, None, false).await.map(drop)
     }
 
     /// Sends what waits for more records, and waits until all records taken until now have a result.
@@ -227,40 +219,76 @@ impl Producer {
         self.shared.lock().summary.clone()
     }
 
-    /// Waits until all records have a result, and ends the stream.
+    /// Takes no more records, waits until all have a result, and ends the stream.
     ///
     /// # Errors
     /// What stopped the producer, if it is stopped. Records that failed are counted in the summary.
-    pub async fn close(mut self) -> Result<Summary, Error> {
+    pub async fn close(&self) -> Result<Summary, Error> {
         {
             let mut state = self.shared.lock();
             state.closing = true;
             state.accumulator.press();
         }
         self.shared.work.notify_one();
-        let ended = (&mut self.driver).await;
+        self.shared.results.notify_waiters();
+        self.ended.clone().await;
         let state = self.shared.lock();
-        match (&state.stopped, ended) {
-            (Some(error), _) => Err(error.clone()),
-            (None, Ok(())) => Ok(state.summary.clone()),
-            (None, Err(_)) => Err(Error::Closed),
+        match &state.stopped {
+            Some(error) => Err(error.clone()),
+            None if state.accumulator.is_empty() => Ok(state.summary.clone()),
+            None => Err(Error::Closed),
         }
+    }
+
+    /// As [`Producer::close`], but after `timeout` the records without a result fail with [`Error::Closed`].
+    ///
+    /// # Errors
+    /// Also [`Error::Timeout`], if there were such records.
+    pub async fn close_within(&self, timeout: Duration) -> Result<Summary, Error> {
+        if let Ok(closed) = tokio::time::timeout(timeout, self.close()).await {
+            return closed;
+        }
+        self.driver.abort();
+        self.close().await.map_err(|error| match error {
+            Error::Closed => Error::Timeout { after: timeout },
+            error => error,
+        })
+    }
+
+    /// Takes a record, in a span if a trace is current.
+    async fn trace(
+        &self,
+        record: &LogRecord,
+        partition: Option<u32>,
+        wants_delivery: bool,
+    ) -> Result<Option<Delivery>, Error> {
+        let Some((span, traced)) = Sending::start(&self.topic, record) else {
+            return self.push(record, partition, wants_delivery).await;
+        };
+        // A trace must not make a record break a limit.
+        let fits = batch::check_record(0, &traced, &self.rules).is_ok();
+        let record = if fits { &traced } else { record };
+        let delivery = self.push(record, partition, true).await;
+        let delivery = delivery.map(|it| it.expect("a delivery that is asked for is given"));
+        span.end_with(delivery.as_ref());
+        delivery.map(Some)
     }
 
     async fn push(
         &self,
         record: &LogRecord,
+        partition: Option<u32>,
         wants_delivery: bool,
     ) -> Result<Option<Delivery>, Error> {
         let record_bytes = batch::check_record(0, record, &self.rules)?;
-        if let Some(taken) = self.try_push(record, record_bytes, wants_delivery)? {
+        if let Some(taken) = self.try_push(record, partition, record_bytes, wants_delivery)? {
             return Ok(taken.delivery);
         }
         loop {
             let mut result = std::pin::pin!(self.shared.results.notified());
             // Counts as waiting from here on, so no result is missed before it waits.
             result.as_mut().enable();
-            if let Some(taken) = self.try_push(record, record_bytes, wants_delivery)? {
+            if let Some(taken) = self.try_push(record, partition, record_bytes, wants_delivery)? {
                 return Ok(taken.delivery);
             }
             result.await;
@@ -271,17 +299,23 @@ impl Producer {
     fn try_push(
         &self,
         record: &LogRecord,
+        partition: Option<u32>,
         record_bytes: usize,
         wants_delivery: bool,
     ) -> Result<Option<Taken>, Error> {
         let mut state = self.shared.lock();
-        if let Some(error) = &state.stopped {
-            return Err(error.clone());
+        state.check_open()?;
+        let partition_count = state.accumulator.partition_count();
+        if let Some(partition) = partition.filter(|it| *it >= partition_count) {
+            return Err(Error::UnknownPartition {
+                partition,
+                partition_count,
+            });
         }
         let now = Instant::now();
         let taken = state
             .accumulator
-            .push(record, record_bytes, wants_delivery, now);
+            .push(record, partition, record_bytes, wants_delivery, now);
         state.summary.sent += u64::from(taken.is_some());
         drop(state);
         if taken.as_ref().is_none_or(|taken| taken.news) {

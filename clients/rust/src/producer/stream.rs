@@ -15,6 +15,7 @@ use crate::connection::Pool;
 use crate::error::Error;
 use crate::random;
 use crate::retry::Backoff;
+use crate::token::TokenVersion;
 
 /// Under which name the broker remembers a producer. An empty id: not at all.
 #[derive(Clone, Debug)]
@@ -80,6 +81,8 @@ pub(super) struct Stream {
     pub(super) session: Session,
     /// The connections it is on.
     pub(super) pool: Arc<Pool>,
+    /// The token that it was opened with.
+    pub(super) token: TokenVersion,
 }
 
 impl Stream {
@@ -103,7 +106,7 @@ impl Stream {
             topic_id: options.topic_id,
         };
         hand_over(&appends, Request::Hello(hello))?;
-        let after = client.options().request_timeout;
+        let (after, token) = (options.ack_timeout, client.token_version());
         let opening = async {
             let mut service = produce_service(pool.channel());
             let requests = ReceiverStream::new(requests);
@@ -119,7 +122,8 @@ impl Stream {
         };
         let (answers, first) = tokio::time::timeout(after, opening)
             .await
-            .map_err(|_| Error::Timeout { after })??;
+            .map_err(|_| Error::Timeout { after })?
+            .map_err(|error| client.renew(error, token))?;
         let welcome = welcome(first)?;
         let stream = Stream {
             appends,
@@ -127,6 +131,7 @@ impl Stream {
             window: welcome.window.min(in_flight),
             session,
             pool,
+            token,
         };
         Ok((stream, welcome))
     }

@@ -20,7 +20,8 @@ use kelda_client::{Client, Options, Retry};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::Status;
+use tonic::service::InterceptorLayer;
+use tonic::{Request, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 pub(crate) use consume::{Script, Subscription};
@@ -46,6 +47,8 @@ pub(crate) struct Cluster {
     pub(crate) consumes: Vec<ConsumeRequest>,
     /// Subscribe streams, for the test to answer.
     pub(crate) subscriptions: VecDeque<Subscription>,
+    /// The `authorization` that calls must have, as at a proxy.
+    pub(crate) token: Option<String>,
     sessions: HashMap<(String, i32), produce::SessionState>,
 }
 
@@ -66,6 +69,7 @@ impl Shared {
             scripts: VecDeque::new(),
             consumes: Vec::new(),
             subscriptions: VecDeque::new(),
+            token: None,
             sessions: HashMap::new(),
         })))
     }
@@ -74,6 +78,14 @@ impl Shared {
         self.0
             .lock()
             .expect("no test panics while it holds the lock")
+    }
+
+    fn admit(&self, request: Request<()>) -> Result<Request<()>, Status> {
+        let given = request.metadata().get("authorization");
+        if given.and_then(|it| it.to_str().ok()) != self.lock().token.as_deref() {
+            return Err(Status::unauthenticated("not this token"));
+        }
+        Ok(request)
     }
 
     /// Timestamps of a partition's records, which the tests use as numbers.
@@ -108,7 +120,9 @@ impl Node {
         let shared = shared.clone();
         runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).expect("a listener");
+            let guard = shared.clone();
             tonic::transport::Server::builder()
+                .layer(InterceptorLayer::new(move |request| guard.admit(request)))
                 .add_service(ProduceServiceServer::new(shared.clone()))
                 .add_service(ConsumeServiceServer::new(shared))
                 .serve_with_incoming(TcpListenerStream::new(listener))
@@ -152,12 +166,13 @@ pub(crate) async fn client(nodes: &[&Node]) -> Client {
         connect_timeout: Duration::from_secs(5),
         request_timeout: Duration::from_secs(5),
         call_timeout: Duration::from_secs(30),
-        channels: 1,
+        spread: false,
         retry: Retry {
             attempts: 20,
             backoff: Duration::from_millis(1),
             backoff_max: Duration::from_millis(20),
         },
+        ..Options::default()
     };
     connect(options).await
 }

@@ -28,6 +28,11 @@ impl Position {
         self.end_age = end_age;
     }
 
+    /// A resumed stream may go beyond the stop. Those records are not given out, so the position must not pass them.
+    fn advance(&mut self, next_offset: u64) {
+        self.next_offset = self.next_offset.max(next_offset.min(self.stop_offset));
+    }
+
     fn public(&self, partition: u32) -> PartitionPosition {
         PartitionPosition {
             partition,
@@ -53,6 +58,11 @@ impl Progress {
             topic_id: None,
             partitions: BTreeMap::new(),
         }
+    }
+
+    /// 0 until a stream has started.
+    pub(super) fn topic_id(&self) -> u64 {
+        self.topic_id.unwrap_or_default()
     }
 
     pub(super) fn positions(&self) -> Vec<PartitionPosition> {
@@ -185,12 +195,12 @@ impl Progress {
         for stored in message.batches {
             unpack(stored, &wanted, &mut records)?;
         }
-        position.next_offset = position.next_offset.max(next_offset);
+        position.advance(next_offset);
         position.learn(end_offset, age(message.end_age_ms));
         Ok((!records.is_empty()).then_some(Event::Records {
             partition,
             records,
-            next_offset,
+            next_offset: position.next_offset,
             end_offset,
         }))
     }
@@ -200,7 +210,7 @@ impl Progress {
             let end_age = age(position.end_age_ms);
             let (partition, next_offset, end_offset) = unsigned_position(position)?;
             let position = self.position(partition)?;
-            position.next_offset = position.next_offset.max(next_offset);
+            position.advance(next_offset);
             position.learn(end_offset, end_age);
         }
         Ok(())

@@ -173,6 +173,11 @@ fn without_following_a_resumed_stream_keeps_the_first_end() {
     };
     progress.start(again).expect("valid");
     assert_eq!(offsets(progress.take(batches(0, 3, 6))), [3]);
+    assert_eq!(
+        progress.positions()[0].next_offset,
+        4,
+        "4 was not given out"
+    );
     assert!(matches!(progress.ended(), Some(Event::End { .. })));
 }
 

@@ -85,6 +85,10 @@ impl Session {
         self.hello.clone()
     }
 
+    pub(super) fn group(&self) -> &str {
+        &self.hello.group
+    }
+
     /// Takes an event of the broker.
     pub(super) fn take(&mut self, event: Event, now: Instant) -> Result<(), Error> {
         match event {

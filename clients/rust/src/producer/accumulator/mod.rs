@@ -106,18 +106,19 @@ impl Accumulator {
         }
     }
 
-    /// Takes `record`, of `record_bytes` encoded bytes, into the open batch of its partition. Nothing: there is no
-    /// room until a batch gets its result.
+    /// Takes `record`, of `record_bytes` encoded bytes, into the open batch of its partition, or of the `chosen`
+    /// one. Nothing: there is no room until a batch gets its result.
     pub(super) fn push(
         &mut self,
         record: &LogRecord,
+        chosen: Option<u32>,
         record_bytes: usize,
         wants_delivery: bool,
         now: Instant,
     ) -> Option<Taken> {
         let size = batch::framed_len(record_bytes);
         let partition = loop {
-            let partition = self.partition_for(record);
+            let partition = chosen.unwrap_or_else(|| self.partition_for(record));
             let full = self.open.get(&partition).is_some_and(|open| {
                 open.encoded.len() + size > self.bounds.batch_bytes || self.bounds.is_full(open)
             });
@@ -206,6 +207,10 @@ impl Accumulator {
     /// Whether nothing is held.
     pub(super) fn is_empty(&self) -> bool {
         self.unresolved.is_empty()
+    }
+
+    pub(super) fn partition_count(&self) -> u32 {
+        self.partition_count
     }
 
     /// The topic has this many partitions now.

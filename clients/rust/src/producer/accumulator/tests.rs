@@ -31,7 +31,7 @@ fn record(key: Option<u8>, value_bytes: usize) -> LogRecord {
 }
 
 fn push(accumulator: &mut Accumulator, record: &LogRecord, now: Instant) -> Option<Taken> {
-    accumulator.push(record, record.encoded_len(), false, now)
+    accumulator.push(record, None, record.encoded_len(), false, now)
 }
 
 /// Sealed batches as partition and number of records.
@@ -136,7 +136,7 @@ fn a_delivery_counts_from_the_first_record_of_its_batch() {
     let mut accumulator = Accumulator::new(bounds(), 1, Some(0));
     let one = record(None, 1);
     push(&mut accumulator, &one, now);
-    let taken = accumulator.push(&one, one.encoded_len(), true, now);
+    let taken = accumulator.push(&one, None, one.encoded_len(), true, now);
     let delivery = taken.and_then(|taken| taken.delivery).expect("asked for");
     accumulator.seal_all();
     let completion = accumulator

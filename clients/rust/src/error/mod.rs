@@ -1,6 +1,7 @@
 //! What can go wrong, and whether to try again.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use kelda_proto::v1::ErrorReason;
@@ -11,14 +12,17 @@ use tonic_types::StatusExt;
 
 /// What went wrong with a call, a producer or a consumer.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
     /// The broker refused or failed.
     #[error("{message}")]
     Rpc {
         /// gRPC code.
         code: Code,
-        /// Why, if the broker said.
+        /// Why, if the broker said and this version knows the reason.
         reason: Option<ErrorReason>,
+        /// The name of the reason, also of one that this version does not know.
+        reason_name: Option<String>,
         /// For people.
         message: String,
         /// Details, as documented at the reason.
@@ -64,6 +68,18 @@ pub enum Error {
         /// What is wrong with it.
         detail: String,
     },
+    /// The token or the files for TLS cannot be used.
+    #[error("cannot use the credentials: {detail}")]
+    Credentials {
+        /// What is wrong with them.
+        detail: String,
+    },
+    /// A token was refused, and its file has another one by now. The client repeats the call while it has time.
+    #[error("the token was refused, and has been renewed since")]
+    TokenRenewed,
+    /// A text is not a [`crate::Position`].
+    #[error("this is not a position: use the text of a reader, such as 7:0=120,1=88")]
+    Position,
     /// A record or batch breaks a rule: refused before it was sent, or damaged when it was read.
     #[error(transparent)]
     Batch(#[from] batch::Error),
@@ -104,7 +120,7 @@ pub enum Error {
         /// The detail of the verdict.
         detail: String,
     },
-    /// The producer is closed, or was dropped with this record unsent.
+    /// The producer is closed, or was dropped or closed before this record had a result. The record may have been written.
     #[error("the producer is closed")]
     Closed,
 }
@@ -117,20 +133,52 @@ impl Error {
                 Some(reason) => reason.meaning().retryable,
                 None => matches!(
                     code,
-                    Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled
+                    Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted
                 ),
             },
-            Error::Connect { .. }
+            Error::TokenRenewed
+            | Error::Connect { .. }
             | Error::Disconnected { .. }
             | Error::Timeout { .. }
             | Error::GaveUp { .. } => true,
             Error::Address { .. }
+            | Error::Credentials { .. }
+            | Error::Position
             | Error::Batch(_)
             | Error::UnknownPartition { .. }
             | Error::Protocol { .. }
             | Error::Abandoned { .. }
             | Error::Unprocessed { .. }
             | Error::Closed => false,
+        }
+    }
+
+    /// The gRPC code: that of the broker, or the nearest one for an error of the client itself.
+    pub fn code(&self) -> Code {
+        match self {
+            Error::Rpc { code, .. } => *code,
+            Error::Connect { .. } | Error::Disconnected { .. } => Code::Unavailable,
+            Error::Timeout { .. } | Error::GaveUp { .. } => Code::DeadlineExceeded,
+            Error::TokenRenewed => Code::Unauthenticated,
+            Error::Address { .. }
+            | Error::Credentials { .. }
+            | Error::Position
+            | Error::UnknownPartition { .. }
+            | Error::Batch(
+                batch::Error::RecordTooLarge { .. }
+                | batch::Error::TooManyHeaders { .. }
+                | batch::Error::HeaderKeyTooLong { .. },
+            ) => Code::InvalidArgument,
+            Error::Batch(_) => Code::DataLoss,
+            Error::Protocol { .. } => Code::Internal,
+            Error::Abandoned { .. } | Error::Unprocessed { .. } => Code::Aborted,
+            Error::Closed => Code::Cancelled,
+        }
+    }
+
+    pub(crate) fn unreadable(path: &Path, error: &std::io::Error) -> Error {
+        Error::Credentials {
+            detail: format!("{}: {error}", path.display()),
         }
     }
 
@@ -149,6 +197,14 @@ impl Error {
     pub fn reason(&self) -> Option<ErrorReason> {
         match self {
             Error::Rpc { reason, .. } => *reason,
+            _ => None,
+        }
+    }
+
+    /// The name of the broker's reason, such as `UNKNOWN_TOPIC`; also of one that this version does not know.
+    pub fn reason_name(&self) -> Option<&str> {
+        match self {
+            Error::Rpc { reason_name, .. } => reason_name.as_deref(),
             _ => None,
         }
     }
@@ -218,42 +274,43 @@ fn rounded(after: Duration) -> Duration {
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
-        let info = status
-            .get_details_error_info()
-            .filter(|info| info.domain == ERROR_DOMAIN);
+        let error = refusal(&status);
         // A broker names its reason. Without one, a status with a source was made on this side of the
         // connection, and Unknown stands for a stream that ended without any.
-        if info.is_none() {
-            let source = std::error::Error::source(&status);
-            if source.is_some() || status.code() == Code::Unknown {
-                return Error::Disconnected {
-                    detail: root_cause(&status),
-                };
-            }
+        let source = std::error::Error::source(&status);
+        if error.reason_name().is_none() && (source.is_some() || status.code() == Code::Unknown) {
+            return Error::Disconnected {
+                detail: root_cause(&status),
+            };
         }
-        let (reason, metadata) = match info {
-            Some(info) => (
-                ErrorReason::of_name(&info.reason),
-                info.metadata.into_iter().collect(),
-            ),
-            None => (None, BTreeMap::new()),
-        };
-        Error::Rpc {
-            code: status.code(),
-            reason,
-            message: status.message().to_owned(),
-            metadata,
-            retry_after: status
-                .get_details_retry_info()
-                .and_then(|info| info.retry_delay),
-        }
+        error
     }
 }
 
+/// A status inside a message has arrived, so it never stands for a lost connection.
 impl From<rpc::Status> for Error {
     fn from(error: rpc::Status) -> Self {
         let details = error.encode_to_vec().into();
-        Status::with_details(Code::from(error.code), error.message, details).into()
+        let code = Code::from(error.code);
+        refusal(&Status::with_details(code, error.message, details))
+    }
+}
+
+fn refusal(status: &Status) -> Error {
+    let info = status.get_details_error_info();
+    let (reason_name, metadata) = match info.filter(|info| info.domain == ERROR_DOMAIN) {
+        Some(info) => (Some(info.reason), info.metadata.into_iter().collect()),
+        None => (None, BTreeMap::new()),
+    };
+    Error::Rpc {
+        code: status.code(),
+        reason: reason_name.as_deref().and_then(ErrorReason::of_name),
+        reason_name,
+        message: status.message().to_owned(),
+        metadata,
+        retry_after: status
+            .get_details_retry_info()
+            .and_then(|info| info.retry_delay),
     }
 }
 
@@ -270,137 +327,4 @@ pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use tonic_types::ErrorDetails;
-
-    use super::*;
-
-    fn status(code: Code, reason: &str, domain: &str) -> Status {
-        let mut details = ErrorDetails::new();
-        details.set_error_info(reason, domain, [("topic".to_owned(), "t".to_owned())]);
-        details.set_retry_info(Some(Duration::from_millis(250)));
-        Status::with_error_details(code, "words", details)
-    }
-
-    #[test]
-    fn a_status_gives_its_reason_metadata_and_delay() {
-        let error = Error::from(status(Code::Unavailable, "NO_LEADER", ERROR_DOMAIN));
-        assert_eq!(error.reason(), Some(ErrorReason::NoLeader));
-        assert_eq!(error.retry_after(), Some(Duration::from_millis(250)));
-        assert!(error.retryable() && error.indefinite() && error.blames_server());
-        let Error::Rpc {
-            metadata, message, ..
-        } = error
-        else {
-            panic!("{error:?}");
-        };
-        assert_eq!(
-            (metadata["topic"].as_str(), message.as_str()),
-            ("t", "words")
-        );
-    }
-
-    #[test]
-    fn a_reason_of_another_domain_is_not_ours() {
-        let error = Error::from(status(Code::NotFound, "UNKNOWN_TOPIC", "elsewhere"));
-        assert_eq!(error.reason(), None);
-        assert!(!error.retryable());
-    }
-
-    #[test]
-    fn reasons_decide_before_codes() {
-        let cases = [
-            (Code::ResourceExhausted, "OVERLOADED", true, false),
-            (Code::ResourceExhausted, "LIMIT_REACHED", false, false),
-            (Code::Unavailable, "NOT_READY", true, true),
-            (Code::NotFound, "UNKNOWN_TOPIC", false, false),
-            (Code::DeadlineExceeded, "DEADLINE_EXCEEDED", true, false),
-        ];
-        for (code, reason, retryable, blames_server) in cases {
-            let error = Error::from(status(code, reason, ERROR_DOMAIN));
-            assert_eq!(error.retryable(), retryable, "{reason}");
-            assert_eq!(error.blames_server(), blames_server, "{reason}");
-        }
-    }
-
-    #[test]
-    fn who_gave_up_says_what_came_before_and_that_the_end_is_open() {
-        let after = Duration::from_secs(10);
-        let silence = || Error::Timeout { after };
-        let said = Error::from(status(Code::Unavailable, "NO_CATALOG_LEADER", ERROR_DOMAIN));
-        assert!(!said.indefinite(), "nothing was changed");
-        let error = silence().after(Some(said.clone()), after);
-        assert!(error.indefinite() && error.reason().is_none());
-        assert!(error.to_string().ends_with(": words"), "{error}");
-        assert_eq!(silence().after(None, after), silence());
-        assert_eq!(said.clone().after(Some(silence()), after), said);
-    }
-
-    #[test]
-    fn errors_say_exactly_this() {
-        let timeout = |nanos| Error::Timeout {
-            after: Duration::from_nanos(nanos),
-        };
-        let server = || "host:8080".to_owned();
-        let detail = || "refused".to_owned();
-        let table = [
-            (timeout(0), "no answer within 1ms"),
-            (timeout(249_999_999), "no answer within 250ms"),
-            (timeout(2_999_994_050), "no answer within 3s"),
-            (timeout(1_500_000_000), "no answer within 1.5s"),
-            (
-                timeout(0).after(Some(Error::Closed), Duration::from_micros(9_999_999)),
-                "gave up after 10s: the producer is closed",
-            ),
-            (
-                Error::Connect {
-                    servers: vec![server(), server()],
-                    detail: detail(),
-                },
-                "cannot connect to host:8080, host:8080: refused",
-            ),
-            (
-                Error::Disconnected { detail: detail() },
-                "connection lost: refused",
-            ),
-            (
-                Error::Address {
-                    server: "host".to_owned(),
-                    detail: detail(),
-                },
-                "`host` is not a server address: use host:port, such as broker1:8080 or [::1]:8080: refused",
-            ),
-            (
-                Error::UnknownPartition {
-                    partition: 5,
-                    partition_count: 3,
-                },
-                "the topic has no partition 5: choose one below 3",
-            ),
-            (
-                Error::Protocol {
-                    detail: "an answer lacks its topic",
-                },
-                "the broker sent an invalid response: an answer lacks its topic",
-            ),
-            (
-                Error::Abandoned {
-                    cause: Box::new(Error::Closed),
-                },
-                "it is unknown whether the record was written, because an earlier batch failed: the producer is closed",
-            ),
-        ];
-        for (error, text) in table {
-            assert_eq!(error.to_string(), text);
-        }
-    }
-
-    #[test]
-    fn a_status_made_by_the_transport_is_a_lost_connection() {
-        let broken = std::io::Error::other("pipe burst");
-        let error = Error::from(Status::from_error(Box::new(broken)));
-        let detail = "pipe burst".to_owned();
-        assert_eq!(error, Error::Disconnected { detail });
-        assert!(error.retryable() && error.blames_server() && error.indefinite());
-    }
-}
+mod tests;

@@ -1,0 +1,72 @@
+//! The client, and its calls.
+
+use kelda_client::v1::{CreateTopicRequest, Quota, QuotaKey, QuotaKind, QuotaScope};
+use kelda_client::{Client, Error, Options, Tls, Token};
+use serde_json::{Value, json};
+
+use crate::Answer;
+use crate::wire::{self, Request};
+
+pub(crate) async fn connect(request: Request) -> Result<Client, Error> {
+    let defaults = Options::default();
+    let options = Options {
+        servers: request.servers,
+        tls: request.ca_file.map(|file| Tls {
+            ca_file: Some(file),
+            ..Tls::default()
+        }),
+        token: request.token_file.map(Token::File),
+        call_timeout: wire::duration(request.timeout_ms, defaults.call_timeout),
+        ..defaults
+    };
+    Client::connect(options).await
+}
+
+pub(crate) async fn call(client: &Client, request: Request) -> Answer {
+    let (topics, cluster) = (client.topics(), client.cluster());
+    match request.op.as_str() {
+        "create_topic" => {
+            let create = CreateTopicRequest {
+                name: request.topic,
+                partition_count: request.partitions.cast_signed(),
+                replication_factor: request.replication_factor,
+                ..Default::default()
+            };
+            topics.create(create).await?;
+        }
+        "get_topic" => {
+            return Ok(json!({"partitions": topics.get(&request.topic).await?.partition_count}));
+        }
+        "list_topics" => {
+            let listed = topics.list(&request.prefix).await?.into_iter();
+            return Ok(json!({"topics": listed.map(|it| it.name).collect::<Value>()}));
+        }
+        "delete_topic" => topics.delete(&request.topic).await?,
+        "describe_group" => {
+            let group = client.groups().describe(&request.group).await?;
+            let positions = group.partitions.into_iter().filter_map(|it| it.position);
+            let lag: i64 = positions.map(|it| it.lag_records).sum();
+            return Ok(json!({"members": group.members.len(), "lag": lag}));
+        }
+        "set_quota" => {
+            let (key, per_second) = (Some(quota_key(&request)), request.per_second);
+            cluster.set_quota(Quota { key, per_second }).await?;
+        }
+        "delete_quota" => cluster.delete_quota(quota_key(&request)).await?,
+        "list_nodes" => {
+            let nodes = cluster.nodes().await?.into_iter();
+            return Ok(json!({"nodes": nodes.map(|it| it.name).collect::<Value>()}));
+        }
+        op => panic!("`{op}` is no operation"),
+    }
+    Ok(json!({}))
+}
+
+fn quota_key(request: &Request) -> QuotaKey {
+    let kind = QuotaKind::from_str_name(&wire::constant("QUOTA_KIND", &request.kind));
+    QuotaKey {
+        scope: QuotaScope::Topic.into(),
+        name: Some(request.topic.clone()),
+        kind: kind.expect("a kind of quota").into(),
+    }
+}

@@ -1,0 +1,114 @@
+//! The driver for `clients/conformance`, whose README has the protocol: JSON lines on stdin and stdout.
+
+mod admin;
+mod member;
+mod producer;
+mod reader;
+mod wire;
+
+use std::collections::HashMap;
+use std::io::Write as _;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use kelda_client::{Client, Error, Producer, Verdict};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::sync::oneshot;
+
+use wire::Request;
+
+type Answer = Result<Value, Error>;
+
+#[derive(Default)]
+struct Driver {
+    client: OnceLock<Client>,
+    named: Mutex<HashMap<String, Named>>,
+    /// Handlers that wait for `finish`, by the number of their job.
+    jobs: Mutex<Vec<Option<oneshot::Sender<Verdict>>>>,
+}
+
+#[derive(Clone)]
+enum Named {
+    Producer(Arc<Producer>),
+    Reader(Arc<reader::Reading>),
+    Member(member::Running),
+}
+
+#[tokio::main]
+async fn main() -> std::io::Result<()> {
+    let driver = Arc::new(Driver::default());
+    let mut lines = BufReader::new(tokio::io::stdin()).lines();
+    while let Some(line) = lines.next_line().await? {
+        let request: Request = serde_json::from_str(&line)?;
+        let driver = Arc::clone(&driver);
+        // Before the next line is read, which may close it.
+        let member = (request.op == "member").then(|| driver.add_member(&request));
+        tokio::spawn(async move {
+            let id = request.id;
+            let answer = match member {
+                Some(member) => member.await,
+                None => driver.answer(request).await,
+            };
+            say(&match answer {
+                Ok(ok) => json!({"id": id, "ok": ok}),
+                Err(error) => json!({"id": id, "error": wire::error(&error)}),
+            });
+        });
+    }
+    Ok(())
+}
+
+impl Driver {
+    async fn answer(&self, request: Request) -> Answer {
+        match request.op.as_str() {
+            "partition" | "pack" | "unpack" | "decode_error" | "parse_position" => {
+                return wire::vector(request);
+            }
+            "connect" => {
+                let client = admin::connect(request).await?;
+                assert!(self.client.set(client).is_ok(), "`connect` comes once");
+            }
+            "producer" => {
+                let producer = producer::open(self.client(), &request).await?;
+                self.add(&request, Named::Producer(Arc::new(producer)));
+            }
+            "reader" => {
+                let reading = reader::Reading::open(self.client(), &request).await?;
+                self.add(&request, Named::Reader(Arc::new(reading)));
+            }
+            "finish" => self.finish(&request),
+            "send" | "flush" | "read" | "close" => return self.answer_named(request).await,
+            _ => return admin::call(self.client(), request).await,
+        }
+        Ok(json!({}))
+    }
+
+    async fn answer_named(&self, request: Request) -> Answer {
+        let named = self.named.lock().expect("no panic")[&request.name].clone();
+        match (request.op.as_str(), named) {
+            ("send", Named::Producer(it)) => return Ok(producer::send(&it, request).await),
+            ("flush", Named::Producer(it)) => it.flush().await?,
+            ("close", Named::Producer(it)) => producer::close(&it, &request).await?,
+            ("read", Named::Reader(it)) => return Ok(it.read(request.count).await),
+            ("close", Named::Reader(it)) => it.close().await,
+            ("close", Named::Member(it)) => it.close().await,
+            (op, _) => panic!("`{op}` is not for {}", request.name),
+        }
+        Ok(json!({}))
+    }
+
+    fn client(&self) -> &Client {
+        self.client.get().expect("`connect` comes first")
+    }
+
+    fn add(&self, request: &Request, named: Named) {
+        let mut all = self.named.lock().expect("no panic");
+        all.insert(request.name.clone(), named);
+    }
+}
+
+fn say(line: &Value) {
+    let line = format!("{line}\n");
+    let written = std::io::stdout().write_all(line.as_bytes());
+    written.expect("the runner reads");
+}

@@ -1,0 +1,63 @@
+//! Producers.
+
+use std::time::Duration;
+
+use kelda_client::{Client, Error, Producer, ProducerOptions};
+use opentelemetry::trace::{FutureExt as _, SpanContext, TraceContextExt as _, TraceState};
+use opentelemetry::{Context, SpanId, TraceFlags, TraceId};
+use serde_json::{Value, json};
+
+use crate::say;
+use crate::wire::{self, Request};
+
+pub(crate) async fn open(client: &Client, request: &Request) -> Result<Producer, Error> {
+    let defaults = ProducerOptions::default();
+    let options = ProducerOptions {
+        compression: request.compression(),
+        linger: wire::duration(request.linger_ms, defaults.linger),
+        buffer_bytes: request.buffer_bytes,
+        delivery_timeout: wire::duration(request.delivery_timeout_ms, defaults.delivery_timeout),
+        ..defaults
+    };
+    client.producer(&request.topic, options).await
+}
+
+pub(crate) async fn send(producer: &Producer, request: Request) -> Value {
+    let mut deliveries = Vec::new();
+    let sending = async {
+        for record in request.records {
+            deliveries.push(match request.partition {
+                Some(partition) => producer.send_to(partition, record.into()).await,
+                None => producer.send(record.into()).await,
+            });
+        }
+    };
+    let context = request.traceparent.as_deref().and_then(context);
+    sending.with_context(context.unwrap_or_default()).await;
+    say(&json!({"id": request.id, "event": "accepted"}));
+    let mut results = Vec::new();
+    for delivery in deliveries {
+        results.push(match async { delivery?.await }.await {
+            Ok(at) => json!({"partition": at.partition, "offset": at.offset}),
+            Err(error) => json!({"error": wire::error(&error)}),
+        });
+    }
+    json!({"results": results})
+}
+
+pub(crate) async fn close(producer: &Producer, request: &Request) -> Result<(), Error> {
+    let timeout = wire::duration(request.timeout_ms, Duration::MAX);
+    producer.close_within(timeout).await.map(drop)
+}
+
+fn context(traceparent: &str) -> Option<Context> {
+    let mut fields = traceparent.split('-').skip(1);
+    let span = SpanContext::new(
+        TraceId::from_hex(fields.next()?).ok()?,
+        SpanId::from_hex(fields.next()?).ok()?,
+        TraceFlags::new(u8::from_str_radix(fields.next()?, 16).ok()?),
+        true,
+        TraceState::NONE,
+    );
+    Some(Context::new().with_remote_span_context(span))
+}

@@ -1,0 +1,181 @@
+//! The JSON of the protocol, and the operations that need no connection.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use kelda_client::v1::{Compression, Header, LogRecord, RecordBatch};
+use kelda_client::{Error, Position};
+use kelda_proto::{batch, limits, partitioner, rpc};
+use prost::Message as _;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+
+use crate::Answer;
+
+/// The fields of all operations.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Request {
+    pub(crate) id: u64,
+    pub(crate) op: String,
+    pub(crate) name: String,
+    pub(crate) topic: String,
+    pub(crate) group: String,
+    pub(crate) prefix: String,
+    pub(crate) kind: String,
+    pub(crate) mode: String,
+    pub(crate) outcome: String,
+    pub(crate) servers: Vec<String>,
+    pub(crate) records: Vec<Record>,
+    pub(crate) partitions: u32,
+    pub(crate) replication_factor: i32,
+    pub(crate) per_second: i64,
+    pub(crate) count: usize,
+    pub(crate) job: usize,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
+    pub(crate) traceparent: Option<String>,
+    pub(crate) position: Option<String>,
+    pub(crate) partition: Option<u32>,
+    pub(crate) buffer_bytes: Option<usize>,
+    pub(crate) follow: Option<bool>,
+    pub(crate) skip_gaps: Option<bool>,
+    pub(crate) latest: Option<bool>,
+    pub(crate) offset: Option<i64>,
+    pub(crate) timestamp_ms: Option<i64>,
+    pub(crate) concurrency: Option<usize>,
+    pub(crate) session_timeout_ms: Option<i32>,
+    pub(crate) lease_ms: Option<i32>,
+    pub(crate) attempts_max: Option<i32>,
+    pub(crate) retry_delay_ms: Option<i32>,
+    pub(crate) timeout_ms: Option<u64>,
+    pub(crate) linger_ms: Option<u64>,
+    pub(crate) delivery_timeout_ms: Option<u64>,
+    compression: Option<String>,
+    key: Base64,
+    batch: Base64,
+    status: Base64,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Record {
+    key: Option<Base64>,
+    value: Option<Base64>,
+    headers: Option<Vec<RecordHeader>>,
+    timestamp_ms: Option<i64>,
+}
+
+#[derive(Deserialize)]
+struct RecordHeader {
+    key: String,
+    value: Base64,
+}
+
+#[derive(Default)]
+struct Base64(Bytes);
+
+impl<'de> Deserialize<'de> for Base64 {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes = BASE64_STANDARD.decode(String::deserialize(deserializer)?);
+        Ok(Base64(bytes.map_err(serde::de::Error::custom)?.into()))
+    }
+}
+
+impl Request {
+    pub(crate) fn compression(&self) -> Compression {
+        let name = self.compression.as_deref().unwrap_or("none");
+        Compression::from_str_name(&constant("COMPRESSION", name)).expect("a compression")
+    }
+}
+
+impl From<Record> for LogRecord {
+    fn from(record: Record) -> Self {
+        let headers = record.headers.into_iter().flatten().map(|it| Header {
+            key: it.key,
+            value: it.value.0,
+        });
+        LogRecord {
+            key: record.key.map(|it| it.0),
+            value: record.value.map(|it| it.0),
+            headers: headers.collect(),
+            timestamp_ms: record.timestamp_ms,
+            ..LogRecord::default()
+        }
+    }
+}
+
+/// The name of a value of an enum in the protos.
+pub(crate) fn constant(prefix: &str, name: &str) -> String {
+    format!("{prefix}_{}", name.to_uppercase().replace('-', "_"))
+}
+
+pub(crate) fn duration(milliseconds: Option<u64>, default: Duration) -> Duration {
+    milliseconds.map_or(default, Duration::from_millis)
+}
+
+fn record(record: &LogRecord) -> Value {
+    let text = |bytes: &Bytes| BASE64_STANDARD.encode(bytes);
+    let headers = record.headers.iter();
+    let headers = headers.map(|it| json!({"key": it.key, "value": text(&it.value)}));
+    json!({
+        "key": record.key.as_ref().map(text),
+        "value": record.value.as_ref().map(text),
+        "headers": headers.collect::<Value>(),
+        "timestamp_ms": record.timestamp_ms,
+    })
+}
+
+pub(crate) fn record_at(partition: u32, offset: u64, read: &LogRecord) -> Value {
+    let mut value = record(read);
+    value["partition"] = partition.into();
+    value["offset"] = offset.into();
+    value
+}
+
+pub(crate) fn error(error: &Error) -> Value {
+    const CODES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
+        RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+    let metadata = match error {
+        Error::Rpc { metadata, .. } => Some(metadata),
+        _ => None,
+    };
+    json!({
+        "code": CODES.split(' ').nth(error.code() as usize),
+        "reason": error.reason_name(),
+        "metadata": metadata,
+        "retry_after_ms": error.retry_after().map(|it| it.as_millis()),
+        "retryable": error.retryable(),
+        "message": error.to_string(),
+    })
+}
+
+pub(crate) fn vector(request: Request) -> Answer {
+    Ok(match request.op.as_str() {
+        "partition" => {
+            json!({"partition": partitioner::partition_for_key(&request.key.0, request.partitions)})
+        }
+        "pack" => {
+            let compression = request.compression();
+            let records: Vec<_> = request.records.into_iter().map(LogRecord::from).collect();
+            let packed = batch::pack(&records, compression)?;
+            json!({"batch": BASE64_STANDARD.encode(packed.encode_to_vec())})
+        }
+        "unpack" => {
+            let packed = RecordBatch::decode(request.batch.0).expect("a RecordBatch");
+            let records = batch::unpack(&packed, limits::DECOMPRESSED_BYTES_MAX)?;
+            json!({"records": records.iter().map(record).collect::<Value>()})
+        }
+        "decode_error" => error(
+            &rpc::Status::decode(request.status.0)
+                .expect("a Status")
+                .into(),
+        ),
+        _ => {
+            let position: Position = request.position.unwrap_or_default().parse()?;
+            let offsets: Vec<_> = position.offsets.iter().collect();
+            json!({"topic_id": position.topic_id, "offsets": offsets, "position": position.to_string()})
+        }
+    })
+}

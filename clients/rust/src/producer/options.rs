@@ -1,0 +1,58 @@
+//! How a producer writes.
+
+use std::time::Duration;
+
+use kelda_proto::v1::{Acks, Compression};
+
+/// How a producer writes.
+#[derive(Clone, Debug)]
+pub struct ProducerOptions {
+    /// Write to this partition only. None: by key; records without one stay together for a batch at a time.
+    pub partition: Option<u32>,
+    /// What acks wait for.
+    pub acks: Acks,
+    /// Compression of batches. One that would grow by it is sent as it is.
+    pub compression: Compression,
+    /// Bytes of a full batch before compression; what the topic allows is the most.
+    pub batch_bytes: usize,
+    /// Records of a full batch.
+    pub batch_records: usize,
+    /// How long a batch waits for more records. Zero: it is sent at once, and batches fill while `in_flight`
+    /// others are on their way.
+    pub linger: Duration,
+    /// Most batches without an ack.
+    pub in_flight: usize,
+    /// Most bytes that the producer holds; then a send waits. None: twice those of `in_flight` full batches.
+    pub buffer_bytes: Option<usize>,
+    /// How long a stream may owe an ack or its welcome before it is given up for a new one. At most
+    /// [`crate::Options::request_timeout`].
+    pub ack_timeout: Duration,
+    /// Session id; None: a random one. A producer takes over from one of the same id that started at least a second
+    /// earlier, which then fails. Without meaning for `Acks::None`, which has no session: there a repeat after a
+    /// lost connection may write records twice.
+    pub session: Option<String>,
+    /// How long a record may be on its way, repeats included, before it counts as failed. At most 12 hours.
+    /// It begins anew whenever the broker says that a quota slows the producer.
+    pub delivery_timeout: Duration,
+    /// Id that the topic must have. None: that of whichever topic has the name when the producer is made.
+    pub topic_id: Option<u64>,
+}
+
+impl Default for ProducerOptions {
+    fn default() -> Self {
+        ProducerOptions {
+            partition: None,
+            acks: Acks::Quorum,
+            compression: Compression::None,
+            batch_bytes: 256 << 10,
+            batch_records: 10_000,
+            linger: Duration::from_millis(2),
+            in_flight: 8,
+            buffer_bytes: None,
+            ack_timeout: Duration::from_secs(10),
+            session: None,
+            delivery_timeout: Duration::from_secs(120),
+            topic_id: None,
+        }
+    }
+}

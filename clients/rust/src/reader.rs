@@ -1,0 +1,133 @@
+//! A topic as a stream of single records.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::vec;
+
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _};
+use kelda_proto::v1::{ConsumeRequest, LogRecord};
+
+use crate::client::Client;
+use crate::consumer::{ConsumedRecord, Event};
+use crate::error::Error;
+use crate::position::Position;
+
+/// Unless the request has one. The broker's default would leave a dead stream unnoticed for half a minute.
+const HEARTBEAT_INTERVAL_MS: i32 = 3000;
+
+/// A record, and its place in the topic.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Record {
+    /// Partition.
+    pub partition: u32,
+    /// Offset.
+    pub offset: u64,
+    /// The record. Its timestamp is filled in with the append time if the producer gave none.
+    pub record: LogRecord,
+}
+
+/// The records in `[from_offset, to_offset)` are not there (any more).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// Partition.
+    pub partition: u32,
+    /// Where the reader was or was to start.
+    pub from_offset: u64,
+    /// Where it goes on.
+    pub to_offset: u64,
+}
+
+/// A [`Stream`] of the records of a topic, which knows its [`Position`]. Made by [`Client::reader`].
+///
+/// It resumes as a [`crate::Consumer`] does, and reads on only while it is polled. It ends after an error.
+pub struct Reader {
+    events: BoxStream<'static, Result<Event, Error>>,
+    /// The rest of the last event, and their partition.
+    records: vec::IntoIter<ConsumedRecord>,
+    partition: u32,
+    position: Position,
+    on_gap: Box<dyn FnMut(Gap) + Send>,
+}
+
+impl Client {
+    /// Starts to read a topic record by record. [`Position::request`] makes a request that resumes.
+    ///
+    /// # Errors
+    /// Those of the first stream, such as an unknown topic.
+    pub async fn reader(&self, mut request: ConsumeRequest) -> Result<Reader, Error> {
+        if request.heartbeat_interval_ms == 0 {
+            request.heartbeat_interval_ms = HEARTBEAT_INTERVAL_MS;
+        }
+        let consumer = self.consume(request).await?;
+        Ok(Reader {
+            position: consumer.position(),
+            events: consumer.into_stream().boxed(),
+            records: Vec::new().into_iter(),
+            partition: 0,
+            on_gap: Box::new(drop),
+        })
+    }
+}
+
+impl Reader {
+    /// Calls `listener` with each gap. There are gaps only if `on_out_of_range` of the request allows them.
+    #[must_use]
+    pub fn on_gap(mut self, listener: impl FnMut(Gap) + Send + 'static) -> Self {
+        self.on_gap = Box::new(listener);
+        self
+    }
+
+    /// The position after the last record that was taken.
+    pub fn position(&self) -> &Position {
+        &self.position
+    }
+
+    fn take_event(&mut self, event: Event) {
+        match event {
+            Event::Records {
+                partition, records, ..
+            } => (self.partition, self.records) = (partition, records.into_iter()),
+            Event::Gap {
+                partition,
+                from_offset,
+                to_offset,
+            } => {
+                self.position.offsets.insert(partition, to_offset);
+                (self.on_gap)(Gap {
+                    partition,
+                    from_offset,
+                    to_offset,
+                });
+            }
+            Event::Heartbeat { positions }
+            | Event::PartitionsAdded { positions }
+            | Event::End { positions } => {
+                let offsets = positions.iter().map(|it| (it.partition, it.next_offset));
+                self.position.offsets.extend(offsets);
+            }
+        }
+    }
+}
+
+impl Stream for Reader {
+    type Item = Result<Record, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        loop {
+            if let Some(ConsumedRecord { offset, record }) = self.records.next() {
+                let partition = self.partition;
+                self.position.offsets.insert(partition, offset + 1);
+                return Poll::Ready(Some(Ok(Record {
+                    partition,
+                    offset,
+                    record,
+                })));
+            }
+            match ready!(self.events.poll_next_unpin(context)?) {
+                Some(event) => self.take_event(event),
+                None => return Poll::Ready(None),
+            }
+        }
+    }
+}

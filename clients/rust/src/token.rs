@@ -1,0 +1,153 @@
+//! The bearer token, and its renewal from a file.
+
+use std::fmt;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use http::HeaderValue;
+use tokio::time::Instant;
+
+use crate::error::Error;
+
+/// A call reads the file again if the last reading is this old.
+const FRESH_FOR: Duration = Duration::from_secs(2);
+/// More than any proxy takes in a header.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// The token that each call carries as `authorization: Bearer <token>`.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Token {
+    /// This one, for good.
+    Text(String),
+    /// The trimmed content of a file. A call reads it again after 2 seconds, and at once after UNAUTHENTICATED: if it has
+    /// changed, the call or stream is repeated. While the file is missing or empty, the last token stays.
+    File(PathBuf),
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Token::Text(_) => f.write_str("Text(..)"),
+            Token::File(path) => f.debug_tuple("File").field(path).finish(),
+        }
+    }
+}
+
+/// Counts the changes of a token. An attempt notes it before it begins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TokenVersion(u64);
+
+/// The token in use.
+#[derive(Debug)]
+pub(crate) struct Bearer {
+    file: Option<PathBuf>,
+    current: Mutex<Current>,
+}
+
+#[derive(Debug)]
+struct Current {
+    header: HeaderValue,
+    version: TokenVersion,
+    read_at: Instant,
+}
+
+impl Bearer {
+    pub(crate) fn new(token: &Token) -> Result<Bearer, Error> {
+        let (file, header) = match token {
+            Token::Text(text) => (None, header(text)?),
+            Token::File(path) => (Some(path.clone()), read(path)?),
+        };
+        let current = Mutex::new(Current {
+            header,
+            version: TokenVersion::default(),
+            read_at: Instant::now(),
+        });
+        Ok(Bearer { file, current })
+    }
+
+    /// The value of `authorization`.
+    pub(crate) fn header(&self) -> HeaderValue {
+        self.not_older_than(FRESH_FOR).header.clone()
+    }
+
+    pub(crate) fn version(&self) -> TokenVersion {
+        self.not_older_than(FRESH_FOR).version
+    }
+
+    /// Reads the file now, and says whether the token has changed since `used`.
+    pub(crate) fn has_changed_since(&self, used: TokenVersion) -> bool {
+        self.not_older_than(Duration::ZERO).version != used
+    }
+
+    fn not_older_than(&self, age: Duration) -> MutexGuard<'_, Current> {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(file) = &self.file
+            && current.read_at.elapsed() >= age
+        {
+            current.read_at = Instant::now();
+            // It blocks, but the file is small and local. A failure may be a replacement that is half done.
+            if let Some(header) = read(file).ok().filter(|header| *header != current.header) {
+                current.header = header;
+                current.version.0 += 1;
+            }
+        }
+        current
+    }
+}
+
+fn read(path: &Path) -> Result<HeaderValue, Error> {
+    let mut text = String::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text))
+        .map_err(|error| Error::unreadable(path, &error))?;
+    header(&text)
+}
+
+fn header(token: &str) -> Result<HeaderValue, Error> {
+    let token = token.trim();
+    let header = HeaderValue::try_from(format!("Bearer {token}")).ok();
+    let header = header.filter(|_| !token.is_empty());
+    let mut header = header.ok_or_else(|| Error::Credentials {
+        detail: "a token must be one line, and not empty".to_owned(),
+    })?;
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_change_of_the_file_is_seen_by_all_who_used_the_old_token() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, " old\n").expect("written");
+        let bearer = Bearer::new(&Token::File(file.path().into())).expect("readable");
+        let old = bearer.version();
+        assert_eq!(bearer.header(), "Bearer old");
+        assert!(!bearer.has_changed_since(old));
+
+        fs::write(&file, "").expect("written");
+        assert!(!bearer.has_changed_since(old), "it is being replaced");
+        fs::write(&file, "new").expect("written");
+        assert!(bearer.has_changed_since(old) && bearer.has_changed_since(old));
+        assert_eq!(bearer.header(), "Bearer new");
+        assert!(!bearer.has_changed_since(bearer.version()));
+    }
+
+    #[test]
+    fn a_token_that_cannot_be_sent_is_refused_and_none_is_shown() {
+        for bad in ["", "secret\nsecret"] {
+            let error = Bearer::new(&Token::Text(bad.to_owned())).expect_err("refused");
+            assert!(!error.to_string().contains("secret"), "{error}");
+        }
+        let token = Token::Text("secret".to_owned());
+        let shown = format!("{token:?} {:?}", Bearer::new(&token).expect("valid"));
+        assert!(!shown.contains("secret"), "{shown}");
+    }
+}

@@ -1,0 +1,35 @@
+//! No spans.
+
+use kelda_proto::v1::LogRecord;
+
+use crate::error::Error;
+use crate::member::{Job, Verdict};
+use crate::producer::Delivery;
+
+pub(crate) enum Sending {}
+
+impl Sending {
+    pub(crate) fn start(_topic: &str, _: &LogRecord) -> Option<(Sending, LogRecord)> {
+        None
+    }
+
+    pub(crate) fn end_with(self, _: Result<&Delivery, &Error>) {
+        match self {}
+    }
+}
+
+pub(crate) struct Processing;
+
+impl Processing {
+    pub(crate) fn start(_group: &str, _: &Job) -> Processing {
+        Processing
+    }
+
+    pub(crate) fn within<T>(&self, call: impl FnOnce() -> T) -> T {
+        call()
+    }
+
+    pub(crate) fn around<F: Future<Output = Verdict>>(self, work: F) -> F {
+        work
+    }
+}

@@ -1,0 +1,213 @@
+//! One connection, and the way to a server that it takes.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::TryFutureExt as _;
+use futures::future::MapOk;
+use http::header::AUTHORIZATION;
+use http::{Request, Response, StatusCode};
+use tonic::body::Body;
+use tonic::transport::channel::ResponseFuture;
+use tonic::transport::{self, Endpoint};
+use tonic::{Code, Status};
+use tower_service::Service;
+
+use crate::client::Options;
+use crate::error::{Error, root_cause};
+use crate::token::Bearer;
+
+/// Lets one stream fill the pipe: the default of 64 KiB stalls on every larger batch.
+const STREAM_WINDOW_BYTES: u32 = 4 << 20;
+/// Room for several streams of a connection.
+const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// Fewer, larger reads and writes: together with the windows more than twice the rate of the default 16 KiB. From
+/// 128 KiB to this, reading batches of 1 MiB gains 18 %; 1 MiB would add 2 % and hold up small answers for longer.
+const FRAME_BYTES: u32 = 256 << 10;
+/// How long nothing may come while an answer is awaited before the server is asked for a sign of life: one that is
+/// frozen or cut off closes nothing. A connection that waits for nothing costs nothing.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// How long one of several servers may take to connect.
+const TURN_MAX: Duration = Duration::from_secs(2);
+
+/// A connection that adds the token to each call: the transport of the bare stubs, such as
+/// [`crate::Client::topic_service`].
+#[derive(Clone, Debug)]
+pub struct Channel {
+    inner: transport::Channel,
+    bearer: Option<Arc<Bearer>>,
+}
+
+impl Service<Request<Body>> for Channel {
+    type Response = Response<Body>;
+    type Error = transport::Error;
+    type Future = MapOk<ResponseFuture, fn(Response<Body>) -> Response<Body>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(bearer) = &self.bearer {
+            request.headers_mut().insert(AUTHORIZATION, bearer.header());
+        }
+        self.inner.call(request).map_ok(as_grpc)
+    }
+}
+
+/// Gives the refusal of a proxy its gRPC code. tonic would take the error page for a damaged message.
+fn as_grpc(response: Response<Body>) -> Response<Body> {
+    let status = response.status();
+    let code = match status {
+        StatusCode::UNAUTHORIZED => Code::Unauthenticated,
+        StatusCode::FORBIDDEN => Code::PermissionDenied,
+        StatusCode::TOO_MANY_REQUESTS
+        | StatusCode::BAD_GATEWAY
+        | StatusCode::SERVICE_UNAVAILABLE
+        | StatusCode::GATEWAY_TIMEOUT => Code::Unavailable,
+        _ => return response,
+    };
+    if response.headers().contains_key(Status::GRPC_STATUS) {
+        return response;
+    }
+    Status::new(
+        code,
+        format!("the server answered with HTTP status {status}"),
+    )
+    .into_http()
+}
+
+/// The way to one server.
+pub(crate) struct Route {
+    endpoint: Endpoint,
+    bearer: Option<Arc<Bearer>>,
+}
+
+impl Route {
+    pub(crate) fn new(
+        server: &str,
+        options: &Options,
+        bearer: Option<Arc<Bearer>>,
+    ) -> Result<Route, Error> {
+        let endpoint = endpoint(server, options)?;
+        Ok(Route { endpoint, bearer })
+    }
+
+    /// A connection, or why there is none.
+    pub(crate) async fn connect(&self) -> Result<Channel, String> {
+        let inner = self.endpoint.connect().await;
+        Ok(self.channel(inner.map_err(|error| root_cause(&error))?))
+    }
+
+    /// A connection that is made when it is used.
+    pub(crate) fn connect_lazy(&self) -> Channel {
+        self.channel(self.endpoint.connect_lazy())
+    }
+
+    fn channel(&self, inner: transport::Channel) -> Channel {
+        let bearer = self.bearer.clone();
+        Channel { inner, bearer }
+    }
+}
+
+fn endpoint(server: &str, options: &Options) -> Result<Endpoint, Error> {
+    let address = |detail: String| Error::Address {
+        server: server.to_owned(),
+        detail,
+    };
+    let (scheme, other_scheme) = match options.tls {
+        Some(_) => ("https", "only https is supported with TLS"),
+        None => ("http", "only plain http is supported"),
+    };
+    let uri = if server.contains("://") {
+        server.to_owned()
+    } else {
+        format!("{scheme}://{server}")
+    };
+    let endpoint = Endpoint::from_shared(uri).map_err(|error| address(root_cause(&error)))?;
+    if endpoint.uri().scheme_str() != Some(scheme) {
+        return Err(address(other_scheme.to_owned()));
+    }
+    if endpoint.uri().port().is_none() {
+        return Err(address("the port is missing".to_owned()));
+    }
+    let turn = if options.servers.len() > 1 {
+        options.connect_timeout.min(TURN_MAX)
+    } else {
+        options.connect_timeout
+    };
+    let endpoint = endpoint
+        .user_agent(concat!("kelda-rust/", env!("CARGO_PKG_VERSION")))
+        .map_err(|error| address(root_cause(&error)))?
+        .connect_timeout(turn)
+        .http2_keep_alive_interval(SILENCE_MAX)
+        .keep_alive_timeout(options.keepalive_timeout)
+        .tcp_nodelay(true)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES);
+    match &options.tls {
+        Some(tls) => tls.secure(endpoint, turn),
+        None => Ok(endpoint),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Tls;
+
+    #[test]
+    fn addresses_need_a_host_and_a_port() {
+        let options = Options::default();
+        for good in [
+            "localhost:8080",
+            "127.0.0.1:1",
+            "[::1]:8080",
+            "http://broker:80",
+        ] {
+            assert!(endpoint(good, &options).is_ok(), "{good}");
+        }
+        for bad in [
+            "",
+            "localhost",
+            "https://broker:443",
+            "a b:1",
+            "http://broker",
+            "::1:8080",
+        ] {
+            let error = endpoint(bad, &options).map(|endpoint| endpoint.uri().clone());
+            assert!(
+                matches!(error, Err(Error::Address { .. })),
+                "{bad}: {error:?}"
+            );
+        }
+        // It could be a port, or the end of the address.
+        let error = endpoint("::1:8080", &options).expect_err("it has no brackets");
+        assert!(error.to_string().contains("[::1]:8080"), "{error}");
+    }
+
+    #[test]
+    fn tls_is_never_dropped_for_a_plain_address() {
+        let options = Options {
+            tls: Some(Tls::default()),
+            ..Options::default()
+        };
+        let error = endpoint("http://broker:80", &options).err();
+        assert!(matches!(error, Some(Error::Address { .. })), "{error:?}");
+    }
+
+    #[test]
+    fn the_error_page_of_a_proxy_gets_its_code() {
+        let code = |status| {
+            let page = Response::builder().status(status).body(Body::empty());
+            let response = as_grpc(page.expect("valid"));
+            Status::from_header_map(response.headers()).map(|status| status.code())
+        };
+        assert_eq!(code(200), None);
+        assert_eq!(code(401), Some(Code::Unauthenticated));
+        assert_eq!(code(403), Some(Code::PermissionDenied));
+        assert_eq!(code(502), Some(Code::Unavailable));
+    }
+}
