@@ -1,0 +1,142 @@
+"""TLS and tokens, through nginx."""
+
+from checks import all_of, is_error, require, same, until
+from gateway import Gateway, make_authority
+from member import Member
+from records import numbered, record, values
+
+from .registry import scenario
+
+
+def tokens(case, *kinds, right="write"):
+    """Each language has its own token of each kind, whose owner has the same name."""
+    return {f"{kind}-{language}": f"{kind}-{language}:{right}" for kind in kinds for language in case.run.drivers}
+
+
+async def gateway(case, known, authority="trusted", host="localhost"):
+    """One nginx for all languages."""
+
+    async def start():
+        signer = await case.run.once(("authority", authority), lambda: make_authority(case.run.path(authority)))
+        nginx = Gateway(case.run.path("nginx"), signer)
+        case.party.cleanup.push_async_callback(nginx.close)
+        return await nginx.start(case.cluster, known, host)
+
+    return await case.party.once((authority, host), start)
+
+
+class TokenFile:
+    def __init__(self, case, kind):
+        self.path, self.language = case.run.path("token"), case.language
+        self.write(kind)
+
+    def write(self, kind):
+        draft = self.path.with_suffix(".new")
+        draft.write_text(f"{kind}-{self.language}\n")
+        draft.replace(self.path)
+
+
+async def connect(case, nginx, token):
+    return await case.driver([nginx.address], ca_file=str(nginx.authority), token_file=str(token.path))
+
+
+class Streams:
+    """A producer, a reader and a member of one topic."""
+
+    async def open(self, driver, topic):
+        self.driver, self.count = driver, 0
+        self.producer = await driver.open("producer", topic)
+        self.reader, self.member = await driver.open("reader", topic, follow=True), Member(driver, topic, "log")
+        return self
+
+    async def carry_records(self):
+        texts, self.count = numbered(self.count, self.count + 3), self.count + 3
+        await self.driver.deliver(self.producer, [record(text) for text in texts])
+        same("records of the reader", values((await self.driver.read(self.reader, 3))["records"]), texts)
+        await self.member.until_jobs(self.count)
+        same("records of the member", self.member.values, numbered(0, self.count))
+
+    async def close(self):
+        await all_of(self.member.close(), *(self.driver.call("close", name=name) for name in (self.producer, self.reader)))
+
+
+@scenario()
+async def tls(case):
+    known, token, topic = tokens(case, "good"), TokenFile(case, "good"), await case.topic()
+    nginx = await gateway(case, known)
+    streams = await Streams().open(await connect(case, nginx, token), topic)
+    await streams.carry_records()
+    await streams.close()
+    same("records in the log", values(await case.cluster.consume(topic)), numbered(0, 3))
+
+    # These would serve a client that does not check the CA, or the name.
+    impostors = [await gateway(case, known, authority="unknown"), await gateway(case, known, host="elsewhere.example")]
+    proxy = await case.proxy([it.port for it in impostors])
+    driver = await case.driver(None)
+    options = {"ca_file": str(nginx.authority), "token_file": str(token.path), "timeout_ms": 3000}
+    # A client may connect at once, or with its first call.
+    eager = await driver.error("connect", servers=[f"localhost:{port}" for port in proxy.ports], **options)
+
+    async def both_refused():
+        error = eager or await driver.error("get_topic", topic=topic)
+        require(error, "the client trusts a certificate of an unknown CA, or of another name")
+        return eager or {link.target for link in proxy.links if link.requests} == {0, 1}
+
+    await until("the client has tried both impostors", both_refused)
+    require(proxy.links, f"the client did not connect: {eager}")
+    reached = [
+        line
+        for it in impostors
+        for line in (it.directory / "access.log").read_text().splitlines()
+        if f"good-{case.language}:" in line
+    ]
+    same("calls that gave an impostor the token", reached, [])
+
+
+@scenario(slow=True)
+async def token_expiry_and_renewal(case):
+    token, topic = TokenFile(case, "old"), await case.topic()
+    nginx = await gateway(case, tokens(case, "old", "new"))
+    driver = await connect(case, nginx, token)
+    streams = await Streams().open(driver, topic)
+    await streams.carry_records()
+
+    # The reload ends all streams, and only the new token opens them again.
+    token.write("new")
+    await case.together(lambda: nginx.reload(tokens(case, "new")))
+    await streams.carry_records()
+    await streams.close()
+    same("records in the log", values(await case.cluster.consume(topic)), numbered(0, 6))
+    for method in ("ProduceStream", "Consume", "Subscribe"):
+        for owner in (f"{kind}-{case.language}:write" for kind in ("old", "new")):
+            await until(f"nginx has logged a {method} of {owner}", lambda owner=owner, method=method: nginx.calls(owner, method))
+
+    # No error makes the client read the file now: the token that it has is still good.
+    token.write("old")
+    error = await until("the client reads the token file again", lambda: driver.error("get_topic", topic=topic))
+    is_error("a call with an expired token", error, code="UNAUTHENTICATED", retryable=False)
+    # The client has just read the expired token, so only UNAUTHENTICATED makes it look again.
+    token.write("new")
+    await driver.call("get_topic", topic=topic)
+    token.write("old")
+    await until("the client reads the token file again", lambda: driver.error("get_topic", topic=topic))
+    token.write("new")
+    same("records of a stream that opens just after the renewal", values(await driver.records(topic)), numbered(0, 6))
+
+
+@scenario()
+async def permission_denied(case):
+    topic, owner = await case.topic(), f"guest-{case.language}:read"
+    nginx = await gateway(case, tokens(case, "guest", right="read"))
+    driver = await connect(case, nginx, TokenFile(case, "guest"))
+    await case.cluster.produce(topic, ["public"])
+    denied = {"code": "PERMISSION_DENIED", "retryable": False}
+    is_error("delete_topic", await driver.error("delete_topic", topic=topic), **denied)
+    is_error("a member", await Member(driver, topic, "log").request.error(), **denied)
+    error = await driver.error("producer", name="producer", topic=topic)
+    error = error or (await (await driver.send("producer", [record("forbidden")])).ok())["results"][0].get("error")
+    is_error("a producer", error, **denied)
+    same("records of a reader, which is allowed", values(await driver.records(topic)), ["public"])
+    for method in ("DeleteTopic", "Subscribe", "ProduceStream"):
+        attempts = await until(f"nginx has logged {method}", lambda method=method: nginx.calls(owner, method))
+        same(f"attempts of {method}", attempts, ["denied"])
