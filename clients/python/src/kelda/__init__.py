@@ -1,0 +1,42 @@
+"""The asyncio client of Kelda, a partitioned, replicated log.
+
+Start with `Client`. Open its producers, readers and members with `async with`, or with `await` and a later
+`close`. `kelda.sync` has the same API for programs without an event loop. Durations are seconds, unless
+their name ends in `_ms`. The logger `kelda` tells of reconnects and failed handlers.
+"""
+
+from kelda import batch, errors, sync
+from kelda._admin import Admin
+from kelda._client import Client, Mode
+from kelda._member.member import Member
+from kelda._member.session import RejectError
+from kelda._net.credentials import Tls
+from kelda._position import Position, Start
+from kelda._producer.delivery import Delivery, Receipt
+from kelda._producer.producer import Producer
+from kelda._reader.progress import Gap
+from kelda._reader.reader import Reader
+from kelda._record import Record
+from kelda._version import __version__ as __version__
+from kelda.errors import KeldaError
+
+__all__ = [
+    "Admin",
+    "Client",
+    "Delivery",
+    "Gap",
+    "KeldaError",
+    "Member",
+    "Mode",
+    "Position",
+    "Producer",
+    "Reader",
+    "Receipt",
+    "Record",
+    "RejectError",
+    "Start",
+    "Tls",
+    "batch",
+    "errors",
+    "sync",
+]

@@ -1,0 +1,212 @@
+from collections.abc import AsyncIterator, Iterable
+
+from kelda._net.transport import Transport
+from kelda._position import Start, start_position
+from kelda.v1 import cluster_service_pb2 as cluster
+from kelda.v1 import dead_letter_pb2 as letters
+from kelda.v1 import group_service_pb2 as groups
+from kelda.v1 import topic_service_pb2 as topics
+from kelda.v1.group_pb2 import GroupOffset
+from kelda.v1.quota_pb2 import Quota, QuotaInfo, QuotaKey
+from kelda.v1.topic_pb2 import Topic, TopicConfig
+
+
+class Admin:
+    """Manages topics, consumer groups, quotas and the cluster. Each client has one as `Client.admin`.
+
+    It takes and returns the messages of `kelda.v1`, whose comments name the errors of each call. All methods
+    raise `kelda.errors.KeldaError`. A method that is *not idempotent* is not repeated after an unknown
+    outcome: after UNAVAILABLE or DEADLINE_EXCEEDED, look whether it has taken effect.
+    """
+
+    def __init__(self, transport: Transport) -> None:
+        """@private"""  # noqa: D415
+        self._call = transport.call
+
+    async def create_topic(
+        self,
+        name: str,
+        *,
+        partitions: int = 1,
+        replication_factor: int = 0,
+        config: TopicConfig | None = None,
+    ) -> Topic:
+        """Creates a topic. A replication factor of 0 is 3, or 1 in a smaller cluster. Not idempotent."""
+        request = topics.CreateTopicRequest(
+            name=name, partition_count=partitions, replication_factor=replication_factor, config=config
+        )
+        return (await self._call(lambda node: node.topics.CreateTopic, request, idempotent=False)).topic
+
+    async def get_topic(self, name: str) -> Topic:
+        """Returns a topic with its partitions."""
+        return (await self._call(lambda node: node.topics.GetTopic, topics.GetTopicRequest(name=name))).topic
+
+    async def list_topics(self, prefix: str = "") -> list[Topic]:
+        """Returns the topics of all pages, without their partitions."""
+        request = topics.ListTopicsRequest(prefix=prefix)
+        found: list[Topic] = []
+        while True:
+            page = await self._call(lambda node: node.topics.ListTopics, request)
+            found += page.topics
+            if not page.next_page_token:
+                return found
+            request.page_token = page.next_page_token
+
+    async def update_topic(self, request: topics.UpdateTopicRequest) -> Topic:
+        """Changes the configuration, the replication factor or the number of partitions."""
+        return (await self._call(lambda node: node.topics.UpdateTopic, request)).topic
+
+    async def delete_topic(self, name: str) -> None:
+        """Deletes a topic with all its records. Not idempotent."""
+        request = topics.DeleteTopicRequest(name=name)
+        await self._call(lambda node: node.topics.DeleteTopic, request, idempotent=False)
+
+    async def list_offsets(self, topic: str, position: Start = "latest") -> list[topics.PartitionOffset]:
+        """Returns the offset of an end or a time in each partition."""
+        request = topics.ListOffsetsRequest(topic=topic, position=start_position(position))
+        return list((await self._call(lambda node: node.topics.ListOffsets, request)).offsets)
+
+    async def delete_records(self, request: topics.DeleteRecordsRequest) -> list[topics.PartitionOffset]:
+        """Deletes the oldest records of partitions, and returns their new starts. Not idempotent."""
+        response = await self._call(lambda node: node.topics.DeleteRecords, request, idempotent=False)
+        return list(response.offsets)
+
+    async def list_groups(self, prefix: str = "") -> list[groups.ConsumerGroup]:
+        """Returns the consumer groups of all pages."""
+        request = groups.ListGroupsRequest(prefix=prefix)
+        found: list[groups.ConsumerGroup] = []
+        while True:
+            page = await self._call(lambda node: node.groups.ListGroups, request)
+            found += page.groups
+            if not page.next_page_token:
+                return found
+            request.page_token = page.next_page_token
+
+    async def describe_group(self, group: str) -> groups.DescribeGroupResponse:
+        """Returns the members, the assignment and the lag of a consumer group."""
+        return await self._call(
+            lambda node: node.groups.DescribeGroup, groups.DescribeGroupRequest(group=group)
+        )
+
+    async def update_group(self, request: groups.UpdateGroupRequest) -> groups.ConsumerGroup:
+        """Changes the topics or the configuration of a consumer group, or pauses or resumes it."""
+        return (await self._call(lambda node: node.groups.UpdateGroup, request)).group
+
+    async def delete_group(self, group: str) -> None:
+        """Deletes a consumer group, but not its dead letters. Not idempotent."""
+        request = groups.DeleteGroupRequest(group=group)
+        await self._call(lambda node: node.groups.DeleteGroup, request, idempotent=False)
+
+    async def commit_offsets(self, group: str, offsets: Iterable[GroupOffset]) -> None:
+        """Stores offsets for a consumer group in LOG mode that has no members."""
+        request = groups.CommitOffsetsRequest(group=group, offsets=offsets)
+        await self._call(lambda node: node.groups.CommitOffsets, request)
+
+    async def fetch_offsets(self, group: str, topic: str = "") -> list[GroupOffset]:
+        """Returns the offsets of a consumer group in LOG mode, for one topic or all."""
+        request = groups.FetchOffsetsRequest(group=group, topic=topic)
+        return list((await self._call(lambda node: node.groups.FetchOffsets, request)).offsets)
+
+    async def reset_offsets(self, request: groups.ResetOffsetsRequest) -> list[groups.OffsetReset]:
+        """Moves a consumer group to another position. Not idempotent."""
+        response = await self._call(
+            lambda node: node.groups.ResetOffsets, request, idempotent=request.dry_run
+        )
+        return list(response.resets)
+
+    async def cancel_scheduled(self, group: str, topic: str, partition: int, offset: int) -> None:
+        """Keeps a scheduled record from being delivered to a consumer group."""
+        request = groups.CancelScheduledRequest(group=group, topic=topic, partition=partition, offset=offset)
+        await self._call(lambda node: node.groups.CancelScheduled, request)
+
+    async def list_dead_letters(
+        self, group: str, matching: letters.DeadLetterFilter | None = None
+    ) -> AsyncIterator[letters.DeadLetter]:
+        """Iterates over dead letters, oldest first, without their values and headers."""
+        request = letters.ListDeadLettersRequest(group=group, filter=matching)
+        while True:
+            page = await self._call(lambda node: node.groups.ListDeadLetters, request)
+            for letter in page.dead_letters:
+                yield letter
+            if not page.HasField("next_offset"):
+                return
+            request.start_offset = page.next_offset
+
+    async def peek_dead_letter(self, group: str, offset: int) -> letters.DeadLetter:
+        """Returns a dead letter with its whole record."""
+        request = letters.PeekDeadLetterRequest(group=group, offset=offset)
+        return (await self._call(lambda node: node.groups.PeekDeadLetter, request)).dead_letter
+
+    async def redrive_dead_letters(
+        self,
+        group: str,
+        matching: letters.DeadLetterFilter | None = None,
+        *,
+        topic: str = "",
+        records_per_second: int = 1000,
+    ) -> int:
+        """Produces dead letters again, by default where they came from. Returns how many. Not idempotent."""
+        request = letters.RedriveDeadLettersRequest(
+            group=group, filter=matching, topic=topic, records_per_second=records_per_second
+        )
+        count = 0
+        while True:
+            step = await self._call(lambda node: node.groups.RedriveDeadLetters, request, idempotent=False)
+            count += step.redriven_count
+            if not step.HasField("next_offset"):
+                return count
+            request.start_offset, request.end_offset = step.next_offset, step.end_offset
+
+    async def purge_dead_letters(self, group: str, end_offset: int | None = None) -> int:
+        """Deletes the dead letters below an offset, or all. Returns how many. Not idempotent."""
+        request = letters.PurgeDeadLettersRequest(group=group, end_offset=end_offset)
+        response = await self._call(lambda node: node.groups.PurgeDeadLetters, request, idempotent=False)
+        return response.purged_count
+
+    async def set_quota(self, key: QuotaKey, per_second: int) -> None:
+        """Sets a quota, or changes its rate."""
+        request = cluster.SetQuotaRequest(quota=Quota(key=key, per_second=per_second))
+        await self._call(lambda node: node.cluster.SetQuota, request)
+
+    async def delete_quota(self, key: QuotaKey) -> None:
+        """Deletes a quota, if there is one."""
+        await self._call(lambda node: node.cluster.DeleteQuota, cluster.DeleteQuotaRequest(key=key))
+
+    async def list_quotas(self) -> list[QuotaInfo]:
+        """Returns the quotas that are in force on the answering node."""
+        return list(
+            (await self._call(lambda node: node.cluster.ListQuotas, cluster.ListQuotasRequest())).quotas
+        )
+
+    async def get_status(self) -> cluster.GetStatusResponse:
+        """Returns the status of the answering node, and of the cluster as that node sees it."""
+        return await self._call(lambda node: node.cluster.GetStatus, cluster.GetStatusRequest())
+
+    async def list_nodes(self) -> list[cluster.Node]:
+        """Returns the nodes of the cluster."""
+        return list((await self._call(lambda node: node.cluster.ListNodes, cluster.ListNodesRequest())).nodes)
+
+    async def get_assignment_plan(self) -> cluster.GetAssignmentPlanResponse:
+        """Returns the moves that would balance the cluster."""
+        return await self._call(
+            lambda node: node.cluster.GetAssignmentPlan, cluster.GetAssignmentPlanRequest()
+        )
+
+    async def rebalance(self) -> cluster.RebalanceResponse:
+        """Starts those moves now."""
+        return await self._call(lambda node: node.cluster.Rebalance, cluster.RebalanceRequest())
+
+    async def drain_node(self, node_id: int, *, undo: bool = False) -> cluster.Node:
+        """Starts to move all replicas off a node, or cancels that."""
+        request = cluster.DrainNodeRequest(node_id=node_id, undo=undo)
+        return (await self._call(lambda node: node.cluster.DrainNode, request)).node
+
+    async def remove_node(self, node_id: int, *, force: bool = False) -> cluster.RemoveNodeResponse:
+        """Removes a node for good. Call it again until the answer says `removed`. Not idempotent."""
+        request = cluster.RemoveNodeRequest(node_id=node_id, force=force)
+        return await self._call(lambda node: node.cluster.RemoveNode, request, idempotent=False)
+
+    async def transfer_leadership(self, topic: str, partition: int, node_id: int) -> None:
+        """Makes another replica the leader of a partition."""
+        request = cluster.TransferLeadershipRequest(topic=topic, partition=partition, node_id=node_id)
+        await self._call(lambda node: node.cluster.TransferLeadership, request)

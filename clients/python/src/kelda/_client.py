@@ -1,0 +1,214 @@
+import re
+import socket
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AsyncExitStack
+from typing import Literal, get_args
+
+from kelda._admin import Admin
+from kelda._member.member import Handler, Member
+from kelda._member.session import Session
+from kelda._net.credentials import File, Tls, Token
+from kelda._net.nodes import CLIENT_VERSION
+from kelda._net.transport import Transport
+from kelda._position import Position, Start, start_position
+from kelda._producer.producer import Producer
+from kelda._reader.progress import Gap
+from kelda._reader.reader import Reader
+from kelda._resource import Resource
+from kelda.batch import Compression
+from kelda.errors._base import require
+from kelda.v1.group_pb2 import GroupMode, GroupTopics, QueueConfig
+from kelda.v1.record_pb2 import RECORD_FORMAT_RECORDS
+from kelda.v1.subscribe_pb2 import SubscribeHello
+
+Mode = Literal["log", "queue", "queue_by_key"]
+"""How the members of a consumer group share records."""
+
+# A partition has no other reader, so reading ahead takes nothing from anybody. Small records take much more
+# memory than buffer_bytes counts, so the prefetch grows only up to a number of handlers.
+_LOG_PREFETCH = 1000
+_LOG_PREFETCH_HANDLERS_MAX = 32
+
+
+class Client:
+    """Connections to a cluster, for one event loop. It connects at its first use.
+
+    Args:
+        servers: Addresses of nodes as `host:port`, in a list or with commas between. The client uses the
+            first that answers at once, and then spreads calls and streams over all that can serve.
+        tls: Turns TLS on. The broker has no TLS and no tokens yet: put a proxy such as nginx before it.
+        token: A bearer token for every call.
+        token_file: A file with that token. The client reads it again after a second, and after
+            UNAUTHENTICATED. If the token has changed, the client repeats the call.
+        timeout: Seconds for all attempts of one call. A reader or a member tries so long to open a stream.
+
+    Raises:
+        kelda.errors.InvalidArgumentError: An argument is not valid.
+        OSError: A file cannot be read.
+    """
+
+    def __init__(
+        self,
+        servers: str | Sequence[str] = "127.0.0.1:8080",
+        *,
+        tls: Tls | None = None,
+        token: str | None = None,
+        token_file: File | None = None,
+        timeout: float = 60.0,
+    ) -> None:
+        addresses = [each.strip() for each in (servers.split(",") if isinstance(servers, str) else servers)]
+        require(bool(addresses), "give at least one server")
+        for address in addresses:
+            is_valid = re.fullmatch(r"(\[[^]\s]+\]|[^:/\s]+):[0-9]+", address) is not None
+            require(is_valid, f"the address {address!r} must look like host:8080 or [::1]:8080")
+        require(timeout > 0, "timeout must be above 0")
+        self._transport = Transport(addresses, tls, Token(token, token_file), timeout)
+        self._open: dict[Resource, None] = {}
+        self.admin: Admin = Admin(self._transport)
+        """Manages topics, consumer groups, quotas and the cluster."""
+
+    async def __aenter__(self) -> "Client":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        """Closes its members, readers and producers, and then its connections. It raises their errors."""
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback(self._transport.close)
+            # The stack closes members first, because their handlers may still send.
+            for resource in sorted(self._open, key=lambda resource: isinstance(resource, Member)):
+                stack.push_async_callback(resource.close)
+
+    def producer(
+        self,
+        topic: str,
+        *,
+        compression: Compression = "none",
+        linger: float = 0.002,
+        batch_bytes: int = 512 << 10,
+        buffer_bytes: int = 32 << 20,
+        delivery_timeout: float = 120.0,
+    ) -> Producer:
+        """Returns a producer. The opening raises `kelda.errors.UnknownTopicError` if the topic is missing.
+
+        Args:
+            topic: The topic.
+            compression: How to compress batches. A batch that would grow is sent as it is.
+            linger: Seconds that a batch waits for more records.
+            batch_bytes: Size of a full batch before compression, at most the limit of the topic.
+            buffer_bytes: `send` waits while the records without a result have this size.
+            delivery_timeout: Seconds until a record without an ack fails, at most 12 hours. They start again
+                whenever the broker says that a quota slows the producer.
+        """
+        return Producer(
+            self._transport,
+            self._open,
+            topic,
+            compression=compression,
+            linger=linger,
+            batch_bytes=batch_bytes,
+            buffer_bytes=buffer_bytes,
+            delivery_timeout=delivery_timeout,
+        )
+
+    def reader(
+        self,
+        topic: str,
+        *,
+        start: Start | Position = "earliest",
+        follow: bool = False,
+        partitions: Iterable[int] | None = None,
+        on_gap: Callable[[Gap], object] | None = None,
+    ) -> Reader:
+        """Returns a reader. The opening fixes its start.
+
+        Args:
+            topic: The topic.
+            start: `"earliest"`, `"latest"`, an offset, a `datetime`, or the position of an earlier reader.
+                Partitions that a position lacks start at their oldest record.
+            follow: Wait for new records. Otherwise the reader ends where the topic ended at the opening.
+            partitions: The partitions to read. None: all, and with `follow` also those that are added later.
+            on_gap: If the next record is deleted, the reader calls this and goes on at the oldest record.
+                None: it raises `kelda.errors.OffsetOutOfRangeError` instead.
+        """
+        return Reader(
+            self._transport,
+            self._open,
+            topic,
+            start=start,
+            follow=follow,
+            partitions=partitions,
+            on_gap=on_gap,
+        )
+
+    def member(
+        self,
+        handler: Handler,
+        /,
+        *,
+        group: str,
+        topics: str | Sequence[str],
+        mode: Mode = "log",
+        start: Start = "earliest",
+        concurrency: int = 1,
+        prefetch: int | None = None,
+        buffer_bytes: int = 16 << 20,
+        instance_id: str | None = None,
+        session_timeout: float | None = None,
+        processing_timeout: float | None = None,
+        lease: float | None = None,
+        attempts_max: int | None = None,
+        retry_delay: float | None = None,
+    ) -> Member:
+        """Returns a member of a consumer group. The opening joins the consumer group, or creates it.
+
+        The last three arguments are for queues. They change the whole consumer group; None keeps its value.
+
+        Args:
+            handler: The member calls it with each record.
+            group: Name of the consumer group.
+            topics: Its topic or topics. Other topics or another mode than it has raise
+                `kelda.errors.GroupMismatchError`.
+            mode: `"log"`: each partition has one owner, which reads it in order. `"queue"`: any member gets
+                any record. `"queue_by_key"`: a queue that keeps the order of each key.
+            start: Where a new consumer group starts.
+            concurrency: Most handlers at a time. A partition in LOG mode has at most one, and so has a key
+                in `"queue_by_key"`.
+            prefetch: Records to fetch ahead. None: 0 in a queue, and 1,000 for each handler in LOG mode.
+            buffer_bytes: The member asks for no records while those that wait or run have this size.
+            instance_id: Makes the member static: a restart with this id moves no partition.
+            session_timeout: Seconds that a silent member keeps its partitions and leases. None: 10.
+            processing_timeout: Seconds that the member may let records wait without progress. None: 300.
+            lease: Seconds of a lease.
+            attempts_max: A record becomes a dead letter after so many failed deliveries.
+            retry_delay: Seconds after the first failed delivery. It doubles with each further one.
+        """
+        require(mode in get_args(Mode), "mode must be log, queue or queue_by_key")
+        if prefetch is None:
+            prefetch = _LOG_PREFETCH * min(concurrency, _LOG_PREFETCH_HANDLERS_MAX) if mode == "log" else 0
+        require(concurrency > 0 and buffer_bytes > 0, "concurrency and buffer_bytes must be above 0")
+        require(prefetch >= 0, "prefetch must not be negative")
+        config = QueueConfig(lease_ms=_ms(lease), attempts_max=attempts_max, retry_delay_ms=_ms(retry_delay))
+        hello = SubscribeHello(
+            group=group,
+            topics=GroupTopics(names=[topics] if isinstance(topics, str) else topics),
+            mode=GroupMode.Value(f"GROUP_MODE_{mode.upper()}"),
+            start=start_position(start),
+            config=config if config.ListFields() else None,
+            member_id=re.sub("[^a-zA-Z0-9._-]", "-", socket.gethostname())[:100],
+            instance_id=instance_id or "",
+            session_timeout_ms=_ms(session_timeout) or 0,
+            processing_timeout_ms=_ms(processing_timeout) or 0,
+            # Credit counts the compressed bytes of batches, and so would not bound the memory.
+            format=RECORD_FORMAT_RECORDS,
+            client_version=CLIENT_VERSION,
+        )
+        return Member(
+            self._transport, self._open, Session(hello, concurrency, prefetch, buffer_bytes), handler
+        )
+
+
+def _ms(seconds: float | None) -> int | None:
+    return None if seconds is None else round(seconds * 1000)

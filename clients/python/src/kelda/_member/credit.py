@@ -1,0 +1,39 @@
+"""How much the broker may send."""
+
+from kelda._member.backlog import Backlog
+from kelda.v1.group_pb2 import Credit
+
+
+class Credits:
+    """The credit of one stream. Together with the backlog, it stays within the window."""
+
+    def __init__(self, concurrency: int, prefetch: int, buffer_bytes: int) -> None:
+        self._window_records = concurrency + prefetch
+        self._window_bytes = buffer_bytes
+        # Smallest grant while records wait, so that the broker reads many at once.
+        self._step = prefetch // 2
+        # Granted and not spent; negative if overdrawn.
+        self._records = self._bytes = 0
+
+    def reset(self) -> None:
+        """A stream starts without credit."""
+        self._records = self._bytes = 0
+
+    def spend(self, used: Credit) -> None:
+        """Notes the credit that a message has used."""
+        self._records -= used.records
+        self._bytes -= used.bytes
+
+    def grant(self, backlog: Backlog) -> Credit | None:
+        """Returns credit for the room that is free, if that is worth a message."""
+        free_records = self._window_records - backlog.waiting - len(backlog.running)
+        free_bytes = self._window_bytes - backlog.bytes
+        if free_records <= 0 or free_bytes <= 0:
+            return None
+        records, size = max(free_records - self._records, 0), max(free_bytes - self._bytes, 0)
+        is_starved = backlog.waiting == 0 and min(self._records, self._bytes) <= 0
+        if not is_starved and records <= self._step and size <= self._window_bytes // 2:
+            return None
+        self._records += records
+        self._bytes += size
+        return Credit(records=records, bytes=size)

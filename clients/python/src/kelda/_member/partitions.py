@@ -1,0 +1,139 @@
+"""LOG mode: the partitions that a member owns, their commits, and giving them up."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from itertools import islice
+
+from kelda._member.backlog import Backlog, Job, Place
+from kelda.v1.group_pb2 import GroupGap, GroupOffset
+from kelda.v1.subscribe_pb2 import AssignedPartition
+
+# So many partitions keep a message below the broker's limit, also with the longest names.
+_ENTRIES_MAX = 1000
+
+
+@dataclass
+class _Owned:
+    """A partition in one epoch."""
+
+    epoch: int
+    topic_id: int
+    # The offsets after the records that have come, that handlers have had, and that are done or deleted.
+    received: int = 0
+    started: int = 0
+    done: int = 0
+    # The newest gap, from the `received` of its time on.
+    gap: range = range(0)
+    is_running: bool = False
+
+
+class Partitions:
+    """The assignment of a member."""
+
+    def __init__(self, backlog: Backlog) -> None:
+        self._backlog = backlog
+        self._owned: dict[Place, _Owned] = {}
+        # Those whose commit is still to be sent, oldest first.
+        self.uncommitted: dict[Place, None] = {}
+        # Those whose commit the broker could not check.
+        self._unchecked: set[Place] = set()
+        self._revoking: set[Place] = set()
+
+    def rewind(self) -> None:
+        """A new stream repeats the assignment, the revokes, and the records from the committed offsets on."""
+        self._backlog.remove(lambda job: job.place in self._owned)
+        self._revoking.clear()
+        for owned in self._owned.values():
+            owned.received = owned.started
+
+    def assign(self, partitions: Iterable[AssignedPartition]) -> None:
+        """Takes the whole assignment. A partition that is missing, or has another epoch, is lost."""
+        lost, self._owned = self._owned, {}
+        for assigned in partitions:
+            place = (assigned.topic, assigned.partition)
+            old = lost.get(place)
+            is_kept = old is not None and (old.epoch, old.topic_id) == (assigned.epoch, assigned.topic_id)
+            self._owned[place] = lost.pop(place) if is_kept else _Owned(assigned.epoch, assigned.topic_id)
+        self._backlog.remove(lambda job: job.place in lost)
+        self.uncommitted = {place: None for place in self.uncommitted if place not in lost}
+        self._unchecked.difference_update(lost)
+        self._revoking.difference_update(lost)
+
+    def revoke(self, partitions: Iterable[AssignedPartition]) -> None:
+        """Drops the waiting records of partitions that should move."""
+        for revoked in partitions:
+            if self._owns(place := (revoked.topic, revoked.partition), revoked.epoch):
+                self._revoking.add(place)
+        self._backlog.remove(lambda job: job.place in self._revoking)
+
+    def admit(self, job: Job, epoch: int) -> bool:
+        """Whether the record is this member's, and no handler has had it in this epoch."""
+        if not self._owns(job.place, epoch) or job.offset < self._owned[job.place].started:
+            return False
+        self._owned[job.place].received = job.offset + 1
+        return True
+
+    def skip(self, gap: GroupGap) -> None:
+        """Commits past deleted records, or every later owner would be told of them again.
+
+        That waits for the records before them. If these are never processed, the next owner must be told.
+        """
+        place = (gap.topic, gap.partition)
+        if owned := self._owned.get(place):
+            owned.gap = range(owned.received, gap.to_offset)
+            self._commit(place, owned.done)
+
+    def start(self, job: Job) -> None:
+        """Notes that a handler has a record."""
+        if owned := self._owned.get(job.place):
+            owned.started, owned.is_running = job.offset + 1, True
+
+    def finish(self, job: Job, *, is_done: bool) -> None:
+        """Commits a record that is done, unless its epoch has ended meanwhile."""
+        owned = self._owned.get(job.place)
+        if owned is not None and owned.is_running:
+            owned.is_running = False
+            if is_done:
+                self._commit(job.place, job.offset + 1)
+
+    def note_unchecked(self, offset: GroupOffset) -> None:
+        """Keeps a commit for `repeat_unchecked`."""
+        if self._owns(place := (offset.topic, offset.partition), offset.epoch):
+            self._unchecked.add(place)
+
+    def repeat_unchecked(self) -> None:
+        """Sends the commits again that the broker could not check."""
+        self.uncommitted.update(dict.fromkeys(self._unchecked))
+        self._unchecked.clear()
+
+    def take_commits(self) -> list[GroupOffset]:
+        """Returns the offsets for one message."""
+        offsets = []
+        for place in list(islice(self.uncommitted, _ENTRIES_MAX)):
+            del self.uncommitted[place]
+            owned = self._owned[place]
+            offsets.append(
+                GroupOffset(topic=place[0], partition=place[1], offset=owned.done, epoch=owned.epoch)
+            )
+        return offsets
+
+    def take_revoked(self) -> list[AssignedPartition]:
+        """Gives up the revoked partitions that have no running job. Their commits must have been sent."""
+        idle = [place for place in self._revoking if not self._owned[place].is_running][:_ENTRIES_MAX]
+        self._revoking.difference_update(idle)
+        owners = ((place, self._owned[place]) for place in idle)
+        return [
+            AssignedPartition(topic=topic, partition=partition, epoch=owned.epoch, topic_id=owned.topic_id)
+            for (topic, partition), owned in owners
+        ]
+
+    def _owns(self, place: Place, epoch: int) -> bool:
+        return place in self._owned and self._owned[place].epoch == epoch
+
+    def _commit(self, place: Place, offset: int) -> None:
+        owned = self._owned[place]
+        if offset in owned.gap:
+            offset = owned.gap.stop
+        if offset > owned.done:
+            owned.done = offset
+            self.uncommitted[place] = None

@@ -1,0 +1,187 @@
+import asyncio
+import math
+import random
+from collections.abc import Sequence
+from time import monotonic
+
+import grpc
+from google.protobuf.message import DecodeError
+from google.rpc.status_pb2 import Status
+from grpc import StatusCode
+
+from kelda import errors
+from kelda._net.credentials import Metadata, Token
+from kelda._version import __version__
+from kelda.errors import KeldaError
+from kelda.v1.cluster_service_pb2 import GetStatusRequest
+from kelda.v1.cluster_service_pb2_grpc import ClusterServiceStub
+from kelda.v1.consume_service_pb2_grpc import ConsumeServiceStub
+from kelda.v1.group_service_pb2_grpc import GroupServiceStub
+from kelda.v1.produce_service_pb2_grpc import ProduceServiceStub
+from kelda.v1.topic_service_pb2_grpc import TopicServiceStub
+
+CLIENT_VERSION = f"kelda-python/{__version__}"
+
+_PROBE_TIMEOUT = 2.0
+_PROBE_AGE_MAX = 1.0
+_OPTIONS = (
+    ("grpc.primary_user_agent", CLIENT_VERSION),
+    ("grpc.max_receive_message_length", 17 << 20),
+    ("grpc.max_send_message_length", 17 << 20),
+    # A frozen node closes nothing, so only pings find it.
+    ("grpc.keepalive_time_ms", 3000),
+    ("grpc.keepalive_timeout_ms", 3000),
+    ("grpc.http2.ping_timeout_ms", 3000),
+    ("grpc.http2.max_pings_without_data", 0),
+    # A fixed window bounds what gRPC buffers for a slow reader.
+    ("grpc.http2.bdp_probe", 0),
+    ("grpc.http2.lookahead_bytes", 4 << 20),
+    ("grpc.http2.max_frame_size", 256 << 10),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1000),
+    # Despite its name, this is the timeout of one attempt to connect.
+    ("grpc.min_reconnect_backoff_ms", 5000),
+    ("grpc.use_local_subchannel_pool", 1),
+)
+# gRPC reports a reset stream or a failed write with these codes. The broker's own errors have details.
+_BROKEN = (StatusCode.CANCELLED, StatusCode.INTERNAL, StatusCode.UNKNOWN)
+# A node that is cut off from the others knows of no leader while they have one.
+_BLAME = (
+    errors.UnavailableError,
+    errors.TimedOutError,
+    errors.NotReadyError,
+    errors.NoLeaderError,
+    errors.NoCatalogLeaderError,
+    errors.ChangeUnknownError,
+)
+
+
+class Node:
+    """The channel to one address, and what the client knows of its health."""
+
+    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None, token: Token) -> None:
+        self.address = address
+        self.token = token
+        if credentials is None:
+            self.channel = grpc.aio.insecure_channel(address, _OPTIONS)
+        else:
+            self.channel = grpc.aio.secure_channel(address, credentials, _OPTIONS)
+        self.cluster = ClusterServiceStub(self.channel)
+        self.consume = ConsumeServiceStub(self.channel)
+        self.groups = GroupServiceStub(self.channel)
+        self.produce = ProduceServiceStub(self.channel)
+        self.topics = TopicServiceStub(self.channel)
+        self.is_ready = False
+        self.probe_error: KeldaError | None = None
+        self.probed_at = -math.inf
+        self.probe: asyncio.Task[None] | None = None
+
+    def failed(self, cause: grpc.aio.AioRpcError, sent: Metadata) -> KeldaError:
+        """Returns the error of a call that carried the metadata `sent`, and learns from it."""
+        error = KeldaError.from_status(self._status(cause))
+        if error.code == StatusCode.UNAUTHENTICATED and self.token.metadata(fresh=True) != sent:
+            error.retryable = True
+        self.blame(error)
+        return error
+
+    def blame(self, error: KeldaError) -> None:
+        """Passes the node over until its next probe, if another one could do better."""
+        if isinstance(error, _BLAME):
+            self.is_ready = False
+            self.probed_at = monotonic()
+
+    def start_probe(self) -> asyncio.Task[None]:
+        """Asks the node whether it can serve, unless that question is under way."""
+        if self.probe is None or self.probe.done():
+            self.probe = asyncio.create_task(self._probe())
+        return self.probe
+
+    async def _probe(self) -> None:
+        metadata = self.token.metadata()
+        try:
+            status = await self.cluster.GetStatus(
+                GetStatusRequest(), timeout=_PROBE_TIMEOUT, metadata=metadata
+            )
+            self.is_ready, self.probe_error = status.ready, None
+        except grpc.aio.AioRpcError as cause:
+            error = self.failed(cause, metadata)
+            # Any other error is an answer, such as that of a proxy that forbids this method.
+            self.is_ready = not isinstance(error, _BLAME)
+            self.probe_error = None if self.is_ready else error
+        self.probed_at = monotonic()
+
+    def _status(self, cause: grpc.aio.AioRpcError) -> Status:
+        details = (cause.trailing_metadata() or grpc.aio.Metadata()).get("grpc-status-details-bin")
+        if isinstance(details, bytes):
+            try:
+                return Status.FromString(details)
+            except DecodeError:
+                pass
+        code = StatusCode.UNAVAILABLE if cause.code() in _BROKEN else cause.code()
+        return Status(code=code.value[0], message=f"{self.address}: {cause.details()}")
+
+
+class Nodes:
+    """Chooses among the nodes. It probes them only while the client is in use."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        self._nodes = nodes
+        self._turn = random.randrange(len(nodes))
+
+    async def pick(self, deadline: float, *, sure: bool = False) -> Node:
+        """Returns the next node that can serve, otherwise one that answers.
+
+        With `sure`, the node has answered just now, so a call that cannot be repeated is not spent on a dead
+        one.
+        """
+        if len(self._nodes) == 1:
+            (only,) = self._nodes
+            if not sure or only.channel.get_state() == grpc.ChannelConnectivity.READY:
+                return only
+        for node in self._nodes:
+            if not node.is_ready and monotonic() >= node.probed_at + _PROBE_AGE_MAX:
+                node.start_probe()
+        ready = [] if sure else [node for node in self._nodes if node.is_ready]
+        return self._next(ready or await self._ask_all(deadline, sure=sure))
+
+    def is_outdone(self, node: Node) -> bool:
+        """Whether a node that owes an answer cannot serve while another one can. Ask again to learn more."""
+        if len(self._nodes) == 1:
+            return False
+        for each in self._nodes:
+            if monotonic() >= each.probed_at + _PROBE_AGE_MAX:
+                each.start_probe()
+        return not node.is_ready and any(other.is_ready for other in self._nodes)
+
+    async def close(self) -> None:
+        """Ends all probes and calls."""
+        probes = [node.probe for node in self._nodes if node.probe is not None]
+        for probe in probes:
+            probe.cancel()
+        await asyncio.gather(*probes, return_exceptions=True)
+        for node in self._nodes:
+            await node.channel.close()
+
+    def _next(self, nodes: Sequence[Node]) -> Node:
+        self._turn += 1
+        return nodes[self._turn % len(nodes)]
+
+    async def _ask_all(self, deadline: float, *, sure: bool) -> list[Node]:
+        probes = {node.start_probe(): node for node in self._nodes}
+        pending = set(probes)
+        while pending and (left := deadline - monotonic()) > 0:
+            done, pending = await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+            if any(probe.cancelled() for probe in done):
+                raise errors.ClosedError("the client is closed")
+            if ready := [probes[probe] for probe in done if probes[probe].is_ready]:
+                return ready
+        if answering := [node for node in self._nodes if node.probe not in pending and not node.probe_error]:
+            return answering
+        if pending:
+            raise errors.TimedOutError("no node answered in time")
+        # A node that is too slow for a probe may still make the deadline of the call.
+        slow = [node for node in self._nodes if isinstance(node.probe_error, errors.TimedOutError)]
+        if slow and not sure:
+            return slow
+        causes = "; ".join(str(node.probe_error) for node in self._nodes)
+        raise errors.UnavailableError(f"no node answers: {causes}")

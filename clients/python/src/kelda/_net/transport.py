@@ -1,0 +1,121 @@
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from time import monotonic
+from typing import TypeVar
+
+import grpc
+
+from kelda import errors
+from kelda._net.backoff import Backoff
+from kelda._net.credentials import Metadata, Tls, Token, channel_credentials
+from kelda._net.nodes import Node, Nodes
+from kelda._net.stream import Call, Request, Response, Stream
+from kelda.errors import KeldaError
+
+T = TypeVar("T")
+
+# Seconds between the checks of a node that owes an answer.
+DOUBT_INTERVAL = 0.5
+_OPEN_TIMEOUT = 10.0
+_WITHOUT_EFFECT = (errors.NotReadyError, errors.NoCatalogLeaderError)
+_UNKNOWN_OUTCOME = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+
+
+class Transport:
+    """Makes calls and opens streams on the nodes of a cluster."""
+
+    def __init__(self, addresses: Sequence[str], tls: Tls | None, token: Token, timeout: float) -> None:
+        self.addresses = addresses
+        self.timeout = timeout
+        self._credentials = None if tls is None else channel_credentials(tls)
+        self._token = token
+        self._nodes: Nodes | None = None
+        self._is_closed = False
+
+    @property
+    def nodes(self) -> Nodes:
+        """The nodes. A channel belongs to the event loop that makes it, so they are made at the first use."""
+        if self._is_closed:
+            raise errors.ClosedError("the client is closed")
+        if self._nodes is None:
+            self._nodes = Nodes([Node(address, self._credentials, self._token) for address in self.addresses])
+        return self._nodes
+
+    async def close(self) -> None:
+        """Ends all calls and streams."""
+        self._is_closed = True
+        if self._nodes is not None:
+            await self._nodes.close()
+
+    async def repeat(
+        self,
+        attempt: Callable[[Node, float], Awaitable[T]],
+        backoff: Backoff | None = None,
+        *,
+        idempotent: bool = True,
+    ) -> T:
+        """Makes attempts, each with a node and the deadline, while that may help."""
+        deadline = monotonic() + self.timeout
+        backoff = backoff or Backoff()
+        while True:
+            node = None
+            try:
+                node = await self.nodes.pick(deadline, sure=not idempotent)
+                return await attempt(node, deadline)
+            except KeldaError as error:
+                is_unknown = error.code in _UNKNOWN_OUTCOME and not isinstance(error, _WITHOUT_EFFECT)
+                pause = backoff.pause(error, deadline - monotonic())
+                if pause is None or (node is not None and is_unknown and not idempotent):
+                    raise
+            await asyncio.sleep(pause)
+
+    async def call(
+        self,
+        method: Callable[[Node], "grpc.aio.UnaryUnaryMultiCallable[Request, Response]"],
+        request: Request,
+        *,
+        idempotent: bool = True,
+    ) -> Response:
+        """Makes a unary call."""
+
+        async def attempt(node: Node, deadline: float) -> Response:
+            metadata = self._token.metadata()
+            call = method(node)(request, timeout=max(deadline - monotonic(), 0.001), metadata=metadata)
+            answer = asyncio.ensure_future(call)
+            try:
+                while not answer.done():
+                    await asyncio.wait([answer], timeout=DOUBT_INTERVAL)
+                    if idempotent and not answer.done() and self.nodes.is_outdone(node):
+                        raise errors.TimedOutError(f"{node.address} does not answer")
+                if answer.cancelled():
+                    raise errors.ClosedError("the client is closed")
+                return answer.result()
+            except grpc.aio.AioRpcError as cause:
+                raise node.failed(cause, metadata) from None
+            finally:
+                call.cancel()
+                answer.cancel()
+
+        return await self.repeat(attempt, idempotent=idempotent)
+
+    async def open(
+        self,
+        node: Node,
+        deadline: float,
+        start: Callable[[Metadata], Call[Request, Response]],
+        hello: Request | None = None,
+    ) -> tuple[Stream[Request, Response], Response]:
+        """Makes one attempt to open a stream. Returns it with its first message."""
+        deadline = min(deadline, monotonic() + _OPEN_TIMEOUT)
+        metadata = self._token.metadata()
+        stream = Stream(node, start(metadata), metadata)
+        try:
+            if hello is not None:
+                stream.send(hello)
+            while (first := await stream.receive(min(deadline, monotonic() + DOUBT_INTERVAL))) is None:
+                if monotonic() >= deadline or self.nodes.is_outdone(node):
+                    raise stream.silent()
+        except BaseException:
+            stream.cancel()
+            raise
+        return stream, first

@@ -1,0 +1,183 @@
+"""Collects records into batches. It does no I/O and reads no clock."""
+
+from __future__ import annotations
+
+import math
+import random
+import threading
+from collections import deque
+from collections.abc import Callable
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+from kelda._producer.delivery import Batch, Delivery
+from kelda.errors import ClosedError, InvalidArgumentError, KeldaError
+from kelda.v1.limits_pb2 import Limits
+from kelda.v1.produce_service_pb2 import ProduceWelcome
+from kelda.v1.record_pb2 import LogRecord
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import Span
+
+_HEADER_KEY_BYTES_MAX = 255
+
+
+@lru_cache(maxsize=4096)
+def _frame(size: int) -> bytes:
+    """Returns the tag and the length that stand before a record in a `RecordSet`."""
+    frame = bytearray(b"\x0a")
+    while size >= 0x80:
+        frame.append(size & 0x7F | 0x80)
+        size >>= 7
+    frame.append(size)
+    return bytes(frame)
+
+
+class Accumulator:
+    """Holds one open batch for each partition, and the full ones in their order.
+
+    It has a lock, because the sync face adds records on the caller's thread: a hop to the event loop for
+    each record would cost more than all other work.
+    """
+
+    def __init__(self, batch_bytes: int, buffer_bytes: int, linger: float) -> None:
+        self.partition_count = 1
+        # A batch was opened or filled since the owner last reset this.
+        self.has_news = False
+        self._batch_bytes = batch_bytes
+        self._buffer_bytes = buffer_bytes
+        self._linger = linger
+        self._limits = Limits()
+        self._record_bytes_max = self._batch_records_max = 0
+        self._lock = threading.Lock()
+        self._open: dict[int, Batch] = {}
+        self._full: deque[Batch] = deque()
+        self._bytes = 0
+        self._sticky = random.getrandbits(31)
+        self._due_until = -math.inf
+        self._refusal: KeldaError | None = ClosedError("the producer is not open")
+
+    def welcome(self, welcome: ProduceWelcome, *, first: bool) -> None:
+        """Takes the limits of a stream. The first one lets records in."""
+        with self._lock:
+            self._limits = limits = welcome.limits
+            self.partition_count = welcome.partition_count
+            self._batch_bytes = min(self._batch_bytes, limits.batch_bytes_max)
+            self._batch_records_max = limits.batch_records_max
+            fitting = limits.batch_bytes_max - len(_frame(limits.batch_bytes_max))
+            self._record_bytes_max = min(limits.record_bytes_max, fitting)
+            if first:
+                self._refusal = None
+
+    def refuse(self, error: KeldaError) -> None:
+        """Takes no more records, and lets none linger."""
+        with self._lock:
+            self._refusal = self._refusal or error
+            self._due_until = math.inf
+
+    def check_open(self) -> None:
+        """Raises the reason why it takes no records, if there is one."""
+        if self._refusal is not None:
+            raise self._refusal.with_traceback(None)
+
+    def encode(self, record: LogRecord) -> bytes:
+        """Encodes a record. It refuses here what would make the broker refuse a whole batch."""
+        if headers := record.headers:
+            if len(headers) > self._limits.record_headers_max:
+                raise InvalidArgumentError(f"a record has at most {self._limits.record_headers_max} headers")
+            if any(len(header.key.encode()) > _HEADER_KEY_BYTES_MAX for header in headers):
+                raise InvalidArgumentError(f"the name of a header has at most {_HEADER_KEY_BYTES_MAX} bytes")
+        encoded = record.SerializeToString()
+        if len(encoded) > self._record_bytes_max:
+            raise InvalidArgumentError(
+                f"the record has {len(encoded)} bytes, but the topic takes at most {self._record_bytes_max}"
+            )
+        return encoded
+
+    def add(self, record: bytes, partition: int | None, span: Span | None, now: float) -> Delivery | None:
+        """Takes an encoded record. Returns None if there is no room until some batch has its result."""
+        frame = _frame(len(record))
+        size = len(frame) + len(record)
+        with self._lock:
+            self.check_open()
+            if self._bytes and self._bytes + size > self._buffer_bytes:
+                # Only results make room, so nothing may linger.
+                self._due_until, self.has_news = now, True
+                return None
+            batch = self._batch_for(size, partition, now)
+            batch.records += frame
+            batch.records += record
+            batch.size += size
+            batch.count += 1
+            self._bytes += size
+            if span is not None:
+                batch.spans.append(span)
+            if batch.size >= self._batch_bytes or batch.count >= self._batch_records_max:
+                self._full.append(self._seal(batch))
+            return Delivery(batch, batch.count - 1)
+
+    def take(self, now: float) -> Batch | None:
+        """Returns the next batch to send. A batch that is due goes on filling until this call."""
+        with self._lock:
+            if self._full:
+                return self._full.popleft()
+            return self._seal(next(iter(self._open.values()))) if self._due_at() <= now else None
+
+    def due_at(self) -> float:
+        """Returns when `take` has a batch."""
+        with self._lock:
+            return -math.inf if self._full else self._due_at()
+
+    def press(self, now: float) -> list[Batch]:
+        """Makes all batches due, and returns them."""
+        with self._lock:
+            self._due_until = max(self._due_until, now)
+            return [*self._full, *self._open.values()]
+
+    def oldest_born(self) -> float:
+        """Returns when the oldest batch got its first record."""
+        with self._lock:
+            oldest_open = next(iter(self._open.values())).born if self._open else math.inf
+            return min([oldest_open, *(batch.born for batch in self._full)])
+
+    def remove(self, is_removed: Callable[[Batch], bool]) -> list[Batch]:
+        """Takes batches out that will not be sent."""
+        with self._lock:
+            removed = [batch for batch in self._full if is_removed(batch)]
+            self._full = deque(batch for batch in self._full if not is_removed(batch))
+            return removed + [self._seal(batch) for batch in list(self._open.values()) if is_removed(batch)]
+
+    def release(self, batch: Batch) -> None:
+        """Frees the room of a batch that has its result."""
+        with self._lock:
+            self._bytes -= batch.size
+
+    def is_finished(self) -> bool:
+        """Whether all records have their result, and no more can come."""
+        with self._lock:
+            return self._refusal is not None and self._bytes == 0
+
+    def _batch_for(self, size: int, partition: int | None, now: float) -> Batch:
+        while True:
+            chosen = self._sticky % self.partition_count if partition is None else partition
+            batch = self._open.get(chosen)
+            if batch is None:
+                self.has_news = True
+                batch = self._open[chosen] = Batch(chosen, now)
+                return batch
+            if batch.size + size <= self._batch_bytes:
+                return batch
+            self._full.append(self._seal(batch))
+
+    def _seal(self, batch: Batch) -> Batch:
+        del self._open[batch.partition]
+        if batch.partition == self._sticky % self.partition_count:
+            self._sticky += 1
+        self.has_news = True
+        return batch
+
+    def _due_at(self) -> float:
+        if not self._open:
+            return math.inf
+        born = next(iter(self._open.values())).born
+        return born if born <= self._due_until else born + self._linger

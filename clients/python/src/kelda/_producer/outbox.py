@@ -1,0 +1,101 @@
+"""The batches under way, and their sequences. It does no I/O and reads no clock."""
+
+from collections.abc import Callable
+
+from kelda._producer.delivery import Batch
+
+# The broker recognises repeats of the last 32 appends to a partition.
+_WINDOW_MAX = 16
+# More than 16 MiB that wait for a quota would hold up the other calls of the connection.
+_BYTES_MAX = 6 << 20
+
+
+class Outbox:
+    """Keeps batches in their order until they have a result.
+
+    A batch keeps its sequence across streams, so the broker recognises a repeat. A batch that fails leaves a
+    hole in the sequences of its partition, and a later batch with its sequence could be acked as its
+    duplicate. So the epoch is spent then: it gives no more sequences, the batches that have one get their
+    results, and the rest starts over in the next epoch.
+    """
+
+    def __init__(self) -> None:
+        self.epoch = 0
+        self.batches: list[Batch] = []
+        self._flying: dict[int, Batch] = {}
+        self._window = 0
+        self._correlation_id = 0
+        self._sequences: dict[int, int] = {}
+        self._is_spent = False
+
+    @property
+    def is_flying(self) -> bool:
+        """Whether the stream owes an ack."""
+        return bool(self._flying)
+
+    @property
+    def has_room(self) -> bool:
+        """Whether a further batch could be sent at once."""
+        is_small = sum(batch.size for batch in self.batches) < _BYTES_MAX
+        return len(self.batches) < self._window and is_small and not self._is_spent
+
+    def connect(self, window: int) -> None:
+        """Notes that a stream has opened."""
+        self._window = min(window, _WINDOW_MAX)
+
+    def disconnect(self) -> None:
+        """Notes that the stream is gone. The next one carries all batches again."""
+        for batch in self._flying.values():
+            batch.is_unsure = True
+        self._flying.clear()
+        self._window = 0
+
+    def next(self) -> tuple[int, Batch] | None:
+        """Returns the next batch for the stream, with its correlation id."""
+        if len(self._flying) >= self._window:
+            return None
+        for batch in self.batches:
+            if batch in self._flying.values() or (batch.sequence is None and self._is_spent):
+                continue
+            if batch.sequence is None:
+                batch.sequence = self._sequences.get(batch.partition, 0)
+                self._sequences[batch.partition] = batch.sequence + 1
+            self._correlation_id += 1
+            self._flying[self._correlation_id] = batch
+            return self._correlation_id, batch
+        return None
+
+    def answered(self, correlation_id: int) -> Batch | None:
+        """Returns the batch of an ack, unless it has expired meanwhile."""
+        batch = self._flying.pop(correlation_id, None)
+        return batch if batch in self.batches else None
+
+    def succeed(self, batch: Batch) -> None:
+        """Takes a batch out that is written."""
+        self.batches.remove(batch)
+
+    def fail(self, is_failed: Callable[[Batch], bool]) -> list[Batch]:
+        """Takes batches out that have failed for good. Those on the stream keep their place in its window."""
+        failed = [batch for batch in self.batches if is_failed(batch)]
+        self.batches = [batch for batch in self.batches if batch not in failed]
+        self._is_spent |= any(batch.sequence is not None for batch in failed)
+        return failed
+
+    def has_predecessor(self, batch: Batch) -> bool:
+        """Whether an earlier batch of the partition may still be written in this epoch."""
+        earlier = self.batches[: self.batches.index(batch)]
+        return any(other.partition == batch.partition and other.sequence is not None for other in earlier)
+
+    def postpone(self, batch: Batch) -> None:
+        """Keeps a batch that is surely not written for the next epoch."""
+        batch.sequence = None
+        self._is_spent = True
+
+    def renew(self) -> bool:
+        """Starts the next epoch if this one is spent and settled. That needs a new stream."""
+        if not self._is_spent or any(batch.sequence is not None for batch in self.batches):
+            return False
+        self.epoch += 1
+        self._sequences.clear()
+        self._is_spent = False
+        return True

@@ -1,0 +1,231 @@
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from time import monotonic
+from typing import TYPE_CHECKING, get_args
+
+from kelda import _tracing
+from kelda._net.transport import Transport
+from kelda._producer.accumulator import Accumulator
+from kelda._producer.delivery import Delivery
+from kelda._producer.sender import Sender
+from kelda._resource import Resource, cancel
+from kelda.batch import Compression, partition_for
+from kelda.errors import ClosedError, TimedOutError
+from kelda.errors._base import require
+from kelda.v1.record_pb2 import LogRecord
+
+if TYPE_CHECKING:
+    from opentelemetry.trace import Span
+
+    # An encoded record, its partition if it has one, and its span.
+    Prepared = tuple[bytes, int | None, Span | None]
+
+Headers = Mapping[str, bytes] | Iterable[tuple[str, bytes]]
+
+# The broker forgets a session after 24 hours; a batch must have its result well before.
+_DELIVERY_TIMEOUT_MAX = 12 * 3600
+
+
+class Producer(Resource):
+    """Writes to one topic. `Client.producer` makes it.
+
+    Records of one partition are written in the order of their `send`. The producer repeats batches after a
+    lost connection, and its session keeps a repeat from being written twice. It goes on after a batch that
+    fails for good. It stops if its topic is deleted, or if it may no longer open a stream; then `send` raises
+    that error.
+    """
+
+    def __init__(
+        self,
+        transport: Transport,
+        registry: dict[Resource, None],
+        topic: str,
+        *,
+        compression: Compression,
+        linger: float,
+        batch_bytes: int,
+        buffer_bytes: int,
+        delivery_timeout: float,
+    ) -> None:
+        """@private"""  # noqa: D415
+        require(compression in get_args(Compression), "compression must be none, lz4, zstd or gzip")
+        require(batch_bytes > 0 and buffer_bytes > 0, "batch_bytes and buffer_bytes must be above 0")
+        require(
+            0 <= linger < delivery_timeout <= _DELIVERY_TIMEOUT_MAX,
+            "delivery_timeout must be longer than linger, and at most 12 hours",
+        )
+        super().__init__(transport, registry)
+        self._topic = topic
+        self._accumulator = Accumulator(batch_bytes, buffer_bytes, linger)
+        self._sender = Sender(transport, topic, self._accumulator, compression, delivery_timeout)
+        self._task: asyncio.Task[None] | None = None
+        # Senders that wait keep their order, and later ones do not pass them.
+        self._turn = asyncio.Lock()
+        self._waiting = 0
+        self._must_yield = False
+
+    async def send(
+        self,
+        value: bytes | None,
+        *,
+        key: bytes | None = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+        timestamp_ms: int | None = None,
+        deliver_at_ms: int | None = None,
+        ttl_ms: int | None = None,
+    ) -> Delivery:
+        """Puts a record into the buffer, and waits only while that is full. A cancelled call sends nothing.
+
+        Args:
+            value: The value. None is a tombstone.
+            key: Records with equal keys go to one partition. The others fill one batch at a time.
+            headers: Names and values, at most 64.
+            partition: The partition, whatever the key is.
+            timestamp_ms: When the event happened, since the Unix epoch. None: the time of the append.
+            deliver_at_ms: Queues deliver the record at this time since the Unix epoch, not before.
+            ttl_ms: Queues drop the record after so much time.
+
+        Returns:
+            The delivery. Await it for the record's partition and offset.
+
+        Raises:
+            kelda.errors.InvalidArgumentError: The topic cannot take the record, such as a too large one.
+            kelda.errors.KeldaError: The producer is closed, or has stopped.
+        """
+        prepared = self._prepare(value, key, headers, partition, timestamp_ms, deliver_at_ms, ttl_ms)
+        delivery = None if self._must_yield else self._offer(prepared)
+        if delivery is None:
+            delivery = await self._admit(prepared)
+        if self._accumulator.has_news:
+            self._announce()
+            # A loop of sends would otherwise keep the event loop to itself until the buffer is full.
+            self._must_yield = True
+        return delivery
+
+    async def flush(self) -> None:
+        """Sends the records of all finished `send` calls now, and waits for their results.
+
+        Raises:
+            kelda.errors.KeldaError: A record has failed, and no delivery or flush has raised its error yet.
+        """
+        batches = self._sender.outbox.batches + self._accumulator.press(monotonic())
+        self._sender.wakeup.set()
+        for batch in batches:
+            await batch.done.wait()
+        self._report()
+
+    async def close(self, timeout: float | None = 30.0) -> None:
+        """Sends what the buffer holds, and ends the producer.
+
+        Args:
+            timeout: Seconds until the remaining records fail with `kelda.errors.ClosedError`. None: only
+                their delivery timeouts end the wait.
+
+        Raises:
+            kelda.errors.TimedOutError: Records were left at the deadline. They may have been written.
+            kelda.errors.KeldaError: As `flush`.
+        """
+        if self._task is None:
+            return
+        self._accumulator.refuse(ClosedError("the producer is closed"))
+        self._sender.wakeup.set()
+        self._sender.room.set()
+        try:
+            await asyncio.wait([self._task], timeout=timeout)
+            is_late = not self._accumulator.is_finished()
+        finally:
+            self._registry.pop(self, None)
+            await cancel(self._task)
+        if is_late:
+            self._sender.failed.clear()
+            raise TimedOutError("the producer was closed before all records had their acks")
+        if not self._task.cancelled():
+            self._task.result()
+        self._report()
+
+    async def _open(self) -> None:
+        stream = await self._transport.repeat(self._sender.open)
+        self._task = asyncio.create_task(self._sender.run(stream))
+
+    def _prepare(
+        self,
+        value: bytes | None,
+        key: bytes | None,
+        headers: Headers | None,
+        partition: int | None,
+        timestamp_ms: int | None,
+        deliver_at_ms: int | None,
+        ttl_ms: int | None,
+    ) -> Prepared:
+        """Does the work that needs no event loop. The sync face calls this and `_offer` on its thread."""
+        self._accumulator.check_open()
+        record = LogRecord(key=key, value=value)
+        if timestamp_ms is not None:
+            record.timestamp_ms = timestamp_ms
+        if deliver_at_ms is not None:
+            record.deliver_at_ms = deliver_at_ms
+        if ttl_ms is not None:
+            require(ttl_ms > 0, "ttl_ms must be above 0")
+            record.ttl_ms = ttl_ms
+        if headers is not None:
+            for name, content in headers.items() if isinstance(headers, Mapping) else headers:
+                record.headers.add(key=name, value=content)
+        if partition is not None:
+            require(0 <= partition < 2**31, "partition is out of range")
+        elif key is not None:
+            partition = partition_for(key, self._accumulator.partition_count)
+        if not (self._sender.has_sdk or _tracing.has_context()):
+            return self._accumulator.encode(record), partition, None
+        span = _tracing.start_send(self._topic, record)
+        try:
+            return self._accumulator.encode(record), partition, span
+        except ValueError as error:
+            _tracing.end_sends([span], partition, error)
+            raise
+
+    def _offer(self, prepared: Prepared) -> Delivery | None:
+        if self._waiting:
+            return None
+        try:
+            return self._accumulator.add(*prepared, monotonic())
+        except Exception as error:
+            _abandon(prepared, error)
+            raise
+
+    async def _admit(self, prepared: Prepared) -> Delivery:
+        self._waiting += 1
+        try:
+            async with self._turn:
+                if self._must_yield:
+                    self._must_yield = False
+                    await asyncio.sleep(0)
+                while (delivery := self._accumulator.add(*prepared, monotonic())) is None:
+                    self._announce()
+                    self._sender.room.clear()
+                    await self._sender.room.wait()
+                self._sender.wakeup.set()
+                return delivery
+        except BaseException as error:
+            _abandon(prepared, error)
+            raise
+        finally:
+            self._waiting -= 1
+
+    def _announce(self) -> None:
+        self._accumulator.has_news = False
+        self._sender.wakeup.set()
+
+    def _report(self) -> None:
+        unseen = next((batch for batch in self._sender.failed if not batch.is_reported), None)
+        self._sender.failed.clear()
+        if unseen is not None:
+            unseen.check()
+
+
+def _abandon(prepared: Prepared, error: BaseException) -> None:
+    _, partition, span = prepared
+    if span is not None:
+        _tracing.end_sends([span], partition, error)

@@ -1,0 +1,253 @@
+import asyncio
+import math
+import uuid
+from collections import deque
+from collections.abc import Callable
+from time import monotonic
+
+from kelda import _tracing
+from kelda._net.backoff import Backoff
+from kelda._net.nodes import Node
+from kelda._net.stream import Stream
+from kelda._net.transport import DOUBT_INTERVAL, Transport
+from kelda._net.wakeup import Wakeup
+from kelda._producer.accumulator import Accumulator
+from kelda._producer.delivery import Batch
+from kelda._producer.outbox import Outbox
+from kelda._resource import cancel, logger
+from kelda.batch import Compression, pack
+from kelda.errors import ClosedError, KeldaError, ProducerFencedError, SequenceOutOfOrderError, TimedOutError
+from kelda.errors._base import protocol_error
+from kelda.v1.produce_service_pb2 import ProduceAck, ProduceHello, ProduceStreamRequest, ProduceStreamResponse
+
+ProduceStream = Stream[ProduceStreamRequest, ProduceStreamResponse]
+
+_SILENCE_MAX = 10.0
+_FINISH_TIMEOUT = 1.0
+# Quotas renew the timeout of a batch for so long. After that and the longest timeout, the broker still knows
+# the session.
+_RENEWAL_MAX = 6 * 3600
+# After so many failures in a row a batch is not late for a quota, though its repeats may use one up for ever.
+_FAILURES_MAX = 3
+_FAILED_BATCHES_KEPT = 100
+
+
+class Sender:
+    """The task behind a producer: it sends what is due, takes acks, and replaces a broken stream."""
+
+    def __init__(
+        self,
+        transport: Transport,
+        topic: str,
+        accumulator: Accumulator,
+        compression: Compression,
+        delivery_timeout: float,
+    ) -> None:
+        self.wakeup = Wakeup()
+        self.room = asyncio.Event()
+        self.outbox = Outbox()
+        self.failed: deque[Batch] = deque(maxlen=_FAILED_BATCHES_KEPT)
+        self.has_sdk = _tracing.has_sdk()
+        self._transport = transport
+        self._accumulator = accumulator
+        self._compression = compression
+        self._delivery_timeout = delivery_timeout
+        self._hello = ProduceHello(topic=topic, session_id=uuid.uuid4().hex, without_sequences=True)
+        self._backoff = Backoff()
+        self._failure: KeldaError | None = None
+        self._throttled_at = -math.inf
+        self._window = 0
+
+    async def open(self, node: Node, deadline: float) -> ProduceStream:
+        """Makes one attempt to open a stream in the present epoch."""
+        self._hello.session_epoch = self.outbox.epoch
+        stream, first = await self._transport.open(
+            node,
+            deadline,
+            lambda metadata: node.produce.ProduceStream(metadata=metadata),
+            ProduceStreamRequest(hello=self._hello),
+        )
+        welcome = first.welcome
+        if welcome.window <= 0 or welcome.partition_count <= 0:
+            stream.cancel()
+            raise protocol_error("a produce stream did not begin with a welcome")
+        self._accumulator.welcome(welcome, first=not self._hello.HasField("topic_id"))
+        self._hello.topic_id = welcome.topic_id
+        self._window = welcome.window
+        return stream
+
+    async def run(self, first: ProduceStream) -> None:
+        """Runs until the producer is closed and empty, or cannot go on. Then no record lacks a result."""
+        stream: ProduceStream | None = first
+        end: KeldaError = ClosedError("the producer was closed before the record had its ack")
+        try:
+            while stream is not None:
+                try:
+                    await self._serve(stream)
+                except KeldaError as error:
+                    self._note(error)
+                finally:
+                    stream.cancel()
+                    self.outbox.disconnect()
+                stream = await self._reopen()
+        except KeldaError as error:
+            end = error
+        finally:
+            self._accumulator.refuse(end)
+            self._fail(lambda _: True, end)
+
+    async def _serve(self, stream: ProduceStream) -> None:
+        """Uses a stream until the producer is finished or needs a new epoch."""
+        stream.notify(self.wakeup)
+        self.outbox.connect(self._window)
+        heard_at = monotonic()
+        while True:
+            now = monotonic()
+            if not self.outbox.is_flying:
+                heard_at = now
+            if (message := stream.poll()) is not None:
+                heard_at = now
+                self._take(message, now)
+            expires_at = self._expire(now)
+            if self.outbox.renew():
+                return
+            if self._accumulator.is_finished():
+                await stream.finish(_FINISH_TIMEOUT)
+                return
+            self._feed(stream, now)
+            wake_at = min(expires_at, self._accumulator.due_at() if self.outbox.has_room else math.inf)
+            if self.outbox.is_flying:
+                silence = now - heard_at
+                is_late = silence >= DOUBT_INTERVAL
+                if silence >= _SILENCE_MAX or (is_late and self._transport.nodes.is_outdone(stream.node)):
+                    raise stream.silent()
+                wake_at = min(wake_at, now + DOUBT_INTERVAL)
+            await self.wakeup.wait(wake_at)
+
+    async def _reopen(self) -> ProduceStream | None:
+        """Opens a stream as soon as there is something to send. Returns None if the producer is finished."""
+        opening: asyncio.Task[ProduceStream] | None = None
+        try:
+            while True:
+                expires_at = self._expire(monotonic())
+                if self._accumulator.is_finished():
+                    return None
+                if opening is not None and opening.done():
+                    done, opening = opening, None
+                    try:
+                        return done.result()
+                    except KeldaError as error:
+                        self._note(error)
+                        continue
+                if opening is None and expires_at < math.inf:
+                    self.outbox.renew()
+                    opening = asyncio.create_task(self._open_later())
+                    opening.add_done_callback(self.wakeup.set)
+                await self.wakeup.wait(expires_at)
+        finally:
+            if opening is not None:
+                await cancel(opening)
+                if not opening.cancelled() and opening.exception() is None:
+                    opening.result().cancel()
+
+    async def _open_later(self) -> ProduceStream:
+        asked = self._failure.retry_after if self._failure else None
+        await asyncio.sleep(max(self._backoff.jitter(), asked or 0.0))
+        return await self.open(await self._transport.nodes.pick(monotonic() + _SILENCE_MAX), math.inf)
+
+    def _note(self, error: KeldaError) -> None:
+        """Raises an error that is final. Otherwise it fails the batches that cannot wait as long as asked."""
+        if not error.retryable:
+            raise error
+        logger.info("the producer of %s reconnects: %s", self._hello.topic, error)
+        self._failure = error
+        if error.retry_after:
+            retry_at = monotonic() + error.retry_after
+            self._fail(lambda batch: self._deadline(batch.born) <= retry_at, error)
+
+    def _feed(self, stream: ProduceStream, now: float) -> None:
+        while self.outbox.has_room and (due := self._accumulator.take(now)) is not None:
+            self.outbox.batches.append(due)
+            self._pack(due)
+        while (entry := self.outbox.next()) is not None:
+            request = ProduceStreamRequest()
+            append = request.append
+            append.correlation_id, batch = entry
+            assert batch.packed is not None
+            assert batch.sequence is not None
+            append.partition, append.sequence = batch.partition, batch.sequence
+            append.batch.CopyFrom(batch.packed)
+            stream.send(request)
+
+    def _pack(self, batch: Batch) -> None:
+        records, batch.records = bytes(batch.records), bytearray()
+        batch.packed = pack(records, batch.count, self._compression)
+        # A batch that has grown could exceed the limit of its topic.
+        if self._compression != "none" and len(batch.packed.records) >= len(records):
+            batch.packed = pack(records, batch.count)
+        # An SDK may be set up after the producer has opened.
+        self.has_sdk = self.has_sdk or _tracing.has_sdk()
+
+    def _take(self, message: ProduceStreamResponse, now: float) -> None:
+        is_throttled = message.HasField("throttled") or message.ack.throttled_ms > 0
+        if is_throttled and self._backoff.failures < _FAILURES_MAX:
+            self._throttled_at = now
+        if not message.HasField("ack"):
+            return
+        batch = self.outbox.answered(message.ack.correlation_id)
+        if batch is None:
+            return
+        if message.ack.HasField("error"):
+            self._refused(batch, KeldaError.from_status(message.ack.error))
+            return
+        base_offset = _base_offset(message.ack, batch)
+        self.outbox.succeed(batch)
+        self._resolve(batch, base_offset)
+        self._backoff.reset()
+        self._failure = None
+
+    def _refused(self, batch: Batch, error: KeldaError) -> None:
+        if isinstance(error, SequenceOutOfOrderError):
+            if self.outbox.has_predecessor(batch):
+                # The broker misses an earlier batch, whose own error is still to come.
+                error.retryable = True
+                raise error
+            if not batch.is_unsure:
+                # An earlier batch has failed, or the broker has forgotten an idle session.
+                self.outbox.postpone(batch)
+                return
+        if error.retryable or isinstance(error, ProducerFencedError):
+            batch.is_unsure = True
+            raise error
+        self._fail(lambda other: other is batch, error)
+
+    def _deadline(self, born: float) -> float:
+        return max(born, min(self._throttled_at, born + _RENEWAL_MAX)) + self._delivery_timeout
+
+    def _expire(self, now: float) -> float:
+        """Fails the batches that are late. Returns when the next one is, or infinity if there is none."""
+        while True:
+            born = min([self._accumulator.oldest_born(), *(batch.born for batch in self.outbox.batches)])
+            if (deadline := self._deadline(born)) > now:
+                return deadline
+            cause = f"; the last error was: {self._failure}" if self._failure else ""
+            error = TimedOutError(f"the record got no ack within {self._delivery_timeout:g} s{cause}")
+            error.__cause__ = self._failure
+            self._fail(lambda batch: self._deadline(batch.born) <= now, error)
+
+    def _fail(self, is_failed: Callable[[Batch], bool], error: KeldaError) -> None:
+        for batch in self.outbox.fail(is_failed) + self._accumulator.remove(is_failed):
+            self.failed.append(batch)
+            self._resolve(batch, error)
+
+    def _resolve(self, batch: Batch, result: int | KeldaError) -> None:
+        self._accumulator.release(batch)
+        batch.resolve(result)
+        self.room.set()
+
+
+def _base_offset(ack: ProduceAck, batch: Batch) -> int:
+    shares = [(share.partition, share.record_count) for share in ack.ok.partitions]
+    if shares != [(batch.partition, batch.count)]:
+        raise protocol_error("an ack is not about the batch that was sent")
+    return ack.ok.partitions[0].base_offset

@@ -1,0 +1,170 @@
+import asyncio
+from collections.abc import Callable, Iterable
+from time import monotonic
+
+from kelda._net.backoff import Backoff
+from kelda._net.nodes import Node
+from kelda._net.stream import Stream
+from kelda._net.transport import Transport
+from kelda._position import Position, Start, start_position
+from kelda._reader.progress import Gap, Progress
+from kelda._record import Record
+from kelda._resource import Resource, cancel, logger
+from kelda.errors import ClosedError, KeldaError
+from kelda.errors._base import protocol_error, require
+from kelda.v1.consume_service_pb2 import OUT_OF_RANGE_POLICY_EARLIEST, ConsumeRequest, ConsumeResponse
+from kelda.v1.record_pb2 import RECORD_FORMAT_BATCHES
+
+_HEARTBEAT_INTERVAL_MS = 2000
+_SILENT_INTERVALS_MAX = 3
+
+
+class Reader(Resource):
+    """An async iterator over the records of a topic. `Client.reader` makes it.
+
+    It resumes by itself after a broken or silent stream, and reads only a few MiB ahead. A cancelled `anext`
+    loses no record. The iteration raises a `kelda.errors.KeldaError` if the error is final, such as
+    `OffsetOutOfRangeError`, or if no stream opens within the client's timeout.
+    """
+
+    def __init__(
+        self,
+        transport: Transport,
+        registry: dict[Resource, None],
+        topic: str,
+        *,
+        start: Start | Position,
+        follow: bool,
+        partitions: Iterable[int] | None,
+        on_gap: Callable[[Gap], object] | None,
+    ) -> None:
+        """@private"""  # noqa: D415
+        super().__init__(transport, registry)
+        request = _request(topic, start, partitions)
+        request.follow = follow
+        if on_gap is not None:
+            request.on_out_of_range = OUT_OF_RANGE_POLICY_EARLIEST
+        self._topic = topic
+        self._on_gap = on_gap
+        self._progress = Progress(request)
+        self._backoff = Backoff()
+        self._stream: Stream[ConsumeRequest, ConsumeResponse] | None = None
+        self._silence_max = 0.0
+        self._filling: asyncio.Task[None] | None = None
+
+    @property
+    def position(self) -> Position:
+        """The position after the last record that the iteration has returned."""
+        return self._progress.position
+
+    def __aiter__(self) -> "Reader":
+        return self
+
+    async def __anext__(self) -> Record:
+        if self._progress.records or await self._wait():
+            return self._progress.pop()
+        raise StopAsyncIteration
+
+    async def close(self) -> None:
+        """Ends the stream. An iteration that waits ends without an error."""
+        self._end()
+        self._progress.records.clear()
+        if self._filling is not None:
+            await cancel(self._filling)
+
+    async def _open(self) -> None:
+        await self._transport.repeat(self._attempt, self._backoff)
+
+    async def _wait(self) -> bool:
+        """Waits until there are records, or returns False at the end."""
+        if not self._was_opened:
+            raise ClosedError("the reader is not open: use `async with` or `await`")
+        while not self._progress.records:
+            # A task of its own keeps its timeouts and attempts going when callers are cancelled.
+            if self._filling is None:
+                if self._progress.has_ended:
+                    return False
+                self._filling = asyncio.create_task(self._fill())
+            filling = self._filling
+            await asyncio.wait([filling])
+            if self._filling is filling:
+                self._filling = None
+            if not filling.cancelled():
+                filling.result()
+        return True
+
+    async def _fill(self) -> None:
+        progress = self._progress
+        try:
+            while not progress.records and not progress.has_ended:
+                if progress.unpack():
+                    continue
+                message = await self._receive()
+                if message is None:
+                    progress.has_ended = True
+                elif (gap := progress.take(message)) is not None and self._on_gap is not None:
+                    self._on_gap(gap)
+        except Exception:
+            progress.has_ended = True
+            raise
+        finally:
+            if progress.has_ended:
+                self._end()
+
+    async def _receive(self) -> ConsumeResponse | None:
+        """Returns the next message of this stream or a later one, or None if nothing is left to read."""
+        while True:
+            assert self._stream is not None
+            try:
+                message = await self._stream.receive(monotonic() + self._silence_max)
+                if message is None:
+                    raise self._stream.silent()
+                self._backoff.reset()
+                return message
+            except KeldaError as error:
+                self._stream.cancel()
+                if error.retryable and self._progress.is_finished:
+                    return None
+                if (pause := self._backoff.pause(error, self._transport.timeout)) is None:
+                    raise
+                logger.info("the reader of %s reconnects: %s", self._topic, error)
+            await asyncio.sleep(pause)
+            await self._open()
+
+    async def _attempt(self, node: Node, deadline: float) -> None:
+        request = self._progress.request()
+        stream, first = await self._transport.open(
+            node, deadline, lambda metadata: node.consume.Consume(request, metadata=metadata)
+        )
+        if first.started.heartbeat_interval_ms <= 0:
+            stream.cancel()
+            raise protocol_error("a consume stream did not begin with its start")
+        self._stream = stream
+        self._silence_max = first.started.heartbeat_interval_ms / 1000 * _SILENT_INTERVALS_MAX
+        self._progress.start(first.started)
+
+    def _end(self) -> None:
+        self._progress.has_ended = True
+        self._registry.pop(self, None)
+        if self._stream is not None:
+            self._stream.cancel()
+
+
+def _request(topic: str, start: Start | Position, partitions: Iterable[int] | None) -> ConsumeRequest:
+    request = ConsumeRequest(
+        topic=topic,
+        format=RECORD_FORMAT_BATCHES,
+        heartbeat_interval_ms=_HEARTBEAT_INTERVAL_MS,
+        all_partitions=partitions is None,
+    )
+    offsets = {}
+    if isinstance(start, Position):
+        request.topic_id, offsets = start.topic_id, dict(start.offsets)
+    else:
+        request.start.CopyFrom(start_position(start))
+    for partition in offsets if partitions is None else partitions:
+        named = request.partitions.add(partition=partition)
+        if partition in offsets:
+            named.start.offset = offsets[partition]
+    require(partitions is None or bool(request.partitions), "partitions must not be empty")
+    return request

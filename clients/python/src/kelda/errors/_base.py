@@ -1,0 +1,104 @@
+from collections.abc import Mapping
+from contextlib import suppress
+
+from google.protobuf.message import DecodeError
+from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
+from google.rpc.status_pb2 import Status
+from grpc import StatusCode
+
+_CODES = {code.value[0]: code for code in StatusCode}
+_RETRYABLE = (StatusCode.UNAVAILABLE, StatusCode.DEADLINE_EXCEEDED, StatusCode.RESOURCE_EXHAUSTED)
+_BY_REASON: dict[str, type["KeldaError"]] = {}
+
+
+class KeldaError(Exception):
+    """An error of the broker or of the client. A reason that this version does not know has this class."""
+
+    code: StatusCode = StatusCode.UNKNOWN
+    """The gRPC code."""
+    reason: str | None = None
+    """The broker's reason, such as `UNKNOWN_TOPIC`. Errors of the client or of a proxy have none."""
+    retryable: bool = False
+    """Whether the same call may succeed later. The client has already repeated it as far as it may."""
+    retry_after: float | None = None
+    """Seconds that the broker asks the caller to wait."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message)
+        self.metadata: Mapping[str, str] = {}
+        """Facts about the error. The class of each reason lists their keys."""
+
+    def __init_subclass__(cls) -> None:
+        if cls.reason is not None:
+            _BY_REASON.setdefault(cls.reason, cls)
+
+    @staticmethod
+    def from_status(status: Status) -> "KeldaError":
+        """Returns the error for a `google.rpc.Status`. It skips details that it cannot decode."""
+        info, retry = ErrorInfo(), RetryInfo()
+        for detail in status.details:
+            with suppress(DecodeError):
+                if not info.reason:
+                    detail.Unpack(info)
+                detail.Unpack(retry)
+        code = _CODES.get(status.code, StatusCode.UNKNOWN)
+        known = _BY_REASON.get(info.reason) if info.domain == "kelda" else None
+        plain = KeldaError if info.reason else _WITHOUT_REASON.get(code, KeldaError)
+        error = (known or plain)(status.message)
+        error.code = code
+        error.reason = info.reason or None
+        error.retryable = known.retryable if known else code in _RETRYABLE
+        error.metadata = dict(info.metadata)
+        if retry.HasField("retry_delay"):
+            error.retry_after = max(0.0, retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9)
+        return error
+
+
+class TimedOutError(KeldaError, TimeoutError):
+    """No answer came in time. The call or the record may have taken effect."""
+
+    code = StatusCode.DEADLINE_EXCEEDED
+    retryable = True
+
+
+class UnavailableError(KeldaError, ConnectionError):
+    """No node answers, or the connection broke."""
+
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class ClosedError(KeldaError):
+    """The object is not open, or a close gave the record up. Such a record may have been written."""
+
+    code = StatusCode.CANCELLED
+
+
+class DataLossError(KeldaError):
+    """A batch cannot be unpacked."""
+
+    code = StatusCode.DATA_LOSS
+
+
+class InvalidArgumentError(KeldaError, ValueError):
+    """The client refuses a record, a position or an option."""
+
+    code = StatusCode.INVALID_ARGUMENT
+
+
+_WITHOUT_REASON: dict[StatusCode, type[KeldaError]] = {
+    kind.code: kind for kind in (TimedOutError, UnavailableError)
+}
+
+
+def require(condition: bool, message: str) -> None:
+    """Refuses an argument unless the condition holds."""
+    if not condition:
+        raise InvalidArgumentError(message)
+
+
+def protocol_error(detail: str) -> KeldaError:
+    """Returns the error for a message that the contract does not allow."""
+    error = KeldaError(f"the broker broke the protocol: {detail}")
+    error.code = StatusCode.INTERNAL
+    return error

@@ -1,0 +1,820 @@
+# Generated from errors.proto by scripts/reasons.py. DO NOT EDIT.
+
+from grpc import StatusCode
+
+from kelda.errors._base import KeldaError
+
+__all__ = [
+    "BatchTooLargeError",
+    "ChangeUnknownError",
+    "ChecksumMismatchError",
+    "CorruptDataError",
+    "DeadlineExceededError",
+    "DecompressedTooLargeError",
+    "DiskFullError",
+    "ExpectedOffsetMismatchError",
+    "GroupActiveError",
+    "GroupMismatchError",
+    "InternalError",
+    "InvalidFieldError",
+    "InvalidTopicNameError",
+    "LastNodeError",
+    "LeaseLostError",
+    "LimitReachedError",
+    "MalformedRecordsError",
+    "MemberFencedError",
+    "NoCatalogLeaderError",
+    "NoLeaderError",
+    "NodeAliveError",
+    "NodeInUseError",
+    "NotAMemberError",
+    "NotAReplicaError",
+    "NotEnoughNodesError",
+    "NotLeaderError",
+    "NotReadyError",
+    "NotScheduledError",
+    "OffsetOutOfRangeError",
+    "OverloadedError",
+    "ProducerFencedError",
+    "QuorumLostError",
+    "QuotaExceededError",
+    "RecordCountMismatchError",
+    "RecordTooLargeError",
+    "ReplicaBehindError",
+    "ReplicasFullError",
+    "SequenceOutOfOrderError",
+    "SessionEndedError",
+    "SlowReaderError",
+    "StaleEpochError",
+    "TooFewNodesLeftError",
+    "TooManyRecordsError",
+    "TopicExistsError",
+    "TopicReplacedError",
+    "UnimplementedError",
+    "UnknownGroupError",
+    "UnknownNodeError",
+    "UnknownPartitionError",
+    "UnknownTopicError",
+    "WindowTooLargeError",
+]
+
+
+class InvalidFieldError(KeldaError):
+    """INVALID_FIELD.
+
+    Fields are missing or out of their bounds. google.rpc.BadRequest lists up to 10 of them, by their
+    paths in the message that the caller sent, such as hello.session_id; `fields` has the same paths,
+    separated by commas.
+
+    Advice: correct the request.
+
+    Metadata: `fields`.
+    """
+
+    reason = "INVALID_FIELD"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class InvalidTopicNameError(KeldaError):
+    """INVALID_TOPIC_NAME.
+
+    A topic name is not of the form [a-zA-Z0-9._-]{1,249}, or is "." or "..".
+
+    Advice: choose another name.
+
+    Metadata: `topic`.
+    """
+
+    reason = "INVALID_TOPIC_NAME"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class RecordTooLargeError(KeldaError):
+    """RECORD_TOO_LARGE.
+
+    A record is larger than the limit.
+
+    Advice: split it, or store it elsewhere and produce a reference.
+
+    Metadata: `record_index`, `size_bytes`, `limit_bytes`.
+    """
+
+    reason = "RECORD_TOO_LARGE"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class BatchTooLargeError(KeldaError):
+    """BATCH_TOO_LARGE.
+
+    A batch or a request is larger than the limit.
+
+    Advice: send fewer records at once.
+
+    Metadata: `size_bytes`, `limit_bytes`.
+    """
+
+    reason = "BATCH_TOO_LARGE"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class TooManyRecordsError(KeldaError):
+    """TOO_MANY_RECORDS.
+
+    A batch has more records than the limit.
+
+    Advice: send fewer at once.
+
+    Metadata: `limit_records`.
+    """
+
+    reason = "TOO_MANY_RECORDS"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class DecompressedTooLargeError(KeldaError):
+    """DECOMPRESSED_TOO_LARGE.
+
+    A batch decompresses to more than the limit.
+
+    Advice: send fewer records at once.
+
+    Metadata: `limit_bytes`.
+    """
+
+    reason = "DECOMPRESSED_TOO_LARGE"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class WindowTooLargeError(KeldaError):
+    """WINDOW_TOO_LARGE.
+
+    The window of a Zstandard frame is larger than the limit.
+
+    Advice: compress with a smaller one.
+
+    Metadata: `window_bytes`, `limit_bytes`.
+    """
+
+    reason = "WINDOW_TOO_LARGE"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class ChecksumMismatchError(KeldaError):
+    """CHECKSUM_MISMATCH.
+
+    A batch's crc32c does not match its bytes.
+
+    Advice: check how the client computes it; the bytes may also have been damaged on the way.
+
+    Metadata: `expected`, `actual`.
+    """
+
+    reason = "CHECKSUM_MISMATCH"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class RecordCountMismatchError(KeldaError):
+    """RECORD_COUNT_MISMATCH.
+
+    record_count differs from the number of records.
+
+    Advice: set it to the number of records.
+
+    Metadata: `expected`, `actual`.
+    """
+
+    reason = "RECORD_COUNT_MISMATCH"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class MalformedRecordsError(KeldaError):
+    """MALFORMED_RECORDS.
+
+    RecordBatch.records cannot be decoded or decompressed.
+
+    Advice: send one encoded RecordSet, compressed as `compression` says.
+
+    Metadata: `detail`.
+    """
+
+    reason = "MALFORMED_RECORDS"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class UnknownTopicError(KeldaError):
+    """UNKNOWN_TOPIC.
+
+    There is no such topic. Topics are never created by producing.
+
+    Advice: create it first, or check the name.
+
+    Metadata: `topic`.
+    """
+
+    reason = "UNKNOWN_TOPIC"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class UnknownPartitionError(KeldaError):
+    """UNKNOWN_PARTITION.
+
+    The topic has no partition of this number.
+
+    Advice: choose one below partition_count.
+
+    Metadata: `topic`, `partition`, `partition_count`.
+    """
+
+    reason = "UNKNOWN_PARTITION"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class UnknownNodeError(KeldaError):
+    """UNKNOWN_NODE.
+
+    The cluster has no such node.
+
+    Advice: choose one that ListNodes returns.
+
+    Metadata: `node_id`.
+    """
+
+    reason = "UNKNOWN_NODE"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class TopicExistsError(KeldaError):
+    """TOPIC_EXISTS.
+
+    A topic of this name exists.
+
+    Advice: use it, or choose another name.
+
+    Metadata: `topic`.
+    """
+
+    reason = "TOPIC_EXISTS"
+    code = StatusCode.ALREADY_EXISTS
+    retryable = False
+
+
+class OffsetOutOfRangeError(KeldaError):
+    """OFFSET_OUT_OF_RANGE.
+
+    The offset is outside [log_start_offset, end_offset].
+
+    Advice: start at a valid offset, or set on_out_of_range.
+
+    Metadata: `offset`, `log_start_offset`, `end_offset`.
+    """
+
+    reason = "OFFSET_OUT_OF_RANGE"
+    code = StatusCode.OUT_OF_RANGE
+    retryable = False
+
+
+class ExpectedOffsetMismatchError(KeldaError):
+    """EXPECTED_OFFSET_MISMATCH.
+
+    expected_offset is not the partition's next offset: another producer appended.
+
+    Advice: read what came in between, then decide.
+
+    Metadata: `expected_offset`, `next_offset`.
+    """
+
+    reason = "EXPECTED_OFFSET_MISMATCH"
+    code = StatusCode.ABORTED
+    retryable = False
+
+
+class ProducerFencedError(KeldaError):
+    """PRODUCER_FENCED.
+
+    A producer with a higher epoch has taken the session over.
+
+    Advice: stop this producer.
+
+    Metadata: `session_id`, `epoch`, `current_epoch`.
+    """
+
+    reason = "PRODUCER_FENCED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class SequenceOutOfOrderError(KeldaError):
+    """SEQUENCE_OUT_OF_ORDER.
+
+    The sequence is not the next one of the session. If it is above expected_sequence, an earlier
+    request is missing; if it is below, its records were written before the last 32 requests. If
+    expected_sequence is 0, the partition does not know the session or its epoch: the session expired,
+    or the topic was created anew.
+
+    Advice: continue with expected_sequence, or raise the epoch and start at 0.
+
+    Metadata: `session_id`, `sequence`, `expected_sequence`.
+    """
+
+    reason = "SEQUENCE_OUT_OF_ORDER"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class TopicReplacedError(KeldaError):
+    """TOPIC_REPLACED.
+
+    The topic was deleted and another one of its name was created: offsets and sequences mean nothing
+    there.
+
+    Advice: begin anew with the new topic, if that is wanted.
+
+    Metadata: `topic`, `expected_topic_id`, `topic_id`.
+    """
+
+    reason = "TOPIC_REPLACED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class LimitReachedError(KeldaError):
+    """LIMIT_REACHED.
+
+    The cluster has as many topics, partitions or quotas as it may have; a consumer group has as many
+    members or partitions; or its coordinator has no room.
+
+    Advice: delete some first.
+
+    Metadata: `limit`.
+    """
+
+    reason = "LIMIT_REACHED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class NotEnoughNodesError(KeldaError):
+    """NOT_ENOUGH_NODES.
+
+    The replication factor is larger than the number of nodes.
+
+    Advice: ask for fewer replicas, or add nodes.
+
+    Metadata: `replication_factor`, `node_count`.
+    """
+
+    reason = "NOT_ENOUGH_NODES"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class NodeInUseError(KeldaError):
+    """NODE_IN_USE.
+
+    The node has replicas of partitions.
+
+    Advice: drain it, wait until it is empty, then remove it.
+
+    Metadata: `node_id`, `partition_count`.
+    """
+
+    reason = "NODE_IN_USE"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class LastNodeError(KeldaError):
+    """LAST_NODE.
+
+    The node is the last one of the cluster.
+
+    Advice: stop it instead.
+
+    Metadata: `node_id`.
+    """
+
+    reason = "LAST_NODE"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class NodeAliveError(KeldaError):
+    """NODE_ALIVE.
+
+    The node was heard from within the last 30 seconds, so it cannot be removed by force.
+
+    Advice: drain it if it lives, otherwise wait.
+
+    Metadata: `node_id`.
+    """
+
+    reason = "NODE_ALIVE"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class TooFewNodesLeftError(KeldaError):
+    """TOO_FEW_NODES_LEFT.
+
+    Without the node, some partition would need more nodes than there are.
+
+    Advice: add a node, or lower the replication factor.
+
+    Metadata: `node_id`, `replication_factor`, `node_count`.
+    """
+
+    reason = "TOO_FEW_NODES_LEFT"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class NotAReplicaError(KeldaError):
+    """NOT_A_REPLICA.
+
+    The node has no replica of the partition.
+
+    Advice: choose one that has.
+
+    Metadata: `topic`, `partition`, `node_id`.
+    """
+
+    reason = "NOT_A_REPLICA"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class QuorumLostError(KeldaError):
+    """QUORUM_LOST.
+
+    A majority of the partition's replicas is on silent nodes, so its records cannot be moved.
+
+    Advice: start one of them again, or delete the topic.
+
+    Metadata: `topic`, `partition`.
+    """
+
+    reason = "QUORUM_LOST"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class NotLeaderError(KeldaError):
+    """NOT_LEADER.
+
+    The node does not lead the partition.
+
+    Advice: ask the leader.
+
+    Metadata: `leader_id`, `leader_address`.
+    """
+
+    reason = "NOT_LEADER"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class NoLeaderError(KeldaError):
+    """NO_LEADER.
+
+    The partition has no leader now, or this node has lost touch with it.
+
+    Advice: repeat the call at another node.
+
+    Metadata: `topic`, `partition`.
+    """
+
+    reason = "NO_LEADER"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class NotReadyError(KeldaError):
+    """NOT_READY.
+
+    The node is starting or stopping.
+
+    Advice: repeat the call at another node.
+    """
+
+    reason = "NOT_READY"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class NoCatalogLeaderError(KeldaError):
+    """NO_CATALOG_LEADER.
+
+    The catalog of topics and nodes has no leader now, so nothing was changed.
+
+    Advice: repeat the call.
+    """
+
+    reason = "NO_CATALOG_LEADER"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class ChangeUnknownError(KeldaError):
+    """CHANGE_UNKNOWN.
+
+    The catalog lost its leader during the change, which may have been made.
+
+    Advice: look whether it was, then repeat it.
+    """
+
+    reason = "CHANGE_UNKNOWN"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class ReplicaBehindError(KeldaError):
+    """REPLICA_BEHIND.
+
+    The replica lacks records, is damaged or does not answer, so it cannot lead now.
+
+    Advice: repeat the call.
+
+    Metadata: `topic`, `partition`, `node_id`.
+    """
+
+    reason = "REPLICA_BEHIND"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class OverloadedError(KeldaError):
+    """OVERLOADED.
+
+    Too many calls, streams or bytes are in flight.
+
+    Advice: wait and repeat the call.
+
+    Metadata: `limit`.
+    """
+
+    reason = "OVERLOADED"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
+
+
+class QuotaExceededError(KeldaError):
+    """QUOTA_EXCEEDED.
+
+    A quota is used up; the call had no effect.
+
+    Advice: wait and repeat the call.
+
+    Metadata: `subject`, `kind`.
+    """
+
+    reason = "QUOTA_EXCEEDED"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
+
+
+class DiskFullError(KeldaError):
+    """DISK_FULL.
+
+    Free disk space is below the node's floor: it takes no records, but serves reads and deletes.
+
+    Advice: delete records, unless free_bytes is below half of floor_bytes; see StorageStatus.
+
+    Metadata: `free_bytes`, `reusable_bytes`, `floor_bytes`.
+    """
+
+    reason = "DISK_FULL"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
+
+
+class ReplicasFullError(KeldaError):
+    """REPLICAS_FULL.
+
+    Free disk space is below the floor on the nodes in node_ids, and without them no majority of the
+    partition's replicas can take records.
+
+    Advice: free space there.
+
+    Metadata: `node_ids`.
+    """
+
+    reason = "REPLICAS_FULL"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
+
+
+class SlowReaderError(KeldaError):
+    """SLOW_READER.
+
+    The client read nothing of a consume stream for a minute, although there were records.
+
+    Advice: open a new stream at the last next_offset, once there is time for it.
+    """
+
+    reason = "SLOW_READER"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
+
+
+class DeadlineExceededError(KeldaError):
+    """DEADLINE_EXCEEDED.
+
+    The caller's deadline passed. A produce may or may not have been written.
+
+    Advice: allow more time, or ask for less.
+    """
+
+    reason = "DEADLINE_EXCEEDED"
+    code = StatusCode.DEADLINE_EXCEEDED
+    retryable = True
+
+
+class CorruptDataError(KeldaError):
+    """CORRUPT_DATA.
+
+    Records are damaged on the disk, and no other replica has them. Those before and after them are
+    served.
+
+    Advice: restore them, or start after them.
+
+    Metadata: `topic`, `partition`.
+    """
+
+    reason = "CORRUPT_DATA"
+    code = StatusCode.DATA_LOSS
+    retryable = False
+
+
+class NotAMemberError(KeldaError):
+    """NOT_A_MEMBER.
+
+    The call came to the port that nodes have for each other, from a process that the cluster does not
+    know.
+
+    Advice: use the port for clients.
+    """
+
+    reason = "NOT_A_MEMBER"
+    code = StatusCode.PERMISSION_DENIED
+    retryable = False
+
+
+class UnimplementedError(KeldaError):
+    """UNIMPLEMENTED.
+
+    The broker has no such method, as an older one may not, or does not know the request's grpc-
+    encoding; then grpc-accept-encoding lists those it knows.
+
+    Advice: update the broker, or send requests uncompressed.
+    """
+
+    reason = "UNIMPLEMENTED"
+    code = StatusCode.UNIMPLEMENTED
+    retryable = False
+
+
+class UnknownGroupError(KeldaError):
+    """UNKNOWN_GROUP.
+
+    The consumer group does not exist.
+
+    Advice: list the consumer groups, or name topics to create it.
+
+    Metadata: `group`.
+    """
+
+    reason = "UNKNOWN_GROUP"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class GroupMismatchError(KeldaError):
+    """GROUP_MISMATCH.
+
+    The consumer group has another mode or other topics than the call needs.
+
+    Advice: use its mode and topics, update its topics, or choose another name.
+
+    Metadata: `group`.
+    """
+
+    reason = "GROUP_MISMATCH"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class GroupActiveError(KeldaError):
+    """GROUP_ACTIVE.
+
+    The consumer group has members or leases.
+
+    Advice: stop its members, and wait until their sessions and leases end.
+
+    Metadata: `group`.
+    """
+
+    reason = "GROUP_ACTIVE"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class SessionEndedError(KeldaError):
+    """SESSION_ENDED.
+
+    The stream is no member any more: it was silent or stalled, another stream has resumed it, or a
+    reset has removed it.
+
+    Advice: subscribe again with the resume token; the welcome says whether the session goes on.
+
+    Metadata: `group`.
+    """
+
+    reason = "SESSION_ENDED"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class MemberFencedError(KeldaError):
+    """MEMBER_FENCED.
+
+    Another process has joined with the same instance id.
+
+    Advice: stop this member, and give each process its own instance id.
+
+    Metadata: `group`.
+    """
+
+    reason = "MEMBER_FENCED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class StaleEpochError(KeldaError):
+    """STALE_EPOCH.
+
+    The member does not own the partition in the epoch of its commit.
+
+    Advice: stop processing these records; the owner gets them again.
+
+    Metadata: `group`.
+    """
+
+    reason = "STALE_EPOCH"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class LeaseLostError(KeldaError):
+    """LEASE_LOST.
+
+    The caller does not hold the record under this lease.
+
+    Advice: stop processing it; extend leases in time, or configure longer ones.
+
+    Metadata: `group`.
+    """
+
+    reason = "LEASE_LOST"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class NotScheduledError(KeldaError):
+    """NOT_SCHEDULED.
+
+    The record has no deliver_at_ms, or that time has come.
+
+    Advice: check the offset; a record that is due cannot be cancelled.
+
+    Metadata: `group`.
+    """
+
+    reason = "NOT_SCHEDULED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class InternalError(KeldaError):
+    """INTERNAL.
+
+    A fault of the broker.
+
+    Advice: report it; the broker's log says more.
+    """
+
+    reason = "INTERNAL"
+    code = StatusCode.INTERNAL
+    retryable = False

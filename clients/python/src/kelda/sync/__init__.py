@@ -1,0 +1,13 @@
+"""The client for programs without an event loop.
+
+It has the API of `kelda`, with blocking calls, `with` and `for`. The methods `producer`, `reader` and
+`member` return their object open. All sync clients share one background thread, which ends when the last of
+them closes. Threads may share a client or a producer, but not a reader. Make clients after a fork, not
+before it.
+"""
+
+from kelda.sync._admin import Admin
+from kelda.sync._client import Client
+from kelda.sync._streams import Delivery, Member, Producer, Reader
+
+__all__ = ["Admin", "Client", "Delivery", "Member", "Producer", "Reader"]

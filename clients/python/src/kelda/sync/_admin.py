@@ -1,0 +1,44 @@
+from collections.abc import Iterator
+
+from kelda._admin import Admin as AsyncAdmin
+from kelda.sync._portal import Face, blocking, like
+from kelda.v1.dead_letter_pb2 import DeadLetter, DeadLetterFilter
+
+
+class Admin(Face[AsyncAdmin]):
+    """The blocking face of `kelda.Admin`."""
+
+    create_topic = blocking(AsyncAdmin.create_topic)
+    get_topic = blocking(AsyncAdmin.get_topic)
+    list_topics = blocking(AsyncAdmin.list_topics)
+    update_topic = blocking(AsyncAdmin.update_topic)
+    delete_topic = blocking(AsyncAdmin.delete_topic)
+    list_offsets = blocking(AsyncAdmin.list_offsets)
+    delete_records = blocking(AsyncAdmin.delete_records)
+    list_groups = blocking(AsyncAdmin.list_groups)
+    describe_group = blocking(AsyncAdmin.describe_group)
+    update_group = blocking(AsyncAdmin.update_group)
+    delete_group = blocking(AsyncAdmin.delete_group)
+    commit_offsets = blocking(AsyncAdmin.commit_offsets)
+    fetch_offsets = blocking(AsyncAdmin.fetch_offsets)
+    reset_offsets = blocking(AsyncAdmin.reset_offsets)
+    cancel_scheduled = blocking(AsyncAdmin.cancel_scheduled)
+    peek_dead_letter = blocking(AsyncAdmin.peek_dead_letter)
+    redrive_dead_letters = blocking(AsyncAdmin.redrive_dead_letters)
+    purge_dead_letters = blocking(AsyncAdmin.purge_dead_letters)
+    set_quota = blocking(AsyncAdmin.set_quota)
+    delete_quota = blocking(AsyncAdmin.delete_quota)
+    list_quotas = blocking(AsyncAdmin.list_quotas)
+    get_status = blocking(AsyncAdmin.get_status)
+    list_nodes = blocking(AsyncAdmin.list_nodes)
+    get_assignment_plan = blocking(AsyncAdmin.get_assignment_plan)
+    rebalance = blocking(AsyncAdmin.rebalance)
+    drain_node = blocking(AsyncAdmin.drain_node)
+    remove_node = blocking(AsyncAdmin.remove_node)
+    transfer_leadership = blocking(AsyncAdmin.transfer_leadership)
+
+    @like(AsyncAdmin.list_dead_letters)
+    def list_dead_letters(self, group: str, matching: DeadLetterFilter | None = None) -> Iterator[DeadLetter]:
+        letters = self._inner.list_dead_letters(group, matching)
+        while (letter := self._portal.run(lambda: anext(letters, None))) is not None:
+            yield letter

@@ -1,0 +1,214 @@
+"""A broker in this process, with just enough of the contract, and with faults on request."""
+
+import threading
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import grpc
+from google.protobuf.message import Message
+from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
+from google.rpc.status_pb2 import Status
+
+from kelda import batch, errors
+from kelda.v1 import cluster_service_pb2 as cluster
+from kelda.v1 import consume_service_pb2 as consume
+from kelda.v1 import produce_service_pb2 as produce
+from kelda.v1 import subscribe_pb2 as subscribe
+from kelda.v1 import topic_service_pb2 as topics
+from kelda.v1.limits_pb2 import Limits
+from kelda.v1.record_pb2 import ConsumedRecord, LogRecord, RecordSet
+
+TOPIC_ID = 7
+LIMITS = Limits(record_bytes_max=1000, batch_bytes_max=2000, batch_records_max=100, record_headers_max=4)
+
+
+def status(kind: type[errors.KeldaError], retry_after: int | None = None) -> Status:
+    made = Status(code=kind.code.value[0], message="scripted")
+    if kind.reason:
+        made.details.add().Pack(ErrorInfo(domain="kelda", reason=kind.reason, metadata={"topic": "t"}))
+    if retry_after is not None:
+        made.details.add().Pack(RetryInfo(retry_delay={"seconds": retry_after}))
+    return made
+
+
+def records_message(partition: int, base_offset: int, *values: bytes) -> consume.ConsumeResponse:
+    encoded = RecordSet(records=[LogRecord(value=value) for value in values]).SerializeToString()
+    message = consume.ConsumeResponse()
+    message.records.partition = partition
+    message.records.batches.add(
+        base_offset=base_offset, append_time_ms=5, batch=batch.pack(encoded, len(values))
+    )
+    return message
+
+
+def started(*ranges: tuple[int, int], heartbeat_ms: int = 60_000) -> consume.ConsumeResponse:
+    message = consume.ConsumeResponse()
+    message.started.topic_id, message.started.heartbeat_interval_ms = TOPIC_ID, heartbeat_ms
+    for partition, (start, end) in enumerate(ranges):
+        message.started.positions.add(partition=partition, next_offset=start, end_offset=end)
+    return message
+
+
+class Broker:
+    def __init__(self) -> None:
+        self.is_ready = True
+        self.token: str | None = None
+        self.calls: list[Message] = []
+        # For the next unary calls, but probes.
+        self.failures: deque[Status] = deque()
+        # For the next appends: a refusal, "drop" (write it, then break the stream) or "mute" (no answer).
+        self.faults: deque[Status | str | None] = deque()
+        self.logs: dict[int, list[LogRecord]] = defaultdict(list)
+        self.sessions: dict[tuple[int, int], list[int]] = defaultdict(list)
+        # For the next consume streams. After its script, a stream is silent.
+        self.scripts: deque[list[consume.ConsumeResponse | Status]] = deque()
+        self.queue: deque[LogRecord] = deque()
+        self.member_messages: list[subscribe.SubscribeRequest] = []
+        self.has_left = False
+        self._lock = threading.Lock()
+        self._threads = ThreadPoolExecutor(16)
+        self._server = grpc.server(self._threads, options=[("grpc.so_reuseport", 0)])
+        unary = grpc.unary_unary_rpc_method_handler
+        duplex = grpc.stream_stream_rpc_method_handler
+        self._add("ClusterService/GetStatus", unary, self._status, cluster.GetStatusRequest)
+        self._add("TopicService/ListTopics", unary, self._list, topics.ListTopicsRequest)
+        self._add("TopicService/DeleteTopic", unary, self._delete, topics.DeleteTopicRequest)
+        self._add("ProduceService/ProduceStream", duplex, self._produce, produce.ProduceStreamRequest)
+        self._add("ConsumeService/Subscribe", duplex, self._subscribe, subscribe.SubscribeRequest)
+        self._add(
+            "ConsumeService/Consume",
+            grpc.unary_stream_rpc_method_handler,
+            self._consume,
+            consume.ConsumeRequest,
+        )
+        self.address = f"127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}"
+
+    def __enter__(self) -> "Broker":
+        self._server.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._server.stop(None).wait()
+        self._threads.shutdown()
+
+    def values(self, partition: int = 0) -> list[bytes]:
+        return [record.value for record in self.logs[partition]]
+
+    def _add(self, path: str, kind: Callable[..., Any], method: object, request: type[Message]) -> None:
+        service, name = path.split("/")
+        handler = kind(method, request.FromString, lambda message: message.SerializeToString())
+        self._server.add_generic_rpc_handlers(
+            [grpc.method_handlers_generic_handler(f"kelda.v1.{service}", {name: handler})]
+        )
+
+    def _abort(self, context: grpc.ServicerContext, error: Status) -> None:
+        context.set_trailing_metadata((("grpc-status-details-bin", error.SerializeToString()),))
+        context.abort(errors.KeldaError.from_status(error).code, error.message)
+
+    def _admit(self, request: Message, context: grpc.ServicerContext) -> None:
+        self.calls.append(request)
+        if self.token and ("authorization", f"Bearer {self.token}") not in context.invocation_metadata():
+            context.abort(grpc.StatusCode.UNAUTHENTICATED, "wrong token")
+        if self.failures:
+            self._abort(context, self.failures.popleft())
+
+    def _status(self, _request: Message, _context: grpc.ServicerContext) -> Message:
+        return cluster.GetStatusResponse(ready=self.is_ready)
+
+    def _list(self, request: topics.ListTopicsRequest, context: grpc.ServicerContext) -> Message:
+        self._admit(request, context)
+        page = topics.ListTopicsResponse(
+            next_page_token="b" if request.prefix and not request.page_token else ""
+        )
+        page.topics.add(name=request.page_token or "a")
+        return page
+
+    def _delete(self, request: Message, context: grpc.ServicerContext) -> Message:
+        self._admit(request, context)
+        return topics.DeleteTopicResponse()
+
+    def _produce(
+        self, requests: Iterator[produce.ProduceStreamRequest], context: grpc.ServicerContext
+    ) -> Iterator[Message]:
+        hello = next(requests).hello
+        self._admit(hello, context)
+        welcome = produce.ProduceWelcome(window=8, limits=LIMITS, partition_count=2, topic_id=TOPIC_ID)
+        yield produce.ProduceStreamResponse(welcome=welcome)
+        for request in requests:
+            # The thread of a cancelled stream may still run.
+            with self._lock:
+                fault = self.faults.popleft() if self.faults else None
+                if fault == "mute":
+                    continue
+                if isinstance(fault, Status):
+                    ack = produce.ProduceAck(error=fault)
+                else:
+                    ack = self._append(hello, request.append)
+            if fault == "drop":
+                context.abort(grpc.StatusCode.UNAVAILABLE, "dropped")
+            ack.correlation_id = request.append.correlation_id
+            yield produce.ProduceStreamResponse(ack=ack)
+
+    def _append(self, hello: produce.ProduceHello, append: produce.ProduceAppend) -> produce.ProduceAck:
+        offsets, log = self.sessions[hello.session_epoch, append.partition], self.logs[append.partition]
+        if append.sequence > len(offsets):
+            return produce.ProduceAck(error=status(errors.SequenceOutOfOrderError))
+        if append.sequence == len(offsets):
+            offsets.append(len(log))
+            log.extend(batch.unpack(append.batch))
+        ack = produce.ProduceAck()
+        ack.ok.partitions.add(
+            partition=append.partition,
+            base_offset=offsets[append.sequence],
+            record_count=append.batch.record_count,
+        )
+        return ack
+
+    def _consume(self, request: Message, context: grpc.ServicerContext) -> Iterator[Message]:
+        self._admit(request, context)
+        ended = threading.Event()
+        is_active = context.add_callback(ended.set)
+        for step in self.scripts.popleft():
+            if isinstance(step, Status):
+                self._abort(context, step)
+            yield step
+        if is_active:
+            ended.wait()
+
+    def _subscribe(
+        self, requests: Iterator[subscribe.SubscribeRequest], context: grpc.ServicerContext
+    ) -> Iterator[Message]:
+        hello = next(requests).hello
+        self._admit(hello, context)
+        welcome = subscribe.SubscribeWelcome(
+            resume_token="token",
+            resumed=bool(hello.resume_token),
+            heartbeat_interval_ms=4000,
+            silence_ms_max=600_000,
+        )
+        yield subscribe.SubscribeResponse(welcome=welcome)
+        for request in requests:
+            self.member_messages.append(request)
+            if request.HasField("settle"):
+                if self.faults and self.faults.popleft():
+                    context.abort(grpc.StatusCode.UNAVAILABLE, "dropped")
+                confirm = subscribe.SubscribeConfirm(correlation_id=request.settle.correlation_id)
+                yield subscribe.SubscribeResponse(confirm=confirm)
+            for _ in range(min(request.credit.records, len(self.queue))):
+                offset = len(self.logs[0])
+                self.logs[0].append(self.queue.popleft())
+                message = subscribe.SubscribeResponse()
+                lease = message.records
+                lease.topic, lease.lease_id, lease.lease_left_ms, lease.credit.records = (
+                    "t",
+                    offset + 1,
+                    600_000,
+                    1,
+                )
+                lease.records.append(
+                    ConsumedRecord(offset=offset, record=self.logs[0][offset], delivery_count=1)
+                )
+                yield message
+        self.has_left = True

@@ -1,0 +1,85 @@
+import asyncio
+import socket
+from pathlib import Path
+
+import pytest
+from broker import Broker, started, status
+from grpc import StatusCode
+
+import kelda
+from kelda import errors
+
+
+async def test_a_list_follows_pages_across_retries(broker: Broker, client: kelda.Client) -> None:
+    broker.failures.extend([status(errors.NoLeaderError), status(errors.UnavailableError)])
+    assert [topic.name for topic in await client.admin.list_topics("paged")] == ["a", "b"]
+
+
+async def test_a_retry_delay_beyond_the_deadline_fails_at_once(broker: Broker, client: kelda.Client) -> None:
+    broker.failures.append(status(errors.QuotaExceededError, retry_after=3600))
+    with pytest.raises(errors.QuotaExceededError):
+        await client.admin.list_topics()
+
+
+async def test_a_delete_is_repeated_only_if_it_had_no_effect(broker: Broker, client: kelda.Client) -> None:
+    broker.failures.extend([status(errors.NotReadyError), status(errors.ChangeUnknownError)])
+    with pytest.raises(errors.ChangeUnknownError):
+        await client.admin.delete_topic("t")
+    assert len(broker.calls) == 2
+
+
+async def test_calls_spread_over_the_nodes_that_can_serve(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # On a busy machine, a good node could miss the real timeout.
+    monkeypatch.setattr("kelda._net.nodes._PROBE_TIMEOUT", 60)
+    with Broker() as second, Broker() as starting, socket.create_server(("127.0.0.1", 0)) as silent:
+        starting.is_ready = False
+        addresses = [f"127.0.0.1:{silent.getsockname()[1]}", starting.address, broker.address, second.address]
+        async with kelda.Client(addresses) as client:
+            await client.admin.delete_topic("t")
+            while not (broker.calls and second.calls):
+                await client.admin.list_topics()
+        assert not starting.calls
+
+
+async def test_nodes_that_are_too_slow_for_a_probe_are_still_tried(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kelda._net.nodes._PROBE_TIMEOUT", -1)
+    async with kelda.Client([broker.address] * 2) as client:
+        assert await client.admin.list_topics()
+
+
+async def test_a_new_token_is_tried_and_a_wrong_one_is_final(broker: Broker, tmp_path: Path) -> None:
+    file = tmp_path / "token"
+    file.write_text("old\n")
+    async with kelda.Client(broker.address, token_file=file) as client:
+        broker.token = "new"
+        with pytest.raises(kelda.KeldaError) as raised:
+            await client.admin.list_topics()
+        assert (raised.value.code, len(broker.calls)) == (StatusCode.UNAUTHENTICATED, 1)
+        file.write_text("new\n")
+        await client.admin.delete_topic("t")
+
+
+@pytest.mark.parametrize("servers", ["", "localhost", "http://host:1", "::1:8080", "a:1,"])
+def test_an_address_needs_a_host_and_a_port(servers: str) -> None:
+    with pytest.raises(errors.InvalidArgumentError):
+        kelda.Client(servers)
+
+
+async def test_a_close_ends_everything(broker: Broker) -> None:
+    before = asyncio.all_tasks()
+    broker.scripts.append([started((0, 0))])
+    async with kelda.Client(broker.address) as client:
+        producer = await client.producer("t", linger=100)
+        await producer.send(b"a", partition=0)
+        reading = asyncio.ensure_future(anext(await client.reader("t", follow=True), None))
+        await client.member(lambda _: asyncio.sleep(0), group="g", topics="t", mode="queue")
+    assert await reading is None
+    assert (broker.values(), broker.has_left) == ([b"a"], True)
+    if rest := asyncio.all_tasks() - before:
+        assert not (await asyncio.wait(rest, timeout=60))[1]
+    with pytest.raises(errors.ClosedError):
+        await client.admin.list_topics()

@@ -1,0 +1,138 @@
+import asyncio
+
+import pytest
+from broker import LIMITS, Broker, status
+
+import kelda
+from kelda import errors
+from kelda._producer.accumulator import Accumulator
+from kelda._producer.delivery import Batch
+from kelda._producer.outbox import Outbox
+from kelda.v1.produce_service_pb2 import ProduceWelcome
+
+VALUES = [b"%d" % number for number in range(40)]
+
+
+@pytest.mark.parametrize("fault", ["drop", status(errors.NoLeaderError)])
+async def test_a_retry_keeps_the_order_and_doubles_nothing(
+    broker: Broker, client: kelda.Client, fault: str
+) -> None:
+    broker.faults.extend([None, fault, None, None, fault])
+    async with client.producer("t", batch_bytes=20, buffer_bytes=100) as producer:
+        deliveries = [await producer.send(value, partition=0) for value in VALUES]
+        assert [(await delivery).offset for delivery in deliveries] == list(range(40))
+    assert broker.values() == VALUES
+
+
+async def test_a_refused_batch_fails_alone(broker: Broker, client: kelda.Client) -> None:
+    broker.faults.extend([None, status(errors.InvalidFieldError)])
+    async with client.producer("t", batch_bytes=1) as producer:
+        deliveries = [await producer.send(value, partition=0) for value in VALUES]
+        with pytest.raises(errors.InvalidFieldError):
+            await deliveries.pop(1)
+        assert [(await delivery).offset for delivery in deliveries] == list(range(39))
+    assert broker.values() == VALUES[:1] + VALUES[2:]
+
+
+async def test_a_forgotten_session_starts_over(broker: Broker, client: kelda.Client) -> None:
+    async with client.producer("t") as producer:
+        await (await producer.send(b"a", partition=0))
+        broker.sessions.clear()
+        assert await (await producer.send(b"b", partition=0)) == (0, 1)
+
+
+async def test_a_record_without_an_ack_times_out(broker: Broker, client: kelda.Client) -> None:
+    broker.faults.append("mute")
+    async with client.producer("t", delivery_timeout=0.05) as producer:
+        with pytest.raises(errors.TimedOutError):
+            await (await producer.send(b"a"))
+
+
+async def test_a_retry_delay_beyond_the_timeout_fails_at_once(broker: Broker, client: kelda.Client) -> None:
+    broker.faults.append(status(errors.DiskFullError, retry_after=3600))
+    async with client.producer("t") as producer:
+        with pytest.raises(errors.DiskFullError):
+            await (await producer.send(b"a"))
+
+
+async def test_a_flush_raises_an_unseen_error_once(broker: Broker, client: kelda.Client) -> None:
+    broker.faults.append(status(errors.InvalidFieldError))
+    async with client.producer("t", linger=100) as producer:
+        await producer.send(b"a")
+        with pytest.raises(errors.InvalidFieldError):
+            await producer.flush()
+        await producer.flush()
+
+
+async def test_a_close_fails_the_rest_at_its_deadline(broker: Broker, client: kelda.Client) -> None:
+    broker.faults.append("mute")
+    producer = await client.producer("t", buffer_bytes=1)
+    delivery = await producer.send(b"a")
+    blocked = asyncio.create_task(producer.send(b"b"))
+    with pytest.raises(errors.TimedOutError):
+        await producer.close(timeout=0)
+    for given_up in delivery, blocked:
+        with pytest.raises(errors.ClosedError):
+            await given_up
+
+
+async def test_senders_that_wait_keep_their_order(broker: Broker, client: kelda.Client) -> None:
+    async with client.producer("t", buffer_bytes=30, linger=100) as producer:
+        await asyncio.gather(*(producer.send(value, partition=0) for value in VALUES))
+    assert broker.values() == VALUES
+
+
+async def test_a_record_that_the_topic_cannot_take_is_refused(client: kelda.Client) -> None:
+    async with client.producer("t") as producer:
+        with pytest.raises(errors.InvalidArgumentError):
+            await producer.send(bytes(1000))
+        with pytest.raises(errors.InvalidArgumentError):
+            await producer.send(b"", headers=[("h", b"")] * 5)
+        assert (await (await producer.send(bytes(997)))).offset == 0
+
+
+async def test_a_final_error_stops_the_producer(broker: Broker, client: kelda.Client) -> None:
+    async with client.producer("t") as producer:
+        broker.faults.append("drop")
+        broker.failures.append(status(errors.TopicReplacedError))
+        with pytest.raises(errors.TopicReplacedError):
+            await (await producer.send(b"a"))
+        with pytest.raises(errors.TopicReplacedError):
+            await producer.send(b"b")
+
+
+def test_records_without_a_key_stick_to_a_batch_that_lingers() -> None:
+    accumulator = Accumulator(batch_bytes=25, buffer_bytes=30, linger=1)
+    accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=2), first=True)
+    assert all(accumulator.add(bytes(8), None, None, now=0) for _ in range(3))
+    full = accumulator.take(now=0)
+    assert full is not None
+    assert (full.count, accumulator.take(now=0.5), accumulator.due_at()) == (2, None, 1)
+    assert accumulator.add(bytes(8), None, None, now=0.5) is None
+    pressed = accumulator.take(now=0.5)
+    assert pressed is not None
+    assert pressed.partition != full.partition
+
+
+def test_the_sequence_of_a_failed_batch_is_not_used_again_in_its_epoch() -> None:
+    outbox = Outbox()
+    outbox.connect(window=2)
+    failed, other, later = outbox.batches = [Batch(0, 0), Batch(1, 0), Batch(0, 0)]
+    assert [outbox.next(), outbox.next(), outbox.next()] == [(1, failed), (2, other), None]
+    outbox.fail(lambda batch: batch is failed)
+    assert (outbox.answered(1), outbox.next(), outbox.renew()) == (None, None, False)
+    assert outbox.answered(2) is other
+    outbox.succeed(other)
+    assert outbox.renew()
+    assert (outbox.next(), later.sequence, outbox.epoch) == ((3, later), 0, 1)
+
+
+async def test_a_batch_that_may_be_written_never_gets_a_new_sequence(
+    broker: Broker, client: kelda.Client
+) -> None:
+    broker.faults.extend(["drop", status(errors.SequenceOutOfOrderError)])
+    async with client.producer("t") as producer:
+        with pytest.raises(errors.SequenceOutOfOrderError):
+            await (await producer.send(b"a", partition=0))
+        await producer.send(b"b", partition=0)
+    assert broker.values() == [b"a", b"b"]

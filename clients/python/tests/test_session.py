@@ -1,0 +1,210 @@
+from collections.abc import Iterable
+from typing import Any
+
+import pytest
+from broker import status
+
+from kelda import RejectError, errors
+from kelda._member.backlog import Job
+from kelda._member.session import Session
+from kelda.v1 import group_pb2 as group
+from kelda.v1.subscribe_pb2 import SubscribeHello, SubscribeRequest, SubscribeResponse
+
+PARTITION = {"topic": "t", "partition": 0, "epoch": 1}
+
+
+def take(session: Session, now: float = 0, **event: Any) -> None:
+    session.take(SubscribeResponse(**event), now)
+
+
+def welcome(session: Session, *, resumed: bool) -> None:
+    take(session, welcome={"resume_token": "token", "resumed": resumed, "config": {"lease_ms": 3000}})
+
+
+def joined(mode: group.GroupMode.ValueType, concurrency: int = 4, buffer_bytes: int = 1000) -> Session:
+    session = Session(SubscribeHello(mode=mode), concurrency, 0, buffer_bytes)
+    welcome(session, resumed=False)
+    if mode == group.GROUP_MODE_LOG:
+        take(session, assign={"partitions": [PARTITION]})
+    sent(session)
+    return session
+
+
+def deliver(session: Session, offsets: Iterable[int], key: bytes | None = None, **fields: int) -> None:
+    records = [{"offset": offset, "record": {"key": key}} for offset in offsets]
+    lease = {"lease_id": 1, "lease_left_ms": 3000, "credit": {"records": len(records)}}
+    take(session, records={**PARTITION, **lease, "records": records, **fields})
+
+
+def started(session: Session) -> list[Job]:
+    return list(iter(session.start, None))
+
+
+def sent(session: Session) -> list[SubscribeRequest]:
+    return list(iter(session.message, None))
+
+
+def settled(session: Session) -> list[tuple[int, int, int]]:
+    settlements = [settlement for message in sent(session) for settlement in message.settle.settlements]
+    return [(it.action, span.start_offset, span.end_offset) for it in settlements for span in it.ranges]
+
+
+def committed(session: Session) -> list[int]:
+    return [offset.offset for message in sent(session) for offset in message.commit.offsets]
+
+
+def test_a_partition_is_given_up_after_its_running_job_and_the_commit() -> None:
+    session = joined(group.GROUP_MODE_LOG)
+    deliver(session, range(3))
+    (job,) = started(session)
+    take(session, revoke={"partitions": [PARTITION]})
+    assert not any(message.HasField("revoke_done") for message in sent(session))
+    session.finish(job, None)
+    commit, done, *_ = sent(session)
+    assert (commit.commit.offsets[0].offset, len(done.revoke_done.partitions), started(session)) == (1, 1, [])
+
+
+def test_a_resumed_member_repeats_its_commit_but_no_record() -> None:
+    session = joined(group.GROUP_MODE_LOG)
+    deliver(session, range(3))
+    session.finish(started(session)[0], None)
+    assert committed(session) == [1]
+    welcome(session, resumed=True)
+    take(session, assign={"partitions": [PARTITION]})
+    deliver(session, range(2))
+    assert committed(session) == [1]
+    (job,) = started(session)
+    session.finish(job, None)
+    assert (job.offset, started(session)) == (1, [])
+
+
+def test_a_job_of_a_lost_epoch_commits_nothing_but_holds_its_partition() -> None:
+    session = joined(group.GROUP_MODE_LOG)
+    deliver(session, range(5, 7))
+    (old,) = started(session)
+    take(session, assign={"partitions": [{**PARTITION, "epoch": 2}]})
+    deliver(session, [7])
+    deliver(session, [5], epoch=2)
+    assert started(session) == []
+    session.finish(old, None)
+    assert (committed(session), [job.offset for job in started(session)]) == ([], [5])
+
+
+def test_a_failed_handler_ends_a_log_member_without_a_commit() -> None:
+    session, error = joined(group.GROUP_MODE_LOG), ValueError()
+    deliver(session, range(2))
+    session.finish(started(session)[0], error)
+    assert (sent(session), started(session), session.is_finished, session.failure) == ([], [], True, error)
+
+
+def test_a_gap_is_committed_after_the_records_before_it() -> None:
+    session = joined(group.GROUP_MODE_LOG)
+    deliver(session, [0])
+    take(session, gap={"topic": "t", "from_offset": 1, "to_offset": 9})
+    assert committed(session) == []
+    session.finish(started(session)[0], None)
+    assert committed(session) == [9]
+
+
+def test_an_unchecked_commit_is_repeated_at_the_next_heartbeat() -> None:
+    session = joined(group.GROUP_MODE_LOG)
+    deliver(session, [0])
+    session.finish(started(session)[0], None)
+    sent(session)
+    outcome = {"refused_indexes": [0], "error": status(errors.NoLeaderError)}
+    take(session, confirm={"correlation_id": 1, "outcome": outcome})
+    assert committed(session) == []
+    take(session, heartbeat={})
+    assert committed(session) == [1]
+
+
+def test_verdicts_become_settlements_and_a_close_waits_for_their_confirm() -> None:
+    session = joined(group.GROUP_MODE_QUEUE)
+    deliver(session, range(5))
+    jobs = started(session)
+    session.stop()
+    session.tick(0)
+    for job, error in zip(jobs, [None, None, ValueError(), RejectError()], strict=True):
+        session.finish(job, error)
+    assert settled(session) == [
+        (group.SETTLE_ACTION_RELEASE, 4, 5),
+        (group.SETTLE_ACTION_ACK, 0, 2),
+        (group.SETTLE_ACTION_NACK, 2, 3),
+        (group.SETTLE_ACTION_REJECT, 3, 4),
+    ]
+    before = session.is_finished
+    take(session, confirm={"correlation_id": 1})
+    assert (before, session.is_finished) == (False, True)
+
+
+def test_a_lease_is_extended_and_records_of_an_ended_one_do_not_start() -> None:
+    session = joined(group.GROUP_MODE_QUEUE, concurrency=1)
+    deliver(session, range(2))
+    started(session)
+    assert (session.tick(0.5), settled(session)) == (1, [])
+    session.tick(1)
+    assert settled(session) == [(group.SETTLE_ACTION_EXTEND, 0, 2)]
+    take(session, 1.5, confirm={"correlation_id": 1})
+    session.tick(3.5)
+    assert settled(session) == [(group.SETTLE_ACTION_EXTEND, 0, 2)]
+    session.tick(4)
+    assert settled(session) == [(group.SETTLE_ACTION_RELEASE, 1, 2)]
+
+
+def test_a_key_has_one_handler_also_across_a_lost_session() -> None:
+    session = joined(group.GROUP_MODE_QUEUE_BY_KEY)
+    deliver(session, [0, 1], key=b"a")
+    deliver(session, [2, 3])
+    old, *others = started(session)
+    assert [job.offset for job in others] == [2, 3]
+    session.finish(others[0], None)
+    sent(session)
+    welcome(session, resumed=False)
+    assert session.hello.last_lease_id == 0
+    deliver(session, [0], key=b"a", lease_id=2)
+    assert started(session) == []
+    session.finish(old, None)
+    assert (settled(session), [job.lease_id for job in started(session)]) == ([], [2])
+
+
+def test_a_lease_that_is_sent_again_starts_no_second_job() -> None:
+    session = joined(group.GROUP_MODE_QUEUE)
+    deliver(session, [0])
+    deliver(session, [0])
+    assert (len(started(session)), session.hello.last_lease_id) == (1, 1)
+
+
+def test_credit_comes_only_for_free_room() -> None:
+    session = joined(group.GROUP_MODE_QUEUE, concurrency=2, buffer_bytes=100)
+    deliver(session, [0], key=bytes(100))
+    deliver(session, [1])
+    large, small = started(session)
+    assert sent(session) == []
+    session.finish(small, None)
+    assert sum(message.credit.records for message in sent(session)) == 0
+    session.finish(large, None)
+    assert sum(message.credit.records for message in sent(session)) == 2
+
+
+def test_settlements_stay_within_the_limits_of_a_message() -> None:
+    session = joined(group.GROUP_MODE_QUEUE, concurrency=30_000)
+    deliver(session, range(0, 60_000, 2))
+    for job in started(session):
+        session.finish(job, RejectError("é" * 200))
+    messages = [message.settle for message in sent(session)]
+    counts = [sum(len(settlement.ranges) for settlement in message.settlements) for message in messages]
+    assert sum(counts) == 30_000
+    assert max(counts) <= 19_000
+    assert max(message.ByteSize() for message in messages) < 1 << 20
+
+
+@pytest.mark.parametrize(("now", "refused"), [(1.5, [0]), (3.5, [])])
+def test_a_refused_or_late_extension_ends_the_lease(now: float, refused: list[int]) -> None:
+    session = joined(group.GROUP_MODE_QUEUE, concurrency=1)
+    deliver(session, range(2))
+    started(session)
+    session.tick(1)
+    sent(session)
+    take(session, now, confirm={"correlation_id": 1, "outcome": {"refused_indexes": refused}})
+    session.tick(now)
+    assert (group.SETTLE_ACTION_RELEASE, 1, 2) in settled(session)

@@ -1,0 +1,62 @@
+import inspect
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from broker import Broker, records_message, started
+
+import kelda
+from kelda import errors, sync
+from kelda.v1.record_pb2 import LogRecord
+
+
+@pytest.mark.parametrize("name", ["Admin", "Client", "Member", "Producer", "Reader"])
+def test_the_sync_face_is_complete(name: str) -> None:
+    def api(kind: type) -> dict[str, object]:
+        members = {key: it for key, it in inspect.getmembers(kind) if not key.startswith("_")}
+        return {
+            key: callable(it) and [(p.name, p.default) for p in inspect.signature(it).parameters.values()]
+            for key, it in members.items()
+        }
+
+    assert api(getattr(sync, name)) == api(getattr(kelda, name))
+
+
+def test_threads_share_a_producer(broker: Broker) -> None:
+    values = [b"%d" % number for number in range(200)]
+
+    def send(partition: int) -> list[int]:
+        deliveries = [producer.send(value, partition=partition) for value in values]
+        return [delivery.result().offset for delivery in deliveries]
+
+    with sync.Client(broker.address) as client, ThreadPoolExecutor() as threads:
+        producer = client.producer("t", buffer_bytes=300)
+        assert list(threads.map(send, range(4))) == [list(range(200))] * 4
+    assert all(broker.values(partition) == values for partition in range(4))
+    assert "kelda" not in [thread.name for thread in threading.enumerate()]
+    producer.close()
+    with pytest.raises(errors.ClosedError):
+        producer.send(b"late")
+
+
+def test_another_thread_ends_a_reader_that_waits(broker: Broker) -> None:
+    broker.scripts.append([started((0, 1)), records_message(0, 0, b"a")])
+    with sync.Client(broker.address) as client, ThreadPoolExecutor() as threads:
+        with client.reader("t", follow=True) as reader:
+            assert (next(reader).value, str(reader.position)) == (b"a", "7:0=1")
+            rest = threads.submit(lambda: list(reader))
+        assert rest.result() == []
+
+
+def test_handlers_run_at_once_and_may_use_the_client(broker: Broker) -> None:
+    all_run = threading.Barrier(4, timeout=60)
+
+    def handle(_: kelda.Record) -> None:
+        client.admin.list_topics()
+        all_run.wait()
+
+    broker.queue.extend([LogRecord()] * 3)
+    with sync.Client(broker.address) as client:
+        client.member(handle, group="g", topics="t", mode="queue", concurrency=3)
+        all_run.wait()
+    assert broker.has_left

@@ -1,0 +1,48 @@
+import asyncio
+
+import pytest
+from broker import Broker
+from opentelemetry import trace
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+
+import kelda
+from kelda import _tracing
+
+
+async def test_without_an_sdk_only_a_current_context_adds_a_header(
+    broker: Broker, client: kelda.Client
+) -> None:
+    current = trace.NonRecordingSpan(trace.SpanContext(1, 2, is_remote=True, trace_flags=trace.TraceFlags(1)))
+    async with client.producer("t") as producer:
+        await producer.send(b"outside", partition=0)
+        with trace.use_span(current):
+            await producer.send(b"inside", partition=0)
+            await producer.send(b"own", partition=0, headers={"traceparent": b"own"})
+    headers = [[header.value for header in record.headers] for record in broker.logs[0]]
+    assert headers == [[], [b"00-%032x-%016x-01" % (1, 2)], [b"own"]]
+
+
+async def test_a_handler_runs_below_the_span_of_its_record(
+    broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The global provider can be set only once in a process.
+    provider, exporter, handled = TracerProvider(), InMemorySpanExporter(), asyncio.Event()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    monkeypatch.setattr(trace, "get_tracer_provider", lambda: provider)
+    monkeypatch.setattr(_tracing, "_TRACER", provider.get_tracer("kelda"))
+
+    async def handle(_: kelda.Record) -> None:
+        handled.set()
+
+    async with client.producer("t") as producer:
+        await producer.send(b"a", partition=1)
+    broker.queue.extend(broker.logs[1])
+    async with client.member(handle, group="g", topics="t", mode="queue"):
+        await handled.wait()
+    send, process = exporter.get_finished_spans()
+    assert (send.name, process.name) == ("send t", "process t")
+    assert process.parent is not None
+    assert process.parent.span_id == send.context.span_id
+    assert (send.attributes or {})["messaging.destination.partition.id"] == "1"
