@@ -1,0 +1,33 @@
+# The Go client. `smoke` needs a broker at $KELDA_SERVER.
+MODULE := github.com/kelda-io/kelda/clients/go
+PROTO := ../../proto
+PROTOS := $(sort $(patsubst $(PROTO)/%,%,$(wildcard $(PROTO)/kelda/v1/*.proto)))
+# The M options move the stubs into this module, whatever go_package says.
+OPTIONS := "module=$(MODULE)" $(foreach file,$(PROTOS),, "M$(file)=$(MODULE)/keldav1;keldav1")
+plugin = {"local": "build/bin/protoc-gen-$(1)", "out": ".", "opt": [$(OPTIONS)]}
+
+.PHONY: check generate driver smoke race
+
+check:
+	@unformatted=$$(gofmt -s -l .) && test -z "$$unformatted" || { echo "run gofmt -s -w on: $$unformatted"; exit 1; }
+	go mod tidy -diff
+	go mod tidy -C tools -diff
+	go vet ./...
+	go vet -C tools ./...
+	go test ./...
+
+generate:
+	go build -C tools -o ../build/bin/ tool ./protoc-gen-reasons
+	rm -f *.pb.go keldav1/*.pb.go
+	@buf generate $(PROTO) --path $(PROTO)/kelda/v1 \
+		--template '{"version": "v2", "plugins": [$(call plugin,go), $(call plugin,go-grpc), $(call plugin,reasons)]}'
+
+driver:
+	go build -C tools -o ../build/driver ./driver
+
+smoke:
+	go run -C tools ./smoke ..
+
+# Not a part of `check`: it compiles all dependencies a second time.
+race:
+	go test -race ./...

@@ -1,0 +1,113 @@
+package kelda
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// accumulator collects records in batches. A batch takes records until it is full or sent, so batches grow while the broker
+// is slow. It does no I/O and reads no clock.
+type accumulator struct {
+	batchBytes, batchRecords, bufferBytes int
+	linger                                time.Duration
+	partitionCount                        int32
+
+	// waiting has the batches that have no sequence, oldest first.
+	waiting []*batch
+	// open has those of them that take records, by partition.
+	open map[int32]*batch
+	// sticky is the partition for records without a key, until its batch is sealed.
+	sticky int32
+	lastID uint64
+	// Batches up to pressedID do not linger.
+	pressedID uint64
+	// bytes is the size of all batches without a result.
+	bytes int
+	// sizeHint spares a batch most of its growing.
+	sizeHint int
+}
+
+// anyPartition leaves the choice to the accumulator.
+const anyPartition = -1
+
+// add copies a record, whose recordSize is size, into a batch. It returns nil if the buffer has no room.
+func (a *accumulator) add(partition int32, r *Record, size int, now time.Time) *batch {
+	framed := fieldSize(size)
+	if a.bytes > 0 && a.bytes+framed > a.bufferBytes {
+		// Only results make room.
+		a.press()
+		return nil
+	}
+	if partition == anyPartition && r.Key != nil {
+		partition = PartitionForKey(r.Key, a.partitionCount)
+	}
+	b := a.batchFor(partition, framed, now)
+	b.encoded = appendRecord(b.encoded, r, size)
+	b.count++
+	a.bytes += framed
+	if len(b.encoded) >= a.batchBytes || b.count >= a.batchRecords {
+		a.seal(b)
+	}
+	return b
+}
+
+// batchFor returns an open batch with room for so many bytes.
+func (a *accumulator) batchFor(partition int32, bytes int, now time.Time) *batch {
+	chosen := partition
+	if partition == anyPartition {
+		chosen = a.sticky
+	}
+	if b := a.open[chosen]; b != nil {
+		if len(b.encoded)+bytes <= a.batchBytes {
+			return b
+		}
+		a.seal(b)
+		return a.batchFor(partition, bytes, now)
+	}
+	a.lastID++
+	// The spare room of all partitions together stays within the size of the buffer.
+	room := max(bytes, min(a.sizeHint, a.bufferBytes/int(a.partitionCount)))
+	b := &batch{id: a.lastID, partition: chosen, bornAt: now, encoded: make([]byte, 0, room), done: make(chan struct{})}
+	a.open[chosen] = b
+	a.waiting = append(a.waiting, b)
+	return b
+}
+
+func (a *accumulator) seal(b *batch) {
+	if a.open[b.partition] != b {
+		return
+	}
+	delete(a.open, b.partition)
+	a.sizeHint = min(2*len(b.encoded), a.batchBytes)
+	if b.partition == a.sticky {
+		a.sticky = (a.sticky + 1) % a.partitionCount
+	}
+}
+
+// press makes all present batches due.
+func (a *accumulator) press() { a.pressedID = a.lastID }
+
+// takeDue removes the oldest batch that is due and allowed. Without one, it returns when the next is due, or zero. The batches
+// of a partition leave in their order, because all but the newest are sealed.
+func (a *accumulator) takeDue(now time.Time, isAllowed func(partition int32) bool) (b *batch, dueAt time.Time) {
+	for i, b := range a.waiting {
+		at := b.bornAt.Add(a.linger)
+		if at.After(now) && b.id > a.pressedID && a.open[b.partition] == b {
+			if dueAt.IsZero() {
+				dueAt = at
+			}
+		} else if isAllowed(b.partition) {
+			a.seal(b)
+			a.waiting = slices.Delete(a.waiting, i, i+1)
+			return b, time.Time{}
+		}
+	}
+	return nil, dueAt
+}
+
+// putBack returns a batch from takeDue to its place.
+func (a *accumulator) putBack(b *batch) {
+	i, _ := slices.BinarySearchFunc(a.waiting, b.id, func(other *batch, id uint64) int { return cmp.Compare(other.id, id) })
+	a.waiting = slices.Insert(a.waiting, i, b)
+}

@@ -1,0 +1,93 @@
+package kelda
+
+import (
+	"context"
+	"iter"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+)
+
+// Admin manages topics, consumer groups, quotas and nodes. It takes and returns the messages of the package keldav1, whose
+// comments describe the fields and the errors.
+//
+// It retries a call within the client's timeout. A change that is not safe to repeat is repeated only if it surely had no
+// effect; after the codes Unavailable and DeadlineExceeded, look whether it was made.
+type Admin struct{ client *Client }
+
+// Admin returns the admin of the cluster. It needs no closing.
+func (c *Client) Admin() Admin { return Admin{c} }
+
+// repeatable makes a call that does no harm if it takes effect twice.
+func repeatable[Response any](ctx context.Context, a Admin, method string, request proto.Message) (*Response, error) {
+	return call[Response](ctx, a.client, method, request, true)
+}
+
+// atMostOnce makes a call that is not repeated after an unknown outcome.
+func atMostOnce[Response any](ctx context.Context, a Admin, method string, request proto.Message) (*Response, error) {
+	return call[Response](ctx, a.client, method, request, false)
+}
+
+func call[Response any](ctx context.Context, c *Client, method string, request proto.Message, isRepeatable bool) (*Response, error) {
+	response := new(Response)
+	ageMax := probeAgeMax
+	if !isRepeatable {
+		// It has one chance, which must not go to a node that has just died.
+		ageMax = 0
+	}
+	var unknown *Error
+	err := c.retry(ctx, &backoff{}, nil, func(ctx context.Context) *Error {
+		n, failure := c.nodes.pick(ctx, ageMax)
+		if failure != nil {
+			return failure
+		}
+		r := c.newRoute(ctx, n)
+		defer r.cancel(nil)
+		if isRepeatable {
+			defer r.doubt()()
+		}
+		var reached peer.Peer
+		err := r.conn.Invoke(r.ctx, method, request, response, grpc.Peer(&reached))
+		if err == nil {
+			return nil
+		}
+		failure = r.explain(err)
+		if !isRepeatable && reached.Addr != nil && !failure.hadNoEffect() {
+			unknown = failure
+			return nil
+		}
+		return failure
+	})
+	if unknown != nil {
+		return nil, unknown
+	}
+	if err != nil {
+		return nil, err
+	}
+	return response, nil
+}
+
+// paged yields the items of all pages, or up to and including the first error. Page returns the cursor of the next page, or
+// the zero value after the last.
+func paged[Item any, Cursor comparable](page func(Cursor) ([]Item, Cursor, error)) iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		var cursor, none Cursor
+		for {
+			items, next, err := page(cursor)
+			if err != nil {
+				var zero Item
+				yield(zero, err)
+				return
+			}
+			for _, item := range items {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			if cursor = next; cursor == none {
+				return
+			}
+		}
+	}
+}

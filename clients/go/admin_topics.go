@@ -1,0 +1,60 @@
+package kelda
+
+import (
+	"context"
+	"iter"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// CreateTopic creates a topic, and waits until its partitions have leaders. It fails with [ErrTopicExists].
+func (a Admin) CreateTopic(ctx context.Context, request *keldav1.CreateTopicRequest) (*keldav1.Topic, error) {
+	response, err := atMostOnce[keldav1.CreateTopicResponse](ctx, a, keldav1.TopicService_CreateTopic_FullMethodName, request)
+	return response.GetTopic(), err
+}
+
+// GetTopic returns a topic with its partitions. It fails with [ErrUnknownTopic].
+func (a Admin) GetTopic(ctx context.Context, name string) (*keldav1.Topic, error) {
+	request := &keldav1.GetTopicRequest{Name: name}
+	response, err := repeatable[keldav1.GetTopicResponse](ctx, a, keldav1.TopicService_GetTopic_FullMethodName, request)
+	return response.GetTopic(), err
+}
+
+// ListTopics yields the topics whose name starts with prefix, in order of name and without their partitions.
+func (a Admin) ListTopics(ctx context.Context, prefix string) iter.Seq2[*keldav1.Topic, error] {
+	return paged(func(token string) ([]*keldav1.Topic, string, error) {
+		request := &keldav1.ListTopicsRequest{Prefix: prefix, PageToken: token}
+		page, err := repeatable[keldav1.ListTopicsResponse](ctx, a, keldav1.TopicService_ListTopics_FullMethodName, request)
+		return page.GetTopics(), page.GetNextPageToken(), err
+	})
+}
+
+// UpdateTopic changes the configuration, the replication factor or the number of partitions.
+func (a Admin) UpdateTopic(ctx context.Context, request *keldav1.UpdateTopicRequest) (*keldav1.Topic, error) {
+	response, err := repeatable[keldav1.UpdateTopicResponse](ctx, a, keldav1.TopicService_UpdateTopic_FullMethodName, request)
+	return response.GetTopic(), err
+}
+
+// DeleteTopic deletes a topic and all its records. It fails with [ErrUnknownTopic].
+func (a Admin) DeleteTopic(ctx context.Context, name string) error {
+	request := &keldav1.DeleteTopicRequest{Name: name}
+	_, err := atMostOnce[keldav1.DeleteTopicResponse](ctx, a, keldav1.TopicService_DeleteTopic_FullMethodName, request)
+	return err
+}
+
+// AddPartitions raises the number of partitions to total. Keys may move to other partitions; records do not.
+func (a Admin) AddPartitions(ctx context.Context, name string, total int32) (*keldav1.Topic, error) {
+	request := &keldav1.AddPartitionsRequest{Name: name, PartitionCount: total}
+	response, err := repeatable[keldav1.AddPartitionsResponse](ctx, a, keldav1.TopicService_AddPartitions_FullMethodName, request)
+	return response.GetTopic(), err
+}
+
+// ListOffsets finds offsets by position or time.
+func (a Admin) ListOffsets(ctx context.Context, request *keldav1.ListOffsetsRequest) (*keldav1.ListOffsetsResponse, error) {
+	return repeatable[keldav1.ListOffsetsResponse](ctx, a, keldav1.TopicService_ListOffsets_FullMethodName, request)
+}
+
+// DeleteRecords deletes the oldest records of partitions.
+func (a Admin) DeleteRecords(ctx context.Context, request *keldav1.DeleteRecordsRequest) (*keldav1.DeleteRecordsResponse, error) {
+	return atMostOnce[keldav1.DeleteRecordsResponse](ctx, a, keldav1.TopicService_DeleteRecords_FullMethodName, request)
+}

@@ -1,0 +1,102 @@
+package kelda
+
+import (
+	"context"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+)
+
+// Receipt says where a record is stored. A majority of the partition's replicas has it on disk.
+type Receipt struct {
+	// Partition is the partition that has the record.
+	Partition int32
+	// Offset is the number of the record in its partition.
+	Offset int64
+}
+
+// Delivery is the result that a record will get. Only a successful [Producer.Send] returns a valid one. A program may drop it
+// and rely on [Producer.Flush].
+type Delivery struct {
+	batch *batch
+	index int
+}
+
+// Done returns a channel that is closed when the record has its result.
+func (d Delivery) Done() <-chan struct{} { return d.batch.done }
+
+// Wait returns the result of the record. If ctx ends first, the producer still goes on with the record.
+//
+// After the codes DeadlineExceeded, Canceled and Aborted, the record may have been written.
+func (d Delivery) Wait(ctx context.Context) (Receipt, error) {
+	if err := d.batch.wait(ctx); err != nil {
+		return Receipt{}, err
+	}
+	if d.batch.err != nil {
+		return Receipt{}, d.batch.err
+	}
+	return Receipt{Partition: d.batch.partition, Offset: d.batch.baseOffset + int64(d.index)}, nil
+}
+
+// batch has records of one partition, which share one append and one result.
+type batch struct {
+	// id rises with the time at which batches are opened.
+	id        uint64
+	partition int32
+	bornAt    time.Time
+	// encoded is a RecordSet.
+	encoded []byte
+	count   int
+	spans   []recordSpan
+
+	sequence int64
+	// correlationID is that on the present stream, or 0.
+	correlationID uint64
+	// copies counts the appends that may have been written.
+	copies   int
+	refusals int
+
+	// done is closed after baseOffset or err is set.
+	done       chan struct{}
+	baseOffset int64
+	err        *Error
+}
+
+// recordSpan is the span of the record at index.
+type recordSpan struct {
+	trace.Span
+	index int
+}
+
+// wait waits until the batch has its result, and fails only if ctx ends before that.
+func (b *batch) wait(ctx context.Context) *Error {
+	if b.hasResult() {
+		return nil
+	}
+	select {
+	case <-b.done:
+		return nil
+	case <-ctx.Done():
+		return contextError(ctx)
+	}
+}
+
+func (b *batch) hasResult() bool {
+	select {
+	case <-b.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (b *batch) resolve(baseOffset int64, err *Error) {
+	for _, span := range b.spans {
+		if err == nil {
+			span.SetAttributes(placeAttributes(b.partition, baseOffset+int64(span.index))...)
+		}
+		endSpan(span, err.orNil())
+	}
+	b.baseOffset, b.err, b.encoded, b.spans = baseOffset, err, nil, nil
+	close(b.done)
+}

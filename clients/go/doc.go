@@ -1,0 +1,21 @@
+// Package kelda is the client of Kelda, a partitioned, replicated log with a gRPC API.
+//
+// A [Client] holds the connections to a cluster, and makes everything else:
+//
+//   - A [Producer] appends records to a topic, in batches, in order and without duplicates.
+//   - A [Reader] reads a topic from a [Position] that the program keeps.
+//   - A [Member] shares the records of a consumer group with other members, and gives them to a [Handler].
+//   - [Admin] manages topics, consumer groups, quotas and nodes.
+//
+// All of them retry by themselves, and move to another node when theirs fails.
+//
+// # Errors
+//
+// A failed operation returns an [*Error]. Match its [Reason] with [errors.Is], and get its code and metadata with
+// [errors.As]. If a context has ended the operation, the error also matches that of the context.
+//
+// # Traces
+//
+// A producer makes an OpenTelemetry span "send <topic>" for each record, and writes its context to the header
+// "traceparent". A member makes a span "process <topic>" below that context. Both pass a trace on without an SDK, too.
+package kelda

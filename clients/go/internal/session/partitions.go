@@ -1,0 +1,155 @@
+package session
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// partitions has, in LOG mode, the partitions that a member owns, their commits, and the ones to give up.
+type partitions struct {
+	owned map[place]*owned
+	// The parts of owned whose commit is still to be sent, whose commit the broker could not check, and whose revoke is
+	// still to be answered.
+	uncommitted, unchecked, revoking map[place]*owned
+}
+
+// owned is a partition in one epoch.
+type owned struct {
+	epoch, topicID uint64
+	// The offsets after the records that have come, that handlers have had, and that are acked or deleted.
+	received, started, done int64
+	// The newest gap, from the received offset of its time on.
+	gapFrom, gapTo int64
+	// running is the job of this epoch, or nil.
+	running *Job
+}
+
+func newPartitions() partitions {
+	return partitions{map[place]*owned{}, map[place]*owned{}, map[place]*owned{}, map[place]*owned{}}
+}
+
+// rewind prepares for a new stream, which repeats the assignment, the revokes, and the records from the committed offsets on.
+func (p *partitions) rewind(b *backlog) {
+	b.remove(func(c *chunk) bool { return p.owned[c.place] != nil })
+	clear(p.revoking)
+	for _, o := range p.owned {
+		o.received = o.started
+	}
+}
+
+func (p *partitions) assign(all []*keldav1.AssignedPartition, b *backlog) {
+	lost := p.owned
+	p.owned = make(map[place]*owned, len(all))
+	for _, assigned := range all {
+		at := place{assigned.GetTopic(), assigned.GetPartition()}
+		if old := lost[at]; old != nil && old.epoch == assigned.GetEpoch() && old.topicID == assigned.GetTopicId() {
+			p.owned[at] = old
+			delete(lost, at)
+		} else {
+			p.owned[at] = &owned{epoch: assigned.GetEpoch(), topicID: assigned.GetTopicId()}
+		}
+	}
+	b.remove(func(c *chunk) bool { return lost[c.place] != nil })
+	for at := range lost {
+		delete(p.uncommitted, at)
+		delete(p.unchecked, at)
+		delete(p.revoking, at)
+	}
+}
+
+func (p *partitions) revoke(some []*keldav1.AssignedPartition, b *backlog) {
+	for _, revoked := range some {
+		at := place{revoked.GetTopic(), revoked.GetPartition()}
+		if o := p.owned[at]; o != nil && o.epoch == revoked.GetEpoch() {
+			p.revoking[at] = o
+		}
+	}
+	b.remove(func(c *chunk) bool { return p.revoking[c.place] != nil })
+}
+
+// admit leaves only the records that are this member's, and that no handler has had in this epoch.
+func (p *partitions) admit(c *chunk, epoch uint64) {
+	o := p.owned[c.place]
+	c.records = slices.DeleteFunc(c.records, func(r *keldav1.ConsumedRecord) bool {
+		return o == nil || o.epoch != epoch || r.GetOffset() < o.started
+	})
+	if len(c.records) > 0 {
+		o.received = c.records[len(c.records)-1].GetOffset() + 1
+	}
+}
+
+// skip commits past deleted records, or every later owner would be told of them again. That waits for the records before
+// them: if these are never processed, the next owner must be told that they are missed, too.
+func (p *partitions) skip(gap *keldav1.GroupGap) {
+	at := place{gap.GetTopic(), gap.GetPartition()}
+	if o := p.owned[at]; o != nil {
+		o.gapFrom, o.gapTo = o.received, gap.GetToOffset()
+		p.commit(at, o, o.done)
+	}
+}
+
+func (p *partitions) noteUnchecked(offset *keldav1.GroupOffset) {
+	at := place{offset.GetTopic(), offset.GetPartition()}
+	if o := p.owned[at]; o != nil && o.epoch == offset.GetEpoch() {
+		p.unchecked[at] = o
+	}
+}
+
+func (p *partitions) repeatUnchecked() {
+	maps.Copy(p.uncommitted, p.unchecked)
+	clear(p.unchecked)
+}
+
+func (p *partitions) start(job *Job) {
+	if o := p.owned[job.place]; o != nil {
+		o.started, o.running = job.Record.GetOffset()+1, job
+	}
+}
+
+func (p *partitions) finish(job *Job, isDone bool) {
+	if o := p.owned[job.place]; o != nil && o.running == job {
+		o.running = nil
+		if isDone {
+			p.commit(job.place, o, job.Record.GetOffset()+1)
+		}
+	}
+}
+
+func (p *partitions) commit(at place, o *owned, offset int64) {
+	if o.gapFrom <= offset && offset < o.gapTo {
+		offset = o.gapTo
+	}
+	if offset > o.done {
+		o.done = offset
+		p.uncommitted[at] = o
+	}
+}
+
+// takeCommits returns the offsets for one message.
+func (p *partitions) takeCommits() (offsets []*keldav1.GroupOffset) {
+	for at, o := range p.uncommitted {
+		if len(offsets) == entriesMax {
+			break
+		}
+		offsets = append(offsets, &keldav1.GroupOffset{Topic: at.topic, Partition: at.partition, Offset: o.done, Epoch: o.epoch})
+		delete(p.uncommitted, at)
+	}
+	return offsets
+}
+
+// revokeDone gives up the revoked partitions that have no running job. Their commits must have been sent.
+func (p *partitions) revokeDone() *keldav1.SubscribeRevokeDone {
+	var done []*keldav1.AssignedPartition
+	for at, o := range p.revoking {
+		if o.running == nil && len(done) < entriesMax {
+			done = append(done, &keldav1.AssignedPartition{Topic: at.topic, Partition: at.partition, Epoch: o.epoch, TopicId: o.topicID})
+			delete(p.revoking, at)
+		}
+	}
+	if done == nil {
+		return nil
+	}
+	return &keldav1.SubscribeRevokeDone{Partitions: done}
+}

@@ -1,0 +1,162 @@
+package kelda
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+const (
+	// probeTimeout is the time in which a node must say whether it can serve.
+	probeTimeout = 2 * time.Second
+	// probeInterval is the age at which a call renews a probe in the background. An idle client sends none.
+	probeInterval = time.Second
+	// probeAgeMax is the age from which a call waits for a new probe.
+	probeAgeMax = 3 * time.Second
+)
+
+// node is one address, with the result of its last probe.
+type node struct {
+	address string
+	conn    atomic.Pointer[grpc.ClientConn]
+
+	isProbing bool
+	probedAt  time.Time
+	isReady   bool
+	// failure is set if it did not answer.
+	failure *Error
+}
+
+// nodes chooses the node for each call. It asks all at the same time, so a dead or frozen one holds nobody up.
+type nodes struct {
+	client *Client
+	all    []*node
+
+	mu   sync.Mutex
+	turn int
+	// probed is closed and replaced after each probe.
+	probed chan struct{}
+}
+
+// pick returns the next node that was ready at most ageMax ago. If there is none, it waits for the first that is. If none
+// is, it returns one that answers, whose error will say more.
+func (ns *nodes) pick(ctx context.Context, ageMax time.Duration) (*node, *Error) {
+	if len(ns.all) == 1 {
+		return ns.all[0], nil
+	}
+	start := time.Now()
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	isReady := func(n *node) bool { return n.isReady && start.Sub(n.probedAt) <= ageMax }
+	ready := ns.next(isReady)
+	for _, n := range ns.all {
+		if ready == nil || start.Sub(n.probedAt) > probeInterval {
+			ns.probe(n)
+		}
+	}
+	for ; ready == nil; ready = ns.next(isReady) {
+		if ns.next(func(n *node) bool { return n.probedAt.Before(start) }) != nil {
+			if err := ns.awaitProbe(ctx); err != nil {
+				return nil, err
+			}
+		} else if spare := ns.next(func(n *node) bool { return n.failure == nil }); spare != nil {
+			return spare, nil
+		} else {
+			return nil, newError(codes.Unavailable, "no node answers: %s", ns.all[ns.turn].failure.Message)
+		}
+	}
+	return ready, nil
+}
+
+// next returns the next node in turn that matches, or nil.
+func (ns *nodes) next(matches func(*node) bool) *node {
+	for range ns.all {
+		ns.turn = (ns.turn + 1) % len(ns.all)
+		if n := ns.all[ns.turn]; matches(n) {
+			return n
+		}
+	}
+	return nil
+}
+
+// blame passes a node over until its next probe.
+func (ns *nodes) blame(n *node) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	n.isReady, n.probedAt = false, time.Now()
+}
+
+// isOutdone reports whether n does not say that it can serve, while another node does.
+func (ns *nodes) isOutdone(ctx context.Context, n *node) bool {
+	ns.mu.Lock()
+	ns.probe(n)
+	for n.isProbing && ns.awaitProbe(ctx) == nil {
+	}
+	isWell := n.isReady || n.isProbing
+	ns.mu.Unlock()
+	if isWell {
+		return false
+	}
+	other, err := ns.pick(ctx, 0)
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	return err == nil && other != n && other.isReady
+}
+
+// awaitProbe releases mu until some probe has ended.
+func (ns *nodes) awaitProbe(ctx context.Context) *Error {
+	probed := ns.probed
+	ns.mu.Unlock()
+	defer ns.mu.Lock()
+	select {
+	case <-probed:
+		return nil
+	case <-ctx.Done():
+		return contextError(ctx)
+	case <-ns.client.life.Done():
+		return contextError(ns.client.life)
+	}
+}
+
+// probe starts to ask a node whether it can serve. The caller holds mu.
+func (ns *nodes) probe(n *node) {
+	if n.isProbing {
+		return
+	}
+	n.isProbing = ns.client.spawn(func() {
+		ctx, cancel := context.WithTimeout(ns.client.life, probeTimeout)
+		defer cancel()
+		ctx, _ = ns.client.tokens.authorize(ctx)
+		answer, err := keldav1.NewClusterServiceClient(n.conn.Load()).GetStatus(ctx, &keldav1.GetStatusRequest{})
+
+		ns.mu.Lock()
+		defer ns.mu.Unlock()
+		n.isProbing, n.probedAt, n.isReady, n.failure = false, time.Now(), answer.GetReady(), nil
+		if err != nil {
+			// A refusal, such as that of a proxy, is an answer and does not say that the node cannot serve.
+			failure := fromTransport(err)
+			n.isReady = !failure.blamesNode()
+			if !n.isReady && failure.Reason == "" {
+				n.failure = failure
+			}
+		}
+		close(ns.probed)
+		ns.probed = make(chan struct{})
+	})
+}
+
+// fromTransport converts an error of gRPC. A broker always gives a reason; without one, these codes mean a broken stream.
+func fromTransport(err error) *Error {
+	e := fromStatus(status.Convert(err).Proto())
+	if e.Reason == "" && (e.Code == codes.Unknown || e.Code == codes.Internal || e.Code == codes.Canceled) {
+		return newError(codes.Unavailable, "the stream broke: %s", e.Message)
+	}
+	return e
+}

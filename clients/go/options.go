@@ -1,0 +1,98 @@
+package kelda
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+// ClientOption configures a [Client].
+type ClientOption func(*clientConfig)
+
+type clientConfig struct {
+	tls                       *tls.Config
+	caFile, certFile, keyFile string
+	token, tokenFile          string
+	timeout                   time.Duration
+	logger                    *slog.Logger
+	tracerProvider            trace.TracerProvider
+}
+
+// WithTLS turns TLS on. With nil, the client trusts the roots of the system.
+func WithTLS(config *tls.Config) ClientOption {
+	if config == nil {
+		config = &tls.Config{}
+	}
+	return func(c *clientConfig) { c.tls = config }
+}
+
+// WithCAFile turns TLS on, and trusts only the certificates in a PEM file.
+func WithCAFile(path string) ClientOption {
+	return func(c *clientConfig) { c.caFile = path }
+}
+
+// WithClientCertificate turns TLS on, and presents the certificate and key of two PEM files.
+func WithClientCertificate(certFile, keyFile string) ClientOption {
+	return func(c *clientConfig) { c.certFile, c.keyFile = certFile, keyFile }
+}
+
+// WithToken sends a bearer token with each call. Without TLS, it travels in plain text.
+func WithToken(token string) ClientOption {
+	return func(c *clientConfig) { c.token, c.tokenFile = token, "" }
+}
+
+// WithTokenFile is like [WithToken], with the trimmed content of a file. The client reads the file again when its copy is
+// 2 seconds old, and at once if the token is refused. If the file has changed then, it repeats the call.
+func WithTokenFile(path string) ClientOption {
+	return func(c *clientConfig) { c.token, c.tokenFile = "", path }
+}
+
+// WithTimeout limits all attempts of one call together, and the time in which a reader or member must get a new stream.
+// The default is 1 minute. A context may end them earlier.
+func WithTimeout(timeout time.Duration) ClientOption {
+	return func(c *clientConfig) { c.timeout = timeout }
+}
+
+// WithLogger logs the events that the client deals with by itself, such as a lost stream. By default it logs nothing.
+func WithLogger(logger *slog.Logger) ClientOption {
+	return func(c *clientConfig) { c.logger = logger }
+}
+
+// WithTracerProvider makes spans with this provider instead of the global one of OpenTelemetry.
+func WithTracerProvider(provider trace.TracerProvider) ClientOption {
+	return func(c *clientConfig) { c.tracerProvider = provider }
+}
+
+func (c *clientConfig) credentials() (credentials.TransportCredentials, error) {
+	config := &tls.Config{}
+	if c.tls != nil {
+		config = c.tls.Clone()
+	} else if c.caFile == "" && c.certFile == "" {
+		return insecure.NewCredentials(), nil
+	}
+	if c.caFile != "" {
+		pem, err := os.ReadFile(c.caFile)
+		if err != nil {
+			return nil, err
+		}
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("%s has no PEM certificate", c.caFile)
+		}
+	}
+	if c.certFile != "" {
+		certificate, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
+		if err != nil {
+			return nil, err
+		}
+		config.Certificates = []tls.Certificate{certificate}
+	}
+	return credentials.NewTLS(config), nil
+}

@@ -1,0 +1,202 @@
+package kelda
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+const (
+	// recentSequences is how many appends to a partition the broker recognises when they are repeated.
+	recentSequences = 32
+	// flyingMax keeps the batches of a slow broker large.
+	flyingMax = 64
+	// flyingBytesMax keeps appends that wait for a quota from holding up the other calls of their connection.
+	flyingBytesMax = 8 << 20
+	// refusalsMax is the number of errors after which a batch is not late for a quota, although its repeats may use one up.
+	refusalsMax = 3
+)
+
+// outbox gives batches their sequences and their results. It does no I/O and reads no clock.
+//
+// A batch keeps its sequence on every stream, so the broker recognises a repeat. One that fails leaves a hole, and its
+// sequence must never be used again: a later batch could be acked as its duplicate. So the outbox gives no more sequences,
+// lets the other batches that have one get their answers, and then starts over in the next epoch.
+type outbox struct {
+	accumulator
+	deliveryTimeout time.Duration
+
+	// flying has the batches that have a sequence, in the order of sending.
+	flying    []*batch
+	sequences map[int32]int64
+	epoch     int32
+	hasHole   bool
+	// renewedAt is the last time that a quota has delayed the stream.
+	renewedAt time.Time
+	// failure is the first one that no flush has reported.
+	failure *Error
+
+	// Of the present stream.
+	window, unacked int
+	correlationID   uint64
+}
+
+// restart prepares for a new stream, and returns its epoch.
+func (o *outbox) restart() int32 {
+	if o.isEpochOver() {
+		o.epoch++
+		o.hasHole = false
+		clear(o.sequences)
+	}
+	o.unacked = 0
+	for _, b := range o.flying {
+		b.correlationID = 0
+	}
+	return o.epoch
+}
+
+// isEpochOver reports whether further batches need a new stream.
+func (o *outbox) isEpochOver() bool { return o.hasHole && len(o.flying) == 0 }
+
+func (o *outbox) batches() []*batch { return slices.Concat(o.flying, o.waiting) }
+
+// next returns the batch to send now. Without one, it returns when the next is due, or zero if that is not a matter of time.
+func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
+	if o.unacked >= min(o.window, flyingMax) {
+		return nil, time.Time{}
+	}
+	bytes := 0
+	for _, b := range o.flying {
+		if b.correlationID == 0 {
+			return o.send(b), time.Time{}
+		}
+		bytes += len(b.encoded)
+	}
+	if o.hasHole || bytes >= flyingBytesMax {
+		return nil, time.Time{}
+	}
+	b, dueAt = o.takeDue(now, func(partition int32) bool {
+		oldest := o.oldestFlying(partition)
+		return oldest == nil || o.sequences[partition]-oldest.sequence < recentSequences
+	})
+	if b == nil {
+		return nil, dueAt
+	}
+	b.sequence = o.sequences[b.partition]
+	o.sequences[b.partition]++
+	o.flying = append(o.flying, b)
+	return o.send(b), time.Time{}
+}
+
+func (o *outbox) send(b *batch) *batch {
+	o.correlationID++
+	o.unacked++
+	b.correlationID = o.correlationID
+	b.copies++
+	return b
+}
+
+func (o *outbox) oldestFlying(partition int32) *batch {
+	if i := slices.IndexFunc(o.flying, func(b *batch) bool { return b.partition == partition }); i >= 0 {
+		return o.flying[i]
+	}
+	return nil
+}
+
+// ack takes an ack of the present stream. After an error, the stream must be given up; unless that error is retryable, the
+// producer, too.
+func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
+	o.unacked--
+	i := slices.IndexFunc(o.flying, func(b *batch) bool { return b.correlationID == ack.GetCorrelationId() })
+	if i < 0 {
+		// It has expired.
+		return nil
+	}
+	b := o.flying[i]
+	if ack.GetError() != nil {
+		return o.refuse(i, fromStatus(ack.GetError()))
+	}
+	stored := ack.GetOk().GetPartitions()
+	if len(stored) != 1 || stored[0].GetPartition() != b.partition || int(stored[0].GetRecordCount()) != b.count {
+		return protocolError("an ack is not about the batch that was sent")
+	}
+	o.flying = slices.Delete(o.flying, i, i+1)
+	o.resolve(b, stored[0].GetBaseOffset(), nil)
+	return nil
+}
+
+// refuse takes the error of the flying batch at index i.
+func (o *outbox) refuse(i int, err *Error) *Error {
+	b := o.flying[i]
+	b.refusals++
+	if err.Retryable || err.Reason == ErrProducerFenced {
+		return err
+	}
+	isOutOfOrder := err.Reason == ErrSequenceOutOfOrder && b.sequence > 0
+	if isOutOfOrder {
+		b.copies--
+		if o.oldestFlying(b.partition) != b {
+			return newError(codes.Unavailable, "the broker misses an earlier batch").because(err)
+		}
+	}
+	o.flying = slices.Delete(o.flying, i, i+1)
+	o.hasHole = true
+	switch {
+	case !isOutOfOrder:
+		o.resolve(b, 0, err)
+	case b.copies == 0:
+		// It is behind a hole, or the broker has forgotten an idle session. It is surely not written.
+		o.putBack(b)
+	default:
+		// A copy on an earlier stream may be written, and the next epoch would not recognise it.
+		o.resolve(b, 0, newError(codes.Aborted, "the outcome is not known, because an earlier batch is missing").because(err))
+	}
+	return nil
+}
+
+// deadline returns the end of a batch's delivery timeout.
+func (o *outbox) deadline(b *batch) time.Time {
+	if b.refusals < refusalsMax && o.renewedAt.After(b.bornAt) {
+		return o.renewedAt.Add(o.deliveryTimeout)
+	}
+	return b.bornAt.Add(o.deliveryTimeout)
+}
+
+// expire fails the batches whose deadline is at or before a time. It returns the next deadline, or zero.
+func (o *outbox) expire(at time.Time, err *Error) (next time.Time) {
+	o.fail(err, func(b *batch) bool {
+		deadline := o.deadline(b)
+		if deadline.After(at) && (next.IsZero() || deadline.Before(next)) {
+			next = deadline
+		}
+		return !deadline.After(at)
+	})
+	return next
+}
+
+// fail gives err to the batches that match.
+func (o *outbox) fail(err *Error, matches func(*batch) bool) {
+	failed := func(b *batch) bool {
+		if !matches(b) {
+			return false
+		}
+		o.seal(b)
+		o.resolve(b, 0, err)
+		return true
+	}
+	before := len(o.flying)
+	o.flying = slices.DeleteFunc(o.flying, failed)
+	o.hasHole = o.hasHole || len(o.flying) < before
+	o.waiting = slices.DeleteFunc(o.waiting, failed)
+}
+
+func (o *outbox) resolve(b *batch, baseOffset int64, err *Error) {
+	if o.failure == nil {
+		o.failure = err
+	}
+	o.bytes -= len(b.encoded)
+	b.resolve(baseOffset, err)
+}

@@ -1,0 +1,166 @@
+package kelda
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+var t0 = time.Unix(1000, 0)
+
+// newOutbox has batches of 100 bytes, which take two records of put.
+func newOutbox() *outbox {
+	return &outbox{
+		accumulator: accumulator{
+			batchBytes: 100, batchRecords: 10, bufferBytes: 10_000, linger: time.Second, partitionCount: 3, open: map[int32]*batch{},
+		},
+		deliveryTimeout: time.Minute,
+		sequences:       map[int32]int64{},
+		window:          100,
+	}
+}
+
+func (o *outbox) put(partition int32, now time.Time) *batch {
+	record := &Record{Value: make([]byte, 46)}
+	return o.add(partition, record, recordSize(record), now)
+}
+
+func (o *outbox) putFull(partition int32, now time.Time) *batch {
+	o.put(partition, now)
+	return o.put(partition, now)
+}
+
+// sent returns partition and sequence of all that may be sent.
+func (o *outbox) sent(now time.Time) string {
+	var sent []string
+	for b, _ := o.next(now); b != nil; b, _ = o.next(now) {
+		sent = append(sent, fmt.Sprintf("%d/%d", b.partition, b.sequence))
+	}
+	return strings.Join(sent, " ")
+}
+
+func stored(id uint64, partition, count int32, offset int64) *keldav1.ProduceAck {
+	place := &keldav1.PartitionAck{Partition: partition, RecordCount: count, BaseOffset: &offset}
+	response := &keldav1.ProduceResponse{Partitions: []*keldav1.PartitionAck{place}}
+	return &keldav1.ProduceAck{CorrelationId: id, Result: &keldav1.ProduceAck_Ok{Ok: response}}
+}
+
+func (o *outbox) accept(b *batch) *Error {
+	return o.ack(stored(b.correlationID, b.partition, int32(b.count), 7))
+}
+
+func (o *outbox) deny(b *batch, code codes.Code, reason Reason) *Error {
+	result := &keldav1.ProduceAck_Error{Error: refusal(code, reason, 0).Proto()}
+	return o.ack(&keldav1.ProduceAck{CorrelationId: b.correlationID, Result: result})
+}
+
+func TestABatchLingersUnlessItIsFullOrPressed(t *testing.T) {
+	o := newOutbox()
+	o.put(0, t0)
+	o.putFull(1, t0)
+	equal(t, o.sent(t0), "1/0")
+	_, dueAt := o.next(t0)
+	equal(t, dueAt, t0.Add(time.Second))
+	equal(t, o.sent(dueAt), "0/0")
+	o.put(0, dueAt)
+	o.press()
+	equal(t, o.sent(dueAt), "0/1")
+}
+
+func TestRecordsWithoutAKeyFillOnePartitionAfterAnother(t *testing.T) {
+	o := newOutbox()
+	for range 8 {
+		o.put(anyPartition, t0)
+	}
+	equal(t, o.sent(t0), "0/0 1/0 2/0 0/1")
+}
+
+func TestAFullBufferTakesNothingUntilAResult(t *testing.T) {
+	o := newOutbox()
+	o.bufferBytes = 10
+	b := o.put(0, t0)
+	equal(t, o.put(0, t0), nil)
+	equal(t, o.sent(t0), "0/0")
+	equal(t, o.accept(b), nil)
+	equal(t, o.put(0, t0) != nil, true)
+}
+
+func TestANewStreamRepeatsTheBatchesWithoutAnAckWithinItsWindow(t *testing.T) {
+	o := newOutbox()
+	a, b, _ := o.putFull(0, t0), o.putFull(1, t0), o.putFull(0, t0)
+	equal(t, o.sent(t0), "0/0 1/0 0/1")
+	o.accept(b)
+	equal(t, must(Delivery{b, 1}.Wait(t.Context())), Receipt{1, 8})
+	equal(t, o.deny(a, codes.Unavailable, ErrNoLeader).Retryable, true)
+	o.putFull(1, t0)
+	o.window = 2
+	equal(t, o.restart(), 0)
+	equal(t, o.sent(t0), "0/0 0/1")
+	o.accept(a)
+	equal(t, o.sent(t0), "1/1")
+}
+
+func TestAPartitionRunsNoFurtherAheadThanTheBrokerRemembers(t *testing.T) {
+	o := newOutbox()
+	first := o.putFull(0, t0)
+	for range recentSequences {
+		o.putFull(0, t0)
+	}
+	equal(t, strings.HasSuffix(o.sent(t0), " 0/31"), true)
+	o.accept(o.flying[1])
+	equal(t, o.sent(t0), "")
+	o.accept(first)
+	equal(t, o.sent(t0), "0/32")
+}
+
+func TestARefusedBatchFailsAloneAndTheRestGoesOnInANewEpoch(t *testing.T) {
+	o := newOutbox()
+	bad, behind, other := o.putFull(0, t0), o.putFull(0, t0), o.putFull(1, t0)
+	o.sent(t0)
+	later := o.putFull(0, t0)
+	equal(t, o.deny(bad, codes.InvalidArgument, ErrInvalidField), nil)
+	equal(t, o.deny(behind, codes.FailedPrecondition, ErrSequenceOutOfOrder), nil)
+	equal(t, o.sent(t0), "")
+	equal(t, o.isEpochOver(), false)
+	o.accept(other)
+	equal(t, o.restart(), 1)
+	equal(t, o.sent(t0), "0/0 0/1")
+	equal(t, behind.sequence < later.sequence && other.err == nil, true)
+	is(t, bad.err, ErrInvalidField)
+}
+
+func TestABatchThatMayBeWrittenNeverMovesToANewEpoch(t *testing.T) {
+	o := newOutbox()
+	late, behind := o.putFull(0, t0), o.putFull(0, t0.Add(time.Second))
+	o.sent(t0)
+	equal(t, o.expire(t0.Add(time.Minute), silenceError(0)), t0.Add(61*time.Second))
+	equal(t, late.hasResult(), true)
+	equal(t, o.restart(), 0)
+	equal(t, o.sent(t0), "0/1")
+	o.deny(behind, codes.FailedPrecondition, ErrSequenceOutOfOrder)
+	equal(t, behind.err.Code, codes.Aborted)
+	equal(t, o.restart(), 1)
+	equal(t, o.bytes, 0)
+}
+
+func TestABatchThatOvertakesAnotherIsRepeatedBehindIt(t *testing.T) {
+	o := newOutbox()
+	o.putFull(0, t0)
+	second := o.putFull(0, t0)
+	o.sent(t0)
+	equal(t, o.deny(second, codes.FailedPrecondition, ErrSequenceOutOfOrder).Retryable, true)
+	equal(t, o.restart(), 0)
+	equal(t, o.sent(t0), "0/0 0/1")
+}
+
+func TestAQuotaRestartsTheDeliveryTimeout(t *testing.T) {
+	o := newOutbox()
+	o.put(0, t0)
+	o.renewedAt = t0.Add(time.Minute)
+	equal(t, o.expire(t0.Add(time.Minute), silenceError(0)), t0.Add(2*time.Minute))
+}

@@ -1,0 +1,84 @@
+package kelda
+
+import (
+	"hash/crc32"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+const (
+	batchRecordsMax      = 1 << 16
+	decompressedBytesMax = 16 << 20
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Pack encodes records as a batch, for programs that call the generated stubs. A [Producer] packs by itself.
+//
+// It fails with the code InvalidArgument unless there are 1 to 65,536 records and the compression is known.
+func Pack(records []Record, compression Compression) (*keldav1.RecordBatch, error) {
+	if len(records) == 0 || len(records) > batchRecordsMax || !compression.isKnown() {
+		return nil, invalid("a batch needs 1 to %d records and a known compression", batchRecordsMax)
+	}
+	var encoded []byte
+	for i := range records {
+		encoded = appendRecord(encoded, &records[i], recordSize(&records[i]))
+	}
+	return newBatch(compress(encoded, compression), len(records), compression), nil
+}
+
+// Unpack returns the records of a batch, which may share its memory. A [Reader] unpacks by itself.
+//
+// It fails with the code DataLoss if the checksum or the count is wrong, if the batch is malformed, or if it decompresses to
+// more than 16 MiB.
+func Unpack(batch *keldav1.RecordBatch) ([]Record, error) {
+	records, err := unpack(batch)
+	return records, err.orNil()
+}
+
+func newBatch(content []byte, count int, compression Compression) *keldav1.RecordBatch {
+	return &keldav1.RecordBatch{
+		Compression: keldav1.Compression(compression),
+		RecordCount: int32(count),
+		Crc32C:      crc32.Checksum(content, castagnoli),
+		Records:     content,
+	}
+}
+
+// packSmallest compresses only if that saves bytes, so that the batch stays within the limit that its records kept.
+func packSmallest(encoded []byte, count int, compression Compression) *keldav1.RecordBatch {
+	if compressed := compress(encoded, compression); len(compressed) < len(encoded) {
+		return newBatch(compressed, count, compression)
+	}
+	return newBatch(encoded, count, CompressionNone)
+}
+
+func unpack(batch *keldav1.RecordBatch) ([]Record, *Error) {
+	count := int(batch.GetRecordCount())
+	if count < 1 || count > batchRecordsMax {
+		return nil, newError(codes.DataLoss, "a batch claims %d records", count)
+	}
+	if crc32.Checksum(batch.GetRecords(), castagnoli) != batch.GetCrc32C() {
+		return nil, newError(codes.DataLoss, "the checksum of a batch does not match its bytes")
+	}
+	encoded, err := decompress(batch.GetRecords(), Compression(batch.GetCompression()))
+	if err != nil {
+		return nil, newError(codes.DataLoss, "cannot decompress a batch: %v", err)
+	}
+	records := make([]Record, count)
+	found := 0
+	f := fields{rest: encoded}
+	for f.next() {
+		if f.tag != tagRecord {
+			continue
+		}
+		f.isMalformed = found == count || !decodeRecord(f.bytes, &records[found])
+		found++
+	}
+	if f.isMalformed || found != count {
+		return nil, newError(codes.DataLoss, "a batch does not consist of %d well-formed records", count)
+	}
+	return records, nil
+}

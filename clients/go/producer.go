@@ -1,0 +1,256 @@
+package kelda
+
+import (
+	"context"
+	cryptorand "crypto/rand"
+	"math/rand/v2"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/codes"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+const headerKeyBytesMax = 255
+
+// Producer appends records to one topic. The records of a partition are stored in the order of sending, and no retry stores
+// one twice. It is safe for concurrent use.
+//
+// A final error of its stream, such as [ErrTopicReplaced], stops the producer: all further records fail with that error.
+type Producer struct {
+	client      *Client
+	topic       string
+	config      producerConfig
+	sessionID   string
+	spanName    string
+	spanOptions []trace.SpanStartOption
+	stop        context.CancelCauseFunc
+	// work wakes the goroutine that sends; done is closed when that has ended.
+	work, done chan struct{}
+
+	mu      sync.Mutex
+	outbox  outbox
+	topicID *uint64
+	limits  *keldav1.Limits
+	// room is closed when the buffer may have room. It is nil while nobody waits.
+	room chan struct{}
+	// expiry fires at or before the next deadline. It is nil while there is none.
+	expiry *time.Timer
+	// trouble is why the last stream failed, unless the broker has taken a batch since.
+	trouble *Error
+	// refusal is set once the producer takes no more records.
+	refusal *Error
+}
+
+// NewProducer opens a producer, which the caller must close. The context limits only the opening. It fails with
+// [ErrUnknownTopic] if the topic does not exist.
+func (c *Client) NewProducer(ctx context.Context, topic string, options ...ProducerOption) (*Producer, error) {
+	config, err := newProducerConfig(options)
+	if err != nil {
+		return nil, err
+	}
+	p := &Producer{
+		client:      c,
+		topic:       topic,
+		config:      config,
+		sessionID:   cryptorand.Text(),
+		spanName:    "send " + topic,
+		spanOptions: spanOptions(trace.SpanKindProducer, "send", topic),
+		work:        make(chan struct{}, 1),
+		done:        make(chan struct{}),
+		outbox: outbox{
+			accumulator:     accumulator{bufferBytes: config.bufferBytes, linger: config.linger, open: map[int32]*batch{}},
+			deliveryTimeout: config.deliveryTimeout,
+			sequences:       map[int32]int64{},
+		},
+	}
+	var stream *produceStream
+	if err := c.retry(ctx, &backoff{}, nil, func(ctx context.Context) (err *Error) {
+		stream, err = p.open(ctx)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	p.outbox.sticky = rand.Int32N(p.outbox.partitionCount)
+	life, stop := context.WithCancelCause(c.life)
+	p.stop = stop
+	if !c.spawn(func() { p.run(life, stream) }) {
+		stream.cancel(nil)
+		return nil, contextError(c.life)
+	}
+	return p, nil
+}
+
+// Produce sends a record and waits for its result. To send many, use [Producer.Send], or call it from many goroutines.
+func (p *Producer) Produce(ctx context.Context, record Record) (Receipt, error) {
+	delivery, err := p.Send(ctx, record)
+	if err != nil {
+		return Receipt{}, err
+	}
+	return delivery.Wait(ctx)
+}
+
+// Send copies a record into a batch, and waits only while the buffer is full. The key chooses the partition; records without
+// a key fill a batch of one partition and then go to the next. The context limits the wait, and is the parent of the span.
+//
+// After an error, the record is not sent. One that breaks a limit fails with the code InvalidArgument; if it is too large,
+// the error matches [ErrRecordTooLarge].
+func (p *Producer) Send(ctx context.Context, record Record) (Delivery, error) {
+	return p.send(ctx, anyPartition, record)
+}
+
+// SendTo is like [Producer.Send], to a partition of the caller's choice.
+func (p *Producer) SendTo(ctx context.Context, partition int32, record Record) (Delivery, error) {
+	if partition < 0 {
+		return Delivery{}, invalid("partition %d is negative", partition)
+	}
+	return p.send(ctx, partition, record)
+}
+
+func (p *Producer) send(ctx context.Context, partition int32, record Record) (Delivery, error) {
+	ctx, span := p.client.tracer.Start(ctx, p.spanName, p.spanOptions...)
+	traced := record
+	if span.SpanContext().IsValid() {
+		traced = withTrace(ctx, record)
+	}
+	for ctx.Err() == nil {
+		delivery, room, err := p.offer(partition, &traced, span)
+		switch {
+		case err != nil && len(traced.Headers) > len(record.Headers):
+			// The trace must not push a record over a limit.
+			traced = record
+		case err != nil:
+			endSpan(span, err)
+			return Delivery{}, err
+		case room == nil:
+			return delivery, nil
+		default:
+			select {
+			case <-room:
+			case <-ctx.Done():
+			}
+		}
+	}
+	err := contextError(ctx)
+	endSpan(span, err)
+	return Delivery{}, err
+}
+
+// offer adds a record to a batch, or returns a channel that tells when to try again.
+func (p *Producer) offer(partition int32, record *Record, span trace.Span) (Delivery, <-chan struct{}, *Error) {
+	size := recordSize(record)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.refusal != nil {
+		return Delivery{}, nil, p.refusal
+	}
+	if err := checkRecord(record, size, p.limits); err != nil {
+		return Delivery{}, nil, err
+	}
+	b := p.outbox.add(partition, record, size, time.Now())
+	if b == nil || b.count == 1 || p.outbox.open[b.partition] != b {
+		p.wake()
+	}
+	if b == nil {
+		if p.room == nil {
+			p.room = make(chan struct{})
+		}
+		return Delivery{}, p.room, nil
+	}
+	if span.IsRecording() {
+		b.spans = append(b.spans, recordSpan{span, b.count - 1})
+	}
+	if p.expiry == nil {
+		p.expiry = time.AfterFunc(p.config.deliveryTimeout, p.expire)
+	}
+	return Delivery{b, b.count - 1}, nil, nil
+}
+
+// checkRecord refuses a record for which the broker would refuse the whole batch.
+func checkRecord(record *Record, size int, limits *keldav1.Limits) *Error {
+	const aheadMax = 366 * 24 * time.Hour
+	switch {
+	case size > int(limits.GetRecordBytesMax()):
+		return invalid("the record has %d bytes; the topic takes %d", size, limits.GetRecordBytesMax()).because(ErrRecordTooLarge)
+	case len(record.Headers) > int(limits.GetRecordHeadersMax()):
+		return invalid("the record has %d headers; the topic takes %d", len(record.Headers), limits.GetRecordHeadersMax())
+	case record.TTL < 0:
+		return invalid("the TTL is negative")
+	case !record.DeliverAt.IsZero() && time.Until(record.DeliverAt) > aheadMax:
+		return invalid("DeliverAt is more than 366 days ahead")
+	}
+	for _, header := range record.Headers {
+		if len(header.Key) > headerKeyBytesMax || !utf8.ValidString(header.Key) {
+			return invalid("the key of a header must be UTF-8 of at most %d bytes", headerKeyBytesMax)
+		}
+	}
+	return nil
+}
+
+// Flush sends all records at once, and waits until those that were sent before the call have their results. It returns the
+// error of ctx, or otherwise the first failure of a record that no earlier Flush has returned.
+func (p *Producer) Flush(ctx context.Context) error {
+	p.mu.Lock()
+	p.outbox.press()
+	batches := p.outbox.batches()
+	p.mu.Unlock()
+	p.wake()
+	for _, b := range batches {
+		if err := b.wait(ctx); err != nil {
+			return err
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	failure := p.outbox.failure
+	p.outbox.failure = nil
+	return failure.orNil()
+}
+
+// Close takes no more records, flushes, and returns the error of [Producer.Flush]. When ctx ends, the records that are left
+// fail with [ErrClosed]. A second call does no harm.
+func (p *Producer) Close(ctx context.Context) error {
+	p.mu.Lock()
+	p.refusal = closedError("producer")
+	p.announce()
+	p.mu.Unlock()
+	err := p.Flush(ctx)
+	p.stop(ending{closedError("producer")})
+	<-p.done
+	return err
+}
+
+func (p *Producer) wake() {
+	select {
+	case p.work <- struct{}{}:
+	default:
+	}
+}
+
+// announce wakes all that wait for a change of the outbox. The caller holds mu.
+func (p *Producer) announce() {
+	p.wake()
+	if p.room != nil {
+		close(p.room)
+		p.room = nil
+	}
+}
+
+// expire runs on a timer, so that deadlines hold whatever the stream does.
+func (p *Producer) expire() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	late := newError(codes.DeadlineExceeded, "no ack came within %v", p.config.deliveryTimeout)
+	if p.trouble != nil {
+		late.Message += ": " + p.trouble.Message
+		late.cause = p.trouble
+	}
+	p.expiry = nil
+	if next := p.outbox.expire(time.Now(), late); !next.IsZero() {
+		p.expiry = time.AfterFunc(time.Until(next), p.expire)
+	}
+	p.announce()
+}

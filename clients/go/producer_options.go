@@ -1,0 +1,61 @@
+package kelda
+
+import "time"
+
+// ProducerOption configures a [Producer].
+type ProducerOption func(*producerConfig)
+
+type producerConfig struct {
+	compression             Compression
+	linger, deliveryTimeout time.Duration
+	batchBytes, bufferBytes int
+}
+
+// WithCompression compresses each batch that gets smaller by it. The default is [CompressionNone].
+func WithCompression(compression Compression) ProducerOption {
+	return func(c *producerConfig) { c.compression = compression }
+}
+
+// WithLinger sets how long a batch that is not full waits for more records. The default is 2 ms.
+func WithLinger(linger time.Duration) ProducerOption {
+	return func(c *producerConfig) { c.linger = linger }
+}
+
+// WithBatchBytes sets the size of a full batch before compression, within the limit of the topic. A larger record gets a
+// batch of its own. The default is 256 KiB.
+func WithBatchBytes(bytes int) ProducerOption {
+	return func(c *producerConfig) { c.batchBytes = bytes }
+}
+
+// WithBufferBytes sets the size of all records without a result at which [Producer.Send] waits. The default is 32 MiB.
+func WithBufferBytes(bytes int) ProducerOption {
+	return func(c *producerConfig) { c.bufferBytes = bytes }
+}
+
+// WithDeliveryTimeout sets how long the producer tries to deliver a batch, from its first record on. The time starts anew
+// while a quota delays the producer. The default is 2 minutes.
+func WithDeliveryTimeout(timeout time.Duration) ProducerOption {
+	return func(c *producerConfig) { c.deliveryTimeout = timeout }
+}
+
+func newProducerConfig(options []ProducerOption) (producerConfig, *Error) {
+	c := producerConfig{
+		compression:     CompressionNone,
+		linger:          2 * time.Millisecond,
+		deliveryTimeout: 2 * time.Minute,
+		batchBytes:      256 << 10,
+		bufferBytes:     32 << 20,
+	}
+	for _, option := range options {
+		option(&c)
+	}
+	switch {
+	case !c.compression.isKnown():
+		return c, invalid("compression %d is not known", c.compression)
+	case c.batchBytes <= 0 || c.bufferBytes <= 0:
+		return c, invalid("batch bytes and buffer bytes must be above 0")
+	case c.linger < 0 || c.deliveryTimeout <= c.linger:
+		return c, invalid("the linger must be 0 or more, and shorter than the delivery timeout")
+	}
+	return c, nil
+}

@@ -1,0 +1,232 @@
+package kelda
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// produceStream is one stream of a producer.
+type produceStream struct {
+	*route
+	rpc keldav1.ProduceService_ProduceStreamClient
+	// unwatch is set while the node owes an ack. The producer's mutex guards it.
+	unwatch func()
+}
+
+// watch restarts the time in which the node must answer, or stops it.
+func (s *produceStream) watch(isOwed bool) {
+	if s.unwatch != nil {
+		s.unwatch()
+		s.unwatch = nil
+	}
+	if isOwed {
+		stopSilence, stopDoubt := s.limitSilence(answerTimeout), s.doubt()
+		s.unwatch = func() {
+			stopSilence()
+			stopDoubt()
+		}
+	}
+}
+
+// open makes one attempt to open a stream.
+func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
+	p.mu.Lock()
+	hello := &keldav1.ProduceHello{
+		Topic:            p.topic,
+		Acks:             keldav1.Acks_ACKS_QUORUM,
+		SessionId:        p.sessionID,
+		SessionEpoch:     p.outbox.restart(),
+		WithoutSequences: true,
+		TopicId:          p.topicID,
+	}
+	p.mu.Unlock()
+	var rpc keldav1.ProduceService_ProduceStreamClient
+	r, err := p.client.openStream(ctx, func(r *route) (err error) {
+		if rpc, err = keldav1.NewProduceServiceClient(r.conn).ProduceStream(r.ctx); err != nil {
+			return err
+		}
+		// If this fails, Recv says why.
+		_ = rpc.Send(&keldav1.ProduceStreamRequest{Message: &keldav1.ProduceStreamRequest_Hello{Hello: hello}})
+		first, err := rpc.Recv()
+		if err != nil {
+			return err
+		}
+		return p.welcome(first.GetWelcome()).orNil()
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &produceStream{route: r, rpc: rpc}, nil
+}
+
+func (p *Producer) welcome(welcome *keldav1.ProduceWelcome) *Error {
+	if welcome.GetWindow() <= 0 || welcome.GetPartitionCount() <= 0 || welcome.GetLimits() == nil {
+		return protocolError("a produce stream did not begin with window, partitions and limits")
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.topicID, p.limits = &welcome.TopicId, welcome.Limits
+	p.outbox.window = int(welcome.Window)
+	p.outbox.partitionCount = welcome.PartitionCount
+	p.outbox.batchBytes = min(p.config.batchBytes, int(p.limits.BatchBytesMax))
+	p.outbox.batchRecords = int(p.limits.BatchRecordsMax)
+	return nil
+}
+
+// run sends on one stream after another, until ctx ends or an error is final. Then it fails all that is left.
+func (p *Producer) run(ctx context.Context, stream *produceStream) {
+	defer close(p.done)
+	var pauses backoff
+	err := p.serve(ctx, stream, &pauses)
+	for err == nil || err.Retryable {
+		if err = p.prepare(ctx, err, &pauses); err != nil {
+			break
+		}
+		if stream, err = p.open(ctx); err == nil {
+			err = p.serve(ctx, stream, &pauses)
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.refusal == nil {
+		p.refusal = err
+	}
+	p.outbox.fail(err, func(*batch) bool { return true })
+	if p.expiry != nil {
+		p.expiry.Stop()
+	}
+	p.announce()
+}
+
+// prepare waits until the pause after a failure, if any, is over, and there is something to send.
+func (p *Producer) prepare(ctx context.Context, failure *Error, pauses *backoff) *Error {
+	if failure != nil {
+		p.client.logger.Info("kelda: the producer has no stream", "topic", p.topic, "error", failure)
+		asked := p.client.resumeAfter(failure).RetryAfter
+		p.mu.Lock()
+		p.trouble = failure
+		if asked > 0 {
+			p.outbox.expire(time.Now().Add(asked), failure)
+			p.announce()
+		}
+		p.mu.Unlock()
+		if err := p.client.sleep(ctx, pauses.pause(asked)); err != nil {
+			return err
+		}
+	}
+	for ctx.Err() == nil {
+		p.mu.Lock()
+		isEmpty := p.outbox.bytes == 0
+		p.mu.Unlock()
+		if !isEmpty {
+			return nil
+		}
+		select {
+		case <-p.work:
+		case <-ctx.Done():
+		}
+	}
+	return contextError(ctx)
+}
+
+// serve uses a stream until it fails. It returns nil if the session needs a new epoch.
+func (p *Producer) serve(ctx context.Context, s *produceStream, pauses *backoff) *Error {
+	defer context.AfterFunc(ctx, func() { s.cancel(ending{contextError(ctx)}) })()
+	var failure *Error
+	var receiver sync.WaitGroup
+	receiver.Go(func() {
+		failure = s.explain(p.receive(s, pauses))
+		s.cancel(nil)
+	})
+	isEpochOver := p.transmit(s)
+	if isEpochOver {
+		s.cancel(nil)
+	}
+	receiver.Wait()
+	s.watch(false)
+	if isEpochOver {
+		return nil
+	}
+	return failure
+}
+
+// transmit sends batches when they are due, until the stream or the epoch ends.
+func (p *Producer) transmit(s *produceStream) (isEpochOver bool) {
+	for s.ctx.Err() == nil {
+		p.mu.Lock()
+		if p.outbox.isEpochOver() {
+			p.mu.Unlock()
+			return true
+		}
+		b, dueAt := p.outbox.next(time.Now())
+		if b == nil {
+			p.mu.Unlock()
+			select {
+			case <-p.work:
+			case <-alarm(dueAt):
+			case <-s.ctx.Done():
+			}
+			continue
+		}
+		if s.unwatch == nil {
+			s.watch(true)
+		}
+		// The batch may get its result while it is being packed.
+		sent := *b
+		p.mu.Unlock()
+		request := &keldav1.ProduceStreamRequest_Append{Append: &keldav1.ProduceAppend{
+			CorrelationId: sent.correlationID,
+			Partition:     &sent.partition,
+			Sequence:      sent.sequence,
+			Payload:       &keldav1.ProduceAppend_Batch{Batch: packSmallest(sent.encoded, sent.count, p.config.compression)},
+		}}
+		if s.rpc.Send(&keldav1.ProduceStreamRequest{Message: request}) != nil {
+			// The receiver gets the remaining acks, and the reason.
+			break
+		}
+	}
+	return false
+}
+
+// receive takes acks until the stream must be given up.
+func (p *Producer) receive(s *produceStream, pauses *backoff) error {
+	for {
+		response, err := s.rpc.Recv()
+		if err != nil {
+			return err
+		}
+		ack := response.GetAck()
+		var failure *Error
+		p.mu.Lock()
+		if response.GetThrottled() != nil || ack.GetThrottledMs() > 0 {
+			p.outbox.renewedAt = time.Now()
+		}
+		if ack != nil {
+			failure = p.outbox.ack(ack)
+		}
+		if ack.GetOk() != nil {
+			p.trouble, *pauses = nil, backoff{}
+		}
+		s.watch(p.outbox.unacked > 0)
+		if failure != nil {
+			// No further batch may go out behind one that is refused.
+			s.cancel(nil)
+		}
+		p.announce()
+		p.mu.Unlock()
+		if failure != nil {
+			return failure
+		}
+	}
+}
+
+// alarm returns a channel that receives at a time, or never if that is zero.
+func alarm(at time.Time) <-chan time.Time {
+	if at.IsZero() {
+		return nil
+	}
+	return time.After(time.Until(at))
+}

@@ -1,0 +1,125 @@
+package kelda
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.opentelemetry.io/otel/propagation"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// appending returns a broker that acks each append unless onAppend ends the stream.
+func appending(onAppend func(context.Context, *keldav1.ProduceHello, *keldav1.ProduceAppend) error) *broker {
+	return &broker{produce: func(s keldav1.ProduceService_ProduceStreamServer) error {
+		first, err := s.Recv()
+		limits := &keldav1.Limits{RecordBytesMax: 1000, BatchBytesMax: 10_000, BatchRecordsMax: 100, RecordHeadersMax: 4}
+		welcome := &keldav1.ProduceWelcome{Window: 8, PartitionCount: 1, TopicId: 7, Limits: limits}
+		for response := (&keldav1.ProduceStreamResponse{Message: &keldav1.ProduceStreamResponse_Welcome{Welcome: welcome}}); err == nil; {
+			_ = s.Send(response)
+			request, err := s.Recv()
+			if err != nil {
+				return err
+			}
+			a := request.GetAppend()
+			if err := onAppend(s.Context(), first.GetHello(), a); err != nil {
+				return err
+			}
+			ack := stored(a.CorrelationId, a.GetPartition(), a.GetBatch().RecordCount, 100*a.Sequence)
+			response = &keldav1.ProduceStreamResponse{Message: &keldav1.ProduceStreamResponse_Ack{Ack: ack}}
+		}
+		return err
+	}}
+}
+
+func neverAcking() *broker {
+	return appending(func(ctx context.Context, _ *keldav1.ProduceHello, _ *keldav1.ProduceAppend) error { return hang(ctx) })
+}
+
+func TestALostAckIsRepeatedInTheSameSession(t *testing.T) {
+	seen := make(chan string, 10)
+	var appends atomic.Int32
+	client := appending(func(_ context.Context, hello *keldav1.ProduceHello, a *keldav1.ProduceAppend) error {
+		seen <- fmt.Sprint(hello.SessionId, " ", hello.SessionEpoch, hello.GetTopicId(), a.Sequence)
+		if appends.Add(1) == 2 {
+			return status.Error(codes.Unavailable, "cut")
+		}
+		return nil
+	}).client(t)
+	p := must(client.NewProducer(t.Context(), "t"))
+	equal(t, must(p.Produce(t.Context(), Record{})).Offset, 0)
+	equal(t, must(p.Produce(t.Context(), Record{})).Offset, 100)
+	is(t, p.Close(t.Context()), nil)
+	for _, want := range []string{" 0 0 0", " 0 0 1", " 0 7 1"} {
+		equal(t, <-seen, p.sessionID+want)
+	}
+}
+
+func TestAFinalErrorStopsTheProducer(t *testing.T) {
+	client := appending(func(context.Context, *keldav1.ProduceHello, *keldav1.ProduceAppend) error {
+		return refusal(codes.FailedPrecondition, ErrTopicReplaced, 0).Err()
+	}).client(t)
+	p := must(client.NewProducer(t.Context(), "t", WithLinger(time.Minute)))
+	must(p.Send(t.Context(), Record{}))
+	is(t, p.Flush(t.Context()), ErrTopicReplaced)
+	_, err := p.Send(t.Context(), Record{})
+	is(t, err, ErrTopicReplaced)
+}
+
+func TestARecordThatBreaksALimitIsRefused(t *testing.T) {
+	p := must(neverAcking().client(t).NewProducer(t.Context(), "t"))
+	for _, record := range []Record{{Headers: make([]Header, 5)}, {Headers: []Header{{Key: "\xff"}}}, {TTL: -1}} {
+		_, err := p.Send(t.Context(), record)
+		equal(t, status.Code(err), codes.InvalidArgument)
+	}
+	_, err := p.Send(t.Context(), Record{Value: make([]byte, 998)})
+	is(t, err, ErrRecordTooLarge)
+	must(p.Send(t.Context(), Record{Value: make([]byte, 997)}))
+}
+
+func TestSendWaitsForRoomAndCloseGivesUpAtItsDeadline(t *testing.T) {
+	p := must(neverAcking().client(t).NewProducer(t.Context(), "t", WithBufferBytes(1)))
+	delivery := must(p.Send(t.Context(), Record{}))
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	_, err := p.Send(ctx, Record{})
+	is(t, err, context.DeadlineExceeded)
+	is(t, p.Close(ctx), context.DeadlineExceeded)
+	_, err = delivery.Wait(t.Context())
+	is(t, err, ErrClosed)
+}
+
+func TestARecordFailsAfterTheDeliveryTimeout(t *testing.T) {
+	p := must(neverAcking().client(t).NewProducer(t.Context(), "t", WithDeliveryTimeout(20*time.Millisecond)))
+	for range 2 {
+		_, err := p.Produce(t.Context(), Record{})
+		equal(t, status.Code(err), codes.DeadlineExceeded)
+	}
+}
+
+const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+func TestOnlyARecordWithASpanAndWithoutATraceparentGetsOne(t *testing.T) {
+	seen := make(chan []Header, 1)
+	client := appending(func(_ context.Context, _ *keldav1.ProduceHello, a *keldav1.ProduceAppend) error {
+		seen <- must(Unpack(a.GetBatch()))[0].Headers
+		return nil
+	}).client(t)
+	p := must(client.NewProducer(t.Context(), "t"))
+	headers := func(ctx context.Context, given []Header) string {
+		must(p.Produce(ctx, Record{Headers: given}))
+		return fmt.Sprintf("%s", <-seen)
+	}
+	traced := propagation.TraceContext{}.Extract(t.Context(), propagation.MapCarrier{"traceparent": traceparent})
+	spare := make([]Header, 1)
+	equal(t, headers(t.Context(), nil), "[]")
+	equal(t, headers(traced, spare[:0]), "[{traceparent "+traceparent+"}]")
+	equal(t, spare[0].Key, "")
+	equal(t, headers(traced, []Header{{"traceparent", []byte("own")}}), "[{traceparent own}]")
+	equal(t, headers(traced, make([]Header, 4)), "[{ } { } { } { }]")
+}

@@ -1,0 +1,220 @@
+package kelda
+
+import (
+	"context"
+	"io"
+	"iter"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+const (
+	readerHeartbeat = 2 * time.Second
+	// silentHeartbeatsMax is the number of missed heartbeats that means a dead stream.
+	silentHeartbeatsMax = 3
+)
+
+// Reader reads a topic: each partition in order, and no record twice. It resumes by itself when its stream breaks, and reads
+// only a few MiB ahead of the program.
+//
+// One goroutine at a time may call Next. Position and Close are safe to call from any.
+type Reader struct {
+	topic string
+	onGap func(Gap)
+	life  context.Context
+	stop  context.CancelCauseFunc
+	steps chan step
+	// done is closed after err is set.
+	done chan struct{}
+	err  error
+	// current has the records that Next has not returned yet.
+	current step
+
+	mu       sync.Mutex
+	position Position
+}
+
+// NewReader opens a reader, which the caller must close. Its start is fixed when this returns. The context limits only the
+// opening. It fails with [ErrUnknownTopic], [ErrOffsetOutOfRange] or [ErrTopicReplaced] if there is no such start.
+func (c *Client) NewReader(ctx context.Context, topic string, options ...ReaderOption) (*Reader, error) {
+	var config readerConfig
+	for _, option := range options {
+		option(&config)
+	}
+	r := &Reader{topic: topic, onGap: config.onGap, steps: make(chan step), done: make(chan struct{})}
+	r.position.Offsets = map[int32]int64{}
+	f := &feed{client: c, progress: progress{first: config.request(topic), cursors: map[int32]*cursor{}}}
+	f.emit = func(s step) bool {
+		r.position.Offsets[s.partition] = s.nextOffset
+		return true
+	}
+	if err := c.retry(ctx, &f.pauses, nil, f.open); err != nil {
+		return nil, err
+	}
+	f.add(f.started.GetPositions())
+	r.position.TopicID = f.topicID
+	r.life, r.stop = context.WithCancelCause(c.life)
+	f.emit = r.handOver
+	if !c.spawn(func() {
+		r.err = f.run(r.life)
+		close(r.done)
+	}) {
+		f.route.cancel(nil)
+		return nil, contextError(c.life)
+	}
+	return r, nil
+}
+
+func (r *Reader) handOver(s step) bool {
+	select {
+	case r.steps <- s:
+		return true
+	case <-r.life.Done():
+		return false
+	}
+}
+
+// Next returns the next record, or [io.EOF] at the end. If ctx ends first, the reader stays usable.
+//
+// Any other error is final: [ErrClosed], [ErrOffsetOutOfRange], the code DataLoss for a damaged batch, or the last failure if
+// no node served within the client's timeout.
+func (r *Reader) Next(ctx context.Context) (ConsumedRecord, error) {
+	if r.life.Err() != nil {
+		return ConsumedRecord{}, contextError(r.life)
+	}
+	if ctx.Err() != nil {
+		return ConsumedRecord{}, contextError(ctx)
+	}
+	s := &r.current
+	for len(s.records) == 0 {
+		select {
+		case *s = <-r.steps:
+		case <-r.done:
+			return ConsumedRecord{}, r.err
+		case <-ctx.Done():
+			return ConsumedRecord{}, contextError(ctx)
+		}
+		if len(s.records) == 0 {
+			r.moveTo(s.partition, s.nextOffset)
+		}
+		if s.gap != nil && r.onGap != nil {
+			r.onGap(*s.gap)
+		}
+	}
+	offset := s.nextOffset - int64(len(s.records))
+	record := ConsumedRecord{Record: s.records[0], Topic: r.topic, Partition: s.partition, Offset: offset, Attempt: 1}
+	s.records = s.records[1:]
+	r.moveTo(s.partition, offset+1)
+	return record, nil
+}
+
+// Records yields the results of [Reader.Next] until the end, or up to and including the first error. After a break, another
+// loop goes on with the next record.
+func (r *Reader) Records(ctx context.Context) iter.Seq2[ConsumedRecord, error] {
+	return func(yield func(ConsumedRecord, error) bool) {
+		for {
+			record, err := r.Next(ctx)
+			if err == io.EOF || !yield(record, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// Position returns the position after the last record that the program has taken. Resume there with [WithPosition].
+func (r *Reader) Position() Position {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Position{TopicID: r.position.TopicID, Offsets: maps.Clone(r.position.Offsets)}
+}
+
+func (r *Reader) moveTo(partition int32, offset int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.position.Offsets[partition] = offset
+}
+
+// Close ends the stream; a waiting [Reader.Next] returns [ErrClosed]. The error is always nil.
+func (r *Reader) Close() error {
+	r.stop(ending{closedError("reader")})
+	<-r.done
+	return nil
+}
+
+// feed reads one stream after another for a reader.
+type feed struct {
+	progress
+	client *Client
+	pauses backoff
+
+	// Of the present stream.
+	route   *route
+	rpc     keldav1.ConsumeService_ConsumeClient
+	started *keldav1.ConsumeStarted
+}
+
+// open makes one attempt to open a stream.
+func (f *feed) open(ctx context.Context) (failure *Error) {
+	f.route, failure = f.client.openStream(ctx, func(r *route) (err error) {
+		if f.rpc, err = keldav1.NewConsumeServiceClient(r.conn).Consume(r.ctx, f.request()); err != nil {
+			return err
+		}
+		first, err := f.rpc.Recv()
+		if err != nil {
+			return err
+		}
+		if f.started = first.GetStarted(); f.started.GetHeartbeatIntervalMs() <= 0 {
+			return protocolError("a consume stream did not begin with its heartbeat interval")
+		}
+		f.topicID = f.started.GetTopicId()
+		return nil
+	})
+	return failure
+}
+
+// run returns io.EOF at the end, or a final error.
+func (f *feed) run(ctx context.Context) error {
+	for {
+		err := f.serve(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return contextError(ctx)
+		case err == nil || err.Retryable && f.isComplete():
+			return io.EOF
+		case !err.Retryable:
+			return err
+		}
+		f.client.logger.Info("kelda: the reader has lost its stream", "topic", f.first.GetTopic(), "error", err)
+		if err := f.client.retry(ctx, &f.pauses, f.client.resumeAfter(err), f.open); err != nil {
+			return err
+		}
+		f.add(f.started.GetPositions())
+	}
+}
+
+// serve reads the present stream until it ends or fails.
+func (f *feed) serve(ctx context.Context) *Error {
+	r := f.route
+	defer r.cancel(nil)
+	defer context.AfterFunc(ctx, func() { r.cancel(nil) })()
+	silence := silentHeartbeatsMax * milliseconds(f.started.GetHeartbeatIntervalMs())
+	for {
+		// The time that the program takes is no silence.
+		stop := r.limitSilence(silence)
+		message, err := f.rpc.Recv()
+		stop()
+		if err != nil {
+			return r.explain(err)
+		}
+		if message.GetEnd() != nil {
+			return nil
+		}
+		if err := f.take(message); err != nil {
+			return err
+		}
+		f.pauses = backoff{}
+	}
+}

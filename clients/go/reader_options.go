@@ -1,0 +1,99 @@
+package kelda
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// Start is a place in each partition at which a reader, or a new consumer group, starts. The zero value is [Earliest].
+type Start struct{ position *keldav1.StartPosition }
+
+// Earliest is the oldest record that is still there.
+func Earliest() Start { return Start{} }
+
+// Latest is the end: only later records are read.
+func Latest() Start {
+	return Start{&keldav1.StartPosition{Position: &keldav1.StartPosition_Boundary{Boundary: keldav1.Boundary_BOUNDARY_LATEST}}}
+}
+
+// AtOffset is the record with this offset.
+func AtOffset(offset int64) Start {
+	return Start{&keldav1.StartPosition{Position: &keldav1.StartPosition_Offset{Offset: offset}}}
+}
+
+// AtTime is the first record whose timestamp is this or later, or the end if there is none.
+func AtTime(t time.Time) Start {
+	return Start{&keldav1.StartPosition{Position: &keldav1.StartPosition_TimestampMs{TimestampMs: t.UnixMilli()}}}
+}
+
+// ReaderOption configures a [Reader].
+type ReaderOption func(*readerConfig)
+
+type readerConfig struct {
+	start            Start
+	position         *Position
+	partitions       []int32
+	follow, skipGaps bool
+	onGap            func(Gap)
+}
+
+// WithStart sets where the reader starts. The default is [Earliest].
+func WithStart(start Start) ReaderOption {
+	return func(c *readerConfig) { c.start = start }
+}
+
+// WithPosition resumes at a position from [Reader.Position], and overrides [WithStart]. Partitions that were added since are
+// read from their first record. If the topic was deleted and created again, the reader fails with [ErrTopicReplaced].
+func WithPosition(position Position) ReaderOption {
+	return func(c *readerConfig) { c.position = &position }
+}
+
+// WithPartitions reads only these partitions. By default the reader reads all, also those that are added while it follows.
+func WithPartitions(partitions ...int32) ReaderOption {
+	return func(c *readerConfig) { c.partitions = slices.Clone(partitions) }
+}
+
+// WithFollow waits for new records. By default the reader ends where the partitions ended when it was opened.
+func WithFollow() ReaderOption {
+	return func(c *readerConfig) { c.follow = true }
+}
+
+// WithSkipGaps goes on at the oldest record if the one that is due has been deleted. By default the reader fails with
+// [ErrOffsetOutOfRange]. Unless onGap is nil, [Reader.Next] calls it for each gap, before the records after it.
+func WithSkipGaps(onGap func(Gap)) ReaderOption {
+	return func(c *readerConfig) { c.skipGaps, c.onGap = true, onGap }
+}
+
+// request returns the request of the first stream.
+func (c *readerConfig) request(topic string) *keldav1.ConsumeRequest {
+	request := &keldav1.ConsumeRequest{
+		Topic:               topic,
+		Start:               c.start.position,
+		Follow:              c.follow,
+		Format:              keldav1.RecordFormat_RECORD_FORMAT_BATCHES,
+		HeartbeatIntervalMs: int32(readerHeartbeat.Milliseconds()),
+		AllPartitions:       len(c.partitions) == 0,
+	}
+	if c.skipGaps {
+		request.OnOutOfRange = keldav1.OutOfRangePolicy_OUT_OF_RANGE_POLICY_EARLIEST
+	}
+	var offsets map[int32]int64
+	if c.position != nil {
+		request.Start, request.TopicId, offsets = nil, &c.position.TopicID, c.position.Offsets
+	}
+	partitions := c.partitions
+	if request.AllPartitions {
+		partitions = slices.Sorted(maps.Keys(offsets))
+	}
+	for _, partition := range partitions {
+		start := &keldav1.PartitionStart{Partition: partition}
+		if offset, ok := offsets[partition]; ok {
+			start.Start = AtOffset(offset).position
+		}
+		request.Partitions = append(request.Partitions, start)
+	}
+	return request
+}

@@ -1,0 +1,71 @@
+package kelda
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+func started(next, end int64, heartbeatMs int32) *keldav1.ConsumeResponse {
+	return &keldav1.ConsumeResponse{Event: &keldav1.ConsumeResponse_Started{Started: &keldav1.ConsumeStarted{
+		TopicId: 7, HeartbeatIntervalMs: heartbeatMs, Positions: []*keldav1.PartitionPosition{{NextOffset: next, EndOffset: end}},
+	}}}
+}
+
+func batchAt(base int64, count int) *keldav1.ConsumeResponse {
+	stored := &keldav1.StoredBatch{BaseOffset: base, AppendTimeMs: 5, Batch: must(Pack(make([]Record, count), CompressionLZ4))}
+	records := &keldav1.ConsumeRecords{Batches: []*keldav1.StoredBatch{stored}, NextOffset: base + int64(count)}
+	return &keldav1.ConsumeResponse{Event: &keldav1.ConsumeResponse_Records{Records: records}}
+}
+
+// consuming returns a broker that sends some messages and falls silent.
+func consuming(script func(*keldav1.ConsumeRequest) []*keldav1.ConsumeResponse) *broker {
+	return &broker{consume: func(request *keldav1.ConsumeRequest, s keldav1.ConsumeService_ConsumeServer) error {
+		for _, message := range script(request) {
+			_ = s.Send(message)
+		}
+		return hang(s.Context())
+	}}
+}
+
+func TestAReaderResumesAfterSilenceAndKeepsItsStartAndItsEnd(t *testing.T) {
+	client := consuming(func(request *keldav1.ConsumeRequest) []*keldav1.ConsumeResponse {
+		if request.TopicId == nil {
+			return []*keldav1.ConsumeResponse{started(1, 5, 20), batchAt(0, 3)}
+		}
+		equal(t, request.GetTopicId() == 7 && request.Start == nil, true)
+		return []*keldav1.ConsumeResponse{started(request.Partitions[0].Start.GetOffset(), 9, 20), batchAt(0, 3), batchAt(3, 6)}
+	}).client(t)
+	r := must(client.NewReader(t.Context(), "t", WithStart(AtOffset(1))))
+	seen := r.Position().String()
+	for record, err := range r.Records(t.Context()) {
+		equal(t, must(record, err).Timestamp.UnixMilli(), 5)
+		seen += fmt.Sprintf(" %d %s", record.Offset, r.Position())
+	}
+	equal(t, seen, "7:0=1 1 7:0=2 2 7:0=3 3 7:0=4 4 7:0=5")
+	_, err := r.Next(t.Context())
+	is(t, err, io.EOF)
+}
+
+func TestAFollowingReaderTellsOfGapsAndOutlivesAContext(t *testing.T) {
+	client := consuming(func(request *keldav1.ConsumeRequest) []*keldav1.ConsumeResponse {
+		equal(t, request.AllPartitions && request.GetTopicId() == 7 && request.Partitions[0].Start.GetOffset() == 2, true)
+		gap := &keldav1.ConsumeResponse{Event: &keldav1.ConsumeResponse_Gap{Gap: &keldav1.ConsumeGap{FromOffset: 2, ToOffset: 11}}}
+		return []*keldav1.ConsumeResponse{started(2, 2, 60_000), gap, batchAt(10, 2)}
+	}).client(t)
+	var gap Gap
+	position := WithPosition(must(ParsePosition("7:0=2")))
+	r := must(client.NewReader(t.Context(), "t", position, WithFollow(), WithSkipGaps(func(g Gap) { gap = g })))
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := r.Next(ended)
+	is(t, err, context.Canceled)
+	equal(t, must(r.Next(t.Context())).Offset, 11)
+	equal(t, gap, Gap{"t", 0, 2, 11})
+	go r.Close()
+	_, err = r.Next(t.Context())
+	is(t, err, ErrClosed)
+}

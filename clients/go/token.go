@@ -1,0 +1,52 @@
+package kelda
+
+import (
+	"context"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+)
+
+const tokenAgeMax = 2 * time.Second
+
+// tokenSource has a fixed token, one from a file, or none.
+type tokenSource struct {
+	path string
+
+	mu     sync.Mutex
+	token  string
+	readAt time.Time
+}
+
+// get returns the token as of at most ageMax ago. If the file cannot be read, as during its renewal, it returns the last
+// token with the error.
+func (s *tokenSource) get(ageMax time.Duration) (string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.path == "" || time.Since(s.readAt) < ageMax {
+		return s.token, nil
+	}
+	content, err := os.ReadFile(s.path)
+	if token := strings.TrimSpace(string(content)); err == nil && token != "" {
+		s.token, s.readAt = token, time.Now()
+	}
+	return s.token, err
+}
+
+// authorize adds the token to the metadata of ctx, and returns it, too.
+func (s *tokenSource) authorize(ctx context.Context) (context.Context, string) {
+	token, _ := s.get(tokenAgeMax)
+	if token == "" {
+		return ctx, ""
+	}
+	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token), token
+}
+
+// hasReplaced reports whether the file has another token now than the refused one.
+func (s *tokenSource) hasReplaced(refused string) bool {
+	token, _ := s.get(0)
+	return token != refused
+}

@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+
+	statuspb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/protobuf/proto"
+
+	kelda "github.com/kelda-io/kelda/clients/go"
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+var compressions = map[string]kelda.Compression{
+	"":     kelda.CompressionNone,
+	"none": kelda.CompressionNone,
+	"lz4":  kelda.CompressionLZ4,
+	"zstd": kelda.CompressionZstd,
+	"gzip": kelda.CompressionGzip,
+}
+
+func (d *driver) connect(r *request) (err error) {
+	options := []kelda.ClientOption{kelda.WithCAFile(r.CAFile), kelda.WithTokenFile(r.TokenFile), kelda.WithLogger(slog.Default())}
+	d.client, err = kelda.NewClient(r.Servers, with(options, kelda.WithTimeout, duration(r.TimeoutMs))...)
+	return err
+}
+
+func (d *driver) run(ctx context.Context, r *request) (object, error) {
+	named, _ := d.named.Load(r.Name)
+	switch r.Op {
+	case "partition", "pack", "unpack", "decode_error", "parse_position":
+		return vector(r)
+	case "producer":
+		return nil, d.producer(ctx, r)
+	case "send":
+		return d.send(ctx, r, named.(*kelda.Producer)), nil
+	case "flush":
+		// The answer to `send` tells of the records that have failed.
+		_ = named.(*kelda.Producer).Flush(ctx)
+		return nil, nil
+	case "reader":
+		return nil, d.reader(ctx, r)
+	case "read":
+		return named.(*reader).read(ctx, r.Count), nil
+	case "finish":
+		outcome, _ := d.named.LoadAndDelete(r.Job)
+		outcome.(chan string) <- r.Outcome
+		return nil, nil
+	case "close":
+		return nil, closeNamed(ctx, r, named)
+	default:
+		return administer(ctx, d.client.Admin(), r)
+	}
+}
+
+func vector(r *request) (object, error) {
+	switch r.Op {
+	case "partition":
+		return object{"partition": kelda.PartitionForKey(r.Key, r.Partitions)}, nil
+	case "pack":
+		var records []kelda.Record
+		for _, record := range r.Records {
+			records = append(records, record.native())
+		}
+		batch, err := kelda.Pack(records, compressions[r.Compression])
+		if err != nil {
+			return nil, err
+		}
+		encoded, err := proto.Marshal(batch)
+		return object{"batch": encoded}, err
+	case "unpack":
+		var batch keldav1.RecordBatch
+		if err := proto.Unmarshal(r.Batch, &batch); err != nil {
+			return nil, err
+		}
+		unpacked, err := kelda.Unpack(&batch)
+		records := []record{}
+		for _, native := range unpacked {
+			records = append(records, fromRecord(native))
+		}
+		return object{"records": records}, err
+	case "decode_error":
+		var encoded statuspb.Status
+		if err := proto.Unmarshal(r.Status, &encoded); err != nil {
+			return nil, err
+		}
+		return errorObject(kelda.ErrorFromStatus(&encoded)), nil
+	default:
+		position, err := kelda.ParsePosition(*r.Position)
+		offsets := [][2]int64{}
+		for _, partition := range slices.Sorted(maps.Keys(position.Offsets)) {
+			offsets = append(offsets, [2]int64{int64(partition), position.Offsets[partition]})
+		}
+		return object{"topic_id": position.TopicID, "offsets": offsets, "position": position}, err
+	}
+}
+
+func administer(ctx context.Context, admin kelda.Admin, r *request) (object, error) {
+	kind := keldav1.QuotaKind_value["QUOTA_KIND_"+strings.ToUpper(strings.ReplaceAll(r.Kind, "-", "_"))]
+	quota := &keldav1.QuotaKey{Scope: keldav1.QuotaScope_QUOTA_SCOPE_TOPIC, Name: &r.Topic, Kind: keldav1.QuotaKind(kind)}
+	names := []string{}
+	switch r.Op {
+	case "create_topic":
+		request := &keldav1.CreateTopicRequest{Name: r.Topic, PartitionCount: r.Partitions, ReplicationFactor: r.ReplicationFactor}
+		_, err := admin.CreateTopic(ctx, request)
+		return nil, err
+	case "get_topic":
+		topic, err := admin.GetTopic(ctx, r.Topic)
+		return object{"partitions": topic.GetPartitionCount()}, err
+	case "list_topics":
+		for topic, err := range admin.ListTopics(ctx, r.Prefix) {
+			if err != nil {
+				return nil, err
+			}
+			names = append(names, topic.Name)
+		}
+		return object{"topics": names}, nil
+	case "delete_topic":
+		return nil, admin.DeleteTopic(ctx, r.Topic)
+	case "describe_group":
+		group, err := admin.DescribeGroup(ctx, r.Group)
+		var lag int64
+		for _, partition := range group.GetPartitions() {
+			lag += partition.GetPosition().GetLagRecords()
+		}
+		return object{"members": len(group.GetMembers()), "lag": lag}, err
+	case "set_quota":
+		return nil, admin.SetQuota(ctx, quota, r.PerSecond)
+	case "delete_quota":
+		return nil, admin.DeleteQuota(ctx, quota)
+	case "list_nodes":
+		nodes, err := admin.ListNodes(ctx)
+		for _, node := range nodes {
+			names = append(names, node.Name)
+		}
+		return object{"nodes": names}, err
+	default:
+		return nil, fmt.Errorf("the operation %q is not known", r.Op)
+	}
+}

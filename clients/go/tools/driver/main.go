@@ -1,0 +1,178 @@
+// Driver lets the runner of clients/conformance, whose README has the protocol, use the public API of the client.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/code"
+	"google.golang.org/grpc/status"
+
+	kelda "github.com/kelda-io/kelda/clients/go"
+)
+
+type object = map[string]any
+
+// request has the fields of all operations.
+type request struct {
+	ID                             json.RawMessage
+	Op, Name, Topic, Group, Prefix string
+	Kind, Mode, Compression        string
+	Outcome, Traceparent           string
+	Position                       *string
+	Servers                        []string
+	Key, Batch, Status             []byte
+	Records                        []record
+	Partitions                     int32
+	Partition                      *int32
+	Offset                         *int64
+	Count, Job                     int
+	Concurrency                    *int
+	Follow, Latest                 bool
+	SkipGaps                       bool   `json:"skip_gaps"`
+	CAFile                         string `json:"ca_file"`
+	TokenFile                      string `json:"token_file"`
+	ReplicationFactor              int32  `json:"replication_factor"`
+	PerSecond                      int64  `json:"per_second"`
+	BufferBytes                    *int   `json:"buffer_bytes"`
+	AttemptsMax                    *int32 `json:"attempts_max"`
+	TimestampMs                    *int64 `json:"timestamp_ms"`
+	TimeoutMs                      *int64 `json:"timeout_ms"`
+	LingerMs                       *int64 `json:"linger_ms"`
+	DeliveryTimeoutMs              *int64 `json:"delivery_timeout_ms"`
+	SessionTimeoutMs               *int64 `json:"session_timeout_ms"`
+	LeaseMs                        *int64 `json:"lease_ms"`
+	RetryDelayMs                   *int64 `json:"retry_delay_ms"`
+}
+
+type record struct {
+	Key         []byte   `json:"key"`
+	Value       []byte   `json:"value"`
+	Headers     []header `json:"headers"`
+	TimestampMs *int64   `json:"timestamp_ms"`
+	Partition   *int32   `json:"partition,omitempty"`
+	Offset      *int64   `json:"offset,omitempty"`
+}
+
+type header struct {
+	Key   string `json:"key"`
+	Value []byte `json:"value"`
+}
+
+type driver struct {
+	client *kelda.Client
+	// named has producers, readers and members by their name, and the channels of jobs by their number.
+	named sync.Map
+
+	mu      sync.Mutex
+	output  *json.Encoder
+	lastJob int
+}
+
+func main() {
+	d := &driver{output: json.NewEncoder(os.Stdout)}
+	for input := json.NewDecoder(os.Stdin); ; {
+		var r request
+		if err := input.Decode(&r); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		switch r.Op {
+		case "connect":
+			d.answer(&r, nil, d.connect(&r))
+		case "member":
+			// A close may follow at once, and must find it.
+			go d.member(&r)()
+		default:
+			go func() {
+				answer, err := d.run(context.Background(), &r)
+				d.answer(&r, answer, err)
+			}()
+		}
+	}
+}
+
+func (d *driver) answer(r *request, answer object, err error) {
+	switch {
+	case err != nil:
+		d.write(object{"id": r.ID, "error": errorObject(err)})
+	case answer == nil:
+		d.write(object{"id": r.ID, "ok": object{}})
+	default:
+		d.write(object{"id": r.ID, "ok": answer})
+	}
+}
+
+func (d *driver) write(line object) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.output.Encode(line); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func errorObject(err error) object {
+	answer := object{"code": code.Code(status.Code(err)).String(), "retryable": false, "message": err.Error()}
+	var e *kelda.Error
+	if errors.As(err, &e) {
+		answer["retryable"], answer["metadata"] = e.Retryable, e.Metadata
+		if e.Reason != "" {
+			answer["reason"] = e.Reason
+		}
+		if e.RetryAfter > 0 {
+			answer["retry_after_ms"] = e.RetryAfter.Milliseconds()
+		}
+	}
+	return answer
+}
+
+func (r record) native() kelda.Record {
+	native := kelda.Record{Key: r.Key, Value: r.Value}
+	for _, h := range r.Headers {
+		native.Headers = append(native.Headers, kelda.Header(h))
+	}
+	if r.TimestampMs != nil {
+		native.Timestamp = time.UnixMilli(*r.TimestampMs)
+	}
+	return native
+}
+
+func fromRecord(native kelda.Record) record {
+	r := record{Key: native.Key, Value: native.Value, Headers: []header{}}
+	for _, h := range native.Headers {
+		r.Headers = append(r.Headers, header{h.Key, append([]byte{}, h.Value...)})
+	}
+	if ms := native.Timestamp.UnixMilli(); !native.Timestamp.IsZero() {
+		r.TimestampMs = &ms
+	}
+	return r
+}
+
+func fromConsumed(native kelda.ConsumedRecord) record {
+	r := fromRecord(native.Record)
+	r.Partition, r.Offset = &native.Partition, &native.Offset
+	return r
+}
+
+// with adds the option for a field that is present.
+func with[Option, Value any](options []Option, option func(Value) Option, value *Value) []Option {
+	if value == nil {
+		return options
+	}
+	return append(options, option(*value))
+}
+
+func duration(ms *int64) *time.Duration {
+	if ms == nil {
+		return nil
+	}
+	d := time.Duration(*ms) * time.Millisecond
+	return &d
+}
