@@ -1,0 +1,48 @@
+// Checks the output of the quick start and the examples. smoke.sh runs it beside them.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { test } from "node:test";
+
+const timeout = 120_000;
+const run = (file) => execFileSync(process.execPath, [file], { encoding: "utf8", timeout });
+
+test("the quick start reads its record", () => {
+  assert.match(run("quick-start.mjs"), /hello, Kelda/);
+});
+
+test("the package works as CommonJS", () => {
+  assert.match(run("common.cjs"), /QUORUM greetings-node/);
+});
+
+test("the ten tasks run", () => {
+  const output = run("tasks.js");
+  assert.match(output, /partition \d, offset 0\nread 101 records/);
+  assert.match(output, /resumed with one anvil/);
+  assert.match(output, /log member has left\nthe queue worker has left/);
+  assert.match(output, /no-such-topic is missing; retryable: false/);
+});
+
+test("the worker ships an order and stops at SIGTERM", { timeout }, async (t) => {
+  const env = { ...process.env, PORT: "0", TOPIC: `orders-node-${Date.now()}` };
+  const worker = spawn(process.execPath, ["worker.js"], {
+    env,
+    stdio: ["ignore", "pipe", "inherit"],
+  });
+  t.after(() => worker.kill("SIGKILL"));
+  const exited = once(worker, "exit");
+  const lines = createInterface({ input: worker.stdout })[Symbol.asyncIterator]();
+  const line = async () => (await lines.next()).value;
+
+  const url = `http://127.0.0.1:${(await line()).match(/\d+$/)}`;
+  const posted = await fetch(`${url}/orders`, { method: "POST", body: "one anvil" });
+  assert.deepEqual(await posted.json(), { partition: 0, offset: "0" });
+  assert.equal(await line(), "shipped one anvil");
+  assert.deepEqual(await (await fetch(`${url}/shipped`)).json(), ["one anvil"]);
+
+  worker.kill("SIGTERM");
+  assert.equal(await line(), "stopped");
+  assert.deepEqual(await exited, [0, null]);
+});

@@ -1,0 +1,29 @@
+import type { Channel } from "../net/channel.js";
+import { Cluster } from "./cluster.js";
+import { Groups } from "./groups.js";
+import { Quotas } from "./quotas.js";
+import { Topics } from "./topics.js";
+
+/**
+ * Manages a cluster. Requests and answers are the messages of `@kelda/client/proto`; a plain object
+ * serves as a request. All calls throw a {@link KeldaError} when they fail. A call that is not
+ * idempotent, such as a create or a delete, is not repeated after an unknown outcome.
+ */
+export class Admin {
+  /** Topics and their offsets. */
+  readonly topics: Topics;
+  /** Consumer groups and their dead letters. */
+  readonly groups: Groups;
+  /** Quotas. */
+  readonly quotas: Quotas;
+  /** Nodes and the placement of partitions. */
+  readonly cluster: Cluster;
+
+  /** @internal */
+  constructor(channel: Channel) {
+    this.topics = new Topics(channel);
+    this.groups = new Groups(channel);
+    this.quotas = new Quotas(channel);
+    this.cluster = new Cluster(channel);
+  }
+}

@@ -1,0 +1,150 @@
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { present } from "../errors.js";
+import {
+  type DeadLetter,
+  ListDeadLettersRequestSchema,
+  type PeekDeadLetterRequestSchema,
+  type PurgeDeadLettersRequestSchema,
+  RedriveDeadLettersRequestSchema,
+} from "../gen/kelda/v1/dead_letter_pb.js";
+import type { GroupOffset } from "../gen/kelda/v1/group_pb.js";
+import {
+  type CancelScheduledRequestSchema,
+  type CommitOffsetsRequestSchema,
+  type ConsumerGroup,
+  type DeleteGroupRequestSchema,
+  type DescribeGroupRequestSchema,
+  type DescribeGroupResponse,
+  type FetchOffsetsRequestSchema,
+  GroupService,
+  ListGroupsRequestSchema,
+  type OffsetReset,
+  type ResetOffsetsRequestSchema,
+  type UpdateGroupRequestSchema,
+} from "../gen/kelda/v1/group_service_pb.js";
+import type { CallOptions, Channel } from "../net/channel.js";
+
+const { method } = GroupService;
+
+/** Manages consumer groups and their dead letters. Most calls throw UNKNOWN_GROUP if there is none. */
+export class Groups {
+  readonly #channel: Channel;
+
+  /** @internal */
+  constructor(channel: Channel) {
+    this.#channel = channel;
+  }
+
+  /** Yields the consumer groups of all pages in order of name. */
+  async *list(
+    request: MessageInitShape<typeof ListGroupsRequestSchema> = {},
+    options?: CallOptions,
+  ): AsyncGenerator<ConsumerGroup, void> {
+    const next = create(ListGroupsRequestSchema, request);
+    for (let { pageToken } = next; ; ) {
+      const page = await this.#channel.call(method.listGroups, { ...next, pageToken }, options);
+      yield* page.groups;
+      if (!page.nextPageToken) return;
+      pageToken = page.nextPageToken;
+    }
+  }
+
+  /** Returns members, assignment and lag. */
+  describe(
+    request: MessageInitShape<typeof DescribeGroupRequestSchema>,
+    options?: CallOptions,
+  ): Promise<DescribeGroupResponse> {
+    return this.#channel.call(method.describeGroup, request, options);
+  }
+
+  /** Changes topics or configuration, pauses or resumes. */
+  async update(
+    request: MessageInitShape<typeof UpdateGroupRequestSchema>,
+    options?: CallOptions,
+  ): Promise<ConsumerGroup> {
+    return present((await this.#channel.call(method.updateGroup, request, options)).group);
+  }
+
+  /** Deletes a consumer group. It throws GROUP_ACTIVE while that has members or leases. */
+  async delete(
+    request: MessageInitShape<typeof DeleteGroupRequestSchema>,
+    options?: CallOptions,
+  ): Promise<void> {
+    await this.#channel.callOnce(method.deleteGroup, request, options);
+  }
+
+  /** Stores offsets of a log that has no members. */
+  async commitOffsets(
+    request: MessageInitShape<typeof CommitOffsetsRequestSchema>,
+    options?: CallOptions,
+  ): Promise<void> {
+    await this.#channel.call(method.commitOffsets, request, options);
+  }
+
+  /** Returns the stored offsets of a log. */
+  async fetchOffsets(
+    request: MessageInitShape<typeof FetchOffsetsRequestSchema>,
+    options?: CallOptions,
+  ): Promise<GroupOffset[]> {
+    return (await this.#channel.call(method.fetchOffsets, request, options)).offsets;
+  }
+
+  /** Moves a consumer group to another position. */
+  async resetOffsets(
+    request: MessageInitShape<typeof ResetOffsetsRequestSchema>,
+    options?: CallOptions,
+  ): Promise<OffsetReset[]> {
+    return (await this.#channel.callOnce(method.resetOffsets, request, options)).resets;
+  }
+
+  /** Keeps a scheduled record from a queue. It throws NOT_SCHEDULED if the record is due. */
+  async cancelScheduled(
+    request: MessageInitShape<typeof CancelScheduledRequestSchema>,
+    options?: CallOptions,
+  ): Promise<void> {
+    await this.#channel.call(method.cancelScheduled, request, options);
+  }
+
+  /** Returns one dead letter with its whole record. */
+  async peekDeadLetter(
+    request: MessageInitShape<typeof PeekDeadLetterRequestSchema>,
+    options?: CallOptions,
+  ): Promise<DeadLetter> {
+    return present((await this.#channel.call(method.peekDeadLetter, request, options)).deadLetter);
+  }
+
+  /** Deletes dead letters, and returns their number. */
+  async purgeDeadLetters(
+    request: MessageInitShape<typeof PurgeDeadLettersRequestSchema>,
+    options?: CallOptions,
+  ): Promise<bigint> {
+    return (await this.#channel.callOnce(method.purgeDeadLetters, request, options)).purgedCount;
+  }
+
+  /** Yields the dead letters of all pages, oldest first, without values and headers. */
+  async *listDeadLetters(
+    request: MessageInitShape<typeof ListDeadLettersRequestSchema>,
+    options?: CallOptions,
+  ): AsyncGenerator<DeadLetter, void> {
+    for (let next = create(ListDeadLettersRequestSchema, request); ; ) {
+      const page = await this.#channel.call(method.listDeadLetters, next, options);
+      yield* page.deadLetters;
+      if (page.nextOffset === undefined) return;
+      next = { ...next, startOffset: page.nextOffset };
+    }
+  }
+
+  /** Produces dead letters again, and returns their number. The timeout holds for each step. */
+  async redriveDeadLetters(
+    request: MessageInitShape<typeof RedriveDeadLettersRequestSchema>,
+    options?: CallOptions,
+  ): Promise<bigint> {
+    let count = 0n;
+    for (let next = create(RedriveDeadLettersRequestSchema, request); ; ) {
+      const step = await this.#channel.callOnce(method.redriveDeadLetters, next, options);
+      count += step.redrivenCount;
+      if (step.nextOffset === undefined) return count;
+      next = { ...next, startOffset: step.nextOffset, endOffset: step.endOffset };
+    }
+  }
+}

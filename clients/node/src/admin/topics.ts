@@ -1,0 +1,99 @@
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { present } from "../errors.js";
+import type { Topic } from "../gen/kelda/v1/topic_pb.js";
+import {
+  type AddPartitionsRequestSchema,
+  type CreateTopicRequestSchema,
+  type DeleteRecordsRequestSchema,
+  type DeleteRecordsResponse,
+  type DeleteTopicRequestSchema,
+  type GetTopicRequestSchema,
+  type ListOffsetsRequestSchema,
+  type ListOffsetsResponse,
+  ListTopicsRequestSchema,
+  TopicService,
+  type UpdateTopicRequestSchema,
+} from "../gen/kelda/v1/topic_service_pb.js";
+import type { CallOptions, Channel } from "../net/channel.js";
+
+const { method } = TopicService;
+
+/** Manages topics. */
+export class Topics {
+  readonly #channel: Channel;
+
+  /** @internal */
+  constructor(channel: Channel) {
+    this.#channel = channel;
+  }
+
+  /** Creates a topic, and waits until its partitions have leaders. It throws TOPIC_EXISTS if there is one. */
+  async create(
+    request: MessageInitShape<typeof CreateTopicRequestSchema>,
+    options?: CallOptions,
+  ): Promise<Topic> {
+    return present((await this.#channel.callOnce(method.createTopic, request, options)).topic);
+  }
+
+  /** Returns a topic with its partitions. It throws UNKNOWN_TOPIC if there is none. */
+  async get(
+    request: MessageInitShape<typeof GetTopicRequestSchema>,
+    options?: CallOptions,
+  ): Promise<Topic> {
+    return present((await this.#channel.call(method.getTopic, request, options)).topic);
+  }
+
+  /** Yields the topics of all pages in order of name, without their partitions. */
+  async *list(
+    request: MessageInitShape<typeof ListTopicsRequestSchema> = {},
+    options?: CallOptions,
+  ): AsyncGenerator<Topic, void> {
+    const next = create(ListTopicsRequestSchema, request);
+    for (let { pageToken } = next; ; ) {
+      const page = await this.#channel.call(method.listTopics, { ...next, pageToken }, options);
+      yield* page.topics;
+      if (!page.nextPageToken) return;
+      pageToken = page.nextPageToken;
+    }
+  }
+
+  /** Changes the configuration, the replication factor or the number of partitions. */
+  async update(
+    request: MessageInitShape<typeof UpdateTopicRequestSchema>,
+    options?: CallOptions,
+  ): Promise<Topic> {
+    return present((await this.#channel.call(method.updateTopic, request, options)).topic);
+  }
+
+  /** Deletes a topic and all its records. */
+  async delete(
+    request: MessageInitShape<typeof DeleteTopicRequestSchema>,
+    options?: CallOptions,
+  ): Promise<void> {
+    await this.#channel.callOnce(method.deleteTopic, request, options);
+  }
+
+  /** Raises the number of partitions. Keys may move to other partitions; records do not. */
+  async addPartitions(
+    request: MessageInitShape<typeof AddPartitionsRequestSchema>,
+    options?: CallOptions,
+  ): Promise<Topic> {
+    return present((await this.#channel.call(method.addPartitions, request, options)).topic);
+  }
+
+  /** Finds offsets by position or time. */
+  listOffsets(
+    request: MessageInitShape<typeof ListOffsetsRequestSchema>,
+    options?: CallOptions,
+  ): Promise<ListOffsetsResponse> {
+    return this.#channel.call(method.listOffsets, request, options);
+  }
+
+  /** Deletes the oldest records of partitions. */
+  deleteRecords(
+    request: MessageInitShape<typeof DeleteRecordsRequestSchema>,
+    options?: CallOptions,
+  ): Promise<DeleteRecordsResponse> {
+    return this.#channel.callOnce(method.deleteRecords, request, options);
+  }
+}

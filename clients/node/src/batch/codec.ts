@@ -1,0 +1,113 @@
+import { gunzipSync, gzipSync } from "node:zlib";
+import * as zstd from "@bokuweb/zstd-wasm";
+import { create, fromBinary } from "@bufbuild/protobuf";
+import { crc32c } from "@node-rs/crc32";
+import { compressFrameSync, decompressFrameSync } from "lz4-napi";
+import { KeldaError, messageOf } from "../errors.js";
+import {
+  type LogRecord,
+  type RecordBatch,
+  RecordBatchSchema,
+  RecordSetSchema,
+  Compression as Wire,
+} from "../gen/kelda/v1/record_pb.js";
+import type { NewRecord } from "../record.js";
+import { lz4ContentSize, zstdContentSize } from "./frames.js";
+import { RecordSetWriter, recordSize } from "./writer.js";
+
+const DECOMPRESSED_BYTES_MAX = 16 << 20;
+const ZSTD_LEVEL = 3;
+
+/** The compression of a batch. */
+export type Compression = "none" | "lz4" | "zstd" | "gzip";
+
+const COMPRESSORS: Record<Compression, [Wire, (bytes: Buffer) => Uint8Array]> = {
+  none: [Wire.NONE, (bytes) => bytes],
+  lz4: [Wire.LZ4, (bytes) => compressFrameSync(bytes)],
+  zstd: [Wire.ZSTD, (bytes) => zstd.compress(bytes, ZSTD_LEVEL)],
+  gzip: [Wire.GZIP, (bytes) => gzipSync(bytes)],
+};
+
+export const COMPRESSIONS = Object.keys(COMPRESSORS);
+
+let loading: Promise<void> | undefined;
+
+/** Compiles the WebAssembly of Zstandard, once. {@link pack} and {@link unpack} need it. */
+export function loadCodecs(): Promise<void> {
+  loading ??= zstd.init();
+  return loading;
+}
+
+/**
+ * Packs records into a batch. A producer does this by itself.
+ *
+ * @throws KeldaError INVALID_ARGUMENT for a malformed record.
+ */
+export async function packBatch(
+  records: Iterable<NewRecord>,
+  compression: Compression = "none",
+): Promise<RecordBatch> {
+  await loadCodecs();
+  const writer = new RecordSetWriter();
+  for (const record of records) writer.add(record, recordSize(record));
+  return pack(writer.finish(), writer.count, compression);
+}
+
+/**
+ * Unpacks a batch. A reader does this by itself.
+ *
+ * @throws KeldaError DATA_LOSS if the batch is damaged, or has more than 16 MiB of content.
+ */
+export async function unpackBatch(batch: RecordBatch): Promise<LogRecord[]> {
+  await loadCodecs();
+  return unpack(batch);
+}
+
+export function pack(recordSet: Uint8Array, recordCount: number, name: Compression): RecordBatch {
+  const [compression, compress] = COMPRESSORS[name];
+  const records = compress(asBuffer(recordSet));
+  return create(RecordBatchSchema, { compression, recordCount, records, crc32c: crc32c(records) });
+}
+
+export function unpack(batch: RecordBatch): LogRecord[] {
+  try {
+    if (crc32c(batch.records) !== batch.crc32c) throw new Error("its checksum differs");
+    const content = decompress(batch.compression, asBuffer(batch.records));
+    // Views of a plain array are cheaper than those of a Buffer, and alike for all compressions.
+    const plain = new Uint8Array(content.buffer, content.byteOffset, content.length);
+    const { records } = fromBinary(RecordSetSchema, plain);
+    if (records.length === 0 || records.length !== batch.recordCount) {
+      throw new Error(`it has ${records.length} records and claims ${batch.recordCount}`);
+    }
+    return records;
+  } catch (cause) {
+    throw new KeldaError("DATA_LOSS", `a batch cannot be unpacked: ${messageOf(cause)}`, { cause });
+  }
+}
+
+function decompress(compression: Wire, bytes: Buffer): Uint8Array {
+  switch (compression) {
+    case Wire.UNSPECIFIED:
+    case Wire.NONE:
+      checkSize(bytes.length);
+      return bytes;
+    case Wire.LZ4:
+      checkSize(lz4ContentSize(bytes));
+      return decompressFrameSync(bytes);
+    case Wire.ZSTD:
+      checkSize(zstdContentSize(bytes) ?? 0);
+      return zstd.decompress(bytes, { defaultHeapSize: DECOMPRESSED_BYTES_MAX });
+    case Wire.GZIP:
+      return gunzipSync(bytes, { maxOutputLength: DECOMPRESSED_BYTES_MAX });
+    default:
+      throw new Error(`compression ${compression} is unknown`);
+  }
+}
+
+function checkSize(size: number): void {
+  if (size > DECOMPRESSED_BYTES_MAX) throw new Error(`its content has ${size} bytes`);
+}
+
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}

@@ -1,0 +1,16 @@
+/**
+ * The client for Node. Start with {@link Client}.
+ *
+ * @module @kelda/client
+ */
+
+/// <reference lib="esnext.disposable" preserve="true" />
+
+export { type Compression, packBatch, unpackBatch } from "./batch/codec.js";
+export { Client, type ClientOptions, type TlsOptions } from "./client.js";
+export { RejectError } from "./errors.js";
+export type { Member } from "./member/member.js";
+export type { Handler, HandlerContext, MemberOptions, Mode, Notice } from "./member/options.js";
+export type { Delivery } from "./producer/batch.js";
+export type { Producer, ProducerOptions, SendOptions } from "./producer/producer.js";
+export * from "./shared.js";

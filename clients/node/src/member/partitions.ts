@@ -1,0 +1,149 @@
+import { create } from "@bufbuild/protobuf";
+import { type GroupGap, type GroupOffset, GroupOffsetSchema } from "../gen/kelda/v1/group_pb.js";
+import type { AssignedPartition } from "../gen/kelda/v1/subscribe_pb.js";
+import { type Backlog, type Job, placeOf } from "./backlog.js";
+
+/** So many entries keep a message below the broker's limit, even with the longest names. */
+export const ENTRIES_MAX = 1000;
+
+/** A partition in one epoch. */
+interface Owned {
+  assigned: AssignedPartition;
+  /** The offset after the records that wait, or that handlers have had. */
+  received: bigint;
+  /** The offset after the records that handlers have had. */
+  started: bigint;
+  /** The offset after the records that are processed or deleted. */
+  done: bigint;
+  /** The newest gap, from the `received` of its time on. */
+  gap?: { from: bigint; to: bigint };
+  isRunning: boolean;
+}
+
+/** LOG mode: the partitions that a member owns, their commits, and giving them up. */
+export class Partitions {
+  #owned = new Map<string, Owned>();
+  readonly #uncommitted = new Set<Owned>();
+  /** The broker could not check their last commit. */
+  readonly #unchecked = new Set<Owned>();
+  readonly #revoking = new Set<Owned>();
+
+  constructor(private readonly backlog: Backlog) {}
+
+  get hasCommits(): boolean {
+    return this.#uncommitted.size > 0;
+  }
+
+  /** A new stream repeats the assignment, the revokes, and the records after the commits. */
+  rewind(): void {
+    this.backlog.remove((job) => this.#owned.has(job.place));
+    this.#revoking.clear();
+    for (const owned of this.#owned.values()) owned.received = owned.started;
+  }
+
+  assign(partitions: AssignedPartition[]): void {
+    const lost = this.#owned;
+    this.#owned = new Map();
+    for (const assigned of partitions) {
+      const place = placeOf(assigned);
+      const old = lost.get(place);
+      const isKept =
+        old?.assigned.epoch === assigned.epoch && old.assigned.topicId === assigned.topicId;
+      if (isKept) lost.delete(place);
+      const fresh = { assigned, received: 0n, started: 0n, done: 0n, isRunning: false };
+      this.#owned.set(place, isKept ? old : fresh);
+    }
+    this.backlog.remove((job) => lost.has(job.place));
+    for (const owned of lost.values()) {
+      for (const set of [this.#uncommitted, this.#unchecked, this.#revoking]) set.delete(owned);
+    }
+  }
+
+  revoke(partitions: AssignedPartition[]): void {
+    const places = new Set<string>();
+    for (const revoked of partitions) {
+      const owned = this.#inEpoch(placeOf(revoked), revoked.epoch);
+      if (!owned) continue;
+      this.#revoking.add(owned);
+      places.add(placeOf(revoked));
+    }
+    this.backlog.remove((job) => places.has(job.place));
+  }
+
+  /** Tells whether a record is this member's, and no handler has had it in this epoch. */
+  admit(job: Job, epoch: bigint): boolean {
+    const owned = this.#inEpoch(job.place, epoch);
+    if (!owned || job.record.offset < owned.started) return false;
+    owned.received = job.record.offset + 1n;
+    return true;
+  }
+
+  /**
+   * Commits past deleted records, or every later owner would be told of them again. That waits for
+   * the records before them.
+   */
+  skip(gap: GroupGap): void {
+    const owned = this.#owned.get(placeOf(gap));
+    if (!owned) return;
+    owned.gap = { from: owned.received, to: gap.toOffset };
+    this.#commit(owned, owned.done);
+  }
+
+  noteUnchecked(offset: GroupOffset): void {
+    const owned = this.#inEpoch(placeOf(offset), offset.epoch);
+    if (owned) this.#unchecked.add(owned);
+  }
+
+  repeatUnchecked(): void {
+    for (const owned of this.#unchecked) this.#uncommitted.add(owned);
+    this.#unchecked.clear();
+  }
+
+  start(job: Job): void {
+    const owned = this.#owned.get(job.place);
+    if (!owned) return;
+    owned.started = job.record.offset + 1n;
+    owned.isRunning = true;
+  }
+
+  finish(job: Job, isDone: boolean): void {
+    const owned = this.#owned.get(job.place);
+    // Otherwise the job is of an earlier epoch.
+    if (!owned?.isRunning) return;
+    owned.isRunning = false;
+    if (isDone) this.#commit(owned, job.record.offset + 1n);
+  }
+
+  /** Returns the offsets for one message. */
+  takeCommits(): GroupOffset[] {
+    return take(this.#uncommitted, () => true).map(({ assigned, done }) => {
+      const { topic, partition, epoch } = assigned;
+      return create(GroupOffsetSchema, { topic, partition, epoch, offset: done });
+    });
+  }
+
+  /** Gives up the revoked partitions without a running job. Their commits must have been sent. */
+  takeRevoked(): AssignedPartition[] {
+    const idle = take(this.#revoking, (owned) => !owned.isRunning);
+    return idle.map(({ assigned }) => ({ ...assigned, metadata: "" }));
+  }
+
+  #inEpoch(place: string, epoch: bigint): Owned | undefined {
+    const owned = this.#owned.get(place);
+    return owned?.assigned.epoch === epoch ? owned : undefined;
+  }
+
+  #commit(owned: Owned, offset: bigint): void {
+    const { gap } = owned;
+    const done = gap && gap.from <= offset && offset < gap.to ? gap.to : offset;
+    if (done <= owned.done) return;
+    owned.done = done;
+    this.#uncommitted.add(owned);
+  }
+}
+
+function take(set: Set<Owned>, isWanted: (owned: Owned) => boolean): Owned[] {
+  const taken = [...set].filter(isWanted).slice(0, ENTRIES_MAX);
+  for (const owned of taken) set.delete(owned);
+  return taken;
+}

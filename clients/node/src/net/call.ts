@@ -1,0 +1,127 @@
+import type {
+  DescMessage,
+  DescMethodStreaming,
+  DescMethodUnary,
+  MessageInitShape,
+  MessageShape,
+} from "@bufbuild/protobuf";
+import { KeldaError } from "../errors.js";
+import { blamesNode, fromTransport, silence, streamEnded } from "./failures.js";
+import type { Node, Nodes, RequestHeaders } from "./nodes.js";
+import { type Scope, TIMER_MS_MAX } from "./scope.js";
+import { authorization, type TokenSource } from "./token.js";
+
+/** After so long without an answer, a probe asks whether the node still serves. */
+const DOUBT_MS = 1000;
+/** The broker's deadline ends later than the client's, so that a timeout always looks the same. */
+const DEADLINE_GRACE_MS = 1000;
+
+/** A stream that has sent its first message. */
+export interface Stream<T> {
+  readonly call: Call;
+  readonly first: T;
+  /** Returns the next message. The end of the stream is a retryable error. */
+  next(): Promise<T>;
+}
+
+/** One attempt of a call or a stream, on one node. Aborting its scope cancels it. */
+export class Call {
+  readonly #controller = new AbortController();
+  #silence: ReturnType<typeof setTimeout> | undefined;
+  #doubt: ReturnType<typeof setInterval> | undefined;
+
+  constructor(
+    readonly scope: Scope,
+    private readonly nodes: Nodes,
+    private readonly node: Node,
+    private readonly token: string | TokenSource | undefined,
+    private readonly headers: RequestHeaders,
+  ) {
+    scope.onAbort(() => {
+      this.#heard();
+      this.#controller.abort();
+    });
+  }
+
+  async unary<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    leftMs: number,
+  ): Promise<MessageShape<O>> {
+    const toldMs = Math.ceil(leftMs) + DEADLINE_GRACE_MS;
+    // The header has room for eight digits.
+    const timeoutMs = toldMs < 1e8 ? toldMs : undefined;
+    this.doubt();
+    const { signal } = this.#controller;
+    const answer = this.node.transport.unary(method, signal, timeoutMs, this.headers, request);
+    const { message } = await this.#hear(answer);
+    this.scope.abort();
+    return message;
+  }
+
+  async stream<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodStreaming<I, O>,
+    requests: AsyncIterable<MessageInitShape<I>>,
+    firstMsMax: number,
+  ): Promise<Stream<MessageShape<O>>> {
+    const { signal } = this.#controller;
+    const answer = this.node.transport.stream(method, signal, undefined, this.headers, requests);
+    const iterator = answer.then(({ message }) => message[Symbol.asyncIterator]());
+    const read = async () => {
+      const result = await (await iterator).next();
+      if (result.done) throw streamEnded();
+      return result.value;
+    };
+    const next = () => this.#hear(read());
+    this.expect(firstMsMax);
+    this.doubt();
+    return { call: this, first: await next(), next };
+  }
+
+  /** Fails the call unless a message comes in time. A limit that already runs stays. */
+  expect(limitMs: number): void {
+    if (this.scope.aborted) return;
+    const fail = () => this.fail(silence(this.node.address, limitMs));
+    this.#silence ??= setTimeout(fail, Math.min(limitMs, TIMER_MS_MAX));
+  }
+
+  /** Until the next message, fails the call if its node stops serving while another one serves. */
+  doubt(): void {
+    if (this.scope.aborted || this.#doubt) return;
+    const doubt = setInterval(async () => {
+      if ((await this.nodes.isOutdone(this.node, this.headers)) && this.#doubt === doubt) {
+        this.fail(new KeldaError("UNAVAILABLE", `${this.node.address} has stopped serving`));
+      }
+    }, DOUBT_MS);
+    this.#doubt = doubt;
+  }
+
+  /** Cancels the call. If the error blames the node, other calls avoid it until it answers. */
+  fail(error: KeldaError): void {
+    if (!this.scope.aborted && blamesNode(error)) this.node.isReady = false;
+    this.scope.abort(error);
+  }
+
+  async #hear<T>(answer: Promise<T>): Promise<T> {
+    try {
+      const message = await this.scope.race(answer);
+      this.#heard();
+      return message;
+    } catch (thrown) {
+      this.scope.throwIfAborted();
+      const error = KeldaError.is(thrown) ? thrown : fromTransport(thrown, this.node.address);
+      this.fail(error);
+      if (error.code !== "UNAUTHENTICATED") throw error;
+      const renewed = await authorization(this.token, true);
+      if (renewed.authorization === this.headers.authorization) throw error;
+      throw new KeldaError(error.code, error.message, { ...error, retryable: true });
+    }
+  }
+
+  #heard(): void {
+    clearTimeout(this.#silence);
+    clearInterval(this.#doubt);
+    this.#silence = undefined;
+    this.#doubt = undefined;
+  }
+}

@@ -1,0 +1,140 @@
+import type {
+  DescMessage,
+  DescMethodUnary,
+  MessageInitShape,
+  MessageShape,
+} from "@bufbuild/protobuf";
+import { atLeast, KeldaError } from "../errors.js";
+import { Backoff } from "./backoff.js";
+import { Call } from "./call.js";
+import { hadNoEffect } from "./failures.js";
+import { type Node, Nodes } from "./nodes.js";
+import { Scope } from "./scope.js";
+import { authorization, type TokenSource } from "./token.js";
+
+/** How long one node may take to send the first message of a stream. */
+export const OPEN_MS_MAX = 10_000;
+
+/** Options of every client. */
+export interface ConnectionOptions {
+  /** Addresses of nodes. Any node takes any call. A text may hold several, with commas between. */
+  servers: string | readonly string[];
+  /** A bearer token for a proxy before the broker. */
+  token?: string | TokenSource | undefined;
+  /**
+   * Milliseconds for all attempts of a call. A reader or a member gives up after so long without a
+   * stream. Default 60,000; `Infinity` is allowed.
+   */
+  timeoutMs?: number | undefined;
+}
+
+/** Options of one call. */
+export interface CallOptions {
+  /** Cancels the call, which then throws the reason of the signal. */
+  signal?: AbortSignal | undefined;
+  /** Replaces {@link ConnectionOptions.timeoutMs}. */
+  timeoutMs?: number | undefined;
+}
+
+/** How {@link Channel.persist} repeats. */
+interface Persistence {
+  /** The lifetime of the calls. */
+  scope: Scope;
+  timeoutMs?: number | undefined;
+  backoff?: Backoff;
+  /** The call must not be repeated after an unknown outcome. */
+  once?: boolean;
+  onFailure?: (error: KeldaError) => void;
+}
+
+export function addresses(servers: ConnectionOptions["servers"]): string[] {
+  const list = typeof servers === "string" ? servers.split(",") : servers;
+  return list.map((address) => address.trim()).filter(Boolean);
+}
+
+/** Makes calls on a cluster, and repeats them while that may help. */
+export class Channel {
+  readonly scope = new Scope();
+  readonly nodes: Nodes;
+  readonly #token: ConnectionOptions["token"];
+  readonly timeoutMs: number;
+
+  constructor(nodes: Node[], options: Omit<ConnectionOptions, "servers">) {
+    this.nodes = new Nodes(nodes, this.scope);
+    this.#token = options.token;
+    this.timeoutMs = atLeast(1, "timeoutMs", options.timeoutMs ?? 60_000);
+  }
+
+  close(): void {
+    this.scope.abort(new KeldaError("CANCELLED", "the client is closed"));
+  }
+
+  /** Makes a call that is safe to repeat. */
+  call<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    options: CallOptions = {},
+  ): Promise<MessageShape<O>> {
+    return this.#unary(method, request, options, false);
+  }
+
+  /** Makes a call that is repeated only if it certainly had no effect. */
+  callOnce<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    options: CallOptions = {},
+  ): Promise<MessageShape<O>> {
+    return this.#unary(method, request, options, true);
+  }
+
+  /** Repeats `attempt` until it succeeds, fails for good, or the time is up. */
+  async persist<T>(
+    attempt: (call: Call, leftMs: number) => Promise<T>,
+    { scope, timeoutMs = this.timeoutMs, backoff = new Backoff(), once, onFailure }: Persistence,
+  ): Promise<T> {
+    const deadline = performance.now() + timeoutMs;
+    const limit = new Scope(scope);
+    let last: KeldaError | undefined;
+    let call: Call | undefined;
+    limit.abortAfter(timeoutMs, () => (!call && last ? last : timedOut(timeoutMs, last)));
+    try {
+      for (;;) {
+        try {
+          limit.throwIfAborted();
+          const headers = await limit.race(authorization(this.#token, false));
+          // A call that has one chance goes to a node that has just answered.
+          const choice = once ? this.nodes.firstToAnswer(headers) : this.nodes.next(headers);
+          const node = await limit.race(choice);
+          call = new Call(new Scope(scope), this.nodes, node, this.#token, headers);
+          return await limit.race(attempt(call, deadline - performance.now()));
+        } catch (error) {
+          call?.scope.abort(error);
+          if (limit.aborted || !KeldaError.is(error) || !error.retryable) throw error;
+          if (once && call && !hadNoEffect(error)) throw error;
+          if (performance.now() + (error.retryAfterMs ?? 0) >= deadline) throw error;
+          call = undefined;
+          last = error;
+          onFailure?.(error);
+          await limit.sleep(backoff.next(error.retryAfterMs));
+        }
+      }
+    } finally {
+      limit.abort();
+    }
+  }
+
+  async #unary<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodUnary<I, O>,
+    request: MessageInitShape<I>,
+    { signal, timeoutMs }: CallOptions,
+    once: boolean,
+  ): Promise<MessageShape<O>> {
+    const scope = new Scope(this.scope, signal);
+    const attempt = (call: Call, leftMs: number) => call.unary(method, request, leftMs);
+    return this.persist(attempt, { scope, timeoutMs, once }).finally(() => scope.abort());
+  }
+}
+
+function timedOut(timeoutMs: number, cause: KeldaError | undefined): KeldaError {
+  return new KeldaError("DEADLINE_EXCEEDED", `no answer within ${timeoutMs} ms`, { cause });
+}

@@ -1,0 +1,118 @@
+import * as http2 from "node:http2";
+import type { SecureContextOptions } from "node:tls";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+import { invalid } from "../errors.js";
+import { Node } from "./nodes.js";
+
+const MIB = 1 << 20;
+const MESSAGE_BYTES_MAX = 17 * MIB;
+/** The broker may send so much ahead of a reader. */
+const STREAM_WINDOW_BYTES = 2 * MIB;
+const CONNECTION_WINDOW_BYTES = 16 * MIB;
+/** In megabytes. Node resets streams above this; its default of 10 is less than one message. */
+const SESSION_MEMORY_MAX = 512;
+/** Silence is counted in ticks of a second, so a blocked event loop does not count as silence. */
+const PING_TICKS = 2;
+const DEAD_TICKS = 9;
+
+/** The HTTP/2 connection to one node. Connect's own manager cannot widen its window. */
+export class Connection {
+  readonly authority: string;
+  readonly node: Node;
+  readonly #tls: SecureContextOptions | undefined;
+  /** After a GOAWAY, an older session goes on beside the current one. */
+  readonly #sessions = new Map<http2.Http2Session, { streams: number; silentTicks: number }>();
+  #current: http2.ClientHttp2Session | undefined;
+
+  constructor(address: string, tls: SecureContextOptions | undefined) {
+    const url = `${tls ? "https" : "http"}://${address}`;
+    if (address.includes("/") || !URL.canParse(url)) {
+      throw invalid(`${JSON.stringify(address)} is no address of the form host:port`);
+    }
+    this.authority = new URL(url).origin;
+    this.#tls = tls;
+    const transport = createGrpcTransport({
+      baseUrl: this.authority,
+      sessionManager: this,
+      readMaxBytes: MESSAGE_BYTES_MAX,
+      // Batches have their own compression.
+      acceptCompression: [],
+    });
+    this.node = new Node(address, transport);
+  }
+
+  /** Opens a stream for Connect. */
+  async request(
+    method: string,
+    path: string,
+    headers: http2.OutgoingHttpHeaders,
+  ): Promise<http2.ClientHttp2Stream> {
+    const current = this.#current;
+    const session = current && !current.closed && !current.destroyed ? current : this.#open();
+    // Node ends a stream before it resets it, and a member that ends its stream leaves its consumer
+    // group. Waiting for trailers holds that end back.
+    const waitForTrailers = path.endsWith("/Subscribe");
+    const all = { ...headers, ":method": method, ":path": path };
+    const stream = session.request(all, { waitForTrailers });
+    stream.once("wantTrailers", () => stream.aborted || stream.sendTrailers({}));
+    // Connect would go on waiting for the headers of a stream that closes without an error.
+    const unanswered = () => stream.emit("error", new Error("the connection was closed"));
+    stream.once("close", unanswered).once("response", () => stream.off("close", unanswered));
+    stream.on("error", () => {});
+    this.#count(session, 1);
+    stream.once("close", () => this.#count(session, -1));
+    return stream;
+  }
+
+  /** Connect calls it for each chunk of a response. */
+  notifyResponseByteRead({ session }: http2.ClientHttp2Stream): void {
+    const state = session && this.#sessions.get(session);
+    if (state) state.silentTicks = 0;
+  }
+
+  close(): void {
+    for (const session of this.#sessions.keys()) session.destroy();
+  }
+
+  /** Only a session with streams keeps the process alive. */
+  #count(session: http2.Http2Session, change: number): void {
+    const state = this.#sessions.get(session);
+    if (!state) return;
+    state.streams += change;
+    if (state.streams > 0) session.ref();
+    else session.unref();
+  }
+
+  #open(): http2.ClientHttp2Session {
+    const session = http2.connect(this.authority, {
+      ...this.#tls,
+      maxSessionMemory: SESSION_MEMORY_MAX,
+      settings: { initialWindowSize: STREAM_WINDOW_BYTES, enablePush: false },
+    });
+    const state = { streams: 0, silentTicks: 0 };
+    const keepalive = setInterval(() => {
+      if (session.destroyed || (state.streams === 0 && state.silentTicks < PING_TICKS)) return;
+      state.silentTicks++;
+      if (state.silentTicks >= DEAD_TICKS) {
+        session.destroy(new Error("the node does not answer pings"));
+      } else if (state.silentTicks >= PING_TICKS && !session.connecting) {
+        session.ping((error) => {
+          if (!error) state.silentTicks = 0;
+        });
+      }
+    }, 1000).unref();
+    session.once("connect", () => {
+      if (!session.destroyed) session.setLocalWindowSize(CONNECTION_WINDOW_BYTES);
+    });
+    // Its streams report the error.
+    session.on("error", () => {});
+    session.once("close", () => {
+      clearInterval(keepalive);
+      this.#sessions.delete(session);
+      this.node.isReady = false;
+    });
+    this.#sessions.set(session, state);
+    this.#current = session;
+    return session;
+  }
+}

@@ -1,0 +1,43 @@
+import { Code, ConnectError } from "@connectrpc/connect";
+import { codeName, invalid, KeldaError, readDetails } from "../errors.js";
+
+/** A node that is cut off knows of no leader while the others have one. */
+const NODE_REASONS = ["NOT_READY", "NO_LEADER", "NO_CATALOG_LEADER", "CHANGE_UNKNOWN"];
+
+/** Translates an error of the transport. */
+export function fromTransport(thrown: unknown, address: string): KeldaError {
+  const cause = ConnectError.from(thrown);
+  const status = cause.metadata.get("grpc-status");
+  if (status !== null || /^HTTP \d+$/.test(cause.rawMessage)) {
+    const details = readDetails(cause.details.filter((detail) => "type" in detail));
+    const code = codeName(Number(status) || cause.code);
+    return new KeldaError(code, cause.rawMessage, { ...details, cause });
+  }
+  if (cause.rawMessage.startsWith("serialize binary")) return invalid(cause.rawMessage);
+  // Connect gives a broken connection any of several codes.
+  const code = cause.code === Code.DeadlineExceeded ? "DEADLINE_EXCEEDED" : "UNAVAILABLE";
+  return new KeldaError(code, `${address}: ${cause.rawMessage}`, { cause });
+}
+
+export function silence(address: string, afterMs: number): KeldaError {
+  return new KeldaError("DEADLINE_EXCEEDED", `${address} was silent for ${afterMs} ms`);
+}
+
+export function streamEnded(): KeldaError {
+  return new KeldaError("UNAVAILABLE", "the broker ended the stream");
+}
+
+/** Whether another node may do better. */
+export function blamesNode({ code, reason }: KeldaError): boolean {
+  if (reason !== undefined) return NODE_REASONS.includes(reason);
+  return code === "UNAVAILABLE" || code === "DEADLINE_EXCEEDED";
+}
+
+/** Whether it is certain that the failed call has changed nothing. */
+export function hadNoEffect({ code, reason, cause }: KeldaError): boolean {
+  // The broker marks a produce that it has written in part.
+  const pushback = cause instanceof ConnectError && cause.metadata.get("grpc-retry-pushback-ms");
+  if (pushback === "-1") return false;
+  if (code === "RESOURCE_EXHAUSTED" || code === "UNAUTHENTICATED") return true;
+  return reason === "NOT_READY" || reason === "NO_CATALOG_LEADER";
+}

@@ -1,0 +1,109 @@
+import type { Transport } from "@connectrpc/connect";
+import { invalid, KeldaError } from "../errors.js";
+import { ClusterService } from "../gen/kelda/v1/cluster_service_pb.js";
+import { blamesNode, fromTransport, silence } from "./failures.js";
+import { Scope } from "./scope.js";
+
+const PROBE_MS_MAX = 3000;
+/** While some node serves, the others are probed at most this often. */
+const PROBE_INTERVAL_MS = 1000;
+
+export type RequestHeaders = Record<string, string>;
+
+/** A probe finds a node ready, or answering without being ready, or it fails. */
+type Finding = "ready" | "unready" | KeldaError;
+
+/** One address, and whether it serves. */
+export class Node {
+  isReady = false;
+  probedAt = Number.NEGATIVE_INFINITY;
+  #probe: Promise<Finding> | undefined;
+
+  constructor(
+    readonly address: string,
+    readonly transport: Transport,
+  ) {}
+
+  /** Asks for the status. Callers share a probe that is under way. */
+  probe(parent: Scope, headers: RequestHeaders): Promise<Finding> {
+    this.#probe ??= this.#ask(new Scope(parent), headers).then((finding) => {
+      this.#probe = undefined;
+      this.probedAt = performance.now();
+      this.isReady = finding === "ready";
+      return finding;
+    });
+    return this.#probe;
+  }
+
+  async #ask(scope: Scope, headers: RequestHeaders): Promise<Finding> {
+    const controller = new AbortController();
+    scope.onAbort(() => controller.abort());
+    scope.abortAfter(PROBE_MS_MAX, () => silence(this.address, PROBE_MS_MAX));
+    try {
+      const method = ClusterService.method.getStatus;
+      const answer = this.transport.unary(method, controller.signal, undefined, headers, {});
+      return (await scope.race(answer)).message.ready ? "ready" : "unready";
+    } catch (thrown) {
+      const error = KeldaError.is(thrown) ? thrown : fromTransport(thrown, this.address);
+      // A refusal, such as PERMISSION_DENIED, is an answer.
+      return blamesNode(error) ? error : "ready";
+    } finally {
+      scope.abort();
+    }
+  }
+}
+
+/** Chooses the node for each call. */
+export class Nodes {
+  #turn = 0;
+
+  constructor(
+    readonly all: readonly Node[],
+    private readonly scope: Scope,
+  ) {
+    if (all.length === 0) throw invalid("servers must have at least one address");
+  }
+
+  /** Returns the ready nodes in turn. If none is known, it returns the first that answers. */
+  async next(headers: RequestHeaders): Promise<Node> {
+    const ready = this.all.filter((node) => node.isReady);
+    const chosen = ready[this.#turn++ % ready.length];
+    if (!chosen) return this.firstToAnswer(headers);
+    for (const node of this.all) {
+      const isDue = !node.isReady && performance.now() - node.probedAt >= PROBE_INTERVAL_MS;
+      if (isDue) void node.probe(this.scope, headers);
+    }
+    return chosen;
+  }
+
+  /** Probes all nodes. One that is not ready is the last resort: it may still serve some calls. */
+  async firstToAnswer(headers: RequestHeaders): Promise<Node> {
+    const ready = await this.#firstReady(this.all, headers);
+    if (ready.node) return ready.node;
+    const spares = this.all.filter((_, index) => ready.findings[index] === "unready");
+    const spare = spares[this.#turn++ % spares.length];
+    if (spare) return spare;
+    throw ready.findings.find((finding) => KeldaError.is(finding));
+  }
+
+  /** Finds out whether `node` does not serve while another one does. */
+  async isOutdone(node: Node, headers: RequestHeaders): Promise<boolean> {
+    const others = this.all.filter((other) => other !== node);
+    if (others.length === 0 || (await node.probe(this.scope, headers)) === "ready") return false;
+    return (await this.#firstReady(others, headers)).node !== undefined;
+  }
+
+  #firstReady(
+    nodes: readonly Node[],
+    headers: RequestHeaders,
+  ): Promise<{ node?: Node; findings: Finding[] }> {
+    return new Promise((resolve) => {
+      const probes = nodes.map(async (node) => {
+        const finding = await node.probe(this.scope, headers);
+        if (finding === "ready") resolve({ node, findings: [] });
+        return finding;
+      });
+      void Promise.all(probes).then((findings) => resolve({ findings }));
+    });
+  }
+}

@@ -1,0 +1,76 @@
+/** A longer delay makes `setTimeout` fire at once. */
+export const TIMER_MS_MAX = 2 ** 31 - 1;
+
+const ENDED = new Error("the work has ended");
+
+/**
+ * The lifetime of some work. Aborting it aborts the scopes below it, and frees its timers and
+ * listeners. `AbortSignal.any` cannot serve: on Node 20 it leaks below a signal that lives long.
+ */
+export class Scope {
+  readonly #watchers = new Set<(reason: unknown) => void>();
+  #aborted = false;
+  #reason: unknown;
+
+  constructor(parent?: Scope, signal?: AbortSignal) {
+    if (parent) this.onAbort(parent.onAbort((reason) => this.abort(reason)));
+    if (!signal) return;
+    const abort = () => this.abort(signal.reason);
+    signal.addEventListener("abort", abort);
+    this.onAbort(() => signal.removeEventListener("abort", abort));
+    if (signal.aborted) abort();
+  }
+
+  get aborted(): boolean {
+    return this.#aborted;
+  }
+
+  throwIfAborted(): void {
+    if (this.#aborted) throw this.#reason;
+  }
+
+  abort(reason: unknown = ENDED): void {
+    if (this.#aborted) return;
+    this.#aborted = true;
+    this.#reason = reason;
+    for (const watcher of this.#watchers) watcher(reason);
+    this.#watchers.clear();
+  }
+
+  abortAfter(delayMs: number, reason: () => unknown): void {
+    if (delayMs > TIMER_MS_MAX) return;
+    const timer = setTimeout(() => this.abort(reason()), delayMs);
+    this.onAbort(() => clearTimeout(timer));
+  }
+
+  /** Calls `watcher` at the abort, or now if that is past. Returns a function that removes it. */
+  onAbort(watcher: (reason: unknown) => void): () => void {
+    if (this.#aborted) watcher(this.#reason);
+    else this.#watchers.add(watcher);
+    return () => this.#watchers.delete(watcher);
+  }
+
+  /** Waits for `work`, or throws the reason of the abort. */
+  race<T>(work: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      work.then(resolve, reject).finally(this.onAbort(reject));
+    });
+  }
+
+  async sleep(delayMs: number): Promise<void> {
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    const elapsed = new Promise((resolve) => {
+      // A timer may fire up to a millisecond early.
+      timer = setTimeout(resolve, Math.min(delayMs + 1, TIMER_MS_MAX));
+    });
+    await this.race(elapsed).finally(() => clearTimeout(timer));
+  }
+}
+
+/** A promise that is resolved from outside. */
+export class Deferred<T = void> {
+  resolve!: (value: T) => void;
+  readonly promise = new Promise<T>((resolve) => {
+    this.resolve = resolve;
+  });
+}

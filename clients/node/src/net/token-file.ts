@@ -1,0 +1,21 @@
+import { readFile } from "node:fs/promises";
+import type { TokenSource } from "./token.js";
+
+const REREAD_MS = 2000;
+
+/** Supplies the token in a file, which another program renews. */
+export function tokenFile(path: string): TokenSource {
+  let token: string | undefined;
+  let readAt = 0;
+  return async (refused) => {
+    if (token && !refused && performance.now() - readAt < REREAD_MS) return token;
+    readAt = performance.now();
+    // While the other program replaces the file, it may be empty or missing.
+    try {
+      token = (await readFile(path, "utf8")).trim() || token;
+    } catch (error) {
+      if (!token) throw error;
+    }
+    return token ?? "";
+  };
+}

@@ -1,0 +1,66 @@
+import { create } from "@bufbuild/protobuf";
+import { invalid } from "./errors.js";
+import { Boundary, type StartPosition, StartPositionSchema } from "./gen/kelda/v1/position_pb.js";
+
+/** A place in each partition: an end of the log, an offset, or a time in milliseconds since 1970. */
+export type Start = "earliest" | "latest" | { offset: bigint } | { timestampMs: number };
+
+/** Where a reader goes on. Save it as text: the clients of all languages read that. */
+export class Position {
+  /** The id of the topic. Offsets mean nothing in a later topic of the same name. */
+  readonly topicId: bigint;
+  /** The next offset by partition, in ascending order of partition. */
+  readonly offsets: ReadonlyMap<number, bigint>;
+
+  /** Makes a position from pairs of partition and next offset. */
+  constructor(topicId: bigint, offsets: Iterable<readonly [number, bigint]>) {
+    this.topicId = topicId;
+    this.offsets = new Map([...offsets].sort(([a], [b]) => a - b));
+  }
+
+  /**
+   * Reads text such as `7:0=120,1=88`.
+   *
+   * @throws KeldaError INVALID_ARGUMENT if the text is no position.
+   */
+  static parse(text: string): Position {
+    const refusal = () => invalid(`${JSON.stringify(text)} is no position such as "7:0=120,1=88"`);
+    const number = (digits: string | undefined, bits: bigint) => {
+      if (!digits || !/^\d+$/.test(digits) || BigInt(digits) >> bits) throw refusal();
+      return BigInt(digits);
+    };
+    const [topicId, list, ...rest] = text.split(":");
+    if (list === undefined || rest.length > 0) throw refusal();
+    let previous = -1;
+    const offsets = list.split(",").map((entry) => {
+      const [left, right, ...more] = entry.split("=");
+      const partition = Number(number(left, 31n));
+      if (partition <= previous || more.length > 0) throw refusal();
+      previous = partition;
+      return [partition, number(right, 63n)] as const;
+    });
+    return new Position(number(topicId, 64n), offsets);
+  }
+
+  /** Writes the text that {@link Position.parse} reads. */
+  toString(): string {
+    const offsets = Array.from(this.offsets, ([partition, offset]) => `${partition}=${offset}`);
+    return `${this.topicId}:${offsets.join(",")}`;
+  }
+
+  /** Makes `JSON.stringify` write the same text. */
+  toJSON(): string {
+    return this.toString();
+  }
+}
+
+export function startPosition(start: Start): StartPosition {
+  return create(StartPositionSchema, { position: place(start) });
+}
+
+function place(start: Start): StartPosition["position"] {
+  if (start === "earliest") return { case: "boundary", value: Boundary.EARLIEST };
+  if (start === "latest") return { case: "boundary", value: Boundary.LATEST };
+  if ("offset" in start) return { case: "offset", value: start.offset };
+  return { case: "timestampMs", value: BigInt(Math.ceil(start.timestampMs)) };
+}

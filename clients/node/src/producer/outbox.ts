@@ -1,0 +1,222 @@
+import { partitionForKey } from "../batch/partitioner.js";
+import { framedSize } from "../batch/writer.js";
+import { KeldaError } from "../errors.js";
+import type { NewRecord } from "../record.js";
+import { Batch, BatchDelivery } from "./batch.js";
+
+/** A batch that was sent more often is not late for a quota, though its repeats may use one up. */
+const RENEWED_SENDS_MAX = 3;
+
+export interface OutboxOptions {
+  partitionCount: number;
+  batchBytes: number;
+  batchRecords: number;
+  lingerMs: number;
+  deliveryTimeoutMs: number;
+}
+
+/**
+ * The batches without a result, their order and their sequences. It has no I/O and no clock.
+ *
+ * A batch gets its sequence when it is first sent, and keeps it for all repeats. One that fails for
+ * good leaves a hole. Then no new batch is sent until all sent ones have a result, and the session
+ * starts over in the next epoch. So no sequence ever stands for two batches.
+ */
+export class Outbox {
+  epoch = 0;
+  /** The size of all records without a result, before compression. */
+  bytes = 0;
+  /** The first error of a record whose result nobody has asked for. */
+  unreported: KeldaError | undefined;
+  /** Batches without a sequence, oldest first. */
+  #queue: Batch[] = [];
+  /** By partition, the batch of the queue that still takes records. */
+  readonly #open = new Map<number, Batch>();
+  /** Batches with a sequence, in the order of their first sending. */
+  #sent: Batch[] = [];
+  /** By correlation id, those of them that are on the present stream. */
+  readonly #inFlight = new Map<bigint, Batch>();
+  /** Batches that the broker has certainly not written. They wait for the next epoch. */
+  #parked: Batch[] = [];
+  readonly #sequences = new Map<number, bigint>();
+  #hasHole = false;
+  #correlationId = 0n;
+  #renewedAt = Number.NEGATIVE_INFINITY;
+  /** The partition of records without a key. */
+  #sticky: number;
+
+  constructor(
+    readonly options: OutboxOptions,
+    firstPartition: number,
+  ) {
+    this.#sticky = firstPartition;
+  }
+
+  get inFlight(): number {
+    return this.#inFlight.size;
+  }
+
+  batches(): Batch[] {
+    return [...this.#sent, ...this.#parked, ...this.#queue];
+  }
+
+  /** Adds a record whose encoded size is `size`. */
+  add(record: NewRecord, size: number, wanted: number | undefined, now: number): BatchDelivery {
+    const { partitionCount, batchBytes, batchRecords } = this.options;
+    const { key } = record;
+    const fixed = wanted ?? (key === undefined ? undefined : partitionForKey(key, partitionCount));
+    const last = this.#open.get(fixed ?? this.#sticky);
+    const isFull =
+      last &&
+      (last.writer.size + framedSize(size) > batchBytes || last.writer.count >= batchRecords);
+    if (isFull) this.#seal(last);
+    const partition = fixed ?? this.#sticky;
+    let batch = this.#open.get(partition);
+    // Sealing has moved the sticky partition, perhaps to another full batch.
+    if (batch && isFull) return this.add(record, size, wanted, now);
+    if (!batch) {
+      // The batch after a full one is likely to fill too, so its buffer need not grow in steps.
+      batch = new Batch(partition, now, isFull ? last.writer.size : 0);
+      this.#open.set(partition, batch);
+      this.#queue.push(batch);
+    }
+    batch.writer.add(record, size);
+    this.bytes += framedSize(size);
+    return new BatchDelivery(batch, batch.writer.count - 1);
+  }
+
+  /** Ends the linger of all batches. */
+  sealAll(): void {
+    for (const batch of this.#open.values()) this.#seal(batch);
+  }
+
+  /** Returns the next batch for the stream with its correlation id: repeats first, in order. */
+  next(window: number, now: number): [bigint, Batch] | undefined {
+    if (this.#inFlight.size >= window) return undefined;
+    const batch = this.#sent[this.#inFlight.size] ?? this.#admit(now);
+    if (!batch) return undefined;
+    batch.sends++;
+    this.#inFlight.set(++this.#correlationId, batch);
+    return [this.#correlationId, batch];
+  }
+
+  /** Takes a positive ack. */
+  acknowledge(correlationId: bigint, baseOffset: bigint): void {
+    const batch = this.#take(correlationId);
+    if (batch) this.#settle(batch, baseOffset);
+    this.#mend();
+  }
+
+  /** Takes a negative ack. Returns whether all batches must be repeated on a new stream. */
+  refuse(correlationId: bigint, error: KeldaError): boolean {
+    const batch = this.#inFlight.get(correlationId);
+    if (!batch) return false;
+    const isOutOfOrder = error.reason === "SEQUENCE_OUT_OF_ORDER";
+    const hasPredecessor = this.#sent.find((it) => it.partition === batch.partition) !== batch;
+    if (error.retryable || (isOutOfOrder && hasPredecessor)) return true;
+    this.#take(correlationId);
+    this.#hasHole = true;
+    if (!isOutOfOrder) this.#settle(batch, error);
+    else if (batch.sends === 1) this.#parked.push(batch);
+    // An earlier copy may still be on its way, and so a repeat in a new epoch could double it.
+    else this.#settle(batch, abandoned(error));
+    this.#mend();
+    return false;
+  }
+
+  /** The stream is gone: the batches on it must be sent again. */
+  restart(): void {
+    this.#inFlight.clear();
+  }
+
+  /** A quota slows the producer: the delivery timeouts begin anew. */
+  renew(now: number): void {
+    this.#renewedAt = now;
+  }
+
+  /** Fails the batches whose timeout ends by `now`. Returns whether the stream must be given up. */
+  expire(now: number, error: () => KeldaError): boolean {
+    const late = new Set(this.batches().filter((batch) => this.#expiresAt(batch) <= now));
+    if (late.size === 0) return false;
+    const wasSent = this.#sent.some((batch) => late.has(batch));
+    this.#sent = this.#sent.filter((batch) => !late.has(batch));
+    this.#parked = this.#parked.filter((batch) => !late.has(batch));
+    this.#queue = this.#queue.filter((batch) => !late.has(batch));
+    const outcome = error();
+    for (const batch of late) {
+      this.#seal(batch);
+      this.#settle(batch, outcome);
+    }
+    if (wasSent) {
+      this.#hasHole = true;
+      this.restart();
+    }
+    this.#mend();
+    return wasSent;
+  }
+
+  /** Returns when a linger or a timeout ends. A linger counts only if `window` has room. */
+  wakeAt(window: number): number {
+    const canAdmit = !this.#hasHole && this.#inFlight.size < window;
+    const lingering = canAdmit ? this.#queue[0] : undefined;
+    const dueAt = lingering ? lingering.bornAt + this.options.lingerMs : Number.POSITIVE_INFINITY;
+    return this.batches().reduce((at, batch) => Math.min(at, this.#expiresAt(batch)), dueAt);
+  }
+
+  /** A batch goes on filling while the window is full, however long it has lingered. */
+  #admit(now: number): Batch | undefined {
+    if (this.#hasHole) return undefined;
+    const index = this.#queue.findIndex(
+      (it) => this.#open.get(it.partition) !== it || it.bornAt + this.options.lingerMs <= now,
+    );
+    const batch = this.#queue[index];
+    if (!batch) return undefined;
+    this.#queue.splice(index, 1);
+    this.#seal(batch);
+    batch.sequence = this.#sequences.get(batch.partition) ?? 0n;
+    this.#sequences.set(batch.partition, batch.sequence + 1n);
+    this.#sent.push(batch);
+    return batch;
+  }
+
+  #seal(batch: Batch): void {
+    if (this.#open.get(batch.partition) !== batch) return;
+    this.#open.delete(batch.partition);
+    if (batch.partition === this.#sticky) {
+      this.#sticky = (this.#sticky + 1) % this.options.partitionCount;
+    }
+  }
+
+  #take(correlationId: bigint): Batch | undefined {
+    const batch = this.#inFlight.get(correlationId);
+    this.#inFlight.delete(correlationId);
+    this.#sent = this.#sent.filter((other) => other !== batch);
+    return batch;
+  }
+
+  #settle(batch: Batch, outcome: bigint | KeldaError): void {
+    this.bytes -= batch.writer.size;
+    if (KeldaError.is(outcome) && batch.watched < batch.writer.count) this.unreported ??= outcome;
+    batch.settle(outcome);
+  }
+
+  #mend(): void {
+    if (!this.#hasHole || this.#sent.length > 0) return;
+    this.#hasHole = false;
+    this.epoch++;
+    this.#sequences.clear();
+    for (const batch of this.#parked) batch.sends = 0;
+    this.#queue = [...this.#parked, ...this.#queue];
+    this.#parked = [];
+  }
+
+  #expiresAt({ bornAt, sends }: Batch): number {
+    const since = sends > RENEWED_SENDS_MAX ? bornAt : Math.max(bornAt, this.#renewedAt);
+    return since + this.options.deliveryTimeoutMs;
+  }
+}
+
+function abandoned(cause: KeldaError): KeldaError {
+  const message = "an earlier batch of the partition has failed; this one may have been written";
+  return new KeldaError("ABORTED", message, { cause });
+}

@@ -1,0 +1,271 @@
+import { randomInt, randomUUID } from "node:crypto";
+import { COMPRESSIONS, type Compression, loadCodecs } from "../batch/codec.js";
+import { framedSize, recordSize } from "../batch/writer.js";
+import { atLeast, invalid, KeldaError } from "../errors.js";
+import type { Limits } from "../gen/kelda/v1/limits_pb.js";
+import type { CallOptions, Channel } from "../net/channel.js";
+import { Scope } from "../net/scope.js";
+import type { NewRecord, RecordPosition } from "../record.js";
+import { type Traced, Tracing } from "../tracing.js";
+import type { Delivery } from "./batch.js";
+import { type Hello, type Link, openLink } from "./link.js";
+import { Outbox } from "./outbox.js";
+import { Sender } from "./sender.js";
+
+/** The broker forgets a session after 24 hours; a batch must have its result well before. */
+const DELIVERY_TIMEOUT_MS_MAX = 12 * 3600 * 1000;
+
+/** How a producer writes. `signal` and `timeoutMs` concern only its opening. */
+export interface ProducerOptions extends CallOptions {
+  /** The compression of batches. It runs on the event loop. Default `"none"`. */
+  compression?: Compression | undefined;
+  /** Milliseconds that a batch waits for more records. Default 1. */
+  lingerMs?: number | undefined;
+  /** Bytes of a full batch before compression, up to the limit of the topic. Default 256 KiB. */
+  batchBytes?: number | undefined;
+  /** The producer takes no more records while it holds so many bytes. Default 16 MiB. */
+  bufferBytes?: number | undefined;
+  /**
+   * Milliseconds that a record may be on its way, with all repeats. They begin anew whenever a
+   * quota slows the producer. Default 120,000; at most 12 hours.
+   */
+  deliveryTimeoutMs?: number | undefined;
+}
+
+/** Options of one record. */
+export interface SendOptions {
+  /** By default the key decides. Records without a key go to one partition per batch. */
+  partition?: number | undefined;
+  /** Ends the wait for room in the buffer. A record that the producer has taken is still sent. */
+  signal?: AbortSignal | undefined;
+}
+
+/** A record that waits for room. */
+interface Waiter {
+  size: number;
+  scope: Scope;
+  admit(): void;
+}
+
+/**
+ * Writes to one topic. The records of a partition are written in the order of the calls, and no
+ * retry writes one twice. After a final error of its stream, such as UNKNOWN_TOPIC, all calls
+ * throw that error. An open producer keeps the process alive.
+ */
+export class Producer implements AsyncDisposable {
+  /** The topic. */
+  readonly topic: string;
+  readonly #scope: Scope;
+  readonly #outbox: Outbox;
+  readonly #sender: Sender;
+  readonly #limits: Limits;
+  readonly #bufferBytes: number;
+  readonly #tracing: Tracing | undefined;
+  readonly #waiters = new Set<Waiter>();
+  /** Settles when all records that wait now are taken or refused. */
+  #admitted: Promise<unknown> = Promise.resolve();
+  #closing: Promise<void> | undefined;
+
+  private constructor(
+    channel: Channel,
+    scope: Scope,
+    hello: Hello,
+    link: Link,
+    options: ReturnType<typeof withDefaults>,
+    tracing: Tracing | undefined,
+  ) {
+    const { limits, partitionCount, topicId } = link;
+    const batchBytes = Math.min(options.batchBytes, limits.batchBytesMax);
+    const bounds = { ...options, partitionCount, batchBytes, batchRecords: limits.batchRecordsMax };
+    this.topic = hello.topic ?? "";
+    this.#scope = scope;
+    this.#limits = limits;
+    this.#bufferBytes = options.bufferBytes;
+    this.#tracing = tracing;
+    this.#outbox = new Outbox(bounds, randomInt(partitionCount));
+    const parts = {
+      channel,
+      scope,
+      outbox: this.#outbox,
+      hello: { ...hello, topicId },
+      compression: options.compression,
+      onRoom: () => this.#admitWaiters(),
+    };
+    this.#sender = new Sender(parts, link);
+  }
+
+  /** @internal Aborting `scope` stops the producer. */
+  static async open(channel: Channel, scope: Scope, topic: string, options: ProducerOptions) {
+    const settings = withDefaults(options);
+    const [tracing] = await Promise.all([Tracing.load(), loadCodecs()]);
+    const hello = { topic, sessionId: randomUUID(), withoutSequences: true };
+    const { timeoutMs } = options;
+    const link = await channel.persist((call) => openLink(call, hello), { scope, timeoutMs });
+    return new Producer(channel, scope, hello, link, settings, tracing);
+  }
+
+  /**
+   * Writes a record, and waits until it is fsynced on a majority of its replicas. Concurrent calls
+   * share batches. For many records in a loop, use {@link Producer.enqueue}.
+   *
+   * @throws KeldaError as {@link Producer.enqueue} and {@link Delivery.result} do.
+   */
+  async send(record: NewRecord, options?: SendOptions): Promise<RecordPosition> {
+    return (await this.enqueue(record, options)).result();
+  }
+
+  /**
+   * Copies a record into the buffer. It waits only for room there, which is the back-pressure. Do
+   * not change the record before that.
+   *
+   * @throws KeldaError INVALID_ARGUMENT if the record is too large or malformed, or the partition
+   * does not exist; FAILED_PRECONDITION after a close.
+   */
+  async enqueue(record: NewRecord, { partition, signal }: SendOptions = {}): Promise<Delivery> {
+    if (this.#closing) throw new KeldaError("FAILED_PRECONDITION", "the producer is closed");
+    this.#scope.throwIfAborted();
+    signal?.throwIfAborted();
+    const traced = this.#tracing?.send(this.topic, record, this.#limits.recordHeadersMax) ?? {
+      record,
+    };
+    try {
+      const size = this.#check(traced.record, partition);
+      if (this.#waiters.size === 0 && this.#hasRoom(size))
+        return this.#add(traced, size, partition);
+      return await this.#wait(size, signal, () => this.#add(traced, size, partition));
+    } catch (error) {
+      traced.endSpan?.(error);
+      throw error;
+    }
+  }
+
+  /**
+   * Sends all earlier records without linger, and waits for their results.
+   *
+   * @throws KeldaError the first failure since the last flush, among the records whose result
+   * nobody has asked for.
+   */
+  async flush({ signal }: Pick<CallOptions, "signal"> = {}): Promise<void> {
+    const scope = new Scope(undefined, signal);
+    await scope.race(this.#drain()).finally(() => scope.abort());
+    const error = this.#outbox.unreported;
+    this.#outbox.unreported = undefined;
+    if (error) throw error;
+  }
+
+  /**
+   * Flushes and ends the producer. The records that are left at the deadline, or when the signal
+   * aborts, fail with CANCELLED. The default of `timeoutMs` is the delivery timeout.
+   *
+   * @throws KeldaError DEADLINE_EXCEEDED at the deadline, otherwise as {@link Producer.flush} does.
+   */
+  close(options: CallOptions = {}): Promise<void> {
+    // Only the first caller gets the error, so that `await using` does not throw it again.
+    if (this.#closing) return this.#closing.catch(() => {});
+    this.#closing = this.#close(options);
+    return this.#closing;
+  }
+
+  /** Calls {@link Producer.close}. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #close({ signal, timeoutMs = this.#outbox.options.deliveryTimeoutMs }: CallOptions) {
+    const limit = new Scope(undefined, signal);
+    const message = `the producer could not send all records within ${timeoutMs} ms`;
+    limit.abortAfter(timeoutMs, () => new KeldaError("DEADLINE_EXCEEDED", message));
+    try {
+      await limit.race(this.flush());
+    } finally {
+      limit.abort();
+      this.#scope.abort(new KeldaError("CANCELLED", "the producer was closed before the ack"));
+    }
+  }
+
+  async #drain(): Promise<void> {
+    if (this.#waiters.size > 0) await this.#admitted;
+    this.#outbox.sealAll();
+    this.#sender.wake();
+    await Promise.all(this.#outbox.batches().map((batch) => batch.outcome.promise));
+  }
+
+  /** Refuses a record that would fail its whole batch. Returns its size. */
+  #check(record: NewRecord, partition = 0): number {
+    const { recordBytesMax, batchBytesMax, recordHeadersMax } = this.#limits;
+    const { partitionCount } = this.#outbox.options;
+    if (!Number.isInteger(partition) || partition < 0 || partition >= partitionCount) {
+      throw invalid(
+        `${this.topic} has ${partitionCount} partitions, and no partition ${partition}`,
+      );
+    }
+    if ((record.headers?.length ?? 0) > recordHeadersMax) {
+      throw invalid(`a record may have at most ${recordHeadersMax} headers`);
+    }
+    const size = recordSize(record);
+    if (size > recordBytesMax || framedSize(size) > batchBytesMax) {
+      const limit = Math.min(recordBytesMax, batchBytesMax);
+      throw invalid(`the record has ${size} bytes, and the limit of ${this.topic} is ${limit}`);
+    }
+    return size;
+  }
+
+  #hasRoom(size: number): boolean {
+    const { bytes } = this.#outbox;
+    return bytes === 0 || bytes + framedSize(size) <= this.#bufferBytes;
+  }
+
+  #add({ record, endSpan }: Traced, size: number, partition: number | undefined): Delivery {
+    const delivery = this.#outbox.add(record, size, partition, performance.now());
+    const { writer, outcome } = delivery.batch;
+    // Only a new batch changes what the sender has to do.
+    if (writer.count === 1) this.#sender.wake();
+    if (endSpan) void outcome.promise.then((it) => endSpan(KeldaError.is(it) ? it : undefined));
+    return delivery;
+  }
+
+  #wait(size: number, signal: AbortSignal | undefined, add: () => Delivery): Promise<Delivery> {
+    const scope = new Scope(this.#scope, signal);
+    const taken = new Promise<Delivery>((resolve, reject) => {
+      const waiter = { size, scope, admit: () => resolve(add()) };
+      this.#waiters.add(waiter);
+      this.#sender.wake();
+      scope.onAbort((reason) => {
+        this.#waiters.delete(waiter);
+        reject(reason);
+        this.#sender.wake();
+      });
+    });
+    const earlier = this.#admitted;
+    this.#admitted = taken.then(
+      () => earlier,
+      () => earlier,
+    );
+    return taken;
+  }
+
+  #admitWaiters(): void {
+    for (const waiter of this.#waiters) {
+      if (!this.#hasRoom(waiter.size)) break;
+      waiter.admit();
+      waiter.scope.abort();
+    }
+    // Lingering cannot fill a batch while the buffer is full.
+    if (this.#waiters.size > 0 && this.#outbox.inFlight === 0) this.#outbox.sealAll();
+  }
+}
+
+function withDefaults(options: ProducerOptions) {
+  const { compression = "none", lingerMs = 1, deliveryTimeoutMs = 120_000 } = options;
+  const { batchBytes = 256 << 10, bufferBytes = 16 << 20 } = options;
+  if (!COMPRESSIONS.includes(compression))
+    throw invalid(`compression must be one of ${COMPRESSIONS}`);
+  atLeast(1, "deliveryTimeoutMs", deliveryTimeoutMs);
+  return {
+    compression,
+    lingerMs: atLeast(0, "lingerMs", lingerMs),
+    batchBytes: atLeast(1, "batchBytes", batchBytes),
+    bufferBytes: atLeast(1, "bufferBytes", bufferBytes),
+    deliveryTimeoutMs: Math.min(deliveryTimeoutMs, DELIVERY_TIMEOUT_MS_MAX),
+  };
+}

@@ -1,0 +1,167 @@
+import type { Compression } from "../batch/codec.js";
+import { KeldaError, messageOf, protocolError } from "../errors.js";
+import type { ProduceAck } from "../gen/kelda/v1/produce_service_pb.js";
+import { Backoff } from "../net/backoff.js";
+import type { Call } from "../net/call.js";
+import type { Channel } from "../net/channel.js";
+import { Deferred, type Scope, TIMER_MS_MAX } from "../net/scope.js";
+import { type Hello, type Link, openLink } from "./link.js";
+import type { Outbox } from "./outbox.js";
+
+/** A stream that owes acks and says nothing for so long is given up. */
+const SILENCE_MS_MAX = 10_000;
+const GIVEN_UP = new KeldaError("ABORTED", "the session needs a new stream", { retryable: true });
+
+export interface SenderParts {
+  channel: Channel;
+  /** Aborting it stops the sender, and fails all that is left with the reason. */
+  scope: Scope;
+  outbox: Outbox;
+  hello: Hello;
+  compression: Compression;
+  /** Is called whenever the outbox may have more room. */
+  onRoom(): void;
+}
+
+/** Moves the batches of an outbox over one stream after another. */
+export class Sender {
+  readonly #backoff = new Backoff();
+  #link: Link | undefined;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #work: Deferred | undefined;
+  #isPumpQueued = false;
+  /** Why the last attempt has failed, unless something was acknowledged since. */
+  #failure: KeldaError | undefined;
+
+  constructor(
+    private readonly parts: SenderParts,
+    first: Link,
+  ) {
+    const { scope, outbox } = parts;
+    scope.onAbort((reason) => {
+      clearTimeout(this.#timer);
+      outbox.expire(Number.POSITIVE_INFINITY, () => asKeldaError(reason));
+    });
+    this.#run(first).catch((error) => scope.abort(asKeldaError(error)));
+  }
+
+  /** Looks at the outbox after the caller's present run of records. */
+  wake(): void {
+    if (this.#isPumpQueued) return;
+    this.#isPumpQueued = true;
+    queueMicrotask(() => {
+      this.#isPumpQueued = false;
+      this.#pump();
+    });
+  }
+
+  async #run(first: Link): Promise<never> {
+    const { channel, scope, outbox, hello } = this.parts;
+    const open = (call: Call) => openLink(call, { ...hello, sessionEpoch: outbox.epoch });
+    const onFailure = (error: KeldaError) => this.#note(error);
+    for (let link = first; ; ) {
+      const error = await this.#serve(link);
+      if (!error.retryable) throw error;
+      if (error !== GIVEN_UP) this.#note(error);
+      await scope.sleep(this.#backoff.next(error.retryAfterMs));
+      while (outbox.bytes === 0) {
+        this.#work = new Deferred();
+        await scope.race(this.#work.promise);
+      }
+      // The delivery timeouts are the only limit.
+      const timeoutMs = Number.POSITIVE_INFINITY;
+      link = await channel.persist(open, { scope, timeoutMs, backoff: this.#backoff, onFailure });
+      outbox.options.partitionCount = link.partitionCount;
+    }
+  }
+
+  /** Uses a stream until it fails. */
+  async #serve(link: Link): Promise<KeldaError> {
+    const { outbox } = this.parts;
+    this.#link = link;
+    try {
+      for (;;) {
+        this.#pump();
+        const { message } = await link.stream.next();
+        if (message.case === "throttled") outbox.renew(performance.now());
+        if (message.case === "ack") this.#take(message.value);
+      }
+    } catch (thrown) {
+      const error = asKeldaError(thrown);
+      link.stream.call.fail(error);
+      this.#link = undefined;
+      outbox.restart();
+      return error;
+    }
+  }
+
+  #take({ correlationId, result, throttledMs }: ProduceAck): void {
+    const { outbox } = this.parts;
+    if (throttledMs > 0n) outbox.renew(performance.now());
+    if (result.case === "error") {
+      const error = KeldaError.fromStatus(result.value);
+      if (!outbox.refuse(correlationId, error)) return;
+      throw new KeldaError(error.code, error.message, { ...error, retryable: true });
+    }
+    const baseOffset = result.value?.partitions[0]?.baseOffset;
+    if (baseOffset === undefined) throw protocolError("an ack has no offset");
+    outbox.acknowledge(correlationId, baseOffset);
+    this.#backoff.reset();
+    this.#failure = undefined;
+  }
+
+  /** Batches that cannot outlast the pause that the broker asks for fail at once. */
+  #note(error: KeldaError): void {
+    this.#failure = error;
+    if (error.retryAfterMs) {
+      this.parts.outbox.expire(performance.now() + error.retryAfterMs, () => error);
+    }
+    this.#pump();
+  }
+
+  /** Does all that needs no waiting, and sets the timer for the rest. */
+  #pump(): void {
+    const { scope, outbox, onRoom } = this.parts;
+    if (scope.aborted) return;
+    const now = performance.now();
+    const hasLostSome = outbox.expire(now, () => this.#late());
+    if (this.#link && (hasLostSome || this.#link.epoch !== outbox.epoch)) {
+      this.#link.stream.call.fail(GIVEN_UP);
+      this.#link = undefined;
+    }
+    onRoom();
+    if (this.#link) this.#feed(this.#link, now);
+    else if (outbox.bytes > 0) this.#work?.resolve();
+    clearTimeout(this.#timer);
+    if (outbox.bytes === 0) return;
+    const delayMs = Math.ceil(outbox.wakeAt(this.#link?.window ?? 0) - now);
+    this.#timer = setTimeout(() => this.#pump(), Math.min(Math.max(delayMs, 1), TIMER_MS_MAX));
+  }
+
+  #feed({ stream, requests, window }: Link, now: number): void {
+    const { outbox, compression } = this.parts;
+    for (let next = outbox.next(window, now); next; next = outbox.next(window, now)) {
+      const [correlationId, batch] = next;
+      const { partition, sequence } = batch;
+      const payload = { case: "batch", value: batch.packed(compression) } as const;
+      const value = { correlationId, partition, sequence, payload };
+      requests.push({ message: { case: "append", value } });
+    }
+    if (outbox.inFlight > 0) {
+      stream.call.expect(SILENCE_MS_MAX);
+      stream.call.doubt();
+    }
+  }
+
+  #late(): KeldaError {
+    const cause = this.#failure;
+    const late = `no ack within ${this.parts.outbox.options.deliveryTimeoutMs} ms`;
+    return new KeldaError("DEADLINE_EXCEEDED", cause ? `${late}: ${cause.message}` : late, {
+      cause,
+    });
+  }
+}
+
+function asKeldaError(cause: unknown): KeldaError {
+  return KeldaError.is(cause) ? cause : new KeldaError("INTERNAL", messageOf(cause), { cause });
+}

@@ -1,0 +1,185 @@
+import { create } from "@bufbuild/protobuf";
+import { invalid, KeldaError, protocolError } from "../errors.js";
+import {
+  type ConsumeRequest,
+  ConsumeRequestSchema,
+  type ConsumeResponse,
+  ConsumeService,
+  OutOfRangePolicy,
+  PartitionStartSchema,
+} from "../gen/kelda/v1/consume_service_pb.js";
+import { RecordFormat } from "../gen/kelda/v1/record_pb.js";
+import { Backoff } from "../net/backoff.js";
+import type { Call, Stream } from "../net/call.js";
+import { type Channel, OPEN_MS_MAX } from "../net/channel.js";
+import { Mailbox } from "../net/mailbox.js";
+import { Scope } from "../net/scope.js";
+import { Position, type Start, startPosition } from "../position.js";
+import type { ConsumedRecord, Gap } from "../record.js";
+import { Progress, type Unpack } from "./progress.js";
+
+const HEARTBEAT_MS = 2000;
+const SILENT_INTERVALS_MAX = 3;
+const CLOSED = new KeldaError("CANCELLED", "the reader is closed");
+
+/** What a reader reads. */
+export interface ReaderOptions {
+  /** Where to start. Partitions that a position lacks start at their oldest record. Default `"earliest"`. */
+  from?: Start | Position | undefined;
+  /** Goes on with new records. By default the reader ends where the topic ends now. */
+  follow?: boolean | undefined;
+  /** The partitions to read, at least one. By default all; with `follow` also those added later. */
+  partitions?: readonly number[] | undefined;
+  /**
+   * With this function, the reader tells of deleted records and goes on at the oldest one. Without
+   * it, the reader fails with OFFSET_OUT_OF_RANGE.
+   */
+  onGap?: ((gap: Gap) => void) | undefined;
+  /** Ends the reader, which then throws the reason of the signal. */
+  signal?: AbortSignal | undefined;
+}
+
+/**
+ * Reads one topic with `for await`: each partition in order, and each record once. It resumes a
+ * broken stream by itself, and reads only a few megabytes ahead. Leaving the loop closes it.
+ */
+export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
+  readonly #backoff = new Backoff();
+  readonly #progress: Progress;
+  readonly #request: ConsumeRequest;
+  readonly #scope: Scope;
+  readonly #channel: Channel;
+  #records!: AsyncGenerator<ConsumedRecord, void>;
+  #silenceMsMax = 0;
+
+  private constructor(channel: Channel, topic: string, options: ReaderOptions, unpack?: Unpack) {
+    this.#channel = channel;
+    this.#request = firstRequest(topic, options, unpack !== undefined);
+    this.#progress = new Progress(topic, this.#request.follow, unpack, options.onGap);
+    this.#scope = new Scope(channel.scope, options.signal);
+  }
+
+  /** @internal Without `unpack`, the broker decodes the records. */
+  static async open(channel: Channel, topic: string, options: ReaderOptions, unpack?: Unpack) {
+    const reader = new Reader(channel, topic, options, unpack);
+    try {
+      reader.#records = reader.#read(await reader.#open(reader.#request));
+      return reader;
+    } catch (error) {
+      reader.close();
+      throw error;
+    }
+  }
+
+  /** The position after the last record that was taken. It stays after a close. */
+  get position(): Position {
+    return this.#progress.position;
+  }
+
+  /**
+   * Yields the records.
+   *
+   * @throws KeldaError a final error, such as OFFSET_OUT_OF_RANGE or TOPIC_REPLACED; DATA_LOSS for
+   * a damaged batch; the last error if no node has given it a stream within the client's timeout.
+   */
+  [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord> {
+    return this.#records;
+  }
+
+  /** Ends the reader. A loop over it ends without an error. */
+  close(): void {
+    this.#scope.abort(CLOSED);
+  }
+
+  /** Calls {@link Reader.close}. */
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  async *#read(first: Stream<ConsumeResponse>): AsyncGenerator<ConsumedRecord, void> {
+    try {
+      for (let stream: typeof first | undefined = first; stream; ) {
+        let message: ConsumeResponse;
+        try {
+          stream.call.expect(this.#silenceMsMax);
+          message = await stream.next();
+        } catch (error) {
+          stream = await this.#resume(error);
+          continue;
+        }
+        this.#backoff.reset();
+        for (const record of this.#progress.take(message)) {
+          yield record;
+          this.#scope.throwIfAborted();
+        }
+        if (message.event.case === "end") return;
+      }
+    } catch (error) {
+      // Closing the client closes its readers.
+      if (error !== CLOSED && !this.#channel.scope.aborted) throw error;
+    } finally {
+      this.close();
+    }
+  }
+
+  /** Opens the next stream, unless nothing is left to read. */
+  async #resume(error: unknown): Promise<Stream<ConsumeResponse> | undefined> {
+    this.#scope.throwIfAborted();
+    if (!KeldaError.is(error) || !error.retryable) throw error;
+    if ((error.retryAfterMs ?? 0) >= this.#channel.timeoutMs) throw error;
+    const left = this.#progress.unfinished();
+    if (left.length === 0) return undefined;
+    await this.#scope.sleep(this.#backoff.next(error.retryAfterMs));
+    const { topicId } = this.#progress;
+    return this.#open({
+      ...this.#request,
+      partitions: left.map(([partition, offset]) => partitionStart(partition, offset)),
+      // Partitions that were added meanwhile are read from their first record.
+      allPartitions: this.#request.allPartitions && this.#request.follow,
+      start: undefined,
+      topicId,
+    });
+  }
+
+  async #open(request: ConsumeRequest): Promise<Stream<ConsumeResponse>> {
+    const attempt = (call: Call) => {
+      const requests = new Mailbox(request);
+      requests.end();
+      return call.stream(ConsumeService.method.consume, requests, OPEN_MS_MAX);
+    };
+    const stream = await this.#channel.persist(attempt, {
+      scope: this.#scope,
+      backoff: this.#backoff,
+    });
+    const { event } = stream.first;
+    if (event.case !== "started" || event.value.heartbeatIntervalMs <= 0) {
+      throw protocolError("a consume stream began without its start");
+    }
+    this.#silenceMsMax = event.value.heartbeatIntervalMs * SILENT_INTERVALS_MAX;
+    this.#progress.start(event.value);
+    return stream;
+  }
+}
+
+function firstRequest(topic: string, options: ReaderOptions, isPacked: boolean): ConsumeRequest {
+  const { from = "earliest", follow = false, partitions, onGap } = options;
+  if (partitions?.length === 0) throw invalid("partitions must name at least one partition");
+  const saved = from instanceof Position ? from : undefined;
+  const named = partitions ?? [...(saved?.offsets.keys() ?? [])];
+  return create(ConsumeRequestSchema, {
+    topic,
+    follow,
+    topicId: saved?.topicId,
+    start: from instanceof Position ? undefined : startPosition(from),
+    partitions: named.map((partition) => partitionStart(partition, saved?.offsets.get(partition))),
+    allPartitions: partitions === undefined,
+    format: isPacked ? RecordFormat.BATCHES : RecordFormat.RECORDS,
+    onOutOfRange: onGap ? OutOfRangePolicy.EARLIEST : OutOfRangePolicy.FAIL,
+    heartbeatIntervalMs: HEARTBEAT_MS,
+  });
+}
+
+function partitionStart(partition: number, offset: bigint | undefined) {
+  const start = offset === undefined ? undefined : startPosition({ offset });
+  return create(PartitionStartSchema, { partition, start });
+}

@@ -1,0 +1,14 @@
+// The exports that both entries have. Nothing behind them may need Node.
+
+export type { Admin } from "./admin/admin.js";
+export type { Cluster } from "./admin/cluster.js";
+export type { Groups } from "./admin/groups.js";
+export type { Quotas } from "./admin/quotas.js";
+export type { Topics } from "./admin/topics.js";
+export { partitionForKey } from "./batch/partitioner.js";
+export { CODES, type Code, type ErrorDetails, KeldaError, type Reason } from "./errors.js";
+export type { CallOptions, ConnectionOptions } from "./net/channel.js";
+export type { TokenSource } from "./net/token.js";
+export { Position, type Start } from "./position.js";
+export type { Reader, ReaderOptions } from "./reader/reader.js";
+export type { Bytes, ConsumedRecord, Gap, Header, NewRecord, RecordPosition } from "./record.js";

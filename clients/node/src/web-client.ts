@@ -1,0 +1,96 @@
+import { createGrpcWebTransport } from "@connectrpc/connect-web";
+import { Admin } from "./admin/admin.js";
+import { invalid } from "./errors.js";
+import { ProduceService } from "./gen/kelda/v1/produce_service_pb.js";
+import { addresses, type CallOptions, Channel, type ConnectionOptions } from "./net/channel.js";
+import { Node } from "./net/nodes.js";
+import { Reader, type ReaderOptions } from "./reader/reader.js";
+import { type NewRecord, type RecordPosition, toBytes } from "./record.js";
+
+/** Options of {@link WebClient.produce}. */
+export interface ProduceOptions extends CallOptions {
+  /** By default the keys decide. The records without a key go to one partition together. */
+  partition?: number | undefined;
+}
+
+/**
+ * A client for a page: admin, readers and single produce calls. Browsers cannot stream requests, so
+ * it has no producer and no member. The broker must name the page's origin in `--allowed-origins`.
+ */
+export class WebClient {
+  /** Topics, consumer groups, quotas and nodes. */
+  readonly admin: Admin;
+  readonly #channel: Channel;
+
+  /**
+   * Makes a client. The addresses are URLs, such as `http://127.0.0.1:8080`.
+   *
+   * @throws KeldaError INVALID_ARGUMENT for a malformed option.
+   */
+  constructor(options: ConnectionOptions) {
+    const nodes = addresses(options.servers).map((baseUrl) => {
+      if (!/^https?:\/\//.test(baseUrl))
+        throw invalid(`${baseUrl} must start with http:// or https://`);
+      return new Node(baseUrl, createGrpcWebTransport({ baseUrl }));
+    });
+    this.#channel = new Channel(nodes, options);
+    this.admin = new Admin(this.#channel);
+  }
+
+  /**
+   * Opens a reader. Its start is fixed when the promise resolves.
+   *
+   * @throws KeldaError UNKNOWN_TOPIC, TOPIC_REPLACED, or another error of its first stream.
+   */
+  reader(topic: string, options: ReaderOptions = {}): Promise<Reader> {
+    return Reader.open(this.#channel, topic, options);
+  }
+
+  /**
+   * Writes records with one call, and returns their positions in the same order.
+   *
+   * @throws KeldaError if it fails. Some records may have been written all the same; the client
+   * repeats the call only if none was.
+   */
+  async produce(
+    topic: string,
+    records: readonly NewRecord[],
+    options: ProduceOptions = {},
+  ): Promise<RecordPosition[]> {
+    const payload = { case: "recordSet", value: { records: records.map(toMessage) } } as const;
+    const request = { topic, partition: options.partition, payload };
+    const answer = await this.#channel.callOnce(ProduceService.method.produce, request, options);
+    const positions = new Array<RecordPosition>(records.length);
+    for (const { partition, baseOffset = 0n, recordCount, recordIndexes } of answer.partitions) {
+      for (let index = 0; index < recordCount; index++) {
+        positions[recordIndexes[index] ?? index] = {
+          partition,
+          offset: baseOffset + BigInt(index),
+        };
+      }
+    }
+    return positions;
+  }
+
+  /** Ends the readers. Calls that are under way fail with CANCELLED. */
+  close(): void {
+    this.#channel.close();
+  }
+
+  /** Calls {@link WebClient.close}. */
+  [Symbol.dispose](): void {
+    this.close();
+  }
+}
+
+function toMessage({ key, value, headers = [], timestampMs, deliverAtMs, ttlMs }: NewRecord) {
+  const time = (ms: number | undefined) => (ms === undefined ? undefined : BigInt(ms));
+  return {
+    key: key === undefined ? undefined : toBytes(key),
+    value: value === undefined ? undefined : toBytes(value),
+    headers: headers.map((header) => ({ key: header.key, value: toBytes(header.value) })),
+    timestampMs: time(timestampMs),
+    deliverAtMs: time(deliverAtMs),
+    ttlMs: time(ttlMs),
+  };
+}

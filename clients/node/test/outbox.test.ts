@@ -1,0 +1,113 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { recordSize } from "../src/batch/writer.js";
+import { KeldaError, type NewRecord, partitionForKey } from "../src/index.js";
+import { Outbox, type OutboxOptions } from "../src/producer/outbox.js";
+import { status } from "./support.js";
+
+const noLeader = KeldaError.fromStatus(status(14, "NO_LEADER"));
+const malformed = KeldaError.fromStatus(status(3, "INVALID_FIELD"));
+const outOfOrder = KeldaError.fromStatus(status(9, "SEQUENCE_OUT_OF_ORDER"));
+const late = () => new KeldaError("DEADLINE_EXCEEDED", "late");
+
+/** By default, each record is a batch. */
+function setUp(options: Partial<OutboxOptions> = {}) {
+  const defaults = { partitionCount: 3, batchBytes: 1, batchRecords: 100, lingerMs: 0 };
+  const outbox = new Outbox({ ...defaults, deliveryTimeoutMs: 1000, ...options }, 0);
+  const add = (partition?: number, now = 0, record: NewRecord = { value: "x" }) =>
+    outbox.add(record, recordSize(record), partition, now);
+  /** Returns `id:partition/sequence` of all that may be sent. */
+  const sent = (window = 8, now = 0) => {
+    const all = [];
+    for (let next = outbox.next(window, now); next; next = outbox.next(window, now)) {
+      all.push(`${next[0]}:${next[1].partition}/${next[1].sequence}`);
+    }
+    return all;
+  };
+  return { outbox, add, sent };
+}
+
+test("a batch lingers, but a full one passes it", () => {
+  const { outbox, add, sent } = setUp({ lingerMs: 50, batchRecords: 2, batchBytes: 1000 });
+  for (const partition of [0, 1, 1, 1]) add(partition);
+  assert.deepEqual(sent(), ["1:1/0"]);
+  assert.equal(outbox.wakeAt(8), 50);
+  assert.equal(outbox.wakeAt(1), 1000);
+  assert.deepEqual(sent(8, 50), ["2:0/0", "3:1/1"]);
+});
+
+test("a key decides the partition, and other records stick to one for a batch", () => {
+  const { add } = setUp({ batchRecords: 2, batchBytes: 1000 });
+  const partitions = Array.from({ length: 7 }, () => add().batch.partition);
+  assert.deepEqual(partitions, [0, 0, 1, 1, 2, 2, 0]);
+  assert.equal(add(undefined, 0, { key: "abc" }).batch.partition, partitionForKey("abc", 3));
+});
+
+test("each record gets its own offset, and the ack frees its bytes", async () => {
+  const { outbox, add, sent } = setUp({ batchBytes: 1000 });
+  const deliveries = [add(2), add(2)];
+  sent();
+  outbox.acknowledge(1n, 40n);
+  assert.deepEqual(await deliveries[1]?.result(), { partition: 2, offset: 41n });
+  assert.equal(outbox.bytes, 0);
+});
+
+test("a new stream repeats the batches without an ack, in order and within the window", () => {
+  const { outbox, add, sent } = setUp();
+  for (const partition of [0, 1, 0, 0]) add(partition);
+  assert.deepEqual(sent(3), ["1:0/0", "2:1/0", "3:0/1"]);
+  outbox.acknowledge(2n, 0n);
+  assert.equal(outbox.refuse(3n, outOfOrder), true);
+  assert.equal(outbox.refuse(1n, noLeader), true);
+  outbox.restart();
+  assert.deepEqual(sent(), ["4:0/0", "5:0/1", "6:0/2"]);
+  assert.equal(outbox.epoch, 0);
+});
+
+test("a refused batch fails alone, and those after it go on in the next epoch", async () => {
+  const { outbox, add, sent } = setUp();
+  const [bad, after, other] = [add(0), add(0), add(1)];
+  sent();
+  const newest = add(0);
+  assert.equal(outbox.refuse(1n, malformed), false);
+  assert.equal(outbox.refuse(2n, outOfOrder), false);
+  assert.deepEqual([sent(), outbox.epoch], [[], 0]);
+  outbox.acknowledge(3n, 7n);
+  assert.deepEqual([sent(), outbox.epoch], [["4:0/0", "5:0/1"], 1]);
+  outbox.acknowledge(4n, 10n);
+  outbox.acknowledge(5n, 11n);
+  await assert.rejects(bad.result(), malformed);
+  const results = await Promise.all([after, other, newest].map((it) => it.result()));
+  assert.deepEqual(
+    results.map(({ offset }) => offset),
+    [10n, 7n, 11n],
+  );
+  assert.equal(outbox.unreported, malformed);
+});
+
+test("the sequence of a batch that has timed out is not used again in its epoch", async () => {
+  const { outbox, add, sent } = setUp();
+  const results = Promise.allSettled([add(0).result(), add(0, 500).result()]);
+  sent(8, 500);
+  add(0, 900);
+  assert.equal(outbox.expire(999, late), false);
+  assert.equal(outbox.expire(1000, late), true);
+  assert.deepEqual(sent(8, 1000), ["3:0/1"]);
+  outbox.refuse(3n, outOfOrder);
+  assert.deepEqual([sent(8, 1000), outbox.epoch], [["4:0/0"], 1]);
+  const codes = (await results).map((it) => it.status === "rejected" && it.reason.code);
+  assert.deepEqual(codes, ["DEADLINE_EXCEEDED", "ABORTED"]);
+  assert.equal(outbox.unreported, undefined);
+});
+
+test("a quota restarts the timeouts, but not of a batch that is refused again and again", () => {
+  const { outbox, add, sent } = setUp();
+  add(0);
+  outbox.renew(900);
+  assert.equal(outbox.wakeAt(0), 1900);
+  for (let sends = 0; sends < 4; sends++) {
+    outbox.restart();
+    sent();
+  }
+  assert.equal(outbox.wakeAt(0), 1000);
+});

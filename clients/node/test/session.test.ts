@@ -1,0 +1,258 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { type MemberOptions, RejectError } from "../src/index.js";
+import type { Job } from "../src/member/backlog.js";
+import { Session } from "../src/member/session.js";
+import {
+  SettleAction,
+  type SubscribeRequest,
+  SubscribeRequestSchema,
+  SubscribeResponseSchema,
+} from "../src/proto.js";
+import { status } from "./support.js";
+
+/** A session that has joined, with short ways to play the broker. */
+class Play {
+  readonly session: Session;
+  now = 0;
+
+  constructor(options: Omit<MemberOptions, "group">) {
+    this.session = new Session({ group: "g", topics: ["t"], ...options });
+    this.welcome(false);
+    if (options.mode === "log") this.assign(1n);
+  }
+
+  take(event: MessageInitShape<typeof SubscribeResponseSchema>["event"]) {
+    this.session.take(create(SubscribeResponseSchema, { event }), this.now);
+  }
+
+  welcome(resumed: boolean) {
+    this.take({ case: "welcome", value: { resumed, resumeToken: "r", config: { leaseMs: 900 } } });
+  }
+
+  assign(epoch: bigint) {
+    const partitions = [0, 1].map((partition) => ({ topic: "t", partition, epoch }));
+    this.take({ case: "assign", value: { partitions } });
+  }
+
+  records(offsets: number[], { partition = 0, epoch = 1n, leaseId = 1n, keys = "" } = {}) {
+    const records = offsets.map((offset, index) => ({
+      offset: BigInt(offset),
+      record: {
+        key: keys ? Buffer.from(keys.charAt(index)) : undefined,
+        value: new Uint8Array(10),
+      },
+    }));
+    const credit = { records: BigInt(offsets.length), bytes: BigInt(10 * offsets.length) };
+    const value = { topic: "t", partition, epoch, leaseId, leaseLeftMs: 900n, records, credit };
+    this.take({ case: "records", value });
+  }
+
+  confirm(correlationId: bigint, error?: ReturnType<typeof status>) {
+    const outcome = { error, refusedIndexes: error ? [0] : [] };
+    this.take({ case: "confirm", value: { correlationId, outcome } });
+  }
+
+  /** Starts all jobs that may run, and expects their offsets. */
+  start(...offsets: number[]): [Job, Job, Job] {
+    this.session.tick(this.now);
+    const jobs = [];
+    for (let job = this.session.start(); job; job = this.session.start()) jobs.push(job);
+    assert.deepEqual(
+      jobs.map(({ record }) => Number(record.offset)),
+      offsets,
+    );
+    return jobs as [Job, Job, Job];
+  }
+
+  /** Returns all messages in short. */
+  messages(): string[] {
+    this.session.tick(this.now);
+    const all = [];
+    for (let message = this.session.message(); message; message = this.session.message()) {
+      all.push(...describe(create(SubscribeRequestSchema, { message })));
+    }
+    return all;
+  }
+
+  verdicts(): string[] {
+    return this.messages().filter((message) => !message.startsWith("credit"));
+  }
+}
+
+function describe({ message }: SubscribeRequest): string[] {
+  if (message.case === "credit") return [`credit ${message.value.records}`];
+  if (message.case === "commit")
+    return message.value.offsets.map((it) => `commit ${it.partition}=${it.offset}`);
+  if (message.case === "revokeDone")
+    return message.value.partitions.map((it) => `revoked ${it.partition}`);
+  if (message.case !== "settle") return [];
+  return message.value.settlements.map(({ action, ranges }) => {
+    return `${SettleAction[action]} ${ranges.map((it) => `${it.startOffset}..${it.endOffset}`)}`;
+  });
+}
+
+test("log: a partition has one job at a time, and is committed after it", () => {
+  const play = new Play({ mode: "log", concurrency: 4 });
+  play.records([0, 1]);
+  play.records([5], { partition: 1 });
+  const [first] = play.start(0, 5);
+  assert.deepEqual(play.verdicts(), []);
+  play.session.finish(first);
+  play.start(1);
+  assert.deepEqual(play.verdicts(), ["commit 0=1"]);
+});
+
+test("log: a partition is given up after its running job and its commit", () => {
+  const play = new Play({ mode: "log" });
+  play.records([0, 1]);
+  const [job] = play.start(0);
+  play.take({ case: "revoke", value: { partitions: [{ topic: "t", epoch: 1n }] } });
+  assert.deepEqual(play.verdicts(), []);
+  play.session.finish(job);
+  play.start();
+  assert.deepEqual(play.verdicts(), ["commit 0=1", "revoked 0"]);
+});
+
+test("log: a resumed session repeats its unconfirmed commit and no record", () => {
+  const play = new Play({ mode: "log" });
+  play.records([0, 1, 2]);
+  play.session.finish(play.start(0)[0]);
+  const [running] = play.start(1);
+  play.verdicts();
+  play.welcome(true);
+  play.assign(1n);
+  play.records([0, 1, 2]);
+  assert.deepEqual(play.verdicts(), ["commit 0=1"]);
+  play.session.finish(running);
+  play.session.finish(play.start(2)[0]);
+  play.start();
+  assert.deepEqual([play.session.hello.resumeToken, play.session.hello.topics], ["r", undefined]);
+});
+
+test("log: a job of a lost epoch commits nothing, but still holds its partition up", () => {
+  const play = new Play({ mode: "log", concurrency: 2 });
+  play.records([7, 8]);
+  const [stale] = play.start(7);
+  play.assign(2n);
+  play.records([9]);
+  play.records([7], { epoch: 2n });
+  play.start();
+  play.session.finish(stale);
+  play.start(7);
+  assert.deepEqual(play.verdicts(), []);
+});
+
+test("log: an error of the handler stops the member without a commit", () => {
+  const play = new Play({ mode: "log" });
+  play.records([0, 1]);
+  play.session.finish(play.start(0)[0], { error: "boom" });
+  play.start();
+  assert.deepEqual([play.messages(), play.session.isFinished], [[], true]);
+  assert.deepEqual(play.session.failure, { error: "boom" });
+});
+
+test("log: a gap is committed only after the records before it", () => {
+  const play = new Play({ mode: "log" });
+  play.records([0]);
+  play.take({ case: "gap", value: { topic: "t", fromOffset: 1n, toOffset: 50n } });
+  assert.deepEqual(play.verdicts(), []);
+  play.session.finish(play.start(0)[0]);
+  assert.deepEqual(play.verdicts(), ["commit 0=50"]);
+});
+
+test("log: a commit that the broker could not check is repeated at its heartbeat", () => {
+  const play = new Play({ mode: "log" });
+  play.records([0]);
+  play.session.finish(play.start(0)[0]);
+  play.verdicts();
+  play.confirm(1n, status(14, "NO_LEADER"));
+  assert.deepEqual(play.verdicts(), []);
+  play.take({ case: "heartbeat", value: {} });
+  assert.deepEqual(play.verdicts(), ["commit 0=1"]);
+  play.confirm(2n, status(9, "STALE_EPOCH"));
+  play.take({ case: "heartbeat", value: {} });
+  assert.deepEqual(play.verdicts(), []);
+});
+
+test("credit covers only the free room, in records and in bytes", () => {
+  const play = new Play({ mode: "queue", concurrency: 2 });
+  assert.deepEqual(play.messages(), ["credit 2"]);
+  play.records([0, 1]);
+  const [job] = play.start(0, 1);
+  assert.deepEqual(play.messages(), []);
+  play.session.finish(job);
+  assert.deepEqual(play.messages(), ["ACK 0..1", "credit 1"]);
+
+  const small = new Play({ mode: "queue", concurrency: 1, prefetchRecords: 2, bufferBytes: 10 });
+  small.messages();
+  small.records([0]);
+  small.start(0);
+  assert.deepEqual(small.messages(), []);
+});
+
+test("queue: errors nack or reject, and the member ends after the confirm", () => {
+  const play = new Play({ mode: "queue", concurrency: 3 });
+  play.records([0, 1, 2, 3]);
+  const [a, b, c] = play.start(0, 1, 2);
+  play.session.stop();
+  assert.deepEqual(play.messages(), ["RELEASE 3..4"]);
+  play.session.finish(a);
+  play.session.finish(b, { error: new Error("again") });
+  play.session.finish(c, { error: new RejectError("never") });
+  assert.deepEqual(play.messages(), ["ACK 0..1", "NACK 1..2", "REJECT 2..3"]);
+  play.confirm(1n);
+  assert.equal(play.session.isFinished, false);
+  play.confirm(2n);
+  assert.equal(play.session.isFinished, true);
+});
+
+test("queue: a lease is extended for records that wait or run, one extension at a time", () => {
+  const play = new Play({ mode: "queue" });
+  play.records([0, 1]);
+  play.start(0);
+  assert.equal(play.session.wakeAt(), 300);
+  play.now = 300;
+  assert.deepEqual(play.verdicts(), ["EXTEND 0..2"]);
+  play.now = 800;
+  assert.deepEqual(play.verdicts(), []);
+  play.confirm(1n);
+  play.now = 1100;
+  assert.deepEqual(play.verdicts(), ["EXTEND 0..2"]);
+});
+
+test("queue: a record whose lease may have ended does not start", () => {
+  const play = new Play({ mode: "queue" });
+  play.records([0, 1]);
+  play.session.finish(play.start(0)[0]);
+  play.now = 900;
+  play.start();
+  assert.deepEqual(play.verdicts(), ["ACK 0..1", "RELEASE 1..2"]);
+});
+
+test("queue: a resumed session ignores a lease that it holds, and a lost one forgets all", () => {
+  const play = new Play({ mode: "queue" });
+  play.records([0], { leaseId: 5n });
+  const [first] = play.start(0);
+  play.welcome(true);
+  play.records([0, 1, 2], { leaseId: 5n });
+  play.session.finish(first);
+  const [second] = play.start(1);
+  assert.deepEqual([play.verdicts(), play.session.hello.lastLeaseId], [["ACK 0..1"], 5n]);
+  play.welcome(false);
+  play.session.finish(second);
+  play.start();
+  assert.deepEqual([play.verdicts(), play.session.hello.lastLeaseId], [[], 0n]);
+});
+
+test("queue by key: a key has one job at a time, and other keys pass it", () => {
+  const play = new Play({ mode: "queue-by-key", concurrency: 3 });
+  play.records([0, 1, 2], { keys: "aab" });
+  play.session.finish(play.start(0, 2)[0]);
+  play.start(1);
+});
+
+test("a confirm out of order is an error", () => {
+  assert.throws(() => new Play({ mode: "queue" }).confirm(1n), { code: "INTERNAL" });
+});

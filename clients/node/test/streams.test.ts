@@ -1,0 +1,186 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import type { ConnectRouter } from "@connectrpc/connect";
+import { context, ROOT_CONTEXT, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { Client, unpackBatch } from "../src/index.js";
+import { Deferred } from "../src/net/scope.js";
+import {
+  type ConsumeRequest,
+  ConsumeService,
+  type LogRecord,
+  type ProduceAppend,
+  ProduceService,
+} from "../src/proto.js";
+import { connect, forever, refusal, serve } from "./support.js";
+
+const SPAN = { traceId: "1".repeat(32), spanId: "2".repeat(16), traceFlags: 1 };
+const TRACEPARENT = `00-${SPAN.traceId}-${SPAN.spanId}-01`;
+context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+
+/** A broker that acks an append with the offset that `answer` gives. */
+function producing(answer: (append: ProduceAppend) => Promise<bigint>) {
+  const limits = {
+    recordBytesMax: 1000,
+    batchBytesMax: 2000,
+    batchRecordsMax: 100,
+    recordHeadersMax: 64,
+  };
+  return (router: ConnectRouter) =>
+    router.rpc(ProduceService.method.produceStream, async function* (requests) {
+      for await (const { message } of requests) {
+        if (message.case !== "append") {
+          yield { message: { case: "welcome", value: { window: 4, partitionCount: 1, limits } } };
+          continue;
+        }
+        const partitions = [{ baseOffset: await answer(message.value) }];
+        const result = { case: "ok", value: { partitions } } as const;
+        yield {
+          message: { case: "ack", value: { correlationId: message.value.correlationId, result } },
+        };
+      }
+    });
+}
+
+test("a producer repeats an append on a new stream, and a large record fails alone", async (t) => {
+  const sequences: bigint[] = [];
+  const broker = producing(async ({ sequence }) => {
+    if (sequences.push(sequence) === 2) throw refusal(14, "NOT_READY");
+    return sequence;
+  });
+  await using client = await connect(t, broker);
+  const producer = await client.producer("t");
+  await producer.send({});
+  await assert.rejects(producer.send({ value: "x".repeat(1000) }), { code: "INVALID_ARGUMENT" });
+  assert.deepEqual(await producer.send({}), { partition: 0, offset: 1n });
+  assert.deepEqual(sequences, [0n, 1n, 1n]);
+});
+
+test("a full buffer holds records back, and ends the linger", async (t) => {
+  const [arrived, gate] = [new Deferred(), new Deferred()];
+  const broker = producing(({ sequence }) => {
+    arrived.resolve();
+    return gate.promise.then(() => sequence);
+  });
+  await using client = await connect(t, broker);
+  const producer = await client.producer("t", {
+    bufferBytes: 1,
+    lingerMs: 3_600_000,
+    deliveryTimeoutMs: 7_200_000,
+  });
+  await producer.enqueue({});
+  const waiting = producer.enqueue({});
+  await arrived.promise;
+  assert.equal(await Promise.race([waiting, setImmediate("waits")]), "waits");
+  gate.resolve();
+  await producer.flush();
+  assert.equal((await (await waiting).result()).offset, 1n);
+});
+
+test("a close gives the records up at its deadline", async (t) => {
+  await using client = await connect(
+    t,
+    producing(() => forever),
+  );
+  const producer = await client.producer("t", { bufferBytes: 1 });
+  const sends = [1, 2].map(() => assert.rejects(producer.send({}), { code: "CANCELLED" }));
+  await assert.rejects(producer.close({ timeoutMs: 20 }), { code: "DEADLINE_EXCEEDED" });
+  await Promise.all(sends);
+  await assert.rejects(producer.send({}), { code: "FAILED_PRECONDITION" });
+});
+
+test("a flush tells of a failure that nobody waits for", async (t) => {
+  await using client = await connect(
+    t,
+    producing(() => Promise.reject(refusal(5, "UNKNOWN_TOPIC"))),
+  );
+  const producer = await client.producer("t");
+  await producer.enqueue({});
+  await assert.rejects(producer.flush(), { reason: "UNKNOWN_TOPIC" });
+  await assert.rejects(producer.enqueue({}), { reason: "UNKNOWN_TOPIC" });
+});
+
+test("a record gets the current trace context, unless it has one", async (t) => {
+  const records: LogRecord[] = [];
+  const broker = producing(async ({ payload }) => {
+    if (payload.case === "batch") records.push(...(await unpackBatch(payload.value)));
+    return 0n;
+  });
+  await using client = await connect(t, broker);
+  const producer = await client.producer("t");
+  await producer.send({});
+  await context.with(trace.setSpanContext(ROOT_CONTEXT, SPAN), async () => {
+    await producer.send({});
+    await producer.send({ headers: [{ key: "traceparent", value: "own" }] });
+  });
+  const values = records.map(({ headers }) =>
+    headers.map((it) => Buffer.from(it.value).toString()),
+  );
+  assert.deepEqual(values, [[], [TRACEPARENT], ["own"]]);
+});
+
+test("a reader gives a silent stream up, and resumes with the topic's id", async (t) => {
+  const requests: ConsumeRequest[] = [];
+  await using client = await connect(t, (router) =>
+    router.rpc(ConsumeService.method.consume, async function* (request) {
+      requests.push(request);
+      const offset = BigInt(request.partitions[0]?.start?.position.value ?? 0);
+      const started = { topicId: 7n, heartbeatIntervalMs: 30, positions: [{ nextOffset: offset }] };
+      yield { event: { case: "started", value: started } };
+      yield {
+        event: { case: "records", value: { records: [{ offset }], nextOffset: offset + 1n } },
+      };
+      await forever;
+    }),
+  );
+  const reader = await client.reader("t", { follow: true });
+  const offsets = [];
+  for await (const { offset } of reader) if (offsets.push(offset) === 2) reader.close();
+  assert.deepEqual([offsets, `${reader.position}`], [[0n, 1n], "7:0=2"]);
+  const last = requests.at(-1);
+  assert.deepEqual([last?.topicId, last?.allPartitions, last?.start], [7n, true, undefined]);
+});
+
+test("a member resumes without ending its silent stream, and ends the last to leave", async (t) => {
+  const tokens: string[] = [];
+  const resets: number[] = [];
+  let hasLeft = false;
+  const broker = (router: ConnectRouter) =>
+    router.rpc(ConsumeService.method.subscribe, async function* (requests) {
+      for await (const { message } of requests) {
+        if (message.case === "settle") {
+          yield {
+            event: { case: "confirm", value: { correlationId: message.value.correlationId } },
+          };
+        }
+        if (message.case !== "hello") continue;
+        const resumed = tokens.push(message.value.resumeToken) > 1;
+        const silenceMsMax = resumed ? 600_000 : 50;
+        yield {
+          event: {
+            case: "welcome",
+            value: { resumed, resumeToken: "r", heartbeatIntervalMs: 1000, silenceMsMax },
+          },
+        };
+        const record = { headers: [{ key: "traceparent", value: Buffer.from(TRACEPARENT) }] };
+        const value = { leaseId: 1n, leaseLeftMs: 600_000n, records: [{ record }] };
+        if (resumed) yield { event: { case: "records", value } };
+      }
+      hasLeft = tokens.length > 1;
+    });
+  const servers = await serve(t, broker, (stream, path) => {
+    if (path.endsWith("/Subscribe")) stream.once("end", () => resets.push(stream.rstCode ?? 0));
+  });
+  await using client = new Client({ servers });
+  const stop = new AbortController();
+  let traceId: string | undefined;
+  const handler = () => {
+    traceId = trace.getSpanContext(context.active())?.traceId;
+    stop.abort();
+  };
+  await client.member({ group: "g", mode: "queue" }).run(handler, { signal: stop.signal });
+  assert.deepEqual([tokens, hasLeft, traceId], [["", "r"], true, SPAN.traceId]);
+  // Only the last stream has ended without a reset.
+  assert.equal(resets.filter((code) => code === 0).length, 1);
+});

@@ -1,0 +1,69 @@
+import { once } from "node:events";
+import { createServer, type Http2Session, type ServerHttp2Stream } from "node:http2";
+import type { AddressInfo } from "node:net";
+import type { TestContext } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import { ConnectError, type ConnectRouter } from "@connectrpc/connect";
+import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { Client, type ClientOptions } from "../src/index.js";
+import { ClusterService, type Status, StatusSchema } from "../src/proto.js";
+
+/** Makes a status as the broker does. */
+export function status(code: number, reason: string, retryAfterMs?: number): Status {
+  const field = (writer: BinaryWriter, number: number) =>
+    writer.tag(number, WireType.LengthDelimited);
+  const entry = field(field(new BinaryWriter(), 1).string("topic"), 2).string("t").finish();
+  const info = field(field(new BinaryWriter(), 1).string(reason), 3).bytes(entry).finish();
+  const details = [{ typeUrl: "type.googleapis.com/google.rpc.ErrorInfo", value: info }];
+  if (retryAfterMs !== undefined) {
+    const delay = new BinaryWriter().tag(1, WireType.Varint).int64(Math.floor(retryAfterMs / 1000));
+    delay.tag(2, WireType.Varint).int32((retryAfterMs % 1000) * 1e6);
+    const value = field(new BinaryWriter(), 1).bytes(delay.finish()).finish();
+    details.push({ typeUrl: "type.googleapis.com/google.rpc.RetryInfo", value });
+  }
+  return create(StatusSchema, { code, message: reason, details });
+}
+
+/** Makes the same as an error for a handler to throw. */
+export function refusal(code: number, reason: string, retryAfterMs?: number): ConnectError {
+  const error = new ConnectError(reason, code);
+  error.details = status(code, reason, retryAfterMs).details.map(({ typeUrl, value }) => ({
+    type: typeUrl.slice(typeUrl.indexOf("/") + 1),
+    value,
+  }));
+  return error;
+}
+
+/** Starts a scripted broker for one test, and returns its address. */
+export async function serve(
+  t: TestContext,
+  routes: (router: ConnectRouter) => void,
+  onStream: (stream: ServerHttp2Stream, path: string) => void = () => {},
+): Promise<string> {
+  const withStatus = (router: ConnectRouter) => {
+    router.rpc(ClusterService.method.getStatus, () => ({ ready: true }));
+    routes(router);
+  };
+  const sessions: Http2Session[] = [];
+  const server = createServer(connectNodeAdapter({ routes: withStatus }));
+  server.on("session", (session) => sessions.push(session));
+  server.on("stream", (stream, headers) => onStream(stream, headers[":path"] ?? ""));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => {
+    server.close();
+    for (const session of sessions) session.destroy();
+  });
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** Makes a client of a scripted broker. */
+export async function connect(
+  t: TestContext,
+  routes: (router: ConnectRouter) => void,
+  options: Partial<ClientOptions> = {},
+): Promise<Client> {
+  return new Client({ servers: await serve(t, routes), ...options });
+}
+
+export const forever = new Promise<never>(() => {});
