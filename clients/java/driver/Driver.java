@@ -1,0 +1,362 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
+import com.google.gson.JsonArray;
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
+import io.kelda.client.Batches;
+import io.kelda.client.Client;
+import io.kelda.client.Compression;
+import io.kelda.client.KeldaException;
+import io.kelda.client.Member;
+import io.kelda.client.Partitioner;
+import io.kelda.client.Position;
+import io.kelda.client.Producer;
+import io.kelda.client.Reader;
+import io.kelda.client.Receipt;
+import io.kelda.client.RejectException;
+import io.kelda.client.StoredRecord;
+import io.kelda.v1.CreateTopicRequest;
+import io.kelda.v1.QuotaKey;
+import io.kelda.v1.QuotaKind;
+import io.kelda.v1.QuotaScope;
+import io.kelda.v1.RecordBatch;
+import io.kelda.v1.Topic;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.TraceFlags;
+import io.opentelemetry.api.trace.TraceState;
+import io.opentelemetry.context.Scope;
+import java.io.BufferedReader;
+import java.io.BufferedWriter;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.OutputStreamWriter;
+import java.io.UncheckedIOException;
+import java.io.Writer;
+import java.math.BigInteger;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.BiFunction;
+
+/** The conformance driver: JSON lines on stdin and stdout. See clients/conformance/README.md. */
+public final class Driver {
+  private final Gson gson = new GsonBuilder().disableHtmlEscaping().create();
+  private final Writer out = new BufferedWriter(new OutputStreamWriter(System.out, UTF_8), 1 << 16);
+  private final Map<String, AutoCloseable> named = new ConcurrentHashMap<>();
+  private final Map<String, List<JsonObject>> gaps = new ConcurrentHashMap<>();
+  private final Map<Long, CompletableFuture<String>> jobs = new ConcurrentHashMap<>();
+  private final AtomicLong jobCount = new AtomicLong();
+  private volatile Client client;
+
+  private Driver() {}
+
+  public static void main(String[] arguments) throws IOException {
+    var driver = new Driver();
+    ExecutorService pool = Executors.newCachedThreadPool();
+    var in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    for (String line = in.readLine(); line != null; line = in.readLine()) {
+      JsonObject request = JsonParser.parseString(line).getAsJsonObject();
+      // These do not block, and later requests need what they make.
+      if (Set.of("connect", "member").contains(Json.text(request, "op"))) {
+        driver.serve(request);
+      } else {
+        pool.execute(() -> driver.serve(request));
+      }
+    }
+    System.exit(0);
+  }
+
+  private void serve(JsonObject request) {
+    try {
+      if (Json.text(request, "op").equals("member")) {
+        member(request)
+            .ended()
+            .whenComplete((none, error) -> answer(request, Json.object(), error));
+      } else {
+        answer(request, run(request), null);
+      }
+    } catch (Exception | Error e) {
+      answer(request, null, e);
+    }
+  }
+
+  private JsonObject run(JsonObject request) throws Exception {
+    String topic = Json.text(request, "topic");
+    String name = Json.text(request, "name");
+    switch (Json.text(request, "op")) {
+      case "connect" -> client = connect(request);
+      case "create_topic" ->
+          client
+              .admin()
+              .createTopic(
+                  CreateTopicRequest.newBuilder()
+                      .setName(topic)
+                      .setPartitionCount(Json.integer(request, "partitions").orElse(0))
+                      .setReplicationFactor(Json.integer(request, "replication_factor").orElse(0))
+                      .build());
+      case "delete_topic" -> client.admin().deleteTopic(topic);
+      case "set_quota" ->
+          client.admin().setQuota(quota(request), request.get("per_second").getAsLong());
+      case "delete_quota" -> client.admin().deleteQuota(quota(request));
+      case "producer" -> named.put(name, producer(request));
+      case "reader" -> named.put(name, reader(request));
+      case "flush" -> ((Producer) named.get(name)).flush();
+      case "finish" ->
+          jobs.remove(request.get("job").getAsLong()).complete(Json.text(request, "outcome"));
+      case "close" -> close(named.get(name), Json.millis(request, "timeout_ms"));
+      default -> {
+        return ask(request);
+      }
+    }
+    return Json.object();
+  }
+
+  /** The requests whose answer has fields. */
+  private JsonObject ask(JsonObject request) throws IOException {
+    return switch (Json.text(request, "op")) {
+      case "partition" -> {
+        byte[] key = Json.bytes(request, "key").orElseThrow();
+        yield Json.object(
+            "partition", Partitioner.partition(key, request.get("partitions").getAsInt()));
+      }
+      case "pack" -> {
+        var records =
+            Json.list(request, "records").stream()
+                .map(it -> Json.record(it).build().message())
+                .toList();
+        var compression = Json.choice(request, "compression", Compression.class).orElseThrow();
+        yield Json.object("batch", Json.base64(Batches.pack(records, compression).toByteString()));
+      }
+      case "unpack" -> {
+        var batch = RecordBatch.parseFrom(Json.bytes(request, "batch").orElseThrow());
+        yield Json.object("records", Batches.unpack(batch).stream().map(Json::of).toList());
+      }
+      case "decode_error" ->
+          Json.of(
+              KeldaException.of(
+                  com.google.rpc.Status.parseFrom(Json.bytes(request, "status").orElseThrow())));
+      case "parse_position" -> {
+        var position = Position.parse(Json.text(request, "position"));
+        var offsets =
+            position.offsets().entrySet().stream()
+                .map(it -> List.of(it.getKey(), it.getValue()))
+                .toList();
+        var id = new BigInteger(Long.toUnsignedString(position.topicId()));
+        yield Json.object("topic_id", id, "offsets", offsets, "position", position.toString());
+      }
+      case "get_topic" ->
+          Json.object(
+              "partitions",
+              client.admin().getTopic(Json.text(request, "topic")).getPartitionCount());
+      case "list_topics" -> {
+        var topics = client.admin().listTopics(Json.text(request, "prefix"));
+        yield Json.object("topics", topics.stream().map(Topic::getName).toList());
+      }
+      case "describe_group" -> {
+        var group = client.admin().describeGroup(Json.text(request, "group"));
+        long lag =
+            group.getPartitionsList().stream()
+                .mapToLong(it -> it.getPosition().getLagRecords())
+                .sum();
+        yield Json.object("members", group.getMembersCount(), "lag", lag);
+      }
+      case "list_nodes" ->
+          Json.object(
+              "nodes", client.admin().listNodes().stream().map(it -> it.getName()).toList());
+      case "send" -> send(request);
+      case "read" -> read(request);
+      default -> throw new IllegalArgumentException("unknown op " + request.get("op"));
+    };
+  }
+
+  private static Client connect(JsonObject request) {
+    var servers = Json.list(request, "servers").stream().map(JsonElement::getAsString);
+    var builder = Client.builder(servers.toArray(String[]::new));
+    Json.field(request, "ca_file").ifPresent(it -> builder.tls(Path.of(it.getAsString())));
+    Json.field(request, "token_file").ifPresent(it -> builder.tokenFile(Path.of(it.getAsString())));
+    Json.millis(request, "timeout_ms").ifPresent(builder::timeout);
+    return builder.build();
+  }
+
+  private static QuotaKey quota(JsonObject request) {
+    String kind = Json.text(request, "kind").toUpperCase(Locale.ROOT).replace('-', '_');
+    return QuotaKey.newBuilder()
+        .setScope(QuotaScope.QUOTA_SCOPE_TOPIC)
+        .setName(Json.text(request, "topic"))
+        .setKind(QuotaKind.valueOf("QUOTA_KIND_" + kind))
+        .build();
+  }
+
+  private Producer producer(JsonObject request) {
+    var builder = client.producer(Json.text(request, "topic"));
+    Json.choice(request, "compression", Compression.class).ifPresent(builder::compression);
+    Json.millis(request, "linger_ms").ifPresent(builder::linger);
+    Json.number(request, "buffer_bytes").ifPresent(builder::bufferBytes);
+    Json.millis(request, "delivery_timeout_ms").ifPresent(builder::deliveryTimeout);
+    return builder.open();
+  }
+
+  private JsonObject send(JsonObject request) {
+    var producer = (Producer) named.get(Json.text(request, "name"));
+    var results = new ArrayList<CompletableFuture<Receipt>>();
+    Scope scope = makeCurrent(Json.text(request, "traceparent"));
+    try (scope) {
+      for (JsonElement json : request.remove("records").getAsJsonArray()) {
+        var record = Json.record(json);
+        Json.integer(request, "partition").ifPresent(record::partition);
+        results.add(producer.send(record.build()));
+      }
+    }
+    write(Json.object("id", request.get("id"), "event", "accepted"));
+    BiFunction<Receipt, Throwable, JsonObject> describe =
+        (it, error) ->
+            error == null
+                ? Json.object("partition", it.partition(), "offset", it.offset())
+                : Json.object("error", Json.of(error));
+    return Json.object("results", results.stream().map(it -> it.handle(describe).join()).toList());
+  }
+
+  private static Scope makeCurrent(String traceparent) {
+    if (traceparent.isEmpty()) {
+      return Scope.noop();
+    }
+    String[] parts = traceparent.split("-");
+    var flags = TraceFlags.fromHex(parts[3], 0);
+    return Span.wrap(SpanContext.create(parts[1], parts[2], flags, TraceState.getDefault()))
+        .makeCurrent();
+  }
+
+  private Reader reader(JsonObject request) {
+    var builder = client.reader(Json.text(request, "topic"));
+    var seen = new ArrayList<JsonObject>();
+    gaps.put(Json.text(request, "name"), seen);
+    if (Json.flag(request, "follow")) {
+      builder.follow();
+    }
+    if (Json.flag(request, "latest")) {
+      builder.fromLatest();
+    }
+    if (Json.flag(request, "skip_gaps")) {
+      builder.skipGaps(
+          it ->
+              seen.add(
+                  Json.object(
+                      "partition",
+                      it.partition(),
+                      "from_offset",
+                      it.fromOffset(),
+                      "to_offset",
+                      it.toOffset())));
+    }
+    Json.number(request, "offset").ifPresent(builder::fromOffset);
+    Json.number(request, "timestamp_ms")
+        .map(Instant::ofEpochMilli)
+        .ifPresent(builder::fromTimestamp);
+    Json.field(request, "position").ifPresent(it -> builder.from(Position.parse(it.getAsString())));
+    return builder.open();
+  }
+
+  private JsonObject read(JsonObject request) {
+    var reader = (Reader) named.get(Json.text(request, "name"));
+    var records = new JsonArray();
+    JsonObject error = null;
+    try {
+      for (var it = reader.iterator();
+          records.size() < request.get("count").getAsInt() && it.hasNext(); ) {
+        records.add(Json.of(it.next()));
+      }
+    } catch (KeldaException e) {
+      error = Json.of(e);
+    }
+    List<JsonObject> seen = gaps.get(Json.text(request, "name"));
+    var answer =
+        Json.object(
+            "records",
+            records,
+            "gaps",
+            seen,
+            "position",
+            reader.position().toString(),
+            "error",
+            error);
+    seen.clear();
+    return answer;
+  }
+
+  private Member member(JsonObject request) {
+    var builder = client.member(Json.text(request, "group"), Json.text(request, "topic"));
+    Json.choice(request, "mode", Member.Mode.class).ifPresent(builder::mode);
+    Json.integer(request, "concurrency").ifPresent(builder::concurrency);
+    Json.millis(request, "session_timeout_ms").ifPresent(builder::sessionTimeout);
+    Json.millis(request, "lease_ms").ifPresent(builder::lease);
+    Json.integer(request, "attempts_max").ifPresent(builder::attemptsMax);
+    Json.millis(request, "retry_delay_ms").ifPresent(builder::retryDelay);
+    Member member = builder.start(record -> handle(request.get("id"), record));
+    named.put(Json.text(request, "name"), member);
+    return member;
+  }
+
+  private void handle(JsonElement id, StoredRecord record) {
+    long job = jobCount.incrementAndGet();
+    var outcome = new CompletableFuture<String>();
+    jobs.put(job, outcome);
+    write(
+        Json.object(
+            "id",
+            id,
+            "event",
+            "job",
+            "job",
+            job,
+            "record",
+            Json.of(record),
+            "attempt",
+            record.attempt()));
+    switch (outcome.join()) {
+      case "fail" -> throw new IllegalStateException("the runner said fail");
+      case "reject" -> throw new RejectException("the runner said reject");
+      default -> {}
+    }
+  }
+
+  private static void close(AutoCloseable it, Optional<Duration> timeout) throws Exception {
+    if (it instanceof Producer producer && timeout.isPresent()) {
+      producer.close(timeout.get());
+    } else {
+      it.close();
+    }
+  }
+
+  private void answer(JsonObject request, JsonObject ok, Throwable error) {
+    JsonElement id = request.get("id");
+    write(
+        error == null
+            ? Json.object("id", id, "ok", ok)
+            : Json.object("id", id, "error", Json.of(error)));
+  }
+
+  private synchronized void write(JsonObject line) {
+    try {
+      gson.toJson(line, out);
+      out.write('\n');
+      out.flush();
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
+  }
+}

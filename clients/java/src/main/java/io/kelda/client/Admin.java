@@ -1,0 +1,312 @@
+package io.kelda.client;
+
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import io.kelda.v1.ClusterServiceGrpc;
+import io.kelda.v1.ConsumerGroup;
+import io.kelda.v1.CreateTopicRequest;
+import io.kelda.v1.DeadLetter;
+import io.kelda.v1.DeleteGroupRequest;
+import io.kelda.v1.DeleteQuotaRequest;
+import io.kelda.v1.DeleteTopicRequest;
+import io.kelda.v1.DescribeGroupRequest;
+import io.kelda.v1.DescribeGroupResponse;
+import io.kelda.v1.ErrorReason;
+import io.kelda.v1.GetStatusRequest;
+import io.kelda.v1.GetStatusResponse;
+import io.kelda.v1.GetTopicRequest;
+import io.kelda.v1.GroupServiceGrpc;
+import io.kelda.v1.ListDeadLettersRequest;
+import io.kelda.v1.ListDeadLettersResponse;
+import io.kelda.v1.ListGroupsRequest;
+import io.kelda.v1.ListNodesRequest;
+import io.kelda.v1.ListQuotasRequest;
+import io.kelda.v1.ListTopicsRequest;
+import io.kelda.v1.PeekDeadLetterRequest;
+import io.kelda.v1.ProduceRequest;
+import io.kelda.v1.PurgeDeadLettersRequest;
+import io.kelda.v1.Quota;
+import io.kelda.v1.QuotaInfo;
+import io.kelda.v1.QuotaKey;
+import io.kelda.v1.RedriveDeadLettersRequest;
+import io.kelda.v1.RedriveDeadLettersResponse;
+import io.kelda.v1.SetQuotaRequest;
+import io.kelda.v1.Topic;
+import io.kelda.v1.TopicServiceGrpc;
+import io.kelda.v1.UpdateGroupRequest;
+import io.kelda.v1.UpdateTopicRequest;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.Consumer;
+import java.util.function.Predicate;
+
+/**
+ * Manages topics, consumer groups, quotas and the cluster. It takes and returns the generated
+ * messages, whose comments in proto/kelda/v1 are the specification.
+ *
+ * <p>Each method blocks, and throws {@link KeldaException}. It repeats a call within the client's
+ * timeout, unless the call may have taken effect and is not idempotent. Threads may share an admin.
+ */
+public final class Admin {
+  private final Nodes nodes;
+
+  Admin(Nodes nodes) {
+    this.nodes = nodes;
+  }
+
+  /**
+   * Creates a topic with the default configuration.
+   *
+   * @param name name of the topic
+   * @param partitions number of partitions
+   * @return the topic
+   */
+  public Topic createTopic(String name, int partitions) {
+    return createTopic(
+        CreateTopicRequest.newBuilder().setName(name).setPartitionCount(partitions).build());
+  }
+
+  /**
+   * Creates a topic, and waits until its partitions have leaders.
+   *
+   * @param request name, size and configuration
+   * @return the topic
+   */
+  public Topic createTopic(CreateTopicRequest request) {
+    // After NO_LEADER, the broker has deleted the topic again.
+    Predicate<KeldaException> isSafe =
+        error -> hadNoEffect(error) || error.reason() == ErrorReason.ERROR_REASON_NO_LEADER;
+    return call(TopicServiceGrpc.getCreateTopicMethod(), request, isSafe).getTopic();
+  }
+
+  /**
+   * {@return a topic with its partitions}
+   *
+   * @param name name of the topic
+   */
+  public Topic getTopic(String name) {
+    var request = GetTopicRequest.newBuilder().setName(name).build();
+    return repeat(TopicServiceGrpc.getGetTopicMethod(), request).getTopic();
+  }
+
+  /**
+   * {@return the topics on all pages, in order of name}
+   *
+   * @param prefix start of their names; may be empty
+   */
+  public List<Topic> listTopics(String prefix) {
+    var topics = new ArrayList<Topic>();
+    var request = ListTopicsRequest.newBuilder().setPrefix(prefix);
+    do {
+      var page = repeat(TopicServiceGrpc.getListTopicsMethod(), request.build());
+      topics.addAll(page.getTopicsList());
+      request.setPageToken(page.getNextPageToken());
+    } while (!request.getPageToken().isEmpty());
+    return topics;
+  }
+
+  /**
+   * Changes the configuration, the replication factor or the number of partitions.
+   *
+   * @param request the topic and its changes
+   * @return the changed topic
+   */
+  public Topic updateTopic(UpdateTopicRequest request) {
+    return repeat(TopicServiceGrpc.getUpdateTopicMethod(), request).getTopic();
+  }
+
+  /**
+   * Deletes a topic and all its records.
+   *
+   * @param name name of the topic
+   */
+  public void deleteTopic(String name) {
+    call(
+        TopicServiceGrpc.getDeleteTopicMethod(),
+        DeleteTopicRequest.newBuilder().setName(name).build());
+  }
+
+  /**
+   * {@return the consumer groups on all pages, in order of name}
+   *
+   * @param prefix start of their names; may be empty
+   */
+  public List<ConsumerGroup> listGroups(String prefix) {
+    var groups = new ArrayList<ConsumerGroup>();
+    var request = ListGroupsRequest.newBuilder().setPrefix(prefix);
+    do {
+      var page = repeat(GroupServiceGrpc.getListGroupsMethod(), request.build());
+      groups.addAll(page.getGroupsList());
+      request.setPageToken(page.getNextPageToken());
+    } while (!request.getPageToken().isEmpty());
+    return groups;
+  }
+
+  /**
+   * {@return members, assignment and lag of a consumer group}
+   *
+   * @param group its name
+   */
+  public DescribeGroupResponse describeGroup(String group) {
+    var request = DescribeGroupRequest.newBuilder().setGroup(group).build();
+    return repeat(GroupServiceGrpc.getDescribeGroupMethod(), request);
+  }
+
+  /**
+   * Changes, pauses or resumes a consumer group.
+   *
+   * @param request the consumer group and its changes
+   * @return the changed consumer group
+   */
+  public ConsumerGroup updateGroup(UpdateGroupRequest request) {
+    return repeat(GroupServiceGrpc.getUpdateGroupMethod(), request).getGroup();
+  }
+
+  /**
+   * Deletes a consumer group that has no members.
+   *
+   * @param group its name
+   */
+  public void deleteGroup(String group) {
+    call(
+        GroupServiceGrpc.getDeleteGroupMethod(),
+        DeleteGroupRequest.newBuilder().setGroup(group).build());
+  }
+
+  /**
+   * Visits dead letters, oldest first, and holds only one page of them at a time.
+   *
+   * @param request the consumer group and a filter
+   * @param visitor gets each dead letter, without value and headers
+   */
+  public void listDeadLetters(ListDeadLettersRequest request, Consumer<DeadLetter> visitor) {
+    var next = request.toBuilder();
+    ListDeadLettersResponse page;
+    do {
+      page = repeat(GroupServiceGrpc.getListDeadLettersMethod(), next.build());
+      page.getDeadLettersList().forEach(visitor);
+      next.setStartOffset(page.getNextOffset());
+    } while (page.hasNextOffset());
+  }
+
+  /**
+   * {@return one dead letter with its whole record}
+   *
+   * @param group name of the consumer group
+   * @param offset offset of the dead letter
+   */
+  public DeadLetter peekDeadLetter(String group, long offset) {
+    var request = PeekDeadLetterRequest.newBuilder().setGroup(group).setOffset(offset).build();
+    return repeat(GroupServiceGrpc.getPeekDeadLetterMethod(), request).getDeadLetter();
+  }
+
+  /**
+   * Produces dead letters again, in as many steps as it takes.
+   *
+   * @param request the consumer group, a filter and a rate
+   * @return how many were produced
+   */
+  public long redriveDeadLetters(RedriveDeadLettersRequest request) {
+    var next = request.toBuilder();
+    long count = 0;
+    RedriveDeadLettersResponse step;
+    do {
+      step = call(GroupServiceGrpc.getRedriveDeadLettersMethod(), next.build());
+      count += step.getRedrivenCount();
+      next.setStartOffset(step.getNextOffset()).setEndOffset(step.getEndOffset());
+    } while (step.hasNextOffset());
+    return count;
+  }
+
+  /**
+   * Deletes all dead letters of a consumer group.
+   *
+   * @param group its name
+   * @return how many were deleted
+   */
+  public long purgeDeadLetters(String group) {
+    var request = PurgeDeadLettersRequest.newBuilder().setGroup(group).build();
+    return call(GroupServiceGrpc.getPurgeDeadLettersMethod(), request).getPurgedCount();
+  }
+
+  /**
+   * Sets a quota, or changes its rate.
+   *
+   * @param key names the quota
+   * @param perSecond requests, records or bytes per second
+   */
+  public void setQuota(QuotaKey key, long perSecond) {
+    var quota = Quota.newBuilder().setKey(key).setPerSecond(perSecond);
+    repeat(
+        ClusterServiceGrpc.getSetQuotaMethod(),
+        SetQuotaRequest.newBuilder().setQuota(quota).build());
+  }
+
+  /**
+   * Deletes a quota, if there is one.
+   *
+   * @param key names the quota
+   */
+  public void deleteQuota(QuotaKey key) {
+    repeat(
+        ClusterServiceGrpc.getDeleteQuotaMethod(),
+        DeleteQuotaRequest.newBuilder().setKey(key).build());
+  }
+
+  /** {@return the quotas that are in force} */
+  public List<QuotaInfo> listQuotas() {
+    return repeat(ClusterServiceGrpc.getListQuotasMethod(), ListQuotasRequest.getDefaultInstance())
+        .getQuotasList();
+  }
+
+  /** {@return the status of one node, and of the cluster as that node sees it} */
+  public GetStatusResponse getStatus() {
+    return repeat(ClusterServiceGrpc.getGetStatusMethod(), GetStatusRequest.getDefaultInstance());
+  }
+
+  /** {@return the nodes of the cluster, in order of id} */
+  public List<io.kelda.v1.Node> listNodes() {
+    return repeat(ClusterServiceGrpc.getListNodesMethod(), ListNodesRequest.getDefaultInstance())
+        .getNodesList();
+  }
+
+  /**
+   * Makes any other unary call, and repeats it only after errors that leave no effect.
+   *
+   * @param <Q> type of the request
+   * @param <R> type of the response
+   * @param method such as {@code GroupServiceGrpc.getResetOffsetsMethod()}
+   * @param request the request
+   * @return the response
+   */
+  public <Q, R> R call(MethodDescriptor<Q, R> method, Q request) {
+    if (method.getType() != MethodDescriptor.MethodType.UNARY) {
+      throw new IllegalArgumentException(method.getFullMethodName() + " is a stream");
+    }
+    // Its shares may have been written in part, whatever the error says.
+    boolean isProduce = request instanceof ProduceRequest;
+    return call(method, request, error -> !isProduce && hadNoEffect(error));
+  }
+
+  private <Q, R> R call(
+      MethodDescriptor<Q, R> method, Q request, Predicate<KeldaException> isSafe) {
+    try (var link = new Link<>(nodes, method, request, new Signal(), isSafe)) {
+      return link.awaitFirst(request);
+    }
+  }
+
+  private <Q, R> R repeat(MethodDescriptor<Q, R> method, Q request) {
+    try (var link = new Link<>(nodes, method, request, new Signal())) {
+      return link.awaitFirst(request);
+    }
+  }
+
+  private static boolean hadNoEffect(KeldaException error) {
+    return switch (error.reason()) {
+      case ERROR_REASON_NOT_READY, ERROR_REASON_NO_CATALOG_LEADER -> true;
+      default ->
+          error.code() == Status.Code.RESOURCE_EXHAUSTED
+              || error.code() == Status.Code.UNAUTHENTICATED;
+    };
+  }
+}

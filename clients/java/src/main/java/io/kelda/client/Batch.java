@@ -1,0 +1,87 @@
+package io.kelda.client;
+
+import com.google.protobuf.ByteString;
+import com.google.protobuf.CodedOutputStream;
+import com.google.protobuf.UnsafeByteOperations;
+import io.kelda.v1.LogRecord;
+import io.kelda.v1.RecordBatch;
+import io.kelda.v1.RecordSet;
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** Records for one partition, encoded as they come, and their results. */
+final class Batch {
+  /** About the memory of a record's future, so that tiny records fill the buffer, too. */
+  static final int RECORD_OVERHEAD_BYTES = 64;
+
+  final long id;
+  final int partition;
+  final long bornAt;
+
+  /** Since when its delivery timeout runs. */
+  long waitsSince;
+
+  private final List<CompletableFuture<Receipt>> results = new ArrayList<>();
+  private byte[] buffer = new byte[0];
+  private int size;
+
+  Batch(long id, int partition, long now) {
+    this.id = id;
+    this.partition = partition;
+    this.bornAt = now;
+    this.waitsSince = now;
+  }
+
+  /** Bytes that a record takes in a batch. */
+  static int sizeOf(LogRecord record) {
+    return CodedOutputStream.computeMessageSize(RecordSet.RECORDS_FIELD_NUMBER, record);
+  }
+
+  void add(LogRecord record, CompletableFuture<Receipt> result) {
+    int length = sizeOf(record);
+    if (size + length > buffer.length) {
+      buffer = Arrays.copyOf(buffer, Math.max(size + length, 2 * buffer.length));
+    }
+    try {
+      CodedOutputStream.newInstance(buffer, size, length)
+          .writeMessage(RecordSet.RECORDS_FIELD_NUMBER, record);
+    } catch (IOException e) {
+      throw new AssertionError("the buffer has room for the record", e);
+    }
+    size += length;
+    results.add(result);
+  }
+
+  int size() {
+    return size;
+  }
+
+  int count() {
+    return results.size();
+  }
+
+  /** Its share of the producer's buffer. */
+  long weight() {
+    return size + (long) RECORD_OVERHEAD_BYTES * count();
+  }
+
+  /** After this, the batch takes no more records. */
+  RecordBatch pack(Compression compression) {
+    ByteString content = UnsafeByteOperations.unsafeWrap(buffer, 0, size);
+    buffer = null;
+    return Batches.packEncoded(content, count(), compression);
+  }
+
+  void succeed(long baseOffset) {
+    for (int index = 0; index < results.size(); index++) {
+      results.get(index).complete(new Receipt(partition, baseOffset + index));
+    }
+  }
+
+  void fail(KeldaException error) {
+    results.forEach(result -> result.completeExceptionally(error));
+  }
+}

@@ -1,0 +1,251 @@
+package io.kelda.client;
+
+import io.grpc.CallOptions;
+import io.grpc.ClientCall;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * One attempt of a call or a stream: chooses a node, sends the first message, and notices silence.
+ *
+ * <p>Nothing here blocks but {@link #finish}. One thread at a time owns it: that thread polls, and
+ * waits for its signal until {@link #wakeAt}.
+ */
+final class Call<Q, R> implements AutoCloseable {
+  /** Longest silence of a stream that owes an answer. */
+  static final long ANSWER_MS = 9_000;
+
+  /** After so long without the answer, a probe asks whether the node still serves. */
+  private static final long DOUBT_MS = 1_000;
+
+  /** Messages that gRPC may hand over before the owner takes them. */
+  private static final int PREFETCH = 2;
+
+  private final Nodes nodes;
+  private final MethodDescriptor<Q, R> method;
+  private final Q first;
+  private final Signal signal;
+  private final Queue<R> inbox = new ConcurrentLinkedQueue<>();
+  private volatile KeldaException end;
+
+  private final long startAt;
+  private long deadline;
+  private CompletableFuture<Node.Health> choice;
+  private Node node;
+  private ClientCall<Q, R> call;
+  private String bearer;
+
+  private long heardAt;
+  private long silenceMax = Clock.NEVER;
+  private boolean mayDoubt = true;
+  private long doubtAt = Clock.NEVER;
+  private CompletableFuture<Boolean> doubt;
+
+  /** An attempt that begins at {@code startAt}, and has its first answer by {@code deadline}. */
+  Call(
+      Nodes nodes,
+      MethodDescriptor<Q, R> method,
+      Q first,
+      Signal signal,
+      long startAt,
+      long deadline) {
+    this.nodes = nodes;
+    this.method = method;
+    this.first = first;
+    this.signal = signal;
+    this.startAt = startAt;
+    this.deadline = deadline;
+  }
+
+  /**
+   * The next message, or null if none has come.
+   *
+   * @throws KeldaException if the call has ended, even with OK, or is given up
+   */
+  R poll() {
+    nodes.requireOpen();
+    long now = Clock.now();
+    // Read first: a message that came before the end is in the inbox by then.
+    KeldaException ended = end;
+    R message = inbox.poll();
+    if (message != null) {
+      call.request(1);
+      deadline = Clock.NEVER;
+      heard(now);
+      return message;
+    }
+    if (ended != null) {
+      blame(ended);
+      throw ended;
+    }
+    if (now >= deadline) {
+      throw node == null ? KeldaException.timeout("no node answered in time") : node.fellSilent();
+    }
+    if (call != null) {
+      requireAlive(now);
+      pursueDoubt(now);
+    } else if (now >= startAt) {
+      start(now);
+    }
+    return null;
+  }
+
+  /** When {@link #poll} has something to do that no signal announces. */
+  long wakeAt() {
+    return Math.min(deadline, choice == null ? startAt : Math.min(silentAt(), doubtAt));
+  }
+
+  /** Whether it has not ended, and has not been silent for too long. */
+  boolean isAlive(long now) {
+    return end == null && now < silentAt();
+  }
+
+  /** Throws if the call has been silent for too long, also if messages wait: they may be stale. */
+  void requireAlive(long now) {
+    if (now >= silentAt()) {
+      throw node.fellSilent();
+    }
+  }
+
+  /** Says whether the node owes an answer. The silence counts from when it began to. */
+  void expectAnswer(boolean isOwed) {
+    long limit = isOwed ? ANSWER_MS : Clock.NEVER;
+    if (limit != silenceMax) {
+      silenceMax = limit;
+      mayDoubt = isOwed;
+      heard(Clock.now());
+    }
+  }
+
+  /** From now on, messages come by themselves. */
+  void expectHeartbeats(long silenceMax) {
+    this.silenceMax = silenceMax;
+    mayDoubt = false;
+    heard(Clock.now());
+  }
+
+  /** Waits for the answer until the deadline, because no other node could be asked instead. */
+  void commit() {
+    mayDoubt = false;
+  }
+
+  /** Only after the first answer. */
+  void send(Q message) {
+    call.sendMessage(message);
+  }
+
+  /** Whether the transport has taken the earlier messages. */
+  boolean isReady() {
+    return call.isReady();
+  }
+
+  /** Closes this side, and waits a while for the broker to close its own. */
+  void finish(long timeout) {
+    call.halfClose();
+    long until = Clock.now() + timeout;
+    while (end == null && Clock.now() < until) {
+      if (inbox.poll() == null) {
+        signal.await(until);
+      } else {
+        call.request(1);
+      }
+    }
+  }
+
+  /** Whether a node may have got the first message. */
+  boolean wasSent() {
+    return call != null;
+  }
+
+  /** Whether another attempt may end otherwise than this one. */
+  boolean mayRepeat(KeldaException error) {
+    if (error.code() == Status.Code.UNAUTHENTICATED) {
+      return nodes.token().hasReplaced(bearer);
+    }
+    return error.isRetryable();
+  }
+
+  /** Lets the next attempt go to another node, if the error may be this node's. */
+  void blame(KeldaException error) {
+    if (node != null && error.code() == Status.Code.UNAVAILABLE) {
+      node.shun();
+    }
+  }
+
+  /** Cancels. That does not close this side, which would make a member leave. */
+  @Override
+  public void close() {
+    if (call != null) {
+      call.cancel("given up by the client", null);
+    }
+  }
+
+  private void start(long now) {
+    if (choice == null) {
+      choice = nodes.choose();
+      choice.thenRun(signal::raise);
+    }
+    Node.Health chosen = choice.getNow(null);
+    if (chosen == null) {
+      return;
+    }
+    if (chosen.error() != null) {
+      throw chosen.error();
+    }
+    CallOptions options = CallOptions.DEFAULT;
+    if (method.getType() == MethodDescriptor.MethodType.UNARY) {
+      options = options.withDeadlineAfter(deadline - now, TimeUnit.MILLISECONDS);
+    } else {
+      silenceMax = ANSWER_MS;
+    }
+    node = chosen.node();
+    bearer = nodes.token().current();
+    call = node.start(method, options, bearer, first, new Listener());
+    call.request(PREFETCH);
+    heard(Clock.now());
+  }
+
+  private void heard(long now) {
+    heardAt = now;
+    doubt = null;
+    doubtAt = mayDoubt ? now + DOUBT_MS : Clock.NEVER;
+  }
+
+  private long silentAt() {
+    return silenceMax == Clock.NEVER ? Clock.NEVER : heardAt + silenceMax;
+  }
+
+  private void pursueDoubt(long now) {
+    if (now >= doubtAt) {
+      doubtAt = Clock.NEVER;
+      doubt = nodes.isLost(node);
+      doubt.thenRun(signal::raise);
+    }
+    if (doubt != null && doubt.isDone()) {
+      if (doubt.join()) {
+        throw node.fellSilent();
+      }
+      doubt = null;
+      doubtAt = now + DOUBT_MS;
+    }
+  }
+
+  private final class Listener extends ClientCall.Listener<R> {
+    @Override
+    public void onMessage(R message) {
+      inbox.add(message);
+      signal.raise();
+    }
+
+    @Override
+    public void onClose(Status status, Metadata trailers) {
+      end = KeldaException.of(status, trailers);
+      signal.raise();
+    }
+  }
+}

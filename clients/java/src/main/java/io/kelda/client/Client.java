@@ -1,0 +1,226 @@
+package io.kelda.client;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.InsecureChannelCredentials;
+import io.grpc.TlsChannelCredentials;
+import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+
+/**
+ * Connections to a cluster, and the source of producers, readers and members.
+ *
+ * <p>It connects on first use. Threads may share a client, and one is enough for a program.
+ */
+public final class Client implements AutoCloseable {
+  static final String VERSION =
+      "kelda-java/"
+          + Objects.requireNonNullElse(Client.class.getPackage().getImplementationVersion(), "dev");
+
+  private final Nodes nodes;
+  private final Set<Member> members = ConcurrentHashMap.newKeySet();
+  private final Set<Producer> producers = ConcurrentHashMap.newKeySet();
+
+  private Client(Nodes nodes) {
+    this.nodes = nodes;
+  }
+
+  /**
+   * {@return a builder of a client}
+   *
+   * @param servers addresses of nodes, each as {@code host:port}; commas may join several
+   * @throws IllegalArgumentException if there is none, or one has another form
+   */
+  public static Builder builder(String... servers) {
+    return new Builder(
+        Arrays.stream(String.join(",", servers).split(",", -1)).map(Client::address).toList());
+  }
+
+  /** {@return the calls that manage topics, consumer groups, quotas and the cluster} */
+  public Admin admin() {
+    return new Admin(nodes);
+  }
+
+  /**
+   * {@return a builder of a producer}
+   *
+   * @param topic the topic that it writes to
+   */
+  public Producer.Builder producer(String topic) {
+    return new Producer.Builder(nodes, producers, topic);
+  }
+
+  /**
+   * {@return a builder of a reader}
+   *
+   * @param topic the topic that it reads
+   */
+  public Reader.Builder reader(String topic) {
+    return new Reader.Builder(nodes, topic);
+  }
+
+  /**
+   * {@return a builder of a member of a consumer group}
+   *
+   * @param group name of the consumer group; the first member creates it
+   * @param topics its topics; none: those that it has
+   */
+  public Member.Builder member(String group, String... topics) {
+    return new Member.Builder(nodes, members, group, List.of(topics));
+  }
+
+  /**
+   * Closes the members, then the producers, then the connections. Readers and calls that still wait
+   * fail with CANCELLED.
+   *
+   * @throws KeldaException as {@link Producer#close()}; everything is closed all the same
+   */
+  @Override
+  public void close() {
+    members.forEach(Member::stop);
+    var steps = new ArrayList<Runnable>();
+    // Members first: their handlers may still produce.
+    members.forEach(member -> steps.add(member::close));
+    producers.forEach(producer -> steps.add(producer::close));
+    steps.add(nodes::close);
+    RuntimeException failure = null;
+    for (Runnable step : steps) {
+      try {
+        step.run();
+      } catch (RuntimeException e) {
+        failure = failure == null ? e : failure;
+      }
+    }
+    if (failure != null) {
+      throw failure;
+    }
+  }
+
+  private static String address(String text) {
+    String address = text.strip();
+    if (!address.matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")) {
+      throw new IllegalArgumentException("write an address as host:port, not as '" + text + "'");
+    }
+    return address;
+  }
+
+  /** Settings of a client. */
+  public static final class Builder {
+    private final List<String> servers;
+    private long timeout = 60_000;
+    private boolean usesTls;
+    private Path caFile;
+    private Path certificateFile;
+    private Path keyFile;
+    private Token token = Token.NONE;
+    private Path tokenFile;
+
+    private Builder(List<String> servers) {
+      this.servers = servers;
+    }
+
+    /**
+     * Limits all attempts of one call together, and how long a reader or a member tries to resume.
+     *
+     * @param timeout by default 60 s
+     * @return this builder
+     */
+    public Builder timeout(Duration timeout) {
+      this.timeout = Clock.millis(timeout);
+      return this;
+    }
+
+    /**
+     * Turns TLS on, and trusts the roots of the JVM.
+     *
+     * @return this builder
+     */
+    public Builder tls() {
+      usesTls = true;
+      return this;
+    }
+
+    /**
+     * Turns TLS on, and trusts only the given authorities.
+     *
+     * @param caFile their certificates as PEM
+     * @return this builder
+     */
+    public Builder tls(Path caFile) {
+      this.caFile = Objects.requireNonNull(caFile);
+      return tls();
+    }
+
+    /**
+     * Turns TLS on, and shows a client certificate.
+     *
+     * @param certificateFile the chain as PEM
+     * @param keyFile its key as PEM, in PKCS #8 without a password
+     * @return this builder
+     */
+    public Builder clientCertificate(Path certificateFile, Path keyFile) {
+      this.certificateFile = Objects.requireNonNull(certificateFile);
+      this.keyFile = Objects.requireNonNull(keyFile);
+      return tls();
+    }
+
+    /**
+     * Sends {@code authorization: Bearer <token>} with each call.
+     *
+     * @param token printable ASCII
+     * @return this builder
+     */
+    public Builder token(String token) {
+      this.token = Token.of(token);
+      tokenFile = null;
+      return this;
+    }
+
+    /**
+     * Takes the token from a file. The client reads it again when it is a second old, and after
+     * UNAUTHENTICATED. If the token has changed then, the call is repeated.
+     *
+     * @param file has the token; white space around it does not count
+     * @return this builder
+     */
+    public Builder tokenFile(Path file) {
+      tokenFile = Objects.requireNonNull(file);
+      return this;
+    }
+
+    /**
+     * {@return the client}
+     *
+     * @throws UncheckedIOException if a file cannot be read
+     */
+    public Client build() {
+      try {
+        Token bearer = tokenFile == null ? token : Token.ofFile(tokenFile);
+        return new Client(new Nodes(servers, credentials(), bearer, timeout));
+      } catch (IOException e) {
+        throw new UncheckedIOException(e);
+      }
+    }
+
+    private ChannelCredentials credentials() throws IOException {
+      if (!usesTls) {
+        return InsecureChannelCredentials.create();
+      }
+      var tls = TlsChannelCredentials.newBuilder();
+      if (caFile != null) {
+        tls.trustManager(caFile.toFile());
+      }
+      if (certificateFile != null) {
+        tls.keyManager(certificateFile.toFile(), keyFile.toFile());
+      }
+      return tls.build();
+    }
+  }
+}

@@ -1,0 +1,11 @@
+package io.kelda.client;
+
+/**
+ * Records that were deleted before they were read.
+ *
+ * @param topic their topic
+ * @param partition their partition
+ * @param fromOffset where the reader or the consumer group was
+ * @param toOffset where it goes on
+ */
+public record Gap(String topic, int partition, long fromOffset, long toOffset) {}

@@ -1,0 +1,102 @@
+package io.kelda.client;
+
+import io.grpc.MethodDescriptor;
+import java.util.function.Predicate;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/** One attempt after another: opens the next when one fails, for as long as patience lasts. */
+final class Link<Q, R> implements AutoCloseable {
+  private static final Logger LOG = LoggerFactory.getLogger(Link.class);
+
+  private final Nodes nodes;
+  private final MethodDescriptor<Q, R> method;
+  private final Signal signal;
+  private final Patience patience;
+  private final Predicate<KeldaException> isSafe;
+  private Call<Q, R> call;
+  private boolean isOpen;
+
+  /** For a method that is idempotent. */
+  Link(Nodes nodes, MethodDescriptor<Q, R> method, Q first, Signal signal) {
+    this(nodes, method, first, signal, null);
+  }
+
+  /** For a method that is repeated only after errors that are safe. */
+  Link(
+      Nodes nodes,
+      MethodDescriptor<Q, R> method,
+      Q first,
+      Signal signal,
+      Predicate<KeldaException> isSafe) {
+    this.isSafe = isSafe;
+    this.nodes = nodes;
+    this.method = method;
+    this.signal = signal;
+    this.patience = nodes.patience();
+    prepare(first, 0);
+  }
+
+  /** The present attempt. */
+  Call<Q, R> call() {
+    return call;
+  }
+
+  /** Whether the present attempt has had its first answer. */
+  boolean isOpen() {
+    return isOpen;
+  }
+
+  /** As {@link Call#poll}. After an error, the owner reopens or closes. */
+  R poll() {
+    R message = call.poll();
+    if (message != null && isOpen) {
+      patience.progressed();
+    } else if (message != null) {
+      isOpen = true;
+      patience.opened();
+    }
+    return message;
+  }
+
+  /** Waits for the first answer, with as many attempts as it takes. */
+  R awaitFirst(Q first) {
+    while (true) {
+      try {
+        R message = poll();
+        if (message != null) {
+          return message;
+        }
+      } catch (KeldaException error) {
+        reopen(first, error);
+      }
+      signal.await(call.wakeAt());
+    }
+  }
+
+  /**
+   * Cancels the present attempt, and prepares the next.
+   *
+   * @throws KeldaException if the error is final, or the time is up
+   */
+  void reopen(Q first, KeldaException error) {
+    call.close();
+    isOpen = false;
+    boolean isHarmless = isSafe == null || !call.wasSent() || isSafe.test(error);
+    long startAt = patience.retryAt(error, isHarmless && call.mayRepeat(error), Clock.now());
+    LOG.debug("repeating {} after {}", method.getBareMethodName(), error.toString());
+    prepare(first, startAt);
+  }
+
+  @Override
+  public void close() {
+    call.close();
+  }
+
+  private void prepare(Q first, long startAt) {
+    call = new Call<>(nodes, method, first, signal, startAt, patience.deadline());
+    if (isSafe != null) {
+      call.commit();
+    }
+  }
+}

@@ -1,0 +1,179 @@
+package io.kelda.client;
+
+import io.grpc.CallOptions;
+import io.grpc.ChannelCredentials;
+import io.grpc.ClientCall;
+import io.grpc.ConnectivityState;
+import io.grpc.Context;
+import io.grpc.Grpc;
+import io.grpc.ManagedChannel;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import io.kelda.v1.ClusterServiceGrpc;
+import io.kelda.v1.GetStatusRequest;
+import io.kelda.v1.GetStatusResponse;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
+
+/** The connection to one address, and the probe that asks whether its node can serve. */
+final class Node {
+  private static final int MESSAGE_BYTES_MAX = 17 << 20;
+  private static final long KEEPALIVE_S = 10;
+  private static final long PROBE_MS = 3_000;
+  private static final long SHUN_MS = 5_000;
+  private static final Metadata.Key<String> AUTHORIZATION =
+      Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
+
+  /** The outcome of a probe, best first. */
+  enum State {
+    SERVING,
+    NOT_READY,
+    UNREACHABLE,
+    SILENT
+  }
+
+  /** The error says why a node is unreachable or silent. */
+  record Health(Node node, State state, KeldaException error) {}
+
+  private final String address;
+  private final ManagedChannel channel;
+  private final Token token;
+  private final AtomicReference<CompletableFuture<Health>> probe = new AtomicReference<>();
+  private volatile long shunnedUntil;
+
+  Node(String address, ChannelCredentials credentials, Token token) {
+    this.address = address;
+    this.token = token;
+    this.channel =
+        Grpc.newChannelBuilder("dns:///" + address, credentials)
+            .userAgent(Client.VERSION)
+            .maxInboundMessageSize(MESSAGE_BYTES_MAX)
+            .keepAliveTime(KEEPALIVE_S, TimeUnit.SECONDS)
+            .keepAliveTimeout(KEEPALIVE_S, TimeUnit.SECONDS)
+            .disableRetry()
+            .disableServiceConfigLookUp()
+            // Listeners only hand messages over.
+            .directExecutor()
+            .build();
+  }
+
+  /** Starts a call and sends its first message. */
+  <Q, R> ClientCall<Q, R> start(
+      MethodDescriptor<Q, R> method,
+      CallOptions options,
+      String bearer,
+      Q first,
+      ClientCall.Listener<R> listener) {
+    var headers = new Metadata();
+    if (!bearer.isEmpty()) {
+      headers.put(AUTHORIZATION, "Bearer " + bearer);
+    }
+    // In a gRPC server, the call would otherwise end with the request that happens to start it.
+    Context outer = Context.ROOT.attach();
+    try {
+      ClientCall<Q, R> call = channel.newCall(method, options);
+      call.start(listener, headers);
+      call.sendMessage(first);
+      if (method.getType().clientSendsOneMessage()) {
+        call.halfClose();
+      }
+      return call;
+    } finally {
+      Context.ROOT.detach(outer);
+    }
+  }
+
+  /** Asks for the node's status, unless that question is on its way. The future never fails. */
+  CompletableFuture<Health> probe() {
+    var fresh = new CompletableFuture<Health>();
+    var running = probe.compareAndExchange(null, fresh);
+    if (running != null) {
+      return running;
+    }
+    if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
+      // The pauses of gRPC grow to minutes, and our callers have their own.
+      channel.enterIdle();
+    }
+    var options = CallOptions.DEFAULT.withDeadlineAfter(PROBE_MS, TimeUnit.MILLISECONDS);
+    var request = GetStatusRequest.getDefaultInstance();
+    start(
+            ClusterServiceGrpc.getGetStatusMethod(),
+            options,
+            token.current(),
+            request,
+            new Answer(fresh))
+        .request(1);
+    return fresh;
+  }
+
+  boolean isConnected() {
+    return channel.getState(false) == ConnectivityState.READY;
+  }
+
+  boolean isShunned() {
+    return Clock.now() < shunnedUntil;
+  }
+
+  /** Lets other nodes go first for a while. */
+  void shun() {
+    shunnedUntil = Clock.now() + SHUN_MS;
+  }
+
+  /** Gives later calls a new connection, since this one may be dead without having closed. */
+  KeldaException fellSilent() {
+    shun();
+    channel.enterIdle();
+    return KeldaException.timeout(address + " did not answer in time");
+  }
+
+  void close() {
+    channel.shutdownNow();
+  }
+
+  private final class Answer extends ClientCall.Listener<GetStatusResponse> {
+    private final CompletableFuture<Health> result;
+    private boolean isReady;
+
+    Answer(CompletableFuture<Health> result) {
+      this.result = result;
+    }
+
+    @Override
+    public void onMessage(GetStatusResponse status) {
+      isReady = status.getReady();
+    }
+
+    @Override
+    public void onClose(Status status, Metadata trailers) {
+      Health health =
+          status.isOk() ? answered(isReady) : failed(KeldaException.of(status, trailers));
+      if (health.state() != State.SERVING) {
+        shun();
+      }
+      probe.set(null);
+      result.complete(health);
+    }
+
+    private Health answered(boolean isServing) {
+      return new Health(Node.this, isServing ? State.SERVING : State.NOT_READY, null);
+    }
+
+    private Health failed(KeldaException error) {
+      if (error.code() == Status.Code.DEADLINE_EXCEEDED) {
+        return new Health(Node.this, State.SILENT, fellSilent());
+      }
+      boolean isUnavailable = error.code() == Status.Code.UNAVAILABLE;
+      if (!isUnavailable || error.reasonText().isPresent()) {
+        // Also a refusal is an answer. The call itself gets the error that concerns it.
+        return answered(!isUnavailable);
+      }
+      String message = "cannot reach " + address + ": " + error.getMessage();
+      return new Health(
+          Node.this,
+          State.UNREACHABLE,
+          new KeldaException(error.code(), message, error.getCause()));
+    }
+  }
+}

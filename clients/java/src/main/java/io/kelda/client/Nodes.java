@@ -1,0 +1,106 @@
+package io.kelda.client;
+
+import io.grpc.ChannelCredentials;
+import io.kelda.client.Node.Health;
+import io.kelda.client.Node.State;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+
+/** All addresses of a client, and the choice between them. */
+final class Nodes {
+  /** A node has so long to answer before the next one is asked, too. */
+  private static final Executor AFTER_HEAD_START =
+      CompletableFuture.delayedExecutor(100, TimeUnit.MILLISECONDS, Runnable::run);
+
+  private final List<Node> nodes;
+  private final Token token;
+  private final long timeout;
+  private final AtomicInteger turn = new AtomicInteger();
+  private volatile boolean isClosed;
+
+  Nodes(List<String> addresses, ChannelCredentials credentials, Token token, long timeout) {
+    this.nodes = addresses.stream().map(it -> new Node(it, credentials, token)).toList();
+    this.token = token;
+    this.timeout = timeout;
+  }
+
+  Token token() {
+    return token;
+  }
+
+  /** For a call or a stream that begins now. */
+  Patience patience() {
+    return new Patience(timeout, Clock.now());
+  }
+
+  /** The next node in turn that can serve; otherwise the best that there is. Never fails. */
+  CompletableFuture<Health> choose() {
+    if (nodes.size() == 1 && nodes.get(0).isConnected()) {
+      return CompletableFuture.completedFuture(new Health(nodes.get(0), State.SERVING, null));
+    }
+    var order = new ArrayList<Node>();
+    var shunned = new ArrayList<Node>();
+    nodes.forEach(node -> (node.isShunned() ? shunned : order).add(node));
+    Collections.rotate(order, -turn.getAndIncrement());
+    order.addAll(shunned);
+    return race(order);
+  }
+
+  /** Whether a node that owes an answer is silent, or cannot serve while another one can. */
+  CompletableFuture<Boolean> isLost(Node node) {
+    List<Node> others = nodes.stream().filter(other -> other != node).toList();
+    return node.probe()
+        .thenCompose(
+            health -> {
+              boolean isSilent = health.state() == State.SILENT;
+              if (health.state() != State.NOT_READY || others.isEmpty()) {
+                return CompletableFuture.completedFuture(isSilent);
+              }
+              return race(others).thenApply(best -> best.state() == State.SERVING);
+            });
+  }
+
+  void requireOpen() {
+    if (isClosed) {
+      throw KeldaException.cancelled("the client is closed");
+    }
+  }
+
+  void close() {
+    isClosed = true;
+    nodes.forEach(Node::close);
+  }
+
+  private static CompletableFuture<Health> race(List<Node> order) {
+    CompletableFuture<Health> first = order.get(0).probe();
+    if (order.size() == 1) {
+      return first;
+    }
+    var best = new CompletableFuture<Health>();
+    var next = new CompletableFuture<Void>();
+    Consumer<Health> win =
+        health -> {
+          if (health.state() == State.SERVING) {
+            best.complete(health);
+          }
+        };
+    first.thenAccept(win).thenRun(() -> next.complete(null));
+    AFTER_HEAD_START.execute(() -> next.complete(null));
+    next.thenRun(
+        () -> {
+          if (!best.isDone()) {
+            CompletableFuture<Health> rest = race(order.subList(1, order.size()));
+            rest.thenAccept(win);
+            first.thenAcceptBoth(
+                rest, (a, b) -> best.complete(a.state().compareTo(b.state()) <= 0 ? a : b));
+          }
+        });
+    return best;
+  }
+}

@@ -1,0 +1,195 @@
+package io.kelda.client;
+
+import io.kelda.v1.ErrorReason;
+import io.kelda.v1.ProduceAppend;
+import io.kelda.v1.RecordBatch;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * Batches on their way, with their sequences. Pure bookkeeping: time is an argument.
+ *
+ * <p>A batch keeps its sequence when it is sent again, so the broker recognises it. A batch that
+ * fails for good leaves a hole in its partition's sequences. The outbox then takes no new batch
+ * until the others have their answers, and goes on in the next epoch. No sequence is used twice in
+ * an epoch, so no batch can be acknowledged as the duplicate of another.
+ */
+final class Outbox {
+  /** Below the 32 appends of a partition whose repeat the broker recognises. */
+  private static final int BATCHES_MAX = 16;
+
+  /** Half of what may wait for a quota without holding up the connection. */
+  private static final int BYTES_MAX = 8 << 20;
+
+  /** A batch that was refused so many times is not late for a quota. */
+  private static final int REFUSALS_MAX = 3;
+
+  /** Quotas renew a timeout only so long: the broker forgets a session after 24 hours. */
+  private static final long RENEWAL_MS_MAX = Duration.ofHours(6).toMillis();
+
+  private static final long UNSENT = -1;
+
+  /** A batch without a result. */
+  static final class Entry {
+    final Batch batch;
+    private final RecordBatch packed;
+    private long sequence;
+    private long correlationId = UNSENT;
+    private int refusals;
+
+    /** An earlier stream may have written it. */
+    private boolean isInDoubt;
+
+    /** It is certainly not written, and waits for the next epoch. */
+    private boolean isParked;
+
+    private Entry(Batch batch, RecordBatch packed) {
+      this.batch = batch;
+      this.packed = packed;
+    }
+  }
+
+  /** What follows from an ack with an error. */
+  enum Refusal {
+    /** Everything has to be sent again on a new stream. */
+    RESTART,
+    /** The batch is sent again in the next epoch. */
+    PARKED,
+    /** The batch is out of the outbox, and has failed for good. */
+    FAILED
+  }
+
+  private final List<Entry> entries = new ArrayList<>();
+  private final Map<Integer, Long> sequences = new HashMap<>();
+  private long nextCorrelationId;
+  private int epoch;
+  private boolean hasHole;
+
+  int epoch() {
+    return epoch;
+  }
+
+  boolean isEmpty() {
+    return entries.isEmpty();
+  }
+
+  boolean hasRoom(int window) {
+    long bytes = entries.stream().mapToLong(entry -> entry.packed.getRecords().size()).sum();
+    return !hasHole && entries.size() < Math.min(window, BATCHES_MAX) && bytes < BYTES_MAX;
+  }
+
+  void admit(Batch batch, RecordBatch packed) {
+    var entry = new Entry(batch, packed);
+    number(entry);
+    entries.add(entry);
+  }
+
+  /** The next append for the stream; null if there is none, or the window is full. */
+  ProduceAppend next(int window) {
+    Entry entry =
+        entries.stream()
+            .filter(it -> it.correlationId == UNSENT && !it.isParked)
+            .findFirst()
+            .orElse(null);
+    if (entry == null || sentCount() >= window) {
+      return null;
+    }
+    entry.correlationId = nextCorrelationId++;
+    return ProduceAppend.newBuilder()
+        .setCorrelationId(entry.correlationId)
+        .setPartition(entry.batch.partition)
+        .setSequence(entry.sequence)
+        .setBatch(entry.packed)
+        .build();
+  }
+
+  /** Appends on the present stream without an ack. */
+  long sentCount() {
+    return entries.stream().filter(entry -> entry.correlationId != UNSENT).count();
+  }
+
+  Entry find(long correlationId) {
+    return entries.stream()
+        .filter(entry -> entry.correlationId == correlationId && correlationId != UNSENT)
+        .findFirst()
+        .orElseThrow(() -> KeldaException.protocol("an ack is about no append"));
+  }
+
+  void acknowledge(Entry entry) {
+    entries.remove(entry);
+  }
+
+  Refusal refuse(Entry entry, KeldaException error) {
+    entry.refusals++;
+    boolean isOutOfOrder = error.reason() == ErrorReason.ERROR_REASON_SEQUENCE_OUT_OF_ORDER;
+    if (error.isRetryable() || (isOutOfOrder && hasPredecessor(entry))) {
+      return Refusal.RESTART;
+    }
+    hasHole = true;
+    if (isOutOfOrder && !entry.isInDoubt) {
+      entry.isParked = true;
+      entry.correlationId = UNSENT;
+      return Refusal.PARKED;
+    }
+    entries.remove(entry);
+    return Refusal.FAILED;
+  }
+
+  /** The stream is gone. The next one gets the same batches, in order, with the same sequences. */
+  void restart() {
+    for (Entry entry : entries) {
+      entry.isInDoubt |= entry.correlationId != UNSENT;
+      entry.correlationId = UNSENT;
+    }
+  }
+
+  /**
+   * Begins the next epoch if it is time to, and returns whether it was. That needs a new stream.
+   */
+  boolean advanceEpoch() {
+    if (!hasHole || !entries.stream().allMatch(entry -> entry.isParked)) {
+      return false;
+    }
+    hasHole = false;
+    epoch++;
+    sequences.clear();
+    entries.forEach(this::number);
+    return true;
+  }
+
+  /** Takes out the batches that have waited since {@code since}, or longer. */
+  List<Batch> expire(long since) {
+    List<Entry> expired =
+        entries.stream().filter(entry -> entry.batch.waitsSince <= since).toList();
+    hasHole |= entries.removeAll(expired);
+    return expired.stream().map(entry -> entry.batch).toList();
+  }
+
+  /** Since when the oldest batch waits. */
+  long waitsSince() {
+    return entries.stream().mapToLong(entry -> entry.batch.waitsSince).min().orElse(Clock.NEVER);
+  }
+
+  /** Lets the delivery timeouts begin anew. */
+  void renew(long now) {
+    for (Entry entry : entries) {
+      if (entry.refusals < REFUSALS_MAX && now < entry.batch.bornAt + RENEWAL_MS_MAX) {
+        entry.batch.waitsSince = now;
+      }
+    }
+  }
+
+  /** Whether an earlier batch of its partition has no answer, and so may be the missing one. */
+  private boolean hasPredecessor(Entry entry) {
+    return entries.subList(0, entries.indexOf(entry)).stream()
+        .anyMatch(other -> !other.isParked && other.batch.partition == entry.batch.partition);
+  }
+
+  private void number(Entry entry) {
+    entry.sequence = sequences.merge(entry.batch.partition, 1L, Long::sum) - 1;
+    entry.isParked = false;
+  }
+}

@@ -1,0 +1,193 @@
+package io.kelda.client;
+
+import io.kelda.client.Backlog.Job;
+import io.kelda.client.Backlog.Place;
+import io.kelda.v1.AssignedPartition;
+import io.kelda.v1.GroupGap;
+import io.kelda.v1.GroupOffset;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+
+/** LOG mode: the partitions that a member owns, their commits, and giving them up. */
+final class Partitions {
+  /** A partition in one epoch. */
+  private static final class Owned {
+    final AssignedPartition assigned;
+
+    /** Offset after the records that wait, or that handlers have had. */
+    long received;
+
+    /** Offset after the records that handlers have had. */
+    long started;
+
+    /** Offset after the records that are done or deleted. */
+    long done;
+
+    /** The newest gap, from the {@code received} of its time on. */
+    long gapFrom;
+
+    long gapTo;
+
+    /** Whether a job of this epoch runs. */
+    boolean isRunning;
+
+    Owned(AssignedPartition assigned) {
+      this.assigned = assigned;
+    }
+  }
+
+  private final Backlog backlog;
+  private Map<Place, Owned> owned = new HashMap<>();
+
+  /** Their commit is still to be sent. */
+  private final Set<Place> uncommitted = new LinkedHashSet<>();
+
+  /** The broker could not check their commit. */
+  private final Set<Place> unchecked = new HashSet<>();
+
+  /** Their revoke is still to be answered. */
+  private final Set<Place> revoking = new LinkedHashSet<>();
+
+  Partitions(Backlog backlog) {
+    this.backlog = backlog;
+  }
+
+  /** A new stream repeats the assignment, the revokes, and the records after the last commits. */
+  void rewind() {
+    backlog.remove(job -> owned.containsKey(job.place()));
+    revoking.clear();
+    owned.values().forEach(it -> it.received = it.started);
+  }
+
+  void assign(List<AssignedPartition> partitions) {
+    Map<Place, Owned> lost = owned;
+    owned = new HashMap<>();
+    for (AssignedPartition assigned : partitions) {
+      var place = new Place(assigned.getTopic(), assigned.getPartition());
+      Owned old = lost.get(place);
+      boolean isKept =
+          old != null
+              && old.assigned.getEpoch() == assigned.getEpoch()
+              && old.assigned.getTopicId() == assigned.getTopicId();
+      owned.put(place, isKept ? lost.remove(place) : new Owned(assigned));
+    }
+    backlog.remove(job -> lost.containsKey(job.place()));
+    uncommitted.removeAll(lost.keySet());
+    unchecked.removeAll(lost.keySet());
+    revoking.removeAll(lost.keySet());
+  }
+
+  void revoke(List<AssignedPartition> partitions) {
+    for (AssignedPartition revoked : partitions) {
+      var place = new Place(revoked.getTopic(), revoked.getPartition());
+      if (owns(place, revoked.getEpoch())) {
+        revoking.add(place);
+      }
+    }
+    backlog.remove(job -> revoking.contains(job.place()));
+  }
+
+  /** Whether the record is this member's, and no handler has had it in this epoch. */
+  boolean admit(Job job, long epoch) {
+    if (!owns(job.place(), epoch) || job.offset() < owned.get(job.place()).started) {
+      return false;
+    }
+    owned.get(job.place()).received = job.offset() + 1;
+    return true;
+  }
+
+  /**
+   * Commits past deleted records, or every later owner would be told of them again. That waits for
+   * the records before them.
+   */
+  void skip(GroupGap gap) {
+    var place = new Place(gap.getTopic(), gap.getPartition());
+    Owned it = owned.get(place);
+    if (it != null) {
+      it.gapFrom = it.received;
+      it.gapTo = gap.getToOffset();
+      commit(place, it, it.done);
+    }
+  }
+
+  /** The broker could not check this commit; {@link #repeatUnchecked} sends it again. */
+  void noteUnchecked(GroupOffset offset) {
+    var place = new Place(offset.getTopic(), offset.getPartition());
+    if (owns(place, offset.getEpoch())) {
+      unchecked.add(place);
+    }
+  }
+
+  void repeatUnchecked() {
+    uncommitted.addAll(unchecked);
+    unchecked.clear();
+  }
+
+  void start(Job job) {
+    Owned it = owned.get(job.place());
+    if (it != null) {
+      it.started = job.offset() + 1;
+      it.isRunning = true;
+    }
+  }
+
+  void finish(Job job, boolean isDone) {
+    Owned it = owned.get(job.place());
+    if (it != null && it.isRunning) {
+      it.isRunning = false;
+      if (isDone) {
+        commit(job.place(), it, job.offset() + 1);
+      }
+    }
+  }
+
+  boolean hasCommits() {
+    return !uncommitted.isEmpty();
+  }
+
+  /** The offsets for one message. */
+  List<GroupOffset> takeCommits() {
+    List<Place> places = uncommitted.stream().limit(Session.ENTRIES_MAX).toList();
+    places.forEach(uncommitted::remove);
+    return places.stream()
+        .map(
+            place ->
+                GroupOffset.newBuilder()
+                    .setTopic(place.topic())
+                    .setPartition(place.partition())
+                    .setOffset(owned.get(place).done)
+                    .setEpoch(owned.get(place).assigned.getEpoch())
+                    .build())
+        .toList();
+  }
+
+  /** Gives up revoked partitions that have no running job. Their commits must have been sent. */
+  List<AssignedPartition> takeRevoked() {
+    List<Place> places =
+        revoking.stream()
+            .filter(place -> !owned.get(place).isRunning)
+            .limit(Session.ENTRIES_MAX)
+            .toList();
+    places.forEach(revoking::remove);
+    return places.stream()
+        .map(place -> owned.get(place).assigned.toBuilder().clearOffset().clearMetadata().build())
+        .toList();
+  }
+
+  private boolean owns(Place place, long epoch) {
+    Owned it = owned.get(place);
+    return it != null && it.assigned.getEpoch() == epoch;
+  }
+
+  private void commit(Place place, Owned it, long offset) {
+    long done = offset >= it.gapFrom && offset < it.gapTo ? it.gapTo : offset;
+    if (done > it.done) {
+      it.done = done;
+      uncommitted.add(place);
+    }
+  }
+}

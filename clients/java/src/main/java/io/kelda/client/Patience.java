@@ -1,0 +1,52 @@
+package io.kelda.client;
+
+import io.grpc.Status;
+
+/** Decides how long attempts go on that get nowhere. Time is an argument. */
+final class Patience {
+  private final Backoff backoff = new Backoff();
+  private final long timeout;
+  private long deadline;
+
+  /** The last error that was more than a timeout. */
+  private KeldaException telling;
+
+  Patience(long timeout, long now) {
+    this.timeout = timeout;
+    this.deadline = now + timeout;
+  }
+
+  long deadline() {
+    return deadline;
+  }
+
+  /** A stream has sent its first message. The timeout begins anew with the next failure. */
+  void opened() {
+    deadline = Clock.NEVER;
+    telling = null;
+  }
+
+  /** A stream has sent a further message. */
+  void progressed() {
+    backoff.reset();
+  }
+
+  /**
+   * The time of the next attempt.
+   *
+   * @throws KeldaException if there is none
+   */
+  long retryAt(KeldaException error, boolean mayRepeat, long now) {
+    if (!mayRepeat) {
+      throw error;
+    }
+    deadline = Math.min(deadline, now + timeout);
+    if (telling == null || error.code() != Status.Code.DEADLINE_EXCEEDED) {
+      telling = error;
+    }
+    if (now + Backoff.asked(error) >= deadline) {
+      throw telling;
+    }
+    return Math.min(now + backoff.next(error), deadline);
+  }
+}

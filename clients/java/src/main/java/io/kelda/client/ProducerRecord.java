@@ -1,0 +1,182 @@
+package io.kelda.client;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.protobuf.UnsafeByteOperations;
+import io.kelda.v1.Header;
+import io.kelda.v1.LogRecord;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.OptionalInt;
+
+/**
+ * A record to be sent. It shares the arrays that it was given: do not change them before {@link
+ * Producer#send} has returned.
+ */
+public final class ProducerRecord {
+  private final LogRecord message;
+  private final OptionalInt partition;
+
+  private ProducerRecord(LogRecord message, OptionalInt partition) {
+    this.message = message;
+    this.partition = partition;
+  }
+
+  /**
+   * {@return a record of two texts, in UTF-8}
+   *
+   * @param key null: no key
+   * @param value null: a tombstone
+   */
+  public static ProducerRecord of(String key, String value) {
+    return builder().key(key).value(value).build();
+  }
+
+  /**
+   * {@return a record of bytes}
+   *
+   * @param key null: no key
+   * @param value null: a tombstone
+   */
+  public static ProducerRecord ofBytes(byte[] key, byte[] value) {
+    return builder().key(key).value(value).build();
+  }
+
+  /** {@return a builder of a record, which has no key and no value at first} */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  /** {@return the record as the generated message} */
+  public LogRecord message() {
+    return message;
+  }
+
+  /** {@return its partition, if one was chosen} */
+  public OptionalInt partition() {
+    return partition;
+  }
+
+  /** The parts of a record. */
+  public static final class Builder {
+    private final LogRecord.Builder message = LogRecord.newBuilder();
+    private OptionalInt partition = OptionalInt.empty();
+
+    private Builder() {}
+
+    /**
+     * Sets the key. Records with equal keys go to the same partition.
+     *
+     * @param key null: no key, which differs from an empty one
+     * @return this builder
+     */
+    public Builder key(byte[] key) {
+      if (key == null) {
+        message.clearKey();
+      } else {
+        message.setKey(UnsafeByteOperations.unsafeWrap(key));
+      }
+      return this;
+    }
+
+    /**
+     * Sets the key to a text in UTF-8.
+     *
+     * @param key null: no key
+     * @return this builder
+     */
+    public Builder key(String key) {
+      return key(key == null ? null : key.getBytes(UTF_8));
+    }
+
+    /**
+     * Sets the value.
+     *
+     * @param value null: a tombstone
+     * @return this builder
+     */
+    public Builder value(byte[] value) {
+      if (value == null) {
+        message.clearValue();
+      } else {
+        message.setValue(UnsafeByteOperations.unsafeWrap(value));
+      }
+      return this;
+    }
+
+    /**
+     * Sets the value to a text in UTF-8.
+     *
+     * @param value null: a tombstone
+     * @return this builder
+     */
+    public Builder value(String value) {
+      return value(value == null ? null : value.getBytes(UTF_8));
+    }
+
+    /**
+     * Adds a header. A record has at most 64.
+     *
+     * @param key at most 255 bytes; it may occur several times
+     * @param value any bytes
+     * @return this builder
+     */
+    public Builder header(String key, byte[] value) {
+      message.addHeaders(
+          Header.newBuilder().setKey(key).setValue(UnsafeByteOperations.unsafeWrap(value)));
+      return this;
+    }
+
+    /**
+     * Says when the event happened.
+     *
+     * @param time by default, the time of the append
+     * @return this builder
+     */
+    public Builder timestamp(Instant time) {
+      message.setTimestampMs(time.toEpochMilli());
+      return this;
+    }
+
+    /**
+     * Keeps the record from queues until a time.
+     *
+     * @param time at most 366 days ahead, and within the topic's retention
+     * @return this builder
+     */
+    public Builder deliverAt(Instant time) {
+      message.setDeliverAtMs(time.toEpochMilli());
+      return this;
+    }
+
+    /**
+     * Lets queues drop the record when it has been due for so long.
+     *
+     * @param ttl at least 1 ms
+     * @return this builder
+     */
+    public Builder ttl(Duration ttl) {
+      if (ttl.toMillis() < 1) {
+        throw new IllegalArgumentException("a ttl must be at least 1 ms");
+      }
+      message.setTtlMs(ttl.toMillis());
+      return this;
+    }
+
+    /**
+     * Chooses the partition, whatever the key.
+     *
+     * @param partition from 0
+     * @return this builder
+     */
+    public Builder partition(int partition) {
+      this.partition = OptionalInt.of(partition);
+      return this;
+    }
+
+    /** {@return the record} */
+    public ProducerRecord build() {
+      return new ProducerRecord(message.build(), partition);
+    }
+  }
+}

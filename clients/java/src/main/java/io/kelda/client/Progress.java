@@ -1,0 +1,169 @@
+package io.kelda.client;
+
+import io.kelda.v1.ConsumeGap;
+import io.kelda.v1.ConsumeRecords;
+import io.kelda.v1.ConsumeRequest;
+import io.kelda.v1.ConsumeResponse;
+import io.kelda.v1.LogRecord;
+import io.kelda.v1.PartitionPosition;
+import io.kelda.v1.PartitionStart;
+import io.kelda.v1.StartPosition;
+import io.kelda.v1.StoredBatch;
+import java.time.Instant;
+import java.util.ArrayDeque;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.SortedMap;
+import java.util.TreeMap;
+import java.util.function.Consumer;
+
+/** Where a reader is, over all of its streams, and what it has not taken yet. No I/O, no clock. */
+final class Progress {
+  private final ConsumeRequest first;
+  private final Consumer<Gap> onGap;
+
+  /** The offset after the last record that was taken, by partition. */
+  private final SortedMap<Integer, Long> offsets = new TreeMap<>();
+
+  /** Without follow: the ends when the first stream started. */
+  private final Map<Integer, Long> stops = new HashMap<>();
+
+  private long topicId;
+  private boolean hasEnded;
+
+  /** The message that is being taken. Its batches are unpacked one at a time, to bound memory. */
+  private ConsumeRecords message = ConsumeRecords.getDefaultInstance();
+
+  private int batchIndex;
+  private final Queue<StoredRecord> unpacked = new ArrayDeque<>();
+
+  Progress(ConsumeRequest first, Consumer<Gap> onGap) {
+    this.first = first;
+    this.onGap = onGap;
+  }
+
+  Position position() {
+    return new Position(topicId, offsets);
+  }
+
+  boolean hasEnded() {
+    return hasEnded;
+  }
+
+  /** The request for what is left after a broken stream; null if nothing is. */
+  ConsumeRequest resume() {
+    var request = first.toBuilder().clearStart().clearPartitions().setTopicId(topicId);
+    // That also finds the partitions that were added meanwhile.
+    request.setAllPartitions(first.getFollow());
+    offsets.forEach(
+        (partition, offset) -> {
+          if (offset < stop(partition)) {
+            request.addPartitions(startAt(partition, offset));
+          }
+        });
+    hasEnded = request.getPartitionsCount() == 0;
+    return hasEnded ? null : request.build();
+  }
+
+  static PartitionStart startAt(int partition, long offset) {
+    return PartitionStart.newBuilder()
+        .setPartition(partition)
+        .setStart(StartPosition.newBuilder().setOffset(offset))
+        .build();
+  }
+
+  /** Takes a message. {@link #next} must have returned null since the last one. */
+  void take(ConsumeResponse response) {
+    switch (response.getEventCase()) {
+      case STARTED -> {
+        topicId = response.getStarted().getTopicId();
+        response.getStarted().getPositionsList().forEach(this::add);
+      }
+      case PARTITIONS_ADDED -> response.getPartitionsAdded().getPositionsList().forEach(this::add);
+      case RECORDS -> {
+        message = response.getRecords();
+        batchIndex = 0;
+        if (message.getBatchesCount() == 0) {
+          advance(message.getPartition(), message.getNextOffset());
+        }
+      }
+      case HEARTBEAT -> advance(response.getHeartbeat().getPositionsList());
+      case GAP -> skip(response.getGap());
+      case END -> {
+        advance(response.getEnd().getPositionsList());
+        hasEnded = true;
+      }
+      default -> {} // An event of a later version.
+    }
+  }
+
+  /** The next record of the last message; null if it has no more. */
+  StoredRecord next() {
+    while (unpacked.isEmpty() && batchIndex < message.getBatchesCount()) {
+      unpack(message.getBatches(batchIndex));
+      batchIndex++;
+    }
+    StoredRecord record = unpacked.poll();
+    if (record != null) {
+      offsets.put(record.partition(), record.offset() + 1);
+    } else if (batchIndex > 0) {
+      advance(message.getPartition(), message.getNextOffset());
+      message = ConsumeRecords.getDefaultInstance();
+      batchIndex = 0;
+    }
+    return record;
+  }
+
+  private void unpack(StoredBatch stored) {
+    int partition = message.getPartition();
+    long from = offset(partition);
+    long to = stop(partition);
+    long offset = stored.getBaseOffset();
+    Instant appended = Instant.ofEpochMilli(stored.getAppendTimeMs());
+    for (LogRecord record : Batches.unpack(stored.getBatch())) {
+      if (offset >= from && offset < to) {
+        Instant time =
+            record.hasTimestampMs() ? Instant.ofEpochMilli(record.getTimestampMs()) : appended;
+        unpacked.add(new StoredRecord(first.getTopic(), partition, offset, 1, time, record));
+      }
+      offset++;
+    }
+  }
+
+  private void add(PartitionPosition position) {
+    offsets.putIfAbsent(position.getPartition(), position.getNextOffset());
+    if (!first.getFollow()) {
+      stops.putIfAbsent(position.getPartition(), position.getEndOffset());
+    }
+  }
+
+  /** The broker may place the reader further back as well as further on. */
+  private void skip(ConsumeGap gap) {
+    offsets.put(gap.getPartition(), gap.getToOffset());
+    onGap.accept(
+        new Gap(first.getTopic(), gap.getPartition(), gap.getFromOffset(), gap.getToOffset()));
+  }
+
+  private void advance(List<PartitionPosition> positions) {
+    positions.forEach(position -> advance(position.getPartition(), position.getNextOffset()));
+  }
+
+  /** A resumed stream reads beyond the stop, but the user does not get those records. */
+  private void advance(int partition, long offset) {
+    offsets.put(partition, Math.max(offset(partition), Math.min(offset, stop(partition))));
+  }
+
+  private long offset(int partition) {
+    Long offset = offsets.get(partition);
+    if (offset == null) {
+      throw KeldaException.protocol("a message names a partition that the stream does not read");
+    }
+    return offset;
+  }
+
+  private long stop(int partition) {
+    return stops.getOrDefault(partition, Long.MAX_VALUE);
+  }
+}

@@ -1,0 +1,276 @@
+package io.kelda.client;
+
+import io.kelda.v1.Boundary;
+import io.kelda.v1.ConsumeRequest;
+import io.kelda.v1.ConsumeResponse;
+import io.kelda.v1.ConsumeServiceGrpc;
+import io.kelda.v1.OutOfRangePolicy;
+import io.kelda.v1.RecordFormat;
+import io.kelda.v1.StartPosition;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.Iterator;
+import java.util.NoSuchElementException;
+import java.util.Objects;
+import java.util.function.Consumer;
+
+/**
+ * Reads all partitions of a topic, each in the order of its offsets, and returns no record twice.
+ *
+ * <p>When its stream breaks or falls silent, it resumes at another node, for as long as the
+ * client's timeout allows. It has no thread, and reads only a few messages ahead. One thread at a
+ * time may take records; any thread may ask for the position, or close it.
+ */
+public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
+  private static final int HEARTBEAT_MS = 2_000;
+  private static final int SILENT_HEARTBEATS_MAX = 3;
+
+  private final Signal signal = new Signal();
+
+  /** Also the lock. Nobody waits while holding it. */
+  private final Progress progress;
+
+  private final Link<ConsumeRequest, ConsumeResponse> link;
+  private KeldaException failure;
+  private boolean isClosed;
+
+  private Reader(Nodes nodes, ConsumeRequest request, Consumer<Gap> onGap) {
+    progress = new Progress(request, onGap);
+    link = new Link<>(nodes, ConsumeServiceGrpc.getConsumeMethod(), request, signal);
+    try {
+      start(link.awaitFirst(request));
+    } catch (KeldaException e) {
+      link.close();
+      throw e;
+    }
+  }
+
+  /**
+   * Waits for the next record.
+   *
+   * @return the record; null at the end, or after a close
+   * @throws KeldaException such as OFFSET_OUT_OF_RANGE or TOPIC_REPLACED; the reader has ended then
+   */
+  public StoredRecord take() {
+    return next(Clock.NEVER);
+  }
+
+  /**
+   * As {@link #take}, with a timeout.
+   *
+   * @param timeout longest wait
+   * @return the record; null after the timeout, or if the reader {@linkplain #hasEnded has ended}
+   */
+  public StoredRecord poll(Duration timeout) {
+    return next(Clock.now() + Clock.millis(timeout));
+  }
+
+  /** {@return whether it has reached its end, has failed, or is closed} */
+  public boolean hasEnded() {
+    synchronized (progress) {
+      return isClosed || failure != null || progress.hasEnded();
+    }
+  }
+
+  /** {@return the position after the last record that was taken} */
+  public Position position() {
+    synchronized (progress) {
+      return progress.position();
+    }
+  }
+
+  /** {@return the records that {@link #take} returns; {@code hasNext} takes one} */
+  @Override
+  public Iterator<StoredRecord> iterator() {
+    return new Iterator<>() {
+      private StoredRecord ahead;
+
+      @Override
+      public boolean hasNext() {
+        ahead = ahead == null ? take() : ahead;
+        return ahead != null;
+      }
+
+      @Override
+      public StoredRecord next() {
+        if (!hasNext()) {
+          throw new NoSuchElementException();
+        }
+        StoredRecord record = ahead;
+        ahead = null;
+        return record;
+      }
+    };
+  }
+
+  /** Ends the stream. A thread that waits for a record gets null. */
+  @Override
+  public void close() {
+    synchronized (progress) {
+      isClosed = true;
+      link.close();
+    }
+    signal.raise();
+  }
+
+  private StoredRecord next(long deadline) {
+    while (true) {
+      long wakeAt;
+      synchronized (progress) {
+        StoredRecord record = isClosed ? null : advance();
+        if (record != null || hasEnded() || Clock.now() >= deadline) {
+          return record;
+        }
+        wakeAt = link.call().wakeAt();
+      }
+      signal.await(Math.min(wakeAt, deadline));
+    }
+  }
+
+  /** Does all that needs no waiting. */
+  private StoredRecord advance() {
+    if (failure != null) {
+      throw failure;
+    }
+    try {
+      StoredRecord record = progress.next();
+      while (record == null && !hasEnded() && receive()) {
+        record = progress.next();
+      }
+      return record;
+    } catch (KeldaException e) {
+      failure = e;
+      link.close();
+      throw e;
+    }
+  }
+
+  /** Returns whether something has happened. */
+  private boolean receive() {
+    boolean wasOpen = link.isOpen();
+    ConsumeResponse response;
+    try {
+      response = link.poll();
+    } catch (KeldaException error) {
+      ConsumeRequest rest = progress.resume();
+      if (rest == null) {
+        link.close();
+      } else {
+        link.reopen(rest, error);
+      }
+      return true;
+    }
+    if (response != null && wasOpen) {
+      progress.take(response);
+    } else if (response != null) {
+      start(response);
+    }
+    return response != null;
+  }
+
+  private void start(ConsumeResponse response) {
+    long interval = response.getStarted().getHeartbeatIntervalMs();
+    if (interval < 1) {
+      throw KeldaException.protocol("a consume stream did not begin with its start");
+    }
+    link.call().expectHeartbeats(SILENT_HEARTBEATS_MAX * interval);
+    progress.take(response);
+  }
+
+  /** Settings of a reader. By default it reads from the earliest record to the present end. */
+  public static final class Builder {
+    private final Nodes nodes;
+    private final ConsumeRequest.Builder request = ConsumeRequest.newBuilder();
+    private Consumer<Gap> onGap = gap -> {};
+
+    Builder(Nodes nodes, String topic) {
+      this.nodes = nodes;
+      request
+          .setTopic(topic)
+          .setAllPartitions(true)
+          .setFormat(RecordFormat.RECORD_FORMAT_BATCHES)
+          .setHeartbeatIntervalMs(HEARTBEAT_MS);
+    }
+
+    /**
+     * Goes on with new records at the end, and with new partitions, until it is closed.
+     *
+     * @return this builder
+     */
+    public Builder follow() {
+      request.setFollow(true);
+      return this;
+    }
+
+    /**
+     * Starts after the newest record.
+     *
+     * @return this builder
+     */
+    public Builder fromLatest() {
+      return from(StartPosition.newBuilder().setBoundary(Boundary.BOUNDARY_LATEST));
+    }
+
+    /**
+     * Starts at an offset.
+     *
+     * @param offset the same in each partition
+     * @return this builder
+     */
+    public Builder fromOffset(long offset) {
+      return from(StartPosition.newBuilder().setOffset(offset));
+    }
+
+    /**
+     * Starts at a time.
+     *
+     * @param time each partition starts at its first record with this timestamp or a later one
+     * @return this builder
+     */
+    public Builder fromTimestamp(Instant time) {
+      return from(StartPosition.newBuilder().setTimestampMs(time.toEpochMilli()));
+    }
+
+    /**
+     * Resumes. Partitions that the position does not name start at their earliest record.
+     *
+     * @param position that of an earlier reader, in any language
+     * @return this builder
+     */
+    public Builder from(Position position) {
+      request.clearStart().clearPartitions().setTopicId(position.topicId());
+      position
+          .offsets()
+          .forEach(
+              (partition, offset) -> request.addPartitions(Progress.startAt(partition, offset)));
+      return this;
+    }
+
+    /**
+     * Goes on at the earliest record instead of failing with OFFSET_OUT_OF_RANGE.
+     *
+     * @param listener hears of each gap, on the thread that takes records
+     * @return this builder
+     */
+    public Builder skipGaps(Consumer<Gap> listener) {
+      onGap = Objects.requireNonNull(listener);
+      request.setOnOutOfRange(OutOfRangePolicy.OUT_OF_RANGE_POLICY_EARLIEST);
+      return this;
+    }
+
+    /**
+     * Opens the reader's stream, which fixes its start.
+     *
+     * @return the reader
+     * @throws KeldaException such as UNKNOWN_TOPIC, TOPIC_REPLACED or OFFSET_OUT_OF_RANGE
+     */
+    public Reader open() {
+      return new Reader(nodes, request.build(), onGap);
+    }
+
+    private Builder from(StartPosition.Builder start) {
+      request.clearPartitions().clearTopicId().setStart(start);
+      return this;
+    }
+  }
+}

@@ -1,0 +1,258 @@
+package io.kelda.client;
+
+import io.kelda.client.Backlog.Job;
+import io.kelda.client.Backlog.Lane;
+import io.kelda.client.Backlog.Place;
+import io.kelda.v1.AssignedPartition;
+import io.kelda.v1.ConsumedRecord;
+import io.kelda.v1.Credit;
+import io.kelda.v1.GroupMode;
+import io.kelda.v1.GroupOffset;
+import io.kelda.v1.GroupOutcome;
+import io.kelda.v1.GroupRecords;
+import io.kelda.v1.LogRecord;
+import io.kelda.v1.RecordFormat;
+import io.kelda.v1.SettleAction;
+import io.kelda.v1.Settlement;
+import io.kelda.v1.SubscribeConfirm;
+import io.kelda.v1.SubscribeHello;
+import io.kelda.v1.SubscribeRequest;
+import io.kelda.v1.SubscribeResponse;
+import io.kelda.v1.SubscribeRevokeDone;
+import io.kelda.v1.SubscribeWelcome;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Objects;
+import java.util.Set;
+
+/**
+ * All that a member knows, across its streams: events and outcomes go in, jobs and messages come
+ * out. Pure bookkeeping: time is an argument.
+ *
+ * <p>{@link Partitions} decides about the records in LOG mode, {@link Leases} in a queue; the other
+ * of the two stays empty.
+ */
+final class Session {
+  /** Most partitions or settlements in a message. */
+  static final int ENTRIES_MAX = 1_000;
+
+  /** Most commits and settles on their way. Further outcomes gather, and go in one message. */
+  private static final int UNCONFIRMED_MAX = 4;
+
+  private final SubscribeHello.Builder hello;
+  private final int concurrency;
+  private final Backlog backlog = new Backlog();
+  private Partitions partitions = new Partitions(backlog);
+  private Leases leases = new Leases(backlog);
+  private Credits credits;
+  private long leaseLength;
+
+  /** Commits and settles, oldest first. The first {@code sentCount} are on this stream. */
+  private final List<SubscribeRequest> unconfirmed = new ArrayList<>();
+
+  private int sentCount;
+  private long correlationId;
+  private boolean isStopping;
+  private Throwable failure;
+
+  Session(SubscribeHello hello, int concurrency) {
+    // Credit counts the compressed bytes of batches, and so would not bound the memory.
+    this.hello = hello.toBuilder().setFormat(RecordFormat.RECORD_FORMAT_RECORDS);
+    this.concurrency = concurrency;
+  }
+
+  /** The first message of the next stream. */
+  SubscribeRequest hello() {
+    return SubscribeRequest.newBuilder().setHello(hello).build();
+  }
+
+  void take(SubscribeResponse event, long now) {
+    switch (event.getEventCase()) {
+      case WELCOME -> welcome(event.getWelcome());
+      case RECORDS -> records(event.getRecords(), now);
+      case ASSIGN -> partitions.assign(event.getAssign().getPartitionsList());
+      case REVOKE -> partitions.revoke(event.getRevoke().getPartitionsList());
+      case CONFIRM -> confirm(event.getConfirm(), now);
+      case GAP -> partitions.skip(event.getGap());
+      // Its interval is the pause before the repeat.
+      case HEARTBEAT -> partitions.repeatUnchecked();
+      default -> {} // No bookkeeping follows from the others.
+    }
+  }
+
+  /** Extends leases, and releases records that will not start. It must precede {@link #start}. */
+  void tick(long now) {
+    // Without running jobs the member is about to leave, which releases all.
+    leases.release(isStopping && backlog.running() > 0, now);
+    leases.extend(leaseLength, now);
+  }
+
+  /** When {@link #tick} has a lease to extend. */
+  long wakeAt() {
+    return leases.wakeAt();
+  }
+
+  /** The next job that may run now; null if there is none. */
+  Job start() {
+    Job job = isStopping || backlog.running() >= concurrency ? null : backlog.start();
+    if (job != null) {
+      partitions.start(job);
+    }
+    return job;
+  }
+
+  /** A handler has returned, or has thrown {@code error}. */
+  void finish(Job job, Throwable error) {
+    backlog.finish(job);
+    if (isLog()) {
+      partitions.finish(job, error == null);
+      isStopping |= error != null;
+      failure = failure == null ? error : failure;
+    } else if (error == null) {
+      leases.settle(job, SettleAction.SETTLE_ACTION_ACK, "");
+    } else if (error instanceof RejectException) {
+      leases.settle(
+          job, SettleAction.SETTLE_ACTION_REJECT, Objects.toString(error.getMessage(), ""));
+    } else {
+      leases.settle(job, SettleAction.SETTLE_ACTION_NACK, error.toString());
+    }
+  }
+
+  /** The next message for the stream; null if there is none. */
+  SubscribeRequest message() {
+    if (sentCount == unconfirmed.size() && hasOutcomes()) {
+      if (unconfirmed.size() >= UNCONFIRMED_MAX) {
+        // A partition is given up only after its commit. Credit passes commits, which replace each
+        // other, but not settlements, which would pile up.
+        return isLog() ? credit() : null;
+      }
+      unconfirmed.add(seal());
+    }
+    if (sentCount < unconfirmed.size()) {
+      return unconfirmed.get(sentCount++);
+    }
+    List<AssignedPartition> revoked = partitions.takeRevoked();
+    if (revoked.isEmpty()) {
+      return credit();
+    }
+    return SubscribeRequest.newBuilder()
+        .setRevokeDone(SubscribeRevokeDone.newBuilder().addAllPartitions(revoked))
+        .build();
+  }
+
+  /** Starts no more jobs. */
+  void stop() {
+    isStopping = true;
+  }
+
+  /** Whether it has stopped, and the broker has confirmed the outcomes of all jobs. */
+  boolean isFinished() {
+    return isStopping && backlog.running() == 0 && !hasOutcomes() && unconfirmed.isEmpty();
+  }
+
+  /** The error of a handler that has stopped it in LOG mode, or null. */
+  Throwable failure() {
+    return failure;
+  }
+
+  private boolean isLog() {
+    return hello.getMode() == GroupMode.GROUP_MODE_LOG;
+  }
+
+  private boolean hasOutcomes() {
+    return partitions.hasCommits() || leases.hasSettlements();
+  }
+
+  private SubscribeRequest credit() {
+    Credit credit = isStopping ? null : credits.grant(backlog);
+    return credit == null ? null : SubscribeRequest.newBuilder().setCredit(credit).build();
+  }
+
+  private SubscribeRequest seal() {
+    var message = SubscribeRequest.newBuilder();
+    correlationId++;
+    if (isLog()) {
+      message
+          .getCommitBuilder()
+          .setCorrelationId(correlationId)
+          .addAllOffsets(partitions.takeCommits());
+    } else {
+      message
+          .getSettleBuilder()
+          .setCorrelationId(correlationId)
+          .addAllSettlements(leases.takeSettlements());
+    }
+    return message.build();
+  }
+
+  private void welcome(SubscribeWelcome welcome) {
+    if (!welcome.getResumed()) {
+      backlog.remove(job -> true);
+      partitions = new Partitions(backlog);
+      leases = new Leases(backlog);
+      unconfirmed.clear();
+      hello.clearLastLeaseId();
+    }
+    // An operator may change the topics while this member runs.
+    hello.setMode(welcome.getMode()).setResumeToken(welcome.getResumeToken()).clearTopics();
+    partitions.rewind();
+    leaseLength = welcome.getConfig().getLeaseMs();
+    credits = new Credits(concurrency, isLog());
+    sentCount = 0;
+  }
+
+  private void records(GroupRecords message, long now) {
+    credits.spend(message.getCredit());
+    hello.setLastLeaseId(Math.max(hello.getLastLeaseId(), message.getLeaseId()));
+    var place = new Place(message.getTopic(), message.getPartition());
+    for (ConsumedRecord consumed : message.getRecordsList()) {
+      LogRecord content = consumed.getRecord();
+      int attempt = Math.max(1, consumed.getDeliveryCount());
+      Instant time = Instant.ofEpochMilli(content.getTimestampMs());
+      var record =
+          new StoredRecord(
+              place.topic(), place.partition(), consumed.getOffset(), attempt, time, content);
+      var job = new Job(place, message.getLeaseId(), lane(place, content), record);
+      if (isLog()
+          ? partitions.admit(job, message.getEpoch())
+          : leases.admit(job, message.getLeaseLeftMs(), now)) {
+        backlog.push(job);
+      }
+    }
+  }
+
+  private Lane lane(Place place, LogRecord record) {
+    if (isLog()) {
+      return new Lane(place, null);
+    }
+    boolean isOrdered = hello.getMode() == GroupMode.GROUP_MODE_QUEUE_BY_KEY && record.hasKey();
+    return isOrdered ? new Lane(place, record.getKey()) : null;
+  }
+
+  private void confirm(SubscribeConfirm confirm, long now) {
+    // The ids of the unconfirmed messages are consecutive.
+    if (sentCount == 0 || confirm.getCorrelationId() != correlationId - unconfirmed.size() + 1) {
+      throw KeldaException.protocol("a confirm is out of order");
+    }
+    SubscribeRequest message = unconfirmed.remove(0);
+    sentCount--;
+    GroupOutcome outcome = confirm.getOutcome();
+    Set<Integer> refused = new HashSet<>(outcome.getRefusedIndexesList());
+    List<Settlement> settlements = message.getSettle().getSettlementsList();
+    for (int index = 0; index < settlements.size(); index++) {
+      leases.confirm(settlements.get(index), refused.contains(index), now);
+    }
+    // The error is that of the first refusal. The repeat tells that of the next.
+    if (!refused.isEmpty() && !KeldaException.of(outcome.getError()).isRetryable()) {
+      refused.remove(outcome.getRefusedIndexes(0));
+    }
+    List<GroupOffset> offsets = message.getCommit().getOffsetsList();
+    for (int index = 0; index < offsets.size(); index++) {
+      if (refused.contains(index)) {
+        partitions.noteUnchecked(offsets.get(index));
+      }
+    }
+  }
+}

@@ -1,0 +1,32 @@
+package io.kelda.client;
+
+import io.kelda.v1.LogRecord;
+import java.util.concurrent.CompletableFuture;
+
+/** Spans of one producer or member. This type knows nothing of OpenTelemetry, and does nothing. */
+class Tracing {
+  private static final boolean HAS_API = hasApi();
+
+  static Tracing create() {
+    return HAS_API ? OpenTelemetryTracing.fromGlobal() : new Tracing();
+  }
+
+  /** The record to send in place of {@code record}. Its span ends with {@code result}. */
+  LogRecord send(String topic, LogRecord record, CompletableFuture<Receipt> result) {
+    return record;
+  }
+
+  /** Calls a handler. */
+  void process(String group, StoredRecord record, Handler handler) throws Exception {
+    handler.handle(record);
+  }
+
+  private static boolean hasApi() {
+    try {
+      Class.forName("io.opentelemetry.api.GlobalOpenTelemetry");
+      return true;
+    } catch (ClassNotFoundException e) {
+      return false;
+    }
+  }
+}

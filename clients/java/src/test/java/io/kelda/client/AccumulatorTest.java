@@ -1,0 +1,82 @@
+package io.kelda.client;
+
+import static io.kelda.client.Fixtures.assertFails;
+import static io.kelda.client.Fixtures.record;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.grpc.Status;
+import io.kelda.v1.LogRecord;
+import java.util.List;
+import java.util.OptionalInt;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+
+class AccumulatorTest {
+  private static final LogRecord THIRD = record(null, "x".repeat(300));
+
+  private final Accumulator accumulator = new Accumulator(1000, 1500, 10);
+
+  AccumulatorTest() {
+    accumulator.welcome(Fixtures.WELCOME);
+  }
+
+  @Test
+  void aBatchIsDueAfterItsLinger() {
+    add(THIRD, OptionalInt.of(1));
+    assertNull(accumulator.due(9));
+    assertEquals(10, accumulator.dueAt());
+    assertEquals(1, accumulator.due(10).partition);
+  }
+
+  @Test
+  void aFullBatchPassesOneThatLingers() {
+    add(THIRD, OptionalInt.of(0));
+    IntStream.range(0, 4).forEach(i -> add(THIRD, OptionalInt.of(1)));
+    Batch full = accumulator.take(accumulator.due(0));
+    assertEquals(List.of(1, 3), List.of(full.partition, full.count()));
+    assertNull(accumulator.due(0));
+  }
+
+  @Test
+  void recordsWithoutAKeyStayTogetherForOneBatch() {
+    IntStream.range(0, 4).forEach(i -> add(THIRD, OptionalInt.empty()));
+    Batch first = accumulator.take(accumulator.due(0));
+    assertEquals(3, first.count());
+    assertEquals((first.partition + 1) % 3, accumulator.oldest().partition);
+  }
+
+  @Test
+  void aBatchHoldsItsRoomAndItsFlushUntilItIsResolved() {
+    IntStream.range(0, 4).forEach(i -> add(THIRD, OptionalInt.of(0)));
+    long mark = accumulator.mark();
+    Batch first = accumulator.take(accumulator.oldest());
+    Batch second = accumulator.take(accumulator.oldest());
+    assertFalse(accumulator.hasRoom(THIRD));
+    accumulator.resolve(second);
+    assertTrue(accumulator.hasRoom(THIRD));
+    assertFalse(accumulator.isResolved(mark));
+    add(THIRD, OptionalInt.of(0));
+    accumulator.resolve(first);
+    assertTrue(accumulator.isResolved(mark));
+  }
+
+  @Test
+  void aRecordThatWouldSpoilItsBatchIsRefused() {
+    var longKey = ProducerRecord.builder().header("k".repeat(256), new byte[0]).build().message();
+    assertFails(
+        Status.Code.INVALID_ARGUMENT, () -> accumulator.check(longKey, OptionalInt.empty()));
+    assertFails(
+        Status.Code.INVALID_ARGUMENT,
+        () -> accumulator.check(record(null, "x".repeat(998)), OptionalInt.empty()));
+    assertFails(Status.Code.INVALID_ARGUMENT, () -> accumulator.check(THIRD, OptionalInt.of(3)));
+    accumulator.check(record(null, "x".repeat(997)), OptionalInt.of(2));
+  }
+
+  private void add(LogRecord record, OptionalInt partition) {
+    accumulator.add(record, partition, new CompletableFuture<>(), 0);
+  }
+}

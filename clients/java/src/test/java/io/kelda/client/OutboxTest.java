@@ -1,0 +1,92 @@
+package io.kelda.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.grpc.Status;
+import io.kelda.client.Outbox.Refusal;
+import io.kelda.v1.RecordBatch;
+import java.util.ArrayList;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+
+class OutboxTest {
+  private static final KeldaException OUT_OF_ORDER =
+      Fixtures.error(Status.Code.FAILED_PRECONDITION, "SEQUENCE_OUT_OF_ORDER");
+  private static final KeldaException INVALID =
+      Fixtures.error(Status.Code.INVALID_ARGUMENT, "INVALID_FIELD");
+
+  private final Outbox outbox = new Outbox();
+
+  @Test
+  void aNewStreamRepeatsWhatHasNoAckWithItsOldSequences() {
+    admit(0, 1, 0, 0);
+    assertEquals(List.of("0:0", "1:0", "0:1"), send(3));
+    outbox.acknowledge(outbox.find(1));
+    outbox.restart();
+    assertEquals(List.of("0:0", "0:1", "0:2"), send(9));
+  }
+
+  @Test
+  void batchesBehindAFailedOneGoOnInTheNextEpoch() {
+    admit(0, 0, 1);
+    send(9);
+    assertEquals(Refusal.FAILED, outbox.refuse(outbox.find(0), INVALID));
+    assertEquals(Refusal.PARKED, outbox.refuse(outbox.find(1), OUT_OF_ORDER));
+    assertFalse(outbox.hasRoom(9));
+    assertFalse(outbox.advanceEpoch());
+    assertEquals(List.of(), send(9));
+    outbox.acknowledge(outbox.find(2));
+    assertTrue(outbox.advanceEpoch());
+    assertEquals(1, outbox.epoch());
+    admit(0, 1);
+    assertEquals(List.of("0:0", "0:1", "1:0"), send(9));
+  }
+
+  @Test
+  void aBatchThatMayHaveBeenWrittenNeverGetsANewSequence() {
+    admit(0, 0);
+    send(9);
+    assertEquals(1, outbox.expire(0).size());
+    outbox.restart();
+    assertFalse(outbox.advanceEpoch());
+    assertEquals(List.of("0:1"), send(9));
+    assertEquals(Refusal.FAILED, outbox.refuse(outbox.find(2), OUT_OF_ORDER));
+    assertTrue(outbox.advanceEpoch());
+  }
+
+  @Test
+  void anErrorThatMayPassRestartsTheStream() {
+    admit(0, 0);
+    send(9);
+    assertEquals(Refusal.RESTART, outbox.refuse(outbox.find(1), OUT_OF_ORDER));
+    assertEquals(
+        Refusal.RESTART,
+        outbox.refuse(outbox.find(0), Fixtures.error(Status.Code.UNAVAILABLE, "NO_LEADER")));
+    assertFalse(outbox.advanceEpoch());
+  }
+
+  @Test
+  void aQuotaRenewsTheTimeouts() {
+    admit(0);
+    outbox.renew(500);
+    assertEquals(List.of(), outbox.expire(499));
+    assertEquals(500, outbox.waitsSince());
+  }
+
+  /** Each batch is a millisecond younger than the one before. */
+  private void admit(int... partitions) {
+    for (int index = 0; index < partitions.length; index++) {
+      outbox.admit(new Batch(index, partitions[index], index), RecordBatch.getDefaultInstance());
+    }
+  }
+
+  private List<String> send(int window) {
+    var sent = new ArrayList<String>();
+    for (var append = outbox.next(window); append != null; append = outbox.next(window)) {
+      sent.add(append.getPartition() + ":" + append.getSequence());
+    }
+    return sent;
+  }
+}

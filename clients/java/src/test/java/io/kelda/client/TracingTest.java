@@ -1,0 +1,66 @@
+package io.kelda.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import io.kelda.v1.LogRecord;
+import io.opentelemetry.api.trace.Span;
+import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.StatusCode;
+import io.opentelemetry.api.trace.TraceFlags;
+import io.opentelemetry.api.trace.TraceState;
+import io.opentelemetry.context.Scope;
+import io.opentelemetry.sdk.testing.exporter.InMemorySpanExporter;
+import io.opentelemetry.sdk.trace.SdkTracerProvider;
+import io.opentelemetry.sdk.trace.data.SpanData;
+import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
+import java.io.IOException;
+import java.time.Instant;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.Test;
+
+class TracingTest {
+  private static final LogRecord RECORD = Fixtures.record("k", "v");
+
+  @Test
+  void withoutAnSdkOnlyACurrentContextAddsAHeader() {
+    Tracing tracing = Tracing.create();
+    assertSame(RECORD, tracing.send("t", RECORD, new CompletableFuture<>()));
+    var context =
+        SpanContext.create(
+            "a".repeat(32), "b".repeat(16), TraceFlags.getSampled(), TraceState.getDefault());
+    Scope scope = Span.wrap(context).makeCurrent();
+    try (scope) {
+      LogRecord traced = tracing.send("t", RECORD, new CompletableFuture<>());
+      assertEquals(
+          "00-" + "a".repeat(32) + "-" + "b".repeat(16) + "-01",
+          traced.getHeaders(0).getValue().toStringUtf8());
+      assertSame(traced, tracing.send("t", traced, new CompletableFuture<>()));
+    }
+  }
+
+  @Test
+  void theProcessSpanIsBelowTheSendSpan() {
+    var exporter = InMemorySpanExporter.create();
+    try (var sdk =
+        SdkTracerProvider.builder()
+            .addSpanProcessor(SimpleSpanProcessor.create(exporter))
+            .build()) {
+      var tracing = new OpenTelemetryTracing(sdk);
+      var result = new CompletableFuture<Receipt>();
+      var record = new StoredRecord("t", 0, 1, 1, Instant.EPOCH, tracing.send("t", RECORD, result));
+      result.complete(new Receipt(0, 1));
+      Handler failing =
+          it -> {
+            throw new IOException();
+          };
+      assertThrows(IOException.class, () -> tracing.process("g", record, failing));
+      List<SpanData> spans = exporter.getFinishedSpanItems();
+      assertEquals(List.of("send t", "process t"), spans.stream().map(SpanData::getName).toList());
+      assertEquals(spans.get(0).getSpanId(), spans.get(1).getParentSpanId());
+      assertEquals(StatusCode.ERROR, spans.get(1).getStatus().getStatusCode());
+    }
+  }
+}
