@@ -1,0 +1,88 @@
+// Package load has what the Go programs share: the values, and the commands that ../../programs.py describes.
+package load
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"iter"
+	"log"
+	"time"
+)
+
+// InFlight is the most records without an ack.
+const InFlight = 4096
+
+var pool [1021][1024]byte
+
+// Value is the value of the record with this number.
+func Value(number int) []byte { return pool[number%len(pool)][:] }
+
+// Values yields the values in turn, from the record first on, until the time is over.
+func Values(first int, seconds float64) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		start := time.Now()
+		for n := first; n%64 != 0 || time.Since(start).Seconds() < seconds; n++ {
+			if !yield(Value(n)) {
+				return
+			}
+		}
+	}
+}
+
+// Check compares the records that are read with those that were produced, and times them.
+type Check struct {
+	Count int
+	first time.Time
+}
+
+// Take checks the next record.
+func (c *Check) Take(value []byte) {
+	if c.Count == 0 {
+		c.first = time.Now()
+	}
+	if !bytes.Equal(value, Value(c.Count)) {
+		log.Fatalf("record %d differs", c.Count)
+	}
+	c.Count++
+}
+
+// Result is the answer to the command read.
+func (c *Check) Result() []any { return Since(c.Count, c.first) }
+
+// Since is the answer for count records that began at start.
+func Since(count int, start time.Time) []any { return []any{count, time.Since(start).Seconds()} }
+
+// OK ends the program if there is an error.
+func OK(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// Must is OK for a call that also returns a value.
+func Must[T any](value T, err error) T {
+	OK(err)
+	return value
+}
+
+// Commands are the functions of a program by name.
+type Commands map[string]func(address, topic string, amount float64) []any
+
+// Serve answers commands until the input ends.
+func Serve(commands Commands) {
+	for i := range pool {
+		Must(rand.Read(pool[i][:]))
+	}
+	for {
+		var name, address, topic string
+		var amount float64
+		_, err := fmt.Scan(&name, &address, &topic, &amount)
+		if err == io.EOF {
+			return
+		}
+		OK(err)
+		fmt.Println(commands[name](address, topic, amount)...)
+	}
+}

@@ -1,0 +1,145 @@
+"""The figures against the goals, in the form of the other reports of bench/results."""
+
+import datetime
+import json
+import operator
+import os
+import platform
+import re
+import statistics
+import subprocess
+from pathlib import Path
+
+from programs import HERE
+
+LANGUAGES = {"rust": "Rust", "go": "Go", "java": "Java", "python": "Python", "typescript": "TypeScript"}
+BROKERS = {"kafka": "Kafka", "nats": "NATS"}
+# The files that pin the rivals, and how each names a version.
+PINS = {
+    "java/pom.xml": r"(kafka)_2.13</artifactId>\s*<version>([\d.]+)",
+    "Makefile": r"(nats-server)/v2@v([\d.]+)",
+    "go/go.mod": r"/(franz-go|nats\.go) v([\d.]+)",
+    "python/requirements-kafka.txt": r"(.+)==(.+)",
+    "python/requirements-nats.txt": r"(.+)==(.+)",
+    "node/package.json": r'"(kafkajs)": "([\d.]+)',
+}
+NOTES = """\
+One node, one partition, 1 KiB records of random bytes, no compression. Every record was read back and compared. Kelda always fsyncs before
+it acknowledges. "fsync" is `acks=all` with `flush.messages=1` for Kafka, and `sync_interval: always` for NATS. By default both acknowledge
+before the fsync. A ratio is Kelda's rate divided by the other's in the same round. `kelda bench` does not use the producer or the reader of
+the Rust client: it sends one packed batch again and again, and neither checks nor unpacks the batches that it reads.
+"""
+
+
+def title(client):
+    if client is None:
+        return "`kelda bench`"
+    broker = f" on {BROKERS[client.system]}" if client.system in BROKERS else ""
+    return f"{LANGUAGES[client.language]}, {client.name}{broker}"
+
+
+def number(value):
+    """Three digits that count, without an exponent."""
+    digits = 0 if abs(value) >= 1000 or value == int(value) else 1 if abs(value) >= 100 else 2 if abs(value) >= 1 else 3
+    return f"{value:.{digits}f}"
+
+
+def measure(name, unit, runs, at_least=None, at_most=None):
+    runs = list(runs)
+    median, goal, met = statistics.median(runs), None, None
+    if at_least is not None:
+        goal, met = {"at_least": at_least}, median >= at_least
+    if at_most is not None:
+        goal, met = {"at_most": at_most}, median <= at_most
+    return {"name": name, "unit": unit, "runs": runs, "median": median, "goal": goal, "met": met}
+
+
+def measures(figures, clients):
+    """The rows of the table, for the clients that finished all rounds."""
+    kelda = {client.language: client for client in clients if client.system == "kelda"}
+    rows = [measure(f"{title(None)}, {side}", "MB/s", figures[None, side]) for side in ("producer", "reader")]
+    for client in clients:
+        if client.system == "kelda":
+            rows += kelda_rows(figures, client, kelda.get("rust"))
+        else:
+            rows += rival_rows(figures, client, kelda.get(client.language))
+    return rows
+
+
+def kelda_rows(figures, client, rust):
+    name = title(client)
+    for side in ("producer", "reader"):
+        runs, limit = figures[client, side], figures[None, side]
+        compiled = min(100, statistics.median(limit))
+        goal = {"go": compiled, "java": compiled, "python": 40, "typescript": 40}.get(client.language)
+        yield measure(f"{name}, {side}", "MB/s", runs, at_least=goal)
+        if client == rust:
+            yield measure(f"{name}, {side}", f"x {title(None)}", map(operator.truediv, runs, limit), at_least=0.9)
+    for cut in ("p50", "p99"):
+        yield measure(f"{name}, ack {cut} at 1,000 records/s", "ms", figures[client, cut])
+    if rust and client != rust:
+        above = map(operator.sub, figures[client, "p99"], figures[rust, "p99"])
+        yield measure(f"{name}, ack p99 above Rust's", "ms", above, at_most=5)
+
+
+def rival_rows(figures, client, kelda):
+    for figure, side, label in (
+        ("producer", "producer", "producer with fsync"),
+        ("default", "producer", "producer by default"),
+        ("reader", "reader", "reader"),
+    ):
+        runs = figures[client, figure]
+        yield measure(f"{title(client)}, {label}", "MB/s", runs)
+        if kelda:
+            ratios = map(operator.truediv, figures[kelda, side], runs)
+            yield measure(f"{title(kelda)} / {client.name}, {label}", "x", ratios)
+
+
+def row(figure):
+    runs = figure["runs"]
+    goal = "".join(f"{kind.replace('_', ' ')} {number(bound)}" for kind, bound in (figure["goal"] or {}).items())
+    met = {None: "-", True: "yes", False: "**no**"}[figure["met"]]
+    median, spread = f"{number(figure['median'])} {figure['unit']}", f"{number(min(runs))} to {number(max(runs))}"
+    return f"| {figure['name']} | {median} | {spread} | {goal or '-'} | {met} |"
+
+
+def describe_machine(disk):
+    processor = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    mount = subprocess.run(["df", "--output=fstype", disk], capture_output=True, text=True, check=True)
+    return {
+        "cores": len(os.sched_getaffinity(0)),
+        "processor": processor[1] if processor else "unknown",
+        "memory_gib": round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30, 1),
+        "kernel": f"{platform.system()} {platform.release()}",
+        "file_system": mount.stdout.split()[-1],
+    }
+
+
+def write(arguments, figures, missing):
+    """Writes the report as JSON and as text; returns the text."""
+    date = datetime.datetime.now(datetime.timezone.utc).date().isoformat()
+    languages = "".join(f" --language {language}" for language in arguments.language or [])
+    settings = f"{languages} --seconds {arguments.seconds:g} --repeat {arguments.repeat}"
+    command = f"python3 -B bench/clients --kelda target/release/kelda{settings}"
+    machine = describe_machine(arguments.disk)
+    rivals = dict(pin for file, pattern in PINS.items() for pin in re.findall(pattern, (HERE / file).read_text()))
+    lines = [
+        "# Kelda benchmark: clients\n",
+        f"Made by `{command}`, after `cargo build --release -p kelda-cli`.",
+        "Client and broker share the machine. Compare ratios, not absolute figures.\n",
+        f"- {machine['cores']} cores, {machine['processor']}",
+        f"- {machine['memory_gib']} GiB of memory",
+        f"- {machine['kernel']}; {machine['file_system']}",
+        "- rivals: " + ", ".join(f"{name} {version}" for name, version in rivals.items()),
+        *(f"- **not measured**: {line}" for line in missing),
+        f"\n{NOTES}",
+        "| figure | median | lowest to highest run | goal | met |\n|---|---|---|---|---|",
+        *map(row, figures),
+    ]
+    text = "\n".join(lines) + "\n"
+    whole = {"name": "clients", "date": date, "command": command, "machine": machine}
+    whole |= {"rivals": rivals, "missing": missing, "measures": figures}
+    arguments.results.mkdir(parents=True, exist_ok=True)
+    (arguments.results / f"{date}-clients.json").write_text(json.dumps(whole, indent=2) + "\n")
+    (arguments.results / f"{date}-clients.md").write_text(text)
+    return text
