@@ -20,6 +20,12 @@ BENCH ?= all
 CHAOS ?=
 # The binary in the image of `make compose-test`: prebuilt, the debug binary; or source, a release build inside Docker.
 IMAGE_BINARY ?= prebuilt
+# The folders in clients/ whose Makefiles are called.
+CLIENTS ?= rust python go node java
+# The broker that scripts test. With BUILT=yes it is not built first.
+KELDA ?= target/debug/kelda
+# Makes a target of each client.
+EACH_CLIENT = for client in $(CLIENTS); do echo "-- $$client"; $(MAKE) -C clients/$$client $(1); done
 # Headline of a step.
 STEP = @printf '\n== %s\n'
 # Makes target/debug/kelda as the tests do: another set of packages would have other features, and build them anew.
@@ -28,8 +34,8 @@ BINARY = $(if $(BUILT),,$(BUILD) --quiet)
 # One release build for benchmarks and faults, for the same reason.
 RELEASE = cargo build --release --locked -p kelda-cli -p kelda-bench
 
-.PHONY: help run test verify fmt lint doc unit deny buf baseline grpcurl h2spec examples python workers dashboards languages browser test_cluster compose-test kubernetes rolling simulation fuzz bench chaos tools
-.PHONY: test-tools test-build fmt-check fuzz-build
+.PHONY: help run test verify fmt lint doc unit deny buf baseline generate clients conformance cookbook h2spec examples python workers dashboards languages browser test_cluster compose-test kubernetes rolling simulation fuzz bench chaos tools
+.PHONY: test-tools test-build fmt-check fuzz-build generate-check clients-check clients-smoke drivers conformance-run conformance-table
 
 help: ## Lists the targets.
 	@sed -nE 's/^([a-z0-9_-]+):[^#]*## (.*)/\1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do printf '  %-12s %s\n' "$$name" "$$text"; done
@@ -42,17 +48,19 @@ run: ## Builds the release binary and runs a broker on this machine, with its da
 	@exec target/release/kelda dev $(ARGS)
 
 # Tests with real nodes mostly wait, so the steps that only compute run beside them at the lowest priority. Those steps must not
-# depend on time or replace target/debug/kelda. `lint` and `doc` lock target/debug: they come after `fuzz-build`, when `unit` has
-# begun, and BUILT keeps the other tests from waiting for them.
+# depend on time or replace target/debug/kelda. `lint` and `doc` lock target/debug: they come after `fuzz-build`,
+# when `unit` has begun, and BUILT keeps the other tests from waiting for them. The last steps use what was built in clients/, so
+# they start when both lanes have ended.
 test: tools ## Sets up what it needs and runs every check and every test.
 	@tools/beside "$(MAKE) fmt-check buf deny test-tools" "$(MAKE) test-build"
 	@tools/beside \
-		"$(MAKE) BUILT=yes unit grpcurl h2spec examples python workers dashboards languages browser test_cluster compose-test kubernetes rolling fuzz" \
-		"$(MAKE) fuzz-build lint doc simulation"
+		"$(MAKE) BUILT=yes unit cookbook h2spec examples python workers dashboards languages test_cluster compose-test kubernetes rolling fuzz" \
+		"$(MAKE) BUILT=yes fuzz-build generate-check drivers lint doc simulation"
+	@$(MAKE) BUILT=yes clients browser conformance-run
 
 test-tools: tools
 	$(STEP) "tools"
-	@tools/install grpcurl ip jq h2spec prometheus languages chromium
+	@tools/install grpcurl ip jq h2spec prometheus nginx openssl clients languages chromium
 
 test-build: tools
 	$(STEP) "build"
@@ -107,69 +115,112 @@ baseline: ## Makes the present protos the released contract that `make buf` comp
 	@tools/install buf
 	buf build proto --path proto/kelda/v1 --exclude-source-info -o proto/baseline/v1.binpb
 
-grpcurl: tools ## Runs the real grpcurl against a broker: list, describe, create, produce, consume.
-	$(STEP) "grpcurl"
-	@tools/install grpcurl
+generate: ## Regenerates the stubs of all clients from proto/, and docs/ten-tasks.md from their examples.
+	@tools/install clients
+	$(call EACH_CLIENT,generate)
+	tools/ten-tasks
+
+generate-check:
+	$(STEP) "generated files"
+	@tools/unchanged "$(MAKE) generate" clients docs/ten-tasks.md
+
+clients: clients-check clients-smoke ## Checks each client, and runs its package with quick start and examples against a broker (CLIENTS=go for one).
+
+clients-check: tools
+	$(STEP) "clients: format, lints, unit tests, documentation"
+	@tools/install clients
+	$(call EACH_CLIENT,check)
+
+clients-smoke: tools
+	$(STEP) "clients: packages and examples"
+	@tools/install clients
 	@$(BINARY)
-	tests/grpcurl.sh target/debug/kelda
+	tools/with-broker $(KELDA) $(SHELL) -ec '$(call EACH_CLIENT,smoke)'
+
+conformance: drivers conformance-run ## Proves all clients against a cluster with faults, and compares the table in clients/README.md.
+
+drivers: tools
+	$(STEP) "clients: drivers"
+	@tools/install clients
+	$(call EACH_CLIENT,driver)
+
+conformance-run: tools
+	$(STEP) "conformance"
+	@tools/install nginx openssl
+	@$(BINARY)
+	@mkdir -p target
+	python3 -B clients/conformance --kelda $(KELDA) --table target/conformance.md
+	@tools/unchanged "$(MAKE) conformance-table" clients/README.md
+
+conformance-table:
+	@grep -q '^<!-- conformance: begin' clients/README.md || { echo "clients/README.md has lost its marks" >&2; exit 1; }
+	@sed -i -e '/^<!-- conformance: begin/r target/conformance.md' \
+		-e '/^<!-- conformance: begin/,/^<!-- conformance: end/{/^|/d}' clients/README.md
+
+cookbook: tools ## Runs the grpcurl commands of docs/cookbook.md word for word, and checks their output.
+	$(STEP) "cookbook"
+	@tools/install grpcurl jq
+	@$(BINARY)
+	tools/with-broker $(KELDA) timeout 300 tests/cookbook.sh
 
 h2spec: tools ## Runs h2spec, which knows what HTTP/2 demands, against the port for clients.
 	$(STEP) "HTTP/2"
 	@tools/install h2spec
 	@$(BINARY)
-	tests/h2spec.sh target/debug/kelda
+	tests/h2spec.sh $(KELDA)
 
 examples: tools ## Runs the walk-through of examples/orders word for word.
 	$(STEP) "walk-through"
 	@$(BINARY)
-	examples/orders/walkthrough.sh target/debug/kelda
+	examples/orders/walkthrough.sh $(KELDA)
 
 python: tools ## Runs the Python of docs/clients.md against three nodes.
 	$(STEP) "Python"
 	@tools/install grpcio
 	@$(BINARY)
-	tests/python.sh target/debug/kelda
+	tests/python.sh $(KELDA)
 
 workers: tools ## Runs the workers of examples/workers against a broker, breaks their streams, and checks their results.
 	$(STEP) "workers"
 	@tools/install grpcio grpcurl jq
 	@$(BINARY)
-	.tools/venv/bin/python tests/workers.py target/debug/kelda
+	.tools/venv/bin/python tests/workers.py $(KELDA)
 
 dashboards: tools ## Runs every panel query and rule of deploy/observability in a real Prometheus that scrapes three nodes.
 	$(STEP) "dashboards and alerts"
 	@tools/install prometheus
 	@$(BINARY)
-	python3 -B tests/dashboards target/debug/kelda
+	python3 -B tests/dashboards $(KELDA)
 
 languages: tools ## Runs programs on generated stubs in Go, Java, Python, TypeScript, C++ and Ruby.
 	$(STEP) "languages"
 	@tools/install languages
 	@$(BINARY)
-	examples/languages/run.sh target/debug/kelda
+	examples/languages/run.sh $(KELDA)
 
-browser: tools ## Lets Chromium open pages of other origins that try to use a broker; installs it if it is missing.
+browser: tools ## Lets Chromium open the page of the TypeScript client, and pages of other origins that try to use a broker.
 	$(STEP) "browser"
-	@tools/install chromium
+	@tools/install chromium clients
 	@$(BINARY)
-	tests/browser.sh target/debug/kelda
+	tests/browser.sh $(KELDA)
+	$(MAKE) -C clients/node browser KELDA=$(abspath $(KELDA))
 
 test_cluster: tools ## Starts clusters of two and three nodes by hand, and kills a leader under load.
 	$(STEP) "cluster"
 	@$(BINARY)
-	tests/test_cluster.sh target/debug/kelda
+	tests/test_cluster.sh $(KELDA)
 
 compose-test: tools ## Runs docker-compose.yml on an engine of its own, and kills a leader under load; installs Docker if it is missing.
 	$(STEP) "Docker Compose"
 	@$(BINARY)
-	IMAGE_BINARY=$(IMAGE_BINARY) tests/compose/run.sh target/debug/kelda
+	IMAGE_BINARY=$(IMAGE_BINARY) tests/compose/run.sh $(KELDA)
 
 # The API types are large: optimising and vetting them would take longer than the test.
 kubernetes: tools ## Checks deploy/kubernetes against the API types, and starts nodes with the arguments of its pods.
 	$(STEP) "Kubernetes"
 	@tools/install go
 	@$(BINARY)
-	cd tests/kubernetes && go test -count=1 -vet=off -gcflags='k8s.io/...=-N -l' . -kelda "$(CURDIR)/target/debug/kelda"
+	cd tests/kubernetes && go test -count=1 -vet=off -gcflags='k8s.io/...=-N -l' . -kelda "$(abspath $(KELDA))"
 
 # The build of tomorrow takes the name of the binary, which is then given back.
 rolling: tools ## Rolls a build that stands for the next version through a cluster of this one, and back.

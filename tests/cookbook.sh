@@ -1,0 +1,38 @@
+#!/usr/bin/env bash
+# Runs docs/cookbook.md word for word against a new broker: tools/with-broker KELDA tests/cookbook.sh
+#
+# Each block `sh` is a recipe. It must print the block `text` that follows it, or nothing. There, … is any text within a line.
+# No -e, -u or pipefail: the recipes run in this shell, and the shell of a reader has none of them.
+page=$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../docs/cookbook.md
+: "${KELDA_SERVER:?name the broker}"
+scratch=$(mktemp -d) && cd "$scratch" || exit 1
+trap 'rm -rf "$scratch"' EXIT
+
+# The files of a recipe are named after its line.
+awk '
+    $0 == "```" { file = "" }
+    file { print > file }
+    $0 == "```sh" { recipe = sprintf("%04d", NR); file = recipe ".sh" }
+    $0 == "```text" { file = recipe ".shown" }
+' "$page" || exit 1
+recipes=(*.sh)
+((${#recipes[@]} == $(grep -c '^```' "$page") / 2 - $(grep -cx '```text' "$page"))) ||
+    { echo "FAILED: docs/cookbook.md has a block that is neither sh nor text" >&2; exit 1; }
+
+# matches SHOWN PRINTED
+matches() {
+    local pattern
+    pattern=$(sed 's/[][\.*^$(){}?+|]/\\&/g; s/…/[^[:cntrl:]]*/g' <<<"$1")
+    [[ $2 =~ ^$pattern$ ]]
+}
+
+for recipe in "${recipes[@]}"; do
+    touch "${recipe%.sh}.shown"
+    source "./$recipe" >printed 2>&1 </dev/null
+    if ! matches "$(<"${recipe%.sh}.shown")" "$(<printed)"; then
+        echo "FAILED: docs/cookbook.md:$((10#${recipe%.sh})) shows (-) other output than it prints (+)" >&2
+        diff -u "${recipe%.sh}.shown" printed | tail -n +3 >&2
+        exit 1
+    fi
+done
+echo "${#recipes[@]} passed, 0 failed"
