@@ -98,7 +98,7 @@ const (
 	ErrUnknownGroup Reason = "UNKNOWN_GROUP"
 	// The consumer group has another mode or other topics than the call needs.
 	ErrGroupMismatch Reason = "GROUP_MISMATCH"
-	// The consumer group has members or leases.
+	// The consumer group has members, leases, or dead letters that are not written yet.
 	ErrGroupActive Reason = "GROUP_ACTIVE"
 	// The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it.
 	ErrSessionEnded Reason = "SESSION_ENDED"

@@ -130,7 +130,7 @@ const (
 	ErrorReason_ERROR_REASON_UNKNOWN_GROUP ErrorReason = 44
 	// The consumer group has another mode or other topics than the call needs.
 	ErrorReason_ERROR_REASON_GROUP_MISMATCH ErrorReason = 45
-	// The consumer group has members or leases.
+	// The consumer group has members, leases, or dead letters that are not written yet.
 	ErrorReason_ERROR_REASON_GROUP_ACTIVE ErrorReason = 46
 	// The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it.
 	ErrorReason_ERROR_REASON_SESSION_ENDED ErrorReason = 47

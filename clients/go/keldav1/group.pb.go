@@ -280,7 +280,8 @@ type QueueConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long a member has to settle or extend a record: 100 to 43,200,000. Default 30,000.
 	LeaseMs *int32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3,oneof" json:"lease_ms,omitempty"`
-	// A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5.
+	// A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5. A lease that runs out counts even if
+	// it has never reached its member, such as after a lost answer.
 	AttemptsMax *int32 `protobuf:"varint,2,opt,name=attempts_max,json=attemptsMax,proto3,oneof" json:"attempts_max,omitempty"`
 	// Delay after the first failed delivery; it doubles with each further one. 0 or more. Default 1,000.
 	RetryDelayMs *int32 `protobuf:"varint,3,opt,name=retry_delay_ms,json=retryDelayMs,proto3,oneof" json:"retry_delay_ms,omitempty"`

@@ -1489,7 +1489,8 @@ func (x *FetchOffsetsRequest) GetTopic() string {
 // Stored offsets.
 type FetchOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each partition that has one.
+	// One for each partition that has one. Thousands with long metadata exceed the 4 MiB that many gRPC libraries take by default,
+	// here and in a SubscribeAssign.
 	Offsets       []*GroupOffset `protobuf:"bytes,1,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

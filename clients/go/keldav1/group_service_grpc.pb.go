@@ -62,7 +62,8 @@ type GroupServiceClient interface {
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
 	// Changes topics or configuration, pauses or resumes. Members may be active.
 	UpdateGroup(ctx context.Context, in *UpdateGroupRequest, opts ...grpc.CallOption) (*UpdateGroupResponse, error)
-	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases.
+	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
+	// or dead letters that cannot be written within some seconds.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
 	// LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
 	// OFFSET_OUT_OF_RANGE if one is beyond the end of its log or before its start.
@@ -70,7 +71,7 @@ type GroupServiceClient interface {
 	// LOG: returns the stored offsets.
 	FetchOffsets(ctx context.Context, in *FetchOffsetsRequest, opts ...grpc.CallOption) (*FetchOffsetsResponse, error)
 	// Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
-	// GROUP_ACTIVE while it has members or leases, unless forced.
+	// GROUP_ACTIVE as for DeleteGroup, unless forced.
 	ResetOffsets(ctx context.Context, in *ResetOffsetsRequest, opts ...grpc.CallOption) (*ResetOffsetsResponse, error)
 	// Lists dead letters that are neither redriven nor purged, oldest first.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
@@ -260,7 +261,8 @@ type GroupServiceServer interface {
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
 	// Changes topics or configuration, pauses or resumes. Members may be active.
 	UpdateGroup(context.Context, *UpdateGroupRequest) (*UpdateGroupResponse, error)
-	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases.
+	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
+	// or dead letters that cannot be written within some seconds.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)
 	// LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
 	// OFFSET_OUT_OF_RANGE if one is beyond the end of its log or before its start.
@@ -268,7 +270,7 @@ type GroupServiceServer interface {
 	// LOG: returns the stored offsets.
 	FetchOffsets(context.Context, *FetchOffsetsRequest) (*FetchOffsetsResponse, error)
 	// Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
-	// GROUP_ACTIVE while it has members or leases, unless forced.
+	// GROUP_ACTIVE as for DeleteGroup, unless forced.
 	ResetOffsets(context.Context, *ResetOffsetsRequest) (*ResetOffsetsResponse, error)
 	// Lists dead letters that are neither redriven nor purged, oldest first.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)

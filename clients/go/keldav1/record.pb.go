@@ -220,7 +220,7 @@ type LogRecord struct {
 	// the topic's retention_ms. Very many scheduled records do hold up later ones: see QueueConfig.window_records.
 	DeliverAtMs *int64 `protobuf:"varint,5,opt,name=deliver_at_ms,json=deliverAtMs,proto3,oneof" json:"deliver_at_ms,omitempty"`
 	// Consumer groups in a queue mode drop the record instead of delivering it, once so much time has passed since it was appended,
-	// or since deliver_at_ms if that is later. Above 0.
+	// or since deliver_at_ms if that is later. Above 0. While it waits for a retry, it holds its key all the same.
 	TtlMs         *int64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

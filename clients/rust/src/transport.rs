@@ -60,6 +60,7 @@ impl Service<Request<Body>> for Channel {
 fn as_grpc(response: Response<Body>) -> Response<Body> {
     let status = response.status();
     let code = match status {
+        StatusCode::BAD_REQUEST => Code::Internal,
         StatusCode::UNAUTHORIZED => Code::Unauthenticated,
         StatusCode::FORBIDDEN => Code::PermissionDenied,
         StatusCode::TOO_MANY_REQUESTS

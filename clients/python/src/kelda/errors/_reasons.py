@@ -719,7 +719,7 @@ class GroupMismatchError(KeldaError):
 class GroupActiveError(KeldaError):
     """GROUP_ACTIVE.
 
-    The consumer group has members or leases.
+    The consumer group has members, leases, or dead letters that are not written yet.
 
     Advice: stop its members, and wait until their sessions and leases end.
 

@@ -129,7 +129,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_GROUP_MISMATCH: _ErrorReason.ValueType  # 45
     """The consumer group has another mode or other topics than the call needs."""
     ERROR_REASON_GROUP_ACTIVE: _ErrorReason.ValueType  # 46
-    """The consumer group has members or leases."""
+    """The consumer group has members, leases, or dead letters that are not written yet."""
     ERROR_REASON_SESSION_ENDED: _ErrorReason.ValueType  # 47
     """The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it."""
     ERROR_REASON_MEMBER_FENCED: _ErrorReason.ValueType  # 48
@@ -257,7 +257,7 @@ ERROR_REASON_UNKNOWN_GROUP: ErrorReason.ValueType  # 44
 ERROR_REASON_GROUP_MISMATCH: ErrorReason.ValueType  # 45
 """The consumer group has another mode or other topics than the call needs."""
 ERROR_REASON_GROUP_ACTIVE: ErrorReason.ValueType  # 46
-"""The consumer group has members or leases."""
+"""The consumer group has members, leases, or dead letters that are not written yet."""
 ERROR_REASON_SESSION_ENDED: ErrorReason.ValueType  # 47
 """The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it."""
 ERROR_REASON_MEMBER_FENCED: ErrorReason.ValueType  # 48

@@ -183,7 +183,9 @@ class QueueConfig(_message.Message):
     lease_ms: _builtins.int
     """How long a member has to settle or extend a record: 100 to 43,200,000. Default 30,000."""
     attempts_max: _builtins.int
-    """A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5."""
+    """A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5. A lease that runs out counts even if
+    it has never reached its member, such as after a lost answer.
+    """
     retry_delay_ms: _builtins.int
     """Delay after the first failed delivery; it doubles with each further one. 0 or more. Default 1,000."""
     retry_delay_ms_max: _builtins.int

@@ -760,7 +760,9 @@ class FetchOffsetsResponse(_message.Message):
     OFFSETS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def offsets(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.GroupOffset]:
-        """One for each partition that has one."""
+        """One for each partition that has one. Thousands with long metadata exceed the 4 MiB that many gRPC libraries take by default,
+        here and in a SubscribeAssign.
+        """
 
     def __init__(
         self,

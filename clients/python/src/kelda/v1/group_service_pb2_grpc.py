@@ -172,7 +172,8 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteGroup(self, request, context):
-        """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases.
+        """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
+        or dead letters that cannot be written within some seconds.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -195,7 +196,7 @@ class GroupServiceServicer:
 
     def ResetOffsets(self, request, context):
         """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
-        GROUP_ACTIVE while it has members or leases, unless forced.
+        GROUP_ACTIVE as for DeleteGroup, unless forced.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -58,7 +58,9 @@ class GroupServiceStub:
     UpdateGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]
     """Changes topics or configuration, pauses or resumes. Members may be active."""
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]
-    """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases."""
+    """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
+    or dead letters that cannot be written within some seconds.
+    """
     CommitOffsets: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.CommitOffsetsRequest, _group_service_pb2.CommitOffsetsResponse]
     """LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
     OFFSET_OUT_OF_RANGE if one is beyond the end of its log or before its start.
@@ -67,7 +69,7 @@ class GroupServiceStub:
     """LOG: returns the stored offsets."""
     ResetOffsets: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.ResetOffsetsRequest, _group_service_pb2.ResetOffsetsResponse]
     """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
-    GROUP_ACTIVE while it has members or leases, unless forced.
+    GROUP_ACTIVE as for DeleteGroup, unless forced.
     """
     ListDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.ListDeadLettersRequest, _dead_letter_pb2.ListDeadLettersResponse]
     """Lists dead letters that are neither redriven nor purged, oldest first."""
@@ -111,7 +113,9 @@ class GroupServiceAsyncStub(GroupServiceStub):
     UpdateGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]  # type: ignore[assignment]
     """Changes topics or configuration, pauses or resumes. Members may be active."""
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
-    """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases."""
+    """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
+    or dead letters that cannot be written within some seconds.
+    """
     CommitOffsets: _aio.UnaryUnaryMultiCallable[_group_service_pb2.CommitOffsetsRequest, _group_service_pb2.CommitOffsetsResponse]  # type: ignore[assignment]
     """LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
     OFFSET_OUT_OF_RANGE if one is beyond the end of its log or before its start.
@@ -120,7 +124,7 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """LOG: returns the stored offsets."""
     ResetOffsets: _aio.UnaryUnaryMultiCallable[_group_service_pb2.ResetOffsetsRequest, _group_service_pb2.ResetOffsetsResponse]  # type: ignore[assignment]
     """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
-    GROUP_ACTIVE while it has members or leases, unless forced.
+    GROUP_ACTIVE as for DeleteGroup, unless forced.
     """
     ListDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.ListDeadLettersRequest, _dead_letter_pb2.ListDeadLettersResponse]  # type: ignore[assignment]
     """Lists dead letters that are neither redriven nor purged, oldest first."""
@@ -203,7 +207,9 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_service_pb2.DeleteGroupRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_service_pb2.DeleteGroupResponse, _abc.Awaitable[_group_service_pb2.DeleteGroupResponse]]:
-        """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases."""
+        """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
+        or dead letters that cannot be written within some seconds.
+        """
 
     @_abc_1.abstractmethod
     def CommitOffsets(
@@ -230,7 +236,7 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_group_service_pb2.ResetOffsetsResponse, _abc.Awaitable[_group_service_pb2.ResetOffsetsResponse]]:
         """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
-        GROUP_ACTIVE while it has members or leases, unless forced.
+        GROUP_ACTIVE as for DeleteGroup, unless forced.
         """
 
     @_abc_1.abstractmethod

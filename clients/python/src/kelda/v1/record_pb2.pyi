@@ -143,7 +143,7 @@ class LogRecord(_message.Message):
     """
     ttl_ms: _builtins.int
     """Consumer groups in a queue mode drop the record instead of delivering it, once so much time has passed since it was appended,
-    or since deliver_at_ms if that is later. Above 0.
+    or since deliver_at_ms if that is later. Above 0. While it waits for a retry, it holds its key all the same.
     """
     @_builtins.property
     def headers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Header]:

@@ -393,7 +393,7 @@ export enum ErrorReason {
   GROUP_MISMATCH = 45,
 
   /**
-   * The consumer group has members or leases.
+   * The consumer group has members, leases, or dead letters that are not written yet.
    *
    * @generated from enum value: ERROR_REASON_GROUP_ACTIVE = 46;
    */

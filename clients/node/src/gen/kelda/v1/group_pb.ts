@@ -62,7 +62,8 @@ export type QueueConfig = Message<"kelda.v1.QueueConfig"> & {
   leaseMs?: number | undefined;
 
   /**
-   * A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5.
+   * A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5. A lease that runs out counts even if
+   * it has never reached its member, such as after a lost answer.
    *
    * @generated from field: optional int32 attempts_max = 2;
    */

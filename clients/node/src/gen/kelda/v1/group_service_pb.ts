@@ -815,7 +815,8 @@ export const FetchOffsetsRequestSchema: GenMessage<FetchOffsetsRequest> = /*@__P
  */
 export type FetchOffsetsResponse = Message<"kelda.v1.FetchOffsetsResponse"> & {
   /**
-   * One for each partition that has one.
+   * One for each partition that has one. Thousands with long metadata exceed the 4 MiB that many gRPC libraries take by default,
+   * here and in a SubscribeAssign.
    *
    * @generated from field: repeated kelda.v1.GroupOffset offsets = 1;
    */
@@ -1081,7 +1082,8 @@ export const GroupService: GenService<{
     output: typeof UpdateGroupResponseSchema;
   },
   /**
-   * Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases.
+   * Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
+   * or dead letters that cannot be written within some seconds.
    *
    * @generated from rpc kelda.v1.GroupService.DeleteGroup
    */
@@ -1113,7 +1115,7 @@ export const GroupService: GenService<{
   },
   /**
    * Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
-   * GROUP_ACTIVE while it has members or leases, unless forced.
+   * GROUP_ACTIVE as for DeleteGroup, unless forced.
    *
    * @generated from rpc kelda.v1.GroupService.ResetOffsets
    */

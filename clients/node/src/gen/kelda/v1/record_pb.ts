@@ -98,7 +98,7 @@ export type LogRecord = Message<"kelda.v1.LogRecord"> & {
 
   /**
    * Consumer groups in a queue mode drop the record instead of delivering it, once so much time has passed since it was appended,
-   * or since deliver_at_ms if that is later. Above 0.
+   * or since deliver_at_ms if that is later. Above 0. While it waits for a retry, it holds its key all the same.
    *
    * @generated from field: optional int64 ttl_ms = 6;
    */
