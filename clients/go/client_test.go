@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -160,4 +161,34 @@ func TestCloseEndsACall(t *testing.T) {
 func TestAnAddressNeedsAPort(t *testing.T) {
 	_, err := NewClient([]string{"127.0.0.1:1", "localhost"})
 	equal(t, status.Code(err), codes.InvalidArgument)
+}
+
+func TestAnEmptyPathDoesNotTurnTLSOff(t *testing.T) {
+	for _, option := range []ClientOption{WithCAFile(""), WithClientCertificate("", "")} {
+		client, err := NewClient([]string{"127.0.0.1:1"}, option)
+		if err == nil {
+			client.Close()
+		}
+		equal(t, status.Code(err), codes.InvalidArgument)
+	}
+}
+
+func TestTheTokenReplacesThatOfTheContext(t *testing.T) {
+	client := (&broker{call: func(ctx context.Context) error {
+		md, _ := metadata.FromIncomingContext(ctx)
+		equal(t, fmt.Sprint(md["authorization"], md["other"]), "[Bearer own] [kept]")
+		return nil
+	}}).client(t, WithToken("own"))
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer foreign", "other", "kept")
+	must(client.Admin().GetTopic(ctx, "t"))
+}
+
+func TestAStreamWhoseContextEndsWithItsFirstMessageIsNotOpen(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	_, err := connect(t, []string{"127.0.0.1:1"}).openStream(ctx, func(*route) error {
+		cancel()
+		return nil
+	})
+	is(t, err.orNil(), context.Canceled)
 }

@@ -27,7 +27,8 @@ func (d Delivery) Done() <-chan struct{} { return d.batch.done }
 
 // Wait returns the result of the record. If ctx ends first, the producer still goes on with the record.
 //
-// After the codes DeadlineExceeded, Canceled and Aborted, the record may have been written.
+// After an error, the record may have been written, whatever the code: a batch whose ack was lost fails with the error that
+// keeps the producer from repeating it, such as Unauthenticated.
 func (d Delivery) Wait(ctx context.Context) (Receipt, error) {
 	if err := d.batch.wait(ctx); err != nil {
 		return Receipt{}, err

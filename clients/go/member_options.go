@@ -109,6 +109,9 @@ func (c *memberConfig) sessionLimits() (session.Limits, *Error) {
 	if limits.Concurrency < 1 || limits.Prefetch < 0 || mode < ModeLog || mode > ModeQueueByKey {
 		return limits, invalid("a member needs a mode, a concurrency of 1 or more, and a prefetch of 0 or more")
 	}
+	// Their sum becomes credit, and must not overflow.
+	const limitMax = math.MaxInt32 / 2
+	limits.Concurrency, limits.Prefetch = min(limits.Concurrency, limitMax), min(limits.Prefetch, limitMax)
 	return limits, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kelda-io/kelda/clients/go/internal/session"
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -98,6 +100,16 @@ func TestClosingTheClientCancelsHandlers(t *testing.T) {
 		client.Close()
 		return hang(ctx)
 	}), ErrClosed)
+}
+
+func TestAMemberWithTheLargestLimitsGivesValidCredit(t *testing.T) {
+	for _, option := range []MemberOption{WithPrefetch(math.MaxInt), WithConcurrency(math.MaxInt)} {
+		config := new(Client).NewMember("g", nil, ModeLog, option).config
+		limits, err := config.sessionLimits()
+		equal(t, err, nil)
+		records := session.New(config.hello, limits).Message().GetCredit().GetRecords()
+		equal(t, records > 0 && records <= 1<<62, true)
+	}
 }
 
 func TestAStreamThatWasSilentForTooLongIsDeadEvenWithAMessage(t *testing.T) {

@@ -17,8 +17,9 @@ import (
 type ClientOption func(*clientConfig)
 
 type clientConfig struct {
-	tls                       *tls.Config
-	caFile, certFile, keyFile string
+	tls *tls.Config
+	// Pointers, so that an empty path is an error and does not mean plain text.
+	caFile, certFile, keyFile *string
 	token, tokenFile          string
 	timeout                   time.Duration
 	logger                    *slog.Logger
@@ -35,12 +36,12 @@ func WithTLS(config *tls.Config) ClientOption {
 
 // WithCAFile turns TLS on, and trusts only the certificates in a PEM file.
 func WithCAFile(path string) ClientOption {
-	return func(c *clientConfig) { c.caFile = path }
+	return func(c *clientConfig) { c.caFile = &path }
 }
 
 // WithClientCertificate turns TLS on, and presents the certificate and key of two PEM files.
 func WithClientCertificate(certFile, keyFile string) ClientOption {
-	return func(c *clientConfig) { c.certFile, c.keyFile = certFile, keyFile }
+	return func(c *clientConfig) { c.certFile, c.keyFile = &certFile, &keyFile }
 }
 
 // WithToken sends a bearer token with each call. Without TLS, it travels in plain text.
@@ -74,21 +75,21 @@ func (c *clientConfig) credentials() (credentials.TransportCredentials, error) {
 	config := &tls.Config{}
 	if c.tls != nil {
 		config = c.tls.Clone()
-	} else if c.caFile == "" && c.certFile == "" {
+	} else if c.caFile == nil && c.certFile == nil {
 		return insecure.NewCredentials(), nil
 	}
-	if c.caFile != "" {
-		pem, err := os.ReadFile(c.caFile)
+	if c.caFile != nil {
+		pem, err := os.ReadFile(*c.caFile)
 		if err != nil {
 			return nil, err
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s has no PEM certificate", c.caFile)
+			return nil, fmt.Errorf("%s has no PEM certificate", *c.caFile)
 		}
 	}
-	if c.certFile != "" {
-		certificate, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
+	if c.certFile != nil {
+		certificate, err := tls.LoadX509KeyPair(*c.certFile, *c.keyFile)
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package kelda
 
 import (
+	"cmp"
 	"context"
 	cryptorand "crypto/rand"
 	"math/rand/v2"
@@ -191,21 +192,24 @@ func checkRecord(record *Record, size int, limits *keldav1.Limits) *Error {
 }
 
 // Flush sends all records at once, and waits until those that were sent before the call have their results. It returns the
-// error of ctx, or otherwise the first failure of a record that no earlier Flush has returned.
+// error of ctx, or otherwise the first failure of a record that it has waited for, or that no earlier Flush has returned.
 func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	p.outbox.press()
 	batches := p.outbox.batches()
 	p.mu.Unlock()
 	p.wake()
+	// A concurrent Flush may take the failure from the outbox first.
+	var failure *Error
 	for _, b := range batches {
 		if err := b.wait(ctx); err != nil {
 			return err
 		}
+		failure = cmp.Or(failure, b.err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	failure := p.outbox.failure
+	failure = cmp.Or(p.outbox.failure, failure)
 	p.outbox.failure = nil
 	return failure.orNil()
 }

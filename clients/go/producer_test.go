@@ -102,6 +102,32 @@ func TestARecordFailsAfterTheDeliveryTimeout(t *testing.T) {
 	}
 }
 
+// watched is a context that tells when a call begins to wait.
+type watched struct {
+	context.Context
+	waits chan struct{}
+}
+
+func (w watched) Done() <-chan struct{} {
+	w.waits <- struct{}{}
+	return w.Context.Done()
+}
+
+func TestEachFlushThatWaitsForAFailedRecordFails(t *testing.T) {
+	client := neverAcking().client(t)
+	p := must(client.NewProducer(t.Context(), "t"))
+	must(p.Send(t.Context(), Record{}))
+	ctx, results := watched{t.Context(), make(chan struct{})}, make(chan error)
+	for range 2 {
+		go func() { results <- p.Flush(ctx) }()
+		<-ctx.waits
+	}
+	client.Close()
+	is(t, <-results, ErrClosed)
+	is(t, <-results, ErrClosed)
+	is(t, p.Flush(t.Context()), nil)
+}
+
 const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 func TestOnlyARecordWithASpanAndWithoutATraceparentGetsOne(t *testing.T) {

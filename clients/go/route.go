@@ -42,10 +42,14 @@ func (c *Client) openStream(ctx context.Context, greet func(*route) error) (*rou
 	}
 	r := c.newRoute(context.WithoutCancel(ctx), n)
 	unlink := context.AfterFunc(ctx, func() { r.cancel(ending{contextError(ctx)}) })
-	defer unlink()
 	defer r.limitSilence(answerTimeout)()
 	defer r.doubt()()
-	if err := greet(r); err != nil {
+	err := greet(r)
+	if !unlink() && err == nil {
+		// The end of ctx cancels the route, which would be a final error of the stream.
+		err = contextError(ctx)
+	}
+	if err != nil {
 		defer r.cancel(nil)
 		return nil, r.explain(err)
 	}

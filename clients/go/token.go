@@ -36,13 +36,18 @@ func (s *tokenSource) get(ageMax time.Duration) (string, error) {
 	return s.token, err
 }
 
-// authorize adds the token to the metadata of ctx, and returns it, too.
+// authorize puts the token into the metadata of ctx, in place of one for another service, and returns it, too.
 func (s *tokenSource) authorize(ctx context.Context) (context.Context, string) {
 	token, _ := s.get(tokenAgeMax)
 	if token == "" {
 		return ctx, ""
 	}
-	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token), token
+	md, ok := metadata.FromOutgoingContext(ctx)
+	if !ok {
+		md = metadata.MD{}
+	}
+	md.Set("authorization", "Bearer "+token)
+	return metadata.NewOutgoingContext(ctx, md), token
 }
 
 // hasReplaced reports whether the file has another token now than the refused one.

@@ -96,6 +96,10 @@ func (s *Session) Take(message *keldav1.SubscribeResponse, now time.Time) error 
 func (s *Session) Tick(now time.Time) time.Time {
 	// Without running jobs the member is about to leave, which releases all. Before that, they could come back to it.
 	s.leases.release(now, s.isStopped && s.backlog.running > 0, &s.backlog)
+	if s.isStopped && s.backlog.running == 0 {
+		// It leaves after its last confirm, which each extension would put off.
+		return time.Time{}
+	}
 	return s.leases.extend(now)
 }
 

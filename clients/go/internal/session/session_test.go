@@ -240,6 +240,18 @@ func TestAStoppedSessionReleasesWhatWaitsAndEndsAfterItsConfirms(t *testing.T) {
 	r.check(r.IsFinished())
 }
 
+func TestExtensionsDoNotKeepAStoppedSessionFromEnding(t *testing.T) {
+	r := queueRig(t, 1, "a")
+	r.now = r.Tick(r.now)
+	r.sends("EXTEND 0..1")
+	r.Stop()
+	// The next extension is due when the confirm comes.
+	r.now = r.now.Add(11 * time.Second)
+	r.confirm(1, codes.OK)
+	r.sends("")
+	r.check(r.IsFinished())
+}
+
 func TestALeaseThatIsSentAgainRunsOnce(t *testing.T) {
 	r := queueRig(t, 2, "a")
 	r.welcome(true)

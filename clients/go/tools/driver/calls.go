@@ -24,7 +24,10 @@ var compressions = map[string]kelda.Compression{
 }
 
 func (d *driver) connect(r *request) (err error) {
-	options := []kelda.ClientOption{kelda.WithCAFile(r.CAFile), kelda.WithTokenFile(r.TokenFile), kelda.WithLogger(slog.Default())}
+	options := []kelda.ClientOption{kelda.WithTokenFile(r.TokenFile), kelda.WithLogger(slog.Default())}
+	if r.CAFile != "" {
+		options = append(options, kelda.WithCAFile(r.CAFile))
+	}
 	d.client, err = kelda.NewClient(r.Servers, with(options, kelda.WithTimeout, duration(r.TimeoutMs))...)
 	return err
 }
