@@ -44,6 +44,7 @@ pub struct Options {
     /// and until it does not any more while another one does.
     pub servers: Vec<String>,
     /// Whether further calls and streams take turns on all servers that can serve. Otherwise they use one at a time.
+    /// The bare stubs take turns too, but a failure of theirs takes no server out of use.
     pub spread: bool,
     /// TLS. None: plain HTTP/2.
     pub tls: Option<Tls>,

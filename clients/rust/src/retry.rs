@@ -24,7 +24,7 @@ pub struct Retry {
 impl Default for Retry {
     fn default() -> Self {
         Retry {
-            attempts: 100,
+            attempts: 150,
             backoff: Duration::from_millis(50),
             backoff_max: Duration::from_secs(3),
         }

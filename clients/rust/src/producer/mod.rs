@@ -120,7 +120,8 @@ impl Client {
     ) -> Result<Producer, Error> {
         options.delivery_timeout = options.delivery_timeout.min(DELIVERY_TIMEOUT_MAX);
         options.linger = options.linger.min(options.delivery_timeout);
-        options.ack_timeout = options.ack_timeout.min(self.options().request_timeout);
+        let ack_timeout_max = self.options().request_timeout.min(DELIVERY_TIMEOUT_MAX);
+        options.ack_timeout = options.ack_timeout.min(ack_timeout_max);
         let session = Session::new(&options);
         let (stream, welcome) = stream::open_first(self, topic, &options, session).await?;
         // Later streams are of the same topic, whatever is created under its name.
