@@ -55,8 +55,8 @@ test: tools ## Sets up what it needs and runs every check and every test.
 	@tools/beside "$(MAKE) fmt-check buf deny test-tools" "$(MAKE) test-build"
 	@tools/beside \
 		"$(MAKE) BUILT=yes unit cookbook h2spec examples python workers dashboards languages test_cluster compose-test kubernetes rolling fuzz" \
-		"$(MAKE) BUILT=yes fuzz-build generate-check drivers lint doc simulation"
-	@$(MAKE) BUILT=yes clients browser conformance-run
+		"$(MAKE) BUILT=yes fuzz-build drivers lint doc simulation"
+	@$(MAKE) BUILT=yes generate-check clients browser conformance-run
 
 test-tools: tools
 	$(STEP) "tools"

@@ -9,8 +9,9 @@ use super::tokens::{Token, tokenize};
 /// Kinds of files that are looked at.
 const EXTENSIONS: [&str; 6] = ["rs", "proto", "toml", "py", "sh", "go"];
 /// Directories that hold nothing of ours.
-const SKIPPED: [&str; 5] = [
+const SKIPPED: [&str; 6] = [
     "target",
+    "build",
     "node_modules",
     "kelda-data",
     "corpus",
