@@ -1,6 +1,8 @@
 import asyncio
 import socket
 from pathlib import Path
+from time import monotonic
+from types import SimpleNamespace
 
 import pytest
 from broker import Broker, started, status
@@ -8,6 +10,7 @@ from grpc import StatusCode
 
 import kelda
 from kelda import errors
+from kelda.v1.record_pb2 import LogRecord
 
 
 async def test_a_list_follows_pages_across_retries(broker: Broker, client: kelda.Client) -> None:
@@ -83,3 +86,43 @@ async def test_a_close_ends_everything(broker: Broker) -> None:
         assert not (await asyncio.wait(rest, timeout=60))[1]
     with pytest.raises(errors.ClosedError):
         await client.admin.list_topics()
+
+
+async def test_a_close_flushes_a_producer_that_a_handler_opens_meanwhile(broker: Broker) -> None:
+    running, closing = asyncio.Event(), asyncio.Event()
+
+    async def handle(_: kelda.Record) -> None:
+        running.set()
+        await closing.wait()
+        producer = await client.producer("t", linger=100)
+        await producer.send(b"a", partition=1)
+
+    broker.queue.append(LogRecord())
+    async with kelda.Client(broker.address) as client:
+        await client.member(handle, group="g", topics="t", mode="queue")
+        await running.wait()
+        closing.set()
+    assert broker.values(1) == [b"a"]
+
+
+def test_an_empty_ca_file_does_not_trust_the_default_roots(tmp_path: Path) -> None:
+    (file := tmp_path / "ca.pem").touch()
+    with pytest.raises(errors.InvalidArgumentError):
+        kelda.Client(tls=kelda.Tls(ca_file=file))
+
+
+def test_the_error_of_a_bad_token_file_does_not_hold_the_token(tmp_path: Path) -> None:
+    (file := tmp_path / "token").write_text("secret", "utf-8-sig")
+    with pytest.raises(errors.InvalidArgumentError) as raised:
+        kelda.Client(token_file=file)
+    assert "secret" not in repr(raised.value)
+
+
+async def test_an_answer_that_cannot_be_decoded_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
+    for method in "_status", "_list":
+        monkeypatch.setattr(Broker, method, lambda *_: SimpleNamespace(SerializeToString=lambda: b"\xff"))
+    with Broker() as broker:
+        async with kelda.Client([broker.address] * 2) as client:
+            with pytest.raises(kelda.KeldaError, match="protocol"):
+                await client.admin.list_topics()
+            await (await client._transport.nodes.pick(monotonic() + 60)).start_probe()

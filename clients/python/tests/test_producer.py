@@ -1,4 +1,5 @@
 import asyncio
+from time import monotonic
 
 import pytest
 from broker import LIMITS, Broker, status
@@ -8,7 +9,7 @@ from kelda import errors
 from kelda._producer.accumulator import Accumulator
 from kelda._producer.delivery import Batch
 from kelda._producer.outbox import Outbox
-from kelda.v1.produce_service_pb2 import ProduceWelcome
+from kelda.v1.produce_service_pb2 import ProduceStreamResponse, ProduceThrottled, ProduceWelcome
 
 VALUES = [b"%d" % number for number in range(40)]
 
@@ -136,3 +137,44 @@ async def test_a_batch_that_may_be_written_never_gets_a_new_sequence(
             await (await producer.send(b"a", partition=0))
         await producer.send(b"b", partition=0)
     assert broker.values() == [b"a", b"b"]
+
+
+async def test_a_retry_delay_that_has_passed_holds_up_no_record(
+    broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.faults.append(status(errors.DiskFullError, retry_after=3600))
+    async with client.producer("t", delivery_timeout=60) as producer:
+        with pytest.raises(errors.DiskFullError):
+            await (await producer.send(b"a"))
+        for module in "_producer.producer", "_producer.sender", "_net.wakeup":
+            monkeypatch.setattr(f"kelda.{module}.monotonic", lambda: monotonic() + 3600)
+        assert (await (await producer.send(b"b"))).offset == 0
+
+
+async def test_errors_that_were_seen_do_not_hide_an_unseen_one(
+    broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kelda._producer.sender._FAILED_BATCHES_KEPT", 2)
+    broker.faults.extend([status(errors.UnknownPartitionError), *[status(errors.InvalidFieldError)] * 2])
+    async with client.producer("t", batch_bytes=1) as producer:
+        await producer.send(b"unseen", partition=0)
+        for _ in range(2):
+            with pytest.raises(errors.InvalidFieldError):
+                await (await producer.send(b"seen", partition=1))
+        with pytest.raises(errors.UnknownPartitionError):
+            await producer.flush()
+
+
+@pytest.mark.parametrize(("kind", "deadline"), [("outage", 220), ("refusals", 120)])
+async def test_a_quota_restarts_the_timeout_unless_the_batch_is_refused(
+    client: kelda.Client, kind: str, deadline: int
+) -> None:
+    sender = client.producer("t")._sender
+    sender.outbox.batches.append(batch := Batch(0, born=0))
+    for _ in range(3):
+        sender._backoff.jitter()
+        if kind == "refusals":
+            with pytest.raises(errors.NoLeaderError):
+                sender._refused(batch, errors.NoLeaderError("scripted"))
+    sender._take(ProduceStreamResponse(throttled=ProduceThrottled()), now=100)
+    assert sender._expire(now=100) == deadline

@@ -60,3 +60,10 @@ def test_the_next_stream_starts_after_the_records_that_were_taken(follow: bool, 
     request = progress.request()
     assert [(named.partition, named.start.offset) for named in request.partitions] == expected
     assert (request.topic_id, request.all_partitions, request.HasField("start")) == (TOPIC_ID, follow, False)
+
+
+async def test_an_async_on_gap_is_refused_because_it_would_never_run(client: kelda.Client) -> None:
+    async def on_gap(_: kelda.Gap) -> None: ...
+
+    with pytest.raises(errors.InvalidArgumentError):
+        client.reader("t", on_gap=on_gap)

@@ -1,5 +1,7 @@
+import asyncio
 import inspect
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -7,6 +9,7 @@ from broker import Broker, records_message, started
 
 import kelda
 from kelda import errors, sync
+from kelda.v1.group_pb2 import SETTLE_ACTION_NACK
 from kelda.v1.record_pb2 import LogRecord
 
 
@@ -60,3 +63,32 @@ def test_handlers_run_at_once_and_may_use_the_client(broker: Broker) -> None:
         client.member(handle, group="g", topics="t", mode="queue", concurrency=3)
         all_run.wait()
     assert broker.has_left
+
+
+def actions(broker: Broker) -> list[int]:
+    return [it.action for message in broker.member_messages for it in message.settle.settlements]
+
+
+def test_a_coroutine_that_never_ran_is_not_acked(broker: Broker) -> None:
+    called = threading.Event()
+
+    def handle(_: kelda.Record) -> object:
+        called.set()
+        return asyncio.sleep(0)
+
+    broker.queue.append(LogRecord())
+    with sync.Client(broker.address) as client:
+        client.member(handle, group="g", topics="t", mode="queue")
+        called.wait()
+    assert actions(broker) == [SETTLE_ACTION_NACK]
+
+
+def test_a_member_without_threads_leaves_instead_of_nacking_all(broker: Broker) -> None:
+    broker.queue.extend([LogRecord()] * 3)
+    with sync.Client(broker.address) as client:
+        # Python does this when the main thread ends, though other threads go on.
+        client._threads.shutdown()
+        client.member(print, group="g", topics="t", mode="queue")
+        while broker.queue and not broker.has_left:
+            time.sleep(0.01)
+    assert len(broker.queue) == 2

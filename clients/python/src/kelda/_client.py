@@ -76,7 +76,8 @@ class Client:
     async def close(self) -> None:
         """Closes its members, readers and producers, and then its connections. It raises their errors."""
         async with AsyncExitStack() as stack:
-            stack.push_async_callback(self._transport.close)
+            # A handler may open a producer meanwhile, which needs another round.
+            stack.push_async_callback(self.close if self._open else self._transport.close)
             # The stack closes members first, because their handlers may still send.
             for resource in sorted(self._open, key=lambda resource: isinstance(resource, Member)):
                 stack.push_async_callback(resource.close)

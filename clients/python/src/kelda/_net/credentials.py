@@ -30,7 +30,10 @@ def channel_credentials(tls: Tls) -> grpc.ChannelCredentials:
     """Reads the files."""
     require((tls.cert_file is None) == (tls.key_file is None), "give both cert_file and key_file, or neither")
     files = (tls.ca_file or ssl.get_default_verify_paths().cafile, tls.key_file, tls.cert_file)
-    return grpc.ssl_channel_credentials(*(Path(file).read_bytes() if file else None for file in files))
+    roots, key, chain = (Path(file).read_bytes() if file else None for file in files)
+    # gRPC would trust its own roots instead.
+    require(tls.ca_file is None or bool(tls.ca_file and roots), "ca_file is empty")
+    return grpc.ssl_channel_credentials(roots, key, chain)
 
 
 Metadata = tuple[tuple[str, str], ...]
@@ -43,7 +46,8 @@ class Token:
         require(text is None or file is None, "give token or token_file, not both")
         self._file = None if file is None else Path(file)
         if self._file is not None:
-            text = self._file.read_text("ascii")
+            # A UnicodeDecodeError would hold the token.
+            text = self._file.read_text("ascii", errors="replace")
         self._metadata = () if text is None else _bearer(text)
         self._read_at = monotonic()
 

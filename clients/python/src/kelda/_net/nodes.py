@@ -102,7 +102,8 @@ class Node:
             status = await self.cluster.GetStatus(
                 GetStatusRequest(), timeout=_PROBE_TIMEOUT, metadata=metadata
             )
-            self.is_ready, self.probe_error = status.ready, None
+            # gRPC returns None for an answer that it cannot decode.
+            self.is_ready, self.probe_error = status is not None and status.ready, None
         except grpc.aio.AioRpcError as cause:
             error = self.failed(cause, metadata)
             # Any other error is an answer, such as that of a proxy that forbids this method.

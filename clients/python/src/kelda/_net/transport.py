@@ -11,6 +11,7 @@ from kelda._net.credentials import Metadata, Tls, Token, channel_credentials
 from kelda._net.nodes import Node, Nodes
 from kelda._net.stream import Call, Request, Response, Stream
 from kelda.errors import KeldaError
+from kelda.errors._base import protocol_error
 
 T = TypeVar("T")
 
@@ -89,7 +90,9 @@ class Transport:
                         raise errors.TimedOutError(f"{node.address} does not answer")
                 if answer.cancelled():
                     raise errors.ClosedError("the client is closed")
-                return answer.result()
+                if (response := answer.result()) is None:
+                    raise protocol_error("an answer cannot be decoded")
+                return response
             except grpc.aio.AioRpcError as cause:
                 raise node.failed(cause, metadata) from None
             finally:

@@ -35,6 +35,7 @@ class Batch:
         self.sequence: int | None = None
         # An attempt got no clear answer, so the batch may be written.
         self.is_unsure = False
+        self.refusals = 0
         self.done = asyncio.Event()
         self.base_offset = 0
         self.error: KeldaError | None = None

@@ -1,7 +1,6 @@
 import asyncio
 import math
 import uuid
-from collections import deque
 from collections.abc import Callable
 from time import monotonic
 
@@ -27,8 +26,8 @@ _FINISH_TIMEOUT = 1.0
 # Quotas renew the timeout of a batch for so long. After that and the longest timeout, the broker still knows
 # the session.
 _RENEWAL_MAX = 6 * 3600
-# After so many failures in a row a batch is not late for a quota, though its repeats may use one up for ever.
-_FAILURES_MAX = 3
+# After so many refusals a batch is not late for a quota, though its repeats may use one up for ever.
+_REFUSALS_MAX = 3
 _FAILED_BATCHES_KEPT = 100
 
 
@@ -46,7 +45,7 @@ class Sender:
         self.wakeup = Wakeup()
         self.room = asyncio.Event()
         self.outbox = Outbox()
-        self.failed: deque[Batch] = deque(maxlen=_FAILED_BATCHES_KEPT)
+        self.failed: list[Batch] = []
         self.has_sdk = _tracing.has_sdk()
         self._transport = transport
         self._accumulator = accumulator
@@ -55,7 +54,7 @@ class Sender:
         self._hello = ProduceHello(topic=topic, session_id=uuid.uuid4().hex, without_sequences=True)
         self._backoff = Backoff()
         self._failure: KeldaError | None = None
-        self._throttled_at = -math.inf
+        self._retry_at = self._throttled_at = -math.inf
         self._window = 0
 
     async def open(self, node: Node, deadline: float) -> ProduceStream:
@@ -151,8 +150,7 @@ class Sender:
                     opening.result().cancel()
 
     async def _open_later(self) -> ProduceStream:
-        asked = self._failure.retry_after if self._failure else None
-        await asyncio.sleep(max(self._backoff.jitter(), asked or 0.0))
+        await asyncio.sleep(max(self._backoff.jitter(), self._retry_at - monotonic()))
         return await self.open(await self._transport.nodes.pick(monotonic() + _SILENCE_MAX), math.inf)
 
     def _note(self, error: KeldaError) -> None:
@@ -162,8 +160,8 @@ class Sender:
         logger.info("the producer of %s reconnects: %s", self._hello.topic, error)
         self._failure = error
         if error.retry_after:
-            retry_at = monotonic() + error.retry_after
-            self._fail(lambda batch: self._deadline(batch.born) <= retry_at, error)
+            self._retry_at = monotonic() + error.retry_after
+            self._fail(lambda batch: self._deadline(batch.born) <= self._retry_at, error)
 
     def _feed(self, stream: ProduceStream, now: float) -> None:
         while self.outbox.has_room and (due := self._accumulator.take(now)) is not None:
@@ -190,7 +188,7 @@ class Sender:
 
     def _take(self, message: ProduceStreamResponse, now: float) -> None:
         is_throttled = message.HasField("throttled") or message.ack.throttled_ms > 0
-        if is_throttled and self._backoff.failures < _FAILURES_MAX:
+        if is_throttled and all(batch.refusals < _REFUSALS_MAX for batch in self.outbox.batches):
             self._throttled_at = now
         if not message.HasField("ack"):
             return
@@ -207,6 +205,7 @@ class Sender:
         self._failure = None
 
     def _refused(self, batch: Batch, error: KeldaError) -> None:
+        batch.refusals += 1
         if isinstance(error, SequenceOutOfOrderError):
             if self.outbox.has_predecessor(batch):
                 # The broker misses an earlier batch, whose own error is still to come.
@@ -236,8 +235,10 @@ class Sender:
             self._fail(lambda batch: self._deadline(batch.born) <= now, error)
 
     def _fail(self, is_failed: Callable[[Batch], bool], error: KeldaError) -> None:
-        for batch in self.outbox.fail(is_failed) + self._accumulator.remove(is_failed):
-            self.failed.append(batch)
+        failed = self.outbox.fail(is_failed) + self._accumulator.remove(is_failed)
+        unseen = [batch for batch in self.failed if not batch.is_reported]
+        self.failed = (unseen + failed)[:_FAILED_BATCHES_KEPT]
+        for batch in failed:
             self._resolve(batch, error)
 
     def _resolve(self, batch: Batch, result: int | KeldaError) -> None:

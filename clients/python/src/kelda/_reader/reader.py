@@ -1,4 +1,5 @@
 import asyncio
+import inspect
 from collections.abc import Callable, Iterable
 from time import monotonic
 
@@ -39,6 +40,7 @@ class Reader(Resource):
         on_gap: Callable[[Gap], object] | None,
     ) -> None:
         """@private"""  # noqa: D415
+        require(not inspect.iscoroutinefunction(on_gap), "on_gap must not be async")
         super().__init__(transport, registry)
         request = _request(topic, start, partitions)
         request.follow = follow

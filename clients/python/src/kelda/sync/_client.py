@@ -40,19 +40,30 @@ def _joining(
         def handle(record: Record) -> Awaitable[object]:
             # The context carries the span of the record.
             context = contextvars.copy_context()
-            return asyncio.wrap_future(self._threads.submit(context.run, _guarded, handler, record))
+            try:
+                running = self._threads.submit(context.run, _guarded, handler, record)
+            except RuntimeError:
+                # The pool ends with the main thread. To go on would nack every record into a dead letter.
+                member.stop()
+                raise
+            return asyncio.wrap_future(running)
 
-        return Member(self._portal, self._portal.run(lambda: method(self._inner, handle, *args, **kwargs)))
+        member = method(self._inner, handle, *args, **kwargs)
+        return Member(self._portal, self._portal.run(lambda: member))
 
     return described(call, method, {"return": Member, "handler": Callable[[Record], object]})
 
 
 def _guarded(handler: Callable[[Record], object], record: Record) -> None:
     try:
-        handler(record)
+        result = handler(record)
     except (StopIteration, SystemExit, KeyboardInterrupt) as error:
         # A future refuses the first, and the others would end the event loop of all clients.
         raise RuntimeError(f"the handler raised {error!r}") from error
+    # Such as from a lambda around an async function. Its work is not done, so the record must not be acked.
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError("the handler of a sync member must not return a coroutine")
 
 
 class Client(Face[AsyncClient]):
