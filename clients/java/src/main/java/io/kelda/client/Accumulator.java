@@ -80,9 +80,10 @@ final class Accumulator {
         || weight + Batch.sizeOf(record) + Batch.RECORD_OVERHEAD_BYTES <= bufferBytes;
   }
 
-  /** Adds a record, and returns whether it has begun a batch. */
+  /** Adds a record, and returns whether it has begun a batch, or has made one due. */
   boolean add(LogRecord record, OptionalInt chosen, CompletableFuture<Receipt> result, long now) {
     int size = Batch.sizeOf(record);
+    int openCount = open.size();
     boolean isSticky = chosen.isEmpty() && !record.hasKey();
     int partition;
     if (isSticky) {
@@ -105,7 +106,7 @@ final class Accumulator {
     }
     batch.add(record, result);
     weight += size + Batch.RECORD_OVERHEAD_BYTES;
-    return isNew;
+    return isNew || open.size() < openCount;
   }
 
   /** Whether no batch will have a result before a linger ends. */

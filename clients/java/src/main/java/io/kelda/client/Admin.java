@@ -283,9 +283,11 @@ public final class Admin {
     if (method.getType() != MethodDescriptor.MethodType.UNARY) {
       throw new IllegalArgumentException(method.getFullMethodName() + " is a stream");
     }
-    // Its shares may have been written in part, whatever the error says.
+    // Its shares may have been written in part, whatever the broker says.
     boolean isProduce = request instanceof ProduceRequest;
-    return call(method, request, error -> !isProduce && hadNoEffect(error));
+    Predicate<KeldaException> isSafe =
+        isProduce ? error -> error.code() == Status.Code.UNAUTHENTICATED : Admin::hadNoEffect;
+    return call(method, request, isSafe);
   }
 
   private <Q, R> R call(

@@ -24,6 +24,8 @@ public final class Client implements AutoCloseable {
       "kelda-java/"
           + Objects.requireNonNullElse(Client.class.getPackage().getImplementationVersion(), "dev");
 
+  private static final int PORT_MAX = 65_535;
+
   private final Nodes nodes;
   private final Set<Member> members = ConcurrentHashMap.newKeySet();
   private final Set<Producer> producers = ConcurrentHashMap.newKeySet();
@@ -85,27 +87,28 @@ public final class Client implements AutoCloseable {
   @Override
   public void close() {
     members.forEach(Member::stop);
-    var steps = new ArrayList<Runnable>();
-    // Members first: their handlers may still produce.
-    members.forEach(member -> steps.add(member::close));
-    producers.forEach(producer -> steps.add(producer::close));
-    steps.add(nodes::close);
-    RuntimeException failure = null;
-    for (Runnable step : steps) {
-      try {
-        step.run();
-      } catch (RuntimeException e) {
-        failure = failure == null ? e : failure;
-      }
+    var failures = new ArrayList<RuntimeException>();
+    // Members first: their handlers may still produce, and open producers.
+    members.forEach(member -> attempt(member::close, failures));
+    producers.forEach(producer -> attempt(producer::close, failures));
+    nodes.close();
+    if (!failures.isEmpty()) {
+      throw failures.get(0);
     }
-    if (failure != null) {
-      throw failure;
+  }
+
+  private static void attempt(Runnable step, List<RuntimeException> failures) {
+    try {
+      step.run();
+    } catch (RuntimeException e) {
+      failures.add(e);
     }
   }
 
   private static String address(String text) {
     String address = text.strip();
-    if (!address.matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")) {
+    if (!address.matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")
+        || Integer.parseInt(address.substring(address.lastIndexOf(':') + 1)) > PORT_MAX) {
       throw new IllegalArgumentException("write an address as host:port, not as '" + text + "'");
     }
     return address;

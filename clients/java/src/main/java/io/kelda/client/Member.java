@@ -33,6 +33,9 @@ public final class Member implements AutoCloseable {
   private final CountDownLatch hasEnded = new CountDownLatch(1);
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
+  /** Whether one of its threads has closed a member, and so may be waiting for that one. */
+  private volatile boolean hasClosedMember;
+
   /** How the members of a consumer group share records. The first member decides. */
   public enum Mode {
     /** Each partition has one owner, which handles its records in order. */
@@ -72,13 +75,18 @@ public final class Member implements AutoCloseable {
 
   /**
    * Starts no more handlers, waits for those that run and for the broker to confirm their outcomes,
-   * and leaves the consumer group. In a handler it only stops. Errors go to {@link #ended}.
+   * and leaves the consumer group. In a handler it may only stop. Errors go to {@link #ended}.
    */
   @Override
   public void close() {
     stop();
+    Member caller = OWNER.get();
+    if (caller != null) {
+      caller.hasClosedMember = true;
+    }
     try {
-      if (OWNER.get() != this) {
+      // A member must wait neither for itself, nor for one that waits for it.
+      if (caller == null || !hasClosedMember) {
         hasEnded.await();
       }
     } catch (InterruptedException e) {

@@ -46,8 +46,10 @@ final class Node {
   Node(String address, ChannelCredentials credentials, Token token) {
     this.address = address;
     this.token = token;
+    // The path of a URI may not have the brackets of an IPv6 address.
+    String target = "dns:///" + address.replace("[", "%5B").replace("]", "%5D");
     this.channel =
-        Grpc.newChannelBuilder("dns:///" + address, credentials)
+        Grpc.newChannelBuilder(target, credentials)
             .userAgent(Client.VERSION)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)
             .keepAliveTime(KEEPALIVE_S, TimeUnit.SECONDS)

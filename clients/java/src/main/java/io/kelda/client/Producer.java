@@ -47,8 +47,9 @@ public final class Producer implements AutoCloseable {
    *
    * @param record the record
    * @return where it is written, or a {@link KeldaException}. After DEADLINE_EXCEEDED, CANCELLED or
-   *     SEQUENCE_OUT_OF_ORDER it may have been written all the same. A record that is too large
-   *     fails alone, with INVALID_ARGUMENT.
+   *     SEQUENCE_OUT_OF_ORDER it may have been written all the same; also after INTERNAL, or an
+   *     error that stops the producer, such as UNAUTHENTICATED. A record that is too large fails
+   *     alone, with INVALID_ARGUMENT.
    */
   public CompletableFuture<Receipt> send(ProducerRecord record) {
     var result = new CompletableFuture<Receipt>();

@@ -50,6 +50,15 @@ class AccumulatorTest {
   }
 
   @Test
+  void aFullBatchWakesTheSenderAlsoIfNoNewOneBegins() {
+    IntStream.range(0, 3).forEach(i -> add(record(null, "x"), OptionalInt.of(i)));
+    IntStream.range(0, 3).forEach(i -> add(THIRD, OptionalInt.empty()));
+    assertNull(accumulator.due(0));
+    assertTrue(accumulator.add(THIRD, OptionalInt.empty(), new CompletableFuture<>(), 0));
+    assertEquals(4, accumulator.due(0).count());
+  }
+
+  @Test
   void aBatchHoldsItsRoomAndItsFlushUntilItIsResolved() {
     IntStream.range(0, 4).forEach(i -> add(THIRD, OptionalInt.of(0)));
     long mark = accumulator.mark();

@@ -12,6 +12,7 @@ import io.grpc.netty.shaded.io.grpc.netty.NettyServerBuilder;
 import io.grpc.protobuf.StatusProto;
 import java.io.IOException;
 import java.net.InetSocketAddress;
+import java.util.Arrays;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -70,21 +71,23 @@ final class ScriptedBroker<Q, R> implements AutoCloseable {
   }
 
   private final BlockingQueue<Exchange<Q, R>> exchanges = new LinkedBlockingQueue<>();
+  private final ServerServiceDefinition service;
   private final Server server;
 
-  /** Probes get UNIMPLEMENTED, which counts as an answer. */
-  ScriptedBroker(MethodDescriptor<Q, R> method) throws IOException {
+  /** Probes get UNIMPLEMENTED, which counts as an answer. It also takes calls for the others. */
+  ScriptedBroker(MethodDescriptor<Q, R> method, ScriptedBroker<?, ?>... others) throws IOException {
     ServerCallHandler<Q, R> handler =
         (call, headers) -> {
           var exchange = new Exchange<>(call, headers);
           exchanges.add(exchange);
           return exchange;
         };
-    var service =
-        ServerServiceDefinition.builder(method.getServiceName()).addMethod(method, handler);
+    service =
+        ServerServiceDefinition.builder(method.getServiceName()).addMethod(method, handler).build();
     server =
         NettyServerBuilder.forAddress(new InetSocketAddress("127.0.0.1", 0))
-            .addService(service.build())
+            .addService(service)
+            .addServices(Arrays.stream(others).map(other -> other.service).toList())
             .build()
             .start();
   }
