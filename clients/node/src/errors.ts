@@ -111,8 +111,13 @@ export function present<T>(field: T | undefined): T {
   return field;
 }
 
+/** It never throws, though a handler may throw anything. */
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  try {
+    return String(error instanceof Error ? error.message : error);
+  } catch {
+    return "an error without a text";
+  }
 }
 
 /** Returns the value of an option after a check of its lower bound. */

@@ -253,6 +253,29 @@ test("queue by key: a key has one job at a time, and other keys pass it", () => 
   play.start(1);
 });
 
+test("a handler that changes its record does not change the verdict", () => {
+  for (const [mode, verdict] of [
+    ["log", "commit 0=1"],
+    ["queue", "ACK 0..1"],
+  ] as const) {
+    const play = new Play({ mode });
+    play.records([0]);
+    const [job] = play.start(0);
+    job.record.offset = 99n;
+    play.session.finish(job);
+    assert.deepEqual(play.verdicts(), [verdict]);
+  }
+});
+
+test("queue: whatever a handler throws nacks its record", () => {
+  for (const error of [Object.create(null), Object.assign(new Error(), { message: ["a"] })]) {
+    const play = new Play({ mode: "queue" });
+    play.records([0]);
+    play.session.finish(play.start(0)[0], { error });
+    assert.deepEqual(play.verdicts(), ["NACK 0..1"]);
+  }
+});
+
 test("a confirm out of order is an error", () => {
   assert.throws(() => new Play({ mode: "queue" }).confirm(1n), { code: "INTERNAL" });
 });

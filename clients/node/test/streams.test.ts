@@ -17,16 +17,16 @@ import { connect, forever, refusal, serve } from "./support.js";
 
 const SPAN = { traceId: "1".repeat(32), spanId: "2".repeat(16), traceFlags: 1 };
 const TRACEPARENT = `00-${SPAN.traceId}-${SPAN.spanId}-01`;
+const LIMITS = {
+  recordBytesMax: 1000,
+  batchBytesMax: 2000,
+  batchRecordsMax: 100,
+  recordHeadersMax: 64,
+};
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 
 /** A broker that acks an append with the offset that `answer` gives. */
-function producing(answer: (append: ProduceAppend) => Promise<bigint>) {
-  const limits = {
-    recordBytesMax: 1000,
-    batchBytesMax: 2000,
-    batchRecordsMax: 100,
-    recordHeadersMax: 64,
-  };
+function producing(answer: (append: ProduceAppend) => Promise<bigint>, limits = LIMITS) {
   return (router: ConnectRouter) =>
     router.rpc(ProduceService.method.produceStream, async function* (requests) {
       for await (const { message } of requests) {
@@ -101,6 +101,33 @@ test("a flush tells of a failure that nobody waits for", async (t) => {
   await assert.rejects(producer.enqueue({}), { reason: "UNKNOWN_TOPIC" });
 });
 
+test("the close of a client tells of records that a failed producer has lost", async (t) => {
+  const client = await connect(
+    t,
+    producing(() => Promise.reject(refusal(5, "UNKNOWN_TOPIC"))),
+  );
+  const producer = await client.producer("t");
+  await producer.enqueue({});
+  await assert.rejects(producer.send({}), { reason: "UNKNOWN_TOPIC" });
+  await assert.rejects(client.close(), { reason: "UNKNOWN_TOPIC" });
+});
+
+test("a producer keeps within the limits of its latest welcome", async (t) => {
+  const limits = { ...LIMITS };
+  const broker = producing(async ({ sequence }) => {
+    if (limits.batchBytesMax === 100) return sequence * 10n;
+    limits.batchBytesMax = 100;
+    throw refusal(14, "NOT_READY");
+  }, limits);
+  await using client = await connect(t, broker);
+  const producer = await client.producer("t");
+  await producer.send({});
+  const sends = [1, 2].map(() => producer.send({ value: "x".repeat(60) }));
+  const offsets = (await Promise.all(sends)).map(({ offset }) => offset);
+  assert.deepEqual(offsets, [10n, 20n]);
+  await assert.rejects(producer.send({ value: "x".repeat(100) }), { code: "INVALID_ARGUMENT" });
+});
+
 test("a record gets the current trace context, unless it has one", async (t) => {
   const records: LogRecord[] = [];
   const broker = producing(async ({ payload }) => {
@@ -140,6 +167,25 @@ test("a reader gives a silent stream up, and resumes with the topic's id", async
   assert.deepEqual([offsets, `${reader.position}`], [[0n, 1n], "7:0=2"]);
   const last = requests.at(-1);
   assert.deepEqual([last?.topicId, last?.allPartitions, last?.start], [7n, true, undefined]);
+});
+
+test("a close ends a reader that waits for a new token", async (t) => {
+  const asked = new Deferred();
+  const token = (refused: boolean) => {
+    if (refused) asked.resolve();
+    return refused ? forever : "old";
+  };
+  const broker = (router: ConnectRouter) =>
+    router.rpc(ConsumeService.method.consume, async function* () {
+      yield { event: { case: "started", value: { heartbeatIntervalMs: 600_000 } } };
+      throw refusal(16, "");
+    });
+  await using client = await connect(t, broker, { token });
+  const reader = await client.reader("t");
+  const next = reader[Symbol.asyncIterator]().next();
+  await asked.promise;
+  reader.close();
+  assert.equal((await next).done, true);
 });
 
 test("a member resumes without ending its silent stream, and ends the last to leave", async (t) => {

@@ -3,6 +3,8 @@ import type { ConsumedRecord } from "../record.js";
 /** A record that a member holds. */
 export interface Job {
   record: ConsumedRecord;
+  /** That of the record, which a handler may change. */
+  offset: bigint;
   attempt: number;
   /** Topic and partition; see {@link placeOf}. */
   place: string;

@@ -86,12 +86,12 @@ export class Leases {
     return at;
   }
 
-  settle({ leaseId, record }: Job, action: SettleAction, detail = ""): void {
+  settle({ leaseId, offset }: Job, action: SettleAction, detail = ""): void {
     const lease = this.#held.get(leaseId);
     // It is gone if the session was lost.
-    if (!lease?.offsets.delete(record.offset)) return;
+    if (!lease?.offsets.delete(offset)) return;
     if (lease.offsets.size === 0) this.#held.delete(leaseId);
-    this.#push(lease, record.offset, action, detail && shorten(detail));
+    this.#push(lease, offset, action, detail && shorten(detail));
   }
 
   /** Returns the settlements for one message. */

@@ -73,8 +73,8 @@ export class Partitions {
   /** Tells whether a record is this member's, and no handler has had it in this epoch. */
   admit(job: Job, epoch: bigint): boolean {
     const owned = this.#inEpoch(job.place, epoch);
-    if (!owned || job.record.offset < owned.started) return false;
-    owned.received = job.record.offset + 1n;
+    if (!owned || job.offset < owned.started) return false;
+    owned.received = job.offset + 1n;
     return true;
   }
 
@@ -102,7 +102,7 @@ export class Partitions {
   start(job: Job): void {
     const owned = this.#owned.get(job.place);
     if (!owned) return;
-    owned.started = job.record.offset + 1n;
+    owned.started = job.offset + 1n;
     owned.isRunning = true;
   }
 
@@ -111,7 +111,7 @@ export class Partitions {
     // Otherwise the job is of an earlier epoch.
     if (!owned?.isRunning) return;
     owned.isRunning = false;
-    if (isDone) this.#commit(owned, job.record.offset + 1n);
+    if (isDone) this.#commit(owned, job.offset + 1n);
   }
 
   /** Returns the offsets for one message. */

@@ -199,7 +199,7 @@ export class Session {
       const record = consumed(topic, partition, offset, fields);
       const lane = this.#lane(place, record);
       const attempt = Math.max(deliveryCount, 1);
-      const job = { record, attempt, place, leaseId, lane, bytes: sizeOf(record) };
+      const job = { record, offset, attempt, place, leaseId, lane, bytes: sizeOf(record) };
       const isNew =
         this.#mode === "log"
           ? this.#partitions.admit(job, epoch)

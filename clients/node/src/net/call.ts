@@ -110,11 +110,15 @@ export class Call {
     } catch (thrown) {
       this.scope.throwIfAborted();
       const error = KeldaError.is(thrown) ? thrown : fromTransport(thrown, this.node.address);
-      this.fail(error);
-      if (error.code !== "UNAUTHENTICATED") throw error;
-      const renewed = await authorization(this.token, true);
-      if (renewed.authorization === this.headers.authorization) throw error;
-      throw new KeldaError(error.code, error.message, { ...error, retryable: true });
+      try {
+        if (error.code !== "UNAUTHENTICATED") throw error;
+        // The source may hang, so the scope and its limits last until it has answered.
+        const renewed = await this.scope.race(authorization(this.token, true));
+        if (renewed.authorization === this.headers.authorization) throw error;
+        throw new KeldaError(error.code, error.message, { ...error, retryable: true });
+      } finally {
+        this.fail(error);
+      }
     }
   }
 

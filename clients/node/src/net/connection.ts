@@ -15,14 +15,23 @@ const SESSION_MEMORY_MAX = 512;
 const PING_TICKS = 2;
 const DEAD_TICKS = 9;
 
+interface SessionState {
+  streams: number;
+  silentTicks: number;
+  /** Destroys the socket. The session only ends it, and that waits for a peer that may be dead. */
+  socket: AbortController;
+}
+
 /** The HTTP/2 connection to one node. Connect's own manager cannot widen its window. */
 export class Connection {
   readonly authority: string;
   readonly node: Node;
   readonly #tls: SecureContextOptions | undefined;
   /** After a GOAWAY, an older session goes on beside the current one. */
-  readonly #sessions = new Map<http2.Http2Session, { streams: number; silentTicks: number }>();
+  readonly #sessions = new Map<http2.Http2Session, SessionState>();
   #current: http2.ClientHttp2Session | undefined;
+  /** That of the call for which Connect is about to ask for a stream. It aborts when the call ends. */
+  #signal: AbortSignal | undefined;
 
   constructor(address: string, tls: SecureContextOptions | undefined) {
     const url = `${tls ? "https" : "http"}://${address}`;
@@ -37,6 +46,12 @@ export class Connection {
       readMaxBytes: MESSAGE_BYTES_MAX,
       // Batches have their own compression.
       acceptCompression: [],
+      interceptors: [
+        (next) => (request) => {
+          this.#signal = request.signal;
+          return next(request);
+        },
+      ],
     });
     this.node = new Node(address, transport);
   }
@@ -59,6 +74,8 @@ export class Connection {
     const unanswered = () => stream.emit("error", new Error("the connection was closed"));
     stream.once("close", unanswered).once("response", () => stream.off("close", unanswered));
     stream.on("error", () => {});
+    // Connect leaves a stream alone that the broker has ended, and Node keeps it until it is read.
+    this.#signal?.addEventListener("abort", () => stream.removeAllListeners("readable").resume());
     this.#count(session, 1);
     stream.once("close", () => this.#count(session, -1));
     return stream;
@@ -71,7 +88,10 @@ export class Connection {
   }
 
   close(): void {
-    for (const session of this.#sessions.keys()) session.destroy();
+    for (const [session, { socket }] of this.#sessions) {
+      session.destroy();
+      socket.abort();
+    }
   }
 
   /** Only a session with streams keeps the process alive. */
@@ -84,17 +104,19 @@ export class Connection {
   }
 
   #open(): http2.ClientHttp2Session {
+    const state = { streams: 0, silentTicks: 0, socket: new AbortController() };
+    const socketOptions = { ...this.#tls, signal: state.socket.signal };
     const session = http2.connect(this.authority, {
-      ...this.#tls,
+      ...socketOptions,
       maxSessionMemory: SESSION_MEMORY_MAX,
       settings: { initialWindowSize: STREAM_WINDOW_BYTES, enablePush: false },
     });
-    const state = { streams: 0, silentTicks: 0 };
     const keepalive = setInterval(() => {
       if (session.destroyed || (state.streams === 0 && state.silentTicks < PING_TICKS)) return;
       state.silentTicks++;
       if (state.silentTicks >= DEAD_TICKS) {
         session.destroy(new Error("the node does not answer pings"));
+        state.socket.abort();
       } else if (state.silentTicks >= PING_TICKS && !session.connecting) {
         session.ping((error) => {
           if (!error) state.silentTicks = 0;

@@ -48,8 +48,8 @@ export interface Delivery {
   /**
    * Waits until the record is fsynced on a majority of its replicas.
    *
-   * @throws KeldaError if it has failed. After DEADLINE_EXCEEDED, CANCELLED or ABORTED, the record
-   * may have been written all the same.
+   * @throws KeldaError if it has failed. The record may have been written all the same, if the ack
+   * of an attempt was lost.
    */
   result(): Promise<RecordPosition>;
 }

@@ -49,16 +49,18 @@ interface Waiter {
 
 /**
  * Writes to one topic. The records of a partition are written in the order of the calls, and no
- * retry writes one twice. After a final error of its stream, such as UNKNOWN_TOPIC, all calls
+ * retry writes one twice. After a final error of its stream, such as UNKNOWN_TOPIC, all sends
  * throw that error. An open producer keeps the process alive.
  */
 export class Producer implements AsyncDisposable {
   /** The topic. */
   readonly topic: string;
+  /** Only a close ends it, so that the client's close also tells what a failed producer has lost. */
+  readonly #lifetime: Scope;
   readonly #scope: Scope;
   readonly #outbox: Outbox;
   readonly #sender: Sender;
-  readonly #limits: Limits;
+  #limits: Limits;
   readonly #bufferBytes: number;
   readonly #tracing: Tracing | undefined;
   readonly #waiters = new Set<Waiter>();
@@ -68,28 +70,31 @@ export class Producer implements AsyncDisposable {
 
   private constructor(
     channel: Channel,
-    scope: Scope,
+    lifetime: Scope,
     hello: Hello,
     link: Link,
     options: ReturnType<typeof withDefaults>,
     tracing: Tracing | undefined,
   ) {
     const { limits, partitionCount, topicId } = link;
-    const batchBytes = Math.min(options.batchBytes, limits.batchBytesMax);
-    const bounds = { ...options, partitionCount, batchBytes, batchRecords: limits.batchRecordsMax };
     this.topic = hello.topic ?? "";
-    this.#scope = scope;
+    this.#lifetime = lifetime;
+    this.#scope = new Scope(lifetime);
     this.#limits = limits;
     this.#bufferBytes = options.bufferBytes;
     this.#tracing = tracing;
-    this.#outbox = new Outbox(bounds, randomInt(partitionCount));
+    this.#outbox = new Outbox({ ...options, ...bounds(link, options) }, randomInt(partitionCount));
     const parts = {
       channel,
-      scope,
+      scope: this.#scope,
       outbox: this.#outbox,
       hello: { ...hello, topicId },
       compression: options.compression,
       onRoom: () => this.#admitWaiters(),
+      onLink: (next: Link) => {
+        this.#limits = next.limits;
+        Object.assign(this.#outbox.options, bounds(next, options));
+      },
     };
     this.#sender = new Sender(parts, link);
   }
@@ -179,7 +184,7 @@ export class Producer implements AsyncDisposable {
       await limit.race(this.flush());
     } finally {
       limit.abort();
-      this.#scope.abort(new KeldaError("CANCELLED", "the producer was closed before the ack"));
+      this.#lifetime.abort(new KeldaError("CANCELLED", "the producer was closed before the ack"));
     }
   }
 
@@ -253,6 +258,12 @@ export class Producer implements AsyncDisposable {
     // Lingering cannot fill a batch while the buffer is full.
     if (this.#waiters.size > 0 && this.#outbox.inFlight === 0) this.#outbox.sealAll();
   }
+}
+
+/** Returns the options of the outbox that a welcome decides. */
+function bounds({ limits, partitionCount }: Link, wanted: { batchBytes: number }) {
+  const batchBytes = Math.min(wanted.batchBytes, limits.batchBytesMax);
+  return { partitionCount, batchBytes, batchRecords: limits.batchRecordsMax };
 }
 
 function withDefaults(options: ProducerOptions) {

@@ -21,6 +21,8 @@ export interface SenderParts {
   compression: Compression;
   /** Is called whenever the outbox may have more room. */
   onRoom(): void;
+  /** Is called for each stream after the first: the topic may have changed. */
+  onLink(link: Link): void;
 }
 
 /** Moves the batches of an outbox over one stream after another. */
@@ -71,7 +73,7 @@ export class Sender {
       // The delivery timeouts are the only limit.
       const timeoutMs = Number.POSITIVE_INFINITY;
       link = await channel.persist(open, { scope, timeoutMs, backoff: this.#backoff, onFailure });
-      outbox.options.partitionCount = link.partitionCount;
+      this.parts.onLink(link);
     }
   }
 
