@@ -31,10 +31,10 @@ type accumulator struct {
 // anyPartition leaves the choice to the accumulator.
 const anyPartition = -1
 
-// add copies a record, whose recordSize is size, into a batch. It returns nil if the buffer has no room.
+// add copies a record, whose recordSize is size, into a batch. It returns nil if the buffer is full.
 func (a *accumulator) add(partition int32, r *Record, size int, now time.Time) *batch {
-	framed := fieldSize(size)
-	if a.bytes > 0 && a.bytes+framed > a.bufferBytes {
+	// The last record may overfill the buffer. If it had to fit, small ones would keep a large one out for ever.
+	if a.bytes >= a.bufferBytes {
 		// Only results make room.
 		a.press()
 		return nil
@@ -42,6 +42,7 @@ func (a *accumulator) add(partition int32, r *Record, size int, now time.Time) *
 	if partition == anyPartition && r.Key != nil {
 		partition = PartitionForKey(r.Key, a.partitionCount)
 	}
+	framed := fieldSize(size)
 	b := a.batchFor(partition, framed, now)
 	b.encoded = appendRecord(b.encoded, r, size)
 	b.count++

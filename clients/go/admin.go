@@ -42,7 +42,10 @@ func call[Response any](ctx context.Context, c *Client, method string, request p
 		if failure != nil {
 			return failure
 		}
-		r := c.newRoute(ctx, n)
+		r, failure := c.newRoute(ctx, n, mainLane)
+		if failure != nil {
+			return failure
+		}
 		defer r.cancel(nil)
 		if isRepeatable {
 			defer r.doubt()()
@@ -75,6 +78,9 @@ func paged[Item any, Cursor comparable](page func(Cursor) ([]Item, Cursor, error
 		var cursor, none Cursor
 		for {
 			items, next, err := page(cursor)
+			if err == nil && next == cursor && next != none {
+				err = protocolError("a page is followed by itself")
+			}
 			if err != nil {
 				var zero Item
 				yield(zero, err)

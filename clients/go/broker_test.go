@@ -27,11 +27,13 @@ type broker struct {
 	keldav1.UnimplementedConsumeServiceServer
 
 	isNotReady, isFrozen bool
+	config               *keldav1.TopicConfig
 	// call answers GetTopic and DeleteTopic.
 	call      func(context.Context) error
 	produce   func(keldav1.ProduceService_ProduceStreamServer) error
 	consume   func(*keldav1.ConsumeRequest, keldav1.ConsumeService_ConsumeServer) error
 	subscribe func(keldav1.ConsumeService_SubscribeServer) error
+	watch     func(keldav1.ClusterService_WatchClusterServer) error
 }
 
 func (b *broker) GetStatus(ctx context.Context, _ *keldav1.GetStatusRequest) (*keldav1.GetStatusResponse, error) {
@@ -42,7 +44,7 @@ func (b *broker) GetStatus(ctx context.Context, _ *keldav1.GetStatusRequest) (*k
 }
 
 func (b *broker) GetTopic(ctx context.Context, _ *keldav1.GetTopicRequest) (*keldav1.GetTopicResponse, error) {
-	return &keldav1.GetTopicResponse{}, b.call(ctx)
+	return &keldav1.GetTopicResponse{Topic: &keldav1.Topic{Config: b.config}}, b.call(ctx)
 }
 
 func (b *broker) DeleteTopic(ctx context.Context, _ *keldav1.DeleteTopicRequest) (*keldav1.DeleteTopicResponse, error) {
@@ -51,6 +53,9 @@ func (b *broker) DeleteTopic(ctx context.Context, _ *keldav1.DeleteTopicRequest)
 
 func (b *broker) ListTopics(_ context.Context, request *keldav1.ListTopicsRequest) (*keldav1.ListTopicsResponse, error) {
 	next := map[string]string{"": "b", "b": "c"}[request.PageToken]
+	if request.Prefix == "endless" {
+		next = "b"
+	}
 	return &keldav1.ListTopicsResponse{Topics: []*keldav1.Topic{{Name: request.Prefix + request.PageToken}}, NextPageToken: next}, nil
 }
 
@@ -63,6 +68,10 @@ func (b *broker) Consume(request *keldav1.ConsumeRequest, s keldav1.ConsumeServi
 }
 
 func (b *broker) Subscribe(s keldav1.ConsumeService_SubscribeServer) error { return b.subscribe(s) }
+
+func (b *broker) WatchCluster(_ *keldav1.WatchClusterRequest, s keldav1.ClusterService_WatchClusterServer) error {
+	return b.watch(s)
+}
 
 func (b *broker) start(t *testing.T, options ...grpc.ServerOption) string {
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))

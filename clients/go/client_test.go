@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -113,6 +114,40 @@ func TestListsFollowPages(t *testing.T) {
 	equal(t, names, "--b-c")
 }
 
+func TestAPageThatIsFollowedByItselfEndsAList(t *testing.T) {
+	var errs []error
+	for _, err := range (&broker{}).client(t).Admin().ListTopics(t.Context(), "endless") {
+		if errs = append(errs, err); len(errs) > 2 {
+			t.Fatal("the list goes on")
+		}
+	}
+	equal(t, status.Code(errs[1]), codes.Internal)
+}
+
+func TestARequestThatCannotBeSentIsNotRepeated(t *testing.T) {
+	address := []string{neverAcking().withTopic(nil).start(t, grpc.MaxHeaderListSize(16<<10))}
+	client := connect(t, address)
+	get := func(c *Client, topic string) error {
+		_, err := c.Admin().GetTopic(t.Context(), topic)
+		return err
+	}
+	_, producerErr := client.NewProducer(t.Context(), "\xff")
+	for _, err := range []error{
+		producerErr,
+		get(client, "\xff"),
+		get(client, strings.Repeat("t", messageBytesMax)),
+		get(connect(t, address, WithToken("two\nlines")), "t"),
+		get(connect(t, address, WithToken(strings.Repeat("t", 16<<10))), "t"),
+	} {
+		equal(t, status.Code(err), codes.InvalidArgument)
+	}
+}
+
+func TestAChangeIsNotRepeatedAfterAResetOfItsStream(t *testing.T) {
+	err := failing(new(atomic.Int32), status.Error(codes.ResourceExhausted, "reset")).client(t).Admin().DeleteTopic(t.Context(), "t")
+	equal(t, status.Code(err), codes.ResourceExhausted)
+}
+
 func TestARefusedTokenIsReplacedOnlyIfItsFileHasChanged(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "token")
 	is(t, os.WriteFile(path, []byte(" old\n"), 0o600), nil)
@@ -186,9 +221,20 @@ func TestTheTokenReplacesThatOfTheContext(t *testing.T) {
 func TestAStreamWhoseContextEndsWithItsFirstMessageIsNotOpen(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err := connect(t, []string{"127.0.0.1:1"}).openStream(ctx, func(*route) error {
+	_, err := connect(t, []string{"127.0.0.1:1"}).openStream(ctx, mainLane, func(*route) error {
 		cancel()
 		return nil
 	})
 	is(t, err.orNil(), context.Canceled)
+}
+
+func TestANodeThatIsNotReadyIsPassedOverAtOnce(t *testing.T) {
+	client := connect(t, []string{"127.0.0.1:1"})
+	n := client.nodes.all[0]
+	n.isReady = true
+	r, _ := client.newRoute(t.Context(), n, mainLane)
+	r.explain(refusal(codes.NotFound, ErrUnknownTopic, 0).Err())
+	equal(t, n.isReady, true)
+	r.explain(refusal(codes.Unavailable, ErrNotReady, 0).Err())
+	equal(t, n.isReady, false)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -90,6 +91,26 @@ func fromStatus(encoded *statuspb.Status) *Error {
 	return err
 }
 
+// fromTransport converts an error of gRPC. A broker always gives a reason. Without one, only the text tells a message that gRPC
+// itself refuses, and would refuse again, from a broken stream.
+func fromTransport(err error) *Error {
+	e := fromStatus(status.Convert(err).Proto())
+	startsWith := func(prefix string) bool { return strings.HasPrefix(e.Message, prefix) }
+	switch {
+	case e.Reason != "":
+		return e
+	case startsWith("grpc: error while marshaling"), startsWith("trying to send message larger"), startsWith("header key "),
+		startsWith("header list size to send"):
+		return invalid("cannot send the request: %s", e.Message)
+	case startsWith("grpc: failed to unmarshal"), startsWith("grpc: received message larger"):
+		return protocolError(e.Message)
+	case e.Code == codes.Unknown, e.Code == codes.Internal, e.Code == codes.Canceled:
+		return newError(codes.Unavailable, "the stream broke: %s", e.Message)
+	default:
+		return e
+	}
+}
+
 func newError(code codes.Code, format string, args ...any) *Error {
 	retryable := code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.ResourceExhausted
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...), Retryable: retryable}
@@ -119,10 +140,10 @@ func (e *Error) blamesNode() bool {
 	}
 }
 
-// hadNoEffect reports whether the call has surely changed nothing.
+// hadNoEffect reports whether the call has surely changed nothing. Without a reason, ResourceExhausted may be a reset stream.
 func (e *Error) hadNoEffect() bool {
 	return e.Reason == ErrNotReady || e.Reason == ErrNoCatalogLeader ||
-		e.Code == codes.ResourceExhausted || e.Code == codes.Unauthenticated
+		e.Reason != "" && e.Code == codes.ResourceExhausted || e.Code == codes.Unauthenticated
 }
 
 func invalid(format string, args ...any) *Error {

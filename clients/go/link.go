@@ -60,7 +60,7 @@ func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure 
 	l.goroutines.Go(func() {
 		var o opening
 		o.err = l.client.retry(ctx, &l.pauses, failure, func(ctx context.Context) *Error {
-			_, err := l.client.openStream(ctx, func(r *route) error { return o.greet(r, hello) })
+			_, err := l.client.openStream(ctx, mainLane, func(r *route) error { return o.greet(r, hello) })
 			return err
 		})
 		l.opened <- o

@@ -39,11 +39,16 @@ func (c *Client) NewMember(group string, topics []string, mode Mode, options ...
 
 // Run gives records to the handler, each in a goroutine, until ctx ends. Then it waits for the running handlers and for the
 // broker to confirm their results, leaves the consumer group, and returns nil. It never returns while a handler runs, so give
-// a handler that can hang a timeout. Each call is a member of its own.
+// a handler that can hang a timeout. If the broker cannot check a commit, Run repeats it for up to 10 seconds before it leaves or
+// gives the partition up. Each call is a member of its own.
 //
 // It fails with a final error of the broker, such as [ErrGroupMismatch] or [ErrMemberFenced]; with the last failure if no node
 // served within the client's timeout; and in [ModeLog] with an error that wraps that of the handler.
 func (m *Member) Run(ctx context.Context, handler Handler) error {
+	if handler == nil {
+		// Its panics would make dead letters of all records.
+		return invalid("the handler is nil")
+	}
 	limits, err := m.config.sessionLimits()
 	if err != nil {
 		return err
@@ -95,6 +100,9 @@ func (r *memberRun) loop(ctx context.Context) *Error {
 	defer timer.Stop()
 	for {
 		// Before any handler starts, whichever case the select has chosen.
+		if r.client.life.Err() != nil {
+			return contextError(r.client.life)
+		}
 		if ctx.Err() != nil {
 			r.session.Stop()
 			stop = nil
@@ -111,7 +119,6 @@ func (r *memberRun) loop(ctx context.Context) *Error {
 		select {
 		case <-stop:
 		case <-r.client.life.Done():
-			err = contextError(r.client.life)
 		case ended := <-r.results:
 			r.finish(ended)
 		case opened := <-r.link.opened:

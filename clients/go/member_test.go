@@ -102,6 +102,11 @@ func TestClosingTheClientCancelsHandlers(t *testing.T) {
 	}), ErrClosed)
 }
 
+func TestAMemberNeedsAHandler(t *testing.T) {
+	member := delivering(1, make(chan string, 1)).client(t).NewMember("g", []string{"t"}, ModeLog)
+	equal(t, status.Code(member.Run(t.Context(), nil)), codes.InvalidArgument)
+}
+
 func TestAMemberWithTheLargestLimitsGivesValidCredit(t *testing.T) {
 	for _, option := range []MemberOption{WithPrefetch(math.MaxInt), WithConcurrency(math.MaxInt)} {
 		config := new(Client).NewMember("g", nil, ModeLog, option).config
@@ -114,11 +119,31 @@ func TestAMemberWithTheLargestLimitsGivesValidCredit(t *testing.T) {
 
 func TestAStreamThatWasSilentForTooLongIsDeadEvenWithAMessage(t *testing.T) {
 	client := connect(t, []string{"127.0.0.1:1"})
-	r := client.newRoute(t.Context(), client.nodes.all[0])
+	r, _ := client.newRoute(t.Context(), client.nodes.all[0], mainLane)
 	l := link{client: client, stream: &memberStream{route: r, silenceMax: time.Second, silentAt: t0}}
 	heard := received{message: &keldav1.SubscribeResponse{}}
 	equal(t, l.check(heard, t0.Add(-time.Millisecond)), nil)
 	equal(t, l.isAlive(t0), true)
 	equal(t, l.check(heard, t0.Add(time.Second)).Retryable, true)
 	equal(t, l.isAlive(t0.Add(time.Second)), false)
+}
+
+func TestNoHandlerStartsWithoutALiveStream(t *testing.T) {
+	member := connect(t, []string{"127.0.0.1:1"}).NewMember("g", nil, ModeQueue)
+	r := &memberRun{Member: member, life: t.Context(), results: make(chan result, 1)}
+	r.session = session.New(member.config.hello, member.config.limits)
+	records := &keldav1.GroupRecords{LeaseId: 1, LeaseLeftMs: 600_000, Records: []*keldav1.ConsumedRecord{{}}}
+	equal(t, r.take(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Records{Records: records}}), nil)
+	r.advance()
+	equal(t, r.running, 0)
+}
+
+func TestAnIdleStreamSendsAHeartbeatWithinItsInterval(t *testing.T) {
+	outgoing := make(chan *keldav1.SubscribeRequest, outgoingMax)
+	l := link{stream: &memberStream{outgoing: outgoing, heartbeat: time.Second, sendAt: t0, silentAt: t0.Add(time.Hour)}}
+	nothing := func() *keldav1.SubscribeRequest { return nil }
+	next := l.send(t0, nothing)
+	equal(t, next.After(t0) && next.Before(t0.Add(time.Second)), true)
+	l.send(next, nothing)
+	equal(t, len(outgoing) == 2 && (<-outgoing).GetHeartbeat() != nil, true)
 }

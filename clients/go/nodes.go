@@ -3,12 +3,9 @@ package kelda
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
@@ -25,7 +22,8 @@ const (
 // node is one address, with the result of its last probe.
 type node struct {
 	address string
-	conn    atomic.Pointer[grpc.ClientConn]
+	// The client's mutex guards connections; that of nodes guards the rest.
+	connections []*connection
 
 	isProbing bool
 	probedAt  time.Time
@@ -131,17 +129,12 @@ func (ns *nodes) probe(n *node) {
 		return
 	}
 	n.isProbing = ns.client.spawn(func() {
-		ctx, cancel := context.WithTimeout(ns.client.life, probeTimeout)
-		defer cancel()
-		ctx, _ = ns.client.tokens.authorize(ctx)
-		answer, err := keldav1.NewClusterServiceClient(n.conn.Load()).GetStatus(ctx, &keldav1.GetStatusRequest{})
-
+		isReady, failure := ns.ask(n)
 		ns.mu.Lock()
 		defer ns.mu.Unlock()
-		n.isProbing, n.probedAt, n.isReady, n.failure = false, time.Now(), answer.GetReady(), nil
-		if err != nil {
+		n.isProbing, n.probedAt, n.isReady, n.failure = false, time.Now(), isReady, nil
+		if failure != nil {
 			// A refusal, such as that of a proxy, is an answer and does not say that the node cannot serve.
-			failure := fromTransport(err)
 			n.isReady = !failure.blamesNode()
 			if !n.isReady && failure.Reason == "" {
 				n.failure = failure
@@ -152,11 +145,17 @@ func (ns *nodes) probe(n *node) {
 	})
 }
 
-// fromTransport converts an error of gRPC. A broker always gives a reason; without one, these codes mean a broken stream.
-func fromTransport(err error) *Error {
-	e := fromStatus(status.Convert(err).Proto())
-	if e.Reason == "" && (e.Code == codes.Unknown || e.Code == codes.Internal || e.Code == codes.Canceled) {
-		return newError(codes.Unavailable, "the stream broke: %s", e.Message)
+func (ns *nodes) ask(n *node) (isReady bool, failure *Error) {
+	ctx, cancel := context.WithTimeout(ns.client.life, probeTimeout)
+	defer cancel()
+	r, failure := ns.client.newRoute(ctx, n, mainLane)
+	if failure != nil {
+		return false, failure
 	}
-	return e
+	defer r.cancel(nil)
+	answer, err := keldav1.NewClusterServiceClient(r.conn).GetStatus(r.ctx, &keldav1.GetStatusRequest{})
+	if err != nil {
+		return false, fromTransport(err)
+	}
+	return answer.GetReady(), nil
 }

@@ -109,6 +109,9 @@ func (o *outbox) oldestFlying(partition int32) *batch {
 // ack takes an ack of the present stream. After an error, the stream must be given up; unless that error is retryable, the
 // producer, too.
 func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
+	if id := ack.GetCorrelationId(); id == 0 || id > o.correlationID || o.unacked == 0 {
+		return protocolError("an ack answers no append")
+	}
 	o.unacked--
 	i := slices.IndexFunc(o.flying, func(b *batch) bool { return b.correlationID == ack.GetCorrelationId() })
 	if i < 0 {
@@ -120,7 +123,7 @@ func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 		return o.refuse(i, fromStatus(ack.GetError()))
 	}
 	stored := ack.GetOk().GetPartitions()
-	if len(stored) != 1 || stored[0].GetPartition() != b.partition || int(stored[0].GetRecordCount()) != b.count {
+	if len(stored) != 1 || stored[0].BaseOffset == nil || stored[0].GetPartition() != b.partition || int(stored[0].GetRecordCount()) != b.count {
 		return protocolError("an ack is not about the batch that was sent")
 	}
 	o.flying = slices.Delete(o.flying, i, i+1)

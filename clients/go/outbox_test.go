@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
@@ -90,6 +91,25 @@ func TestAFullBufferTakesNothingUntilAResult(t *testing.T) {
 	equal(t, o.put(0, t0) != nil, true)
 }
 
+func TestALargeRecordGetsInWheneverASmallOneWould(t *testing.T) {
+	o := newOutbox()
+	o.put(0, t0)
+	large := &Record{Value: make([]byte, o.bufferBytes)}
+	equal(t, o.add(0, large, recordSize(large), t0) != nil, true)
+	equal(t, o.put(0, t0), nil)
+}
+
+func TestAnAckMustAnswerAnAppendAndHaveItsPlace(t *testing.T) {
+	placeless := stored(1, 0, 2, 0)
+	placeless.GetOk().Partitions[0].BaseOffset = nil
+	for _, ack := range []*keldav1.ProduceAck{stored(0, 0, 2, 0), stored(2, 0, 2, 0), stored(1, 1, 2, 0), stored(1, 0, 1, 0), placeless} {
+		o := newOutbox()
+		o.putFull(0, t0)
+		o.sent(t0)
+		equal(t, status.Code(o.ack(ack).orNil()), codes.Internal)
+	}
+}
+
 func TestANewStreamRepeatsTheBatchesWithoutAnAckWithinItsWindow(t *testing.T) {
 	o := newOutbox()
 	a, b, _ := o.putFull(0, t0), o.putFull(1, t0), o.putFull(0, t0)
@@ -163,4 +183,12 @@ func TestAQuotaRestartsTheDeliveryTimeout(t *testing.T) {
 	o.put(0, t0)
 	o.renewedAt = t0.Add(time.Minute)
 	equal(t, o.expire(t0.Add(time.Minute), silenceError(0)), t0.Add(2*time.Minute))
+}
+
+func TestAKeyChoosesThePartitionEvenIfItIsEmpty(t *testing.T) {
+	for _, key := range []string{"", "21"} {
+		o, record := newOutbox(), &Record{Key: []byte(key)}
+		o.partitionCount = 1000
+		equal(t, o.add(anyPartition, record, recordSize(record), t0).partition, PartitionForKey(record.Key, 1000))
+	}
 }

@@ -31,6 +31,7 @@ type Producer struct {
 	stop        context.CancelCauseFunc
 	// work wakes the goroutine that sends; done is closed when that has ended.
 	work, done chan struct{}
+	horizon    horizon
 
 	mu      sync.Mutex
 	outbox  outbox
@@ -42,6 +43,8 @@ type Producer struct {
 	expiry *time.Timer
 	// trouble is why the last stream failed, unless the broker has taken a batch since.
 	trouble *Error
+	// pausedUntil is the end of the delay that trouble has asked for.
+	pausedUntil time.Time
 	// refusal is set once the producer takes no more records.
 	refusal *Error
 }
@@ -62,6 +65,7 @@ func (c *Client) NewProducer(ctx context.Context, topic string, options ...Produ
 		spanOptions: spanOptions(trace.SpanKindProducer, "send", topic),
 		work:        make(chan struct{}, 1),
 		done:        make(chan struct{}),
+		horizon:     horizon{turn: make(chan struct{}, 1)},
 		outbox: outbox{
 			accumulator:     accumulator{bufferBytes: config.bufferBytes, linger: config.linger, open: map[int32]*batch{}},
 			deliveryTimeout: config.deliveryTimeout,
@@ -98,7 +102,9 @@ func (p *Producer) Produce(ctx context.Context, record Record) (Receipt, error) 
 // a key fill a batch of one partition and then go to the next. The context limits the wait, and is the parent of the span.
 //
 // After an error, the record is not sent. One that breaks a limit fails with the code InvalidArgument; if it is too large,
-// the error matches [ErrRecordTooLarge].
+// the error matches [ErrRecordTooLarge]. If the broker has asked for a pause beyond the delivery timeout, Send fails at once.
+//
+// To check [Record.DeliverAt], Send gets the retention of the topic about once a minute, and waits up to 10 seconds for it.
 func (p *Producer) Send(ctx context.Context, record Record) (Delivery, error) {
 	return p.send(ctx, anyPartition, record)
 }
@@ -113,6 +119,10 @@ func (p *Producer) SendTo(ctx context.Context, partition int32, record Record) (
 
 func (p *Producer) send(ctx context.Context, partition int32, record Record) (Delivery, error) {
 	ctx, span := p.client.tracer.Start(ctx, p.spanName, p.spanOptions...)
+	if err := p.checkSchedule(ctx, record.DeliverAt); err != nil {
+		endSpan(span, err)
+		return Delivery{}, err
+	}
 	traced := record
 	if span.SpanContext().IsValid() {
 		traced = withTrace(ctx, record)
@@ -151,7 +161,11 @@ func (p *Producer) offer(partition int32, record *Record, span trace.Span) (Deli
 	if err := checkRecord(record, size, p.limits); err != nil {
 		return Delivery{}, nil, err
 	}
-	b := p.outbox.add(partition, record, size, time.Now())
+	now := time.Now()
+	if p.trouble != nil && p.pausedUntil.Sub(now) >= p.config.deliveryTimeout {
+		return Delivery{}, nil, p.trouble
+	}
+	b := p.outbox.add(partition, record, size, now)
 	if b == nil || b.count == 1 || p.outbox.open[b.partition] != b {
 		p.wake()
 	}
@@ -172,7 +186,6 @@ func (p *Producer) offer(partition int32, record *Record, span trace.Span) (Deli
 
 // checkRecord refuses a record for which the broker would refuse the whole batch.
 func checkRecord(record *Record, size int, limits *keldav1.Limits) *Error {
-	const aheadMax = 366 * 24 * time.Hour
 	switch {
 	case size > int(limits.GetRecordBytesMax()):
 		return invalid("the record has %d bytes; the topic takes %d", size, limits.GetRecordBytesMax()).because(ErrRecordTooLarge)
@@ -180,8 +193,6 @@ func checkRecord(record *Record, size int, limits *keldav1.Limits) *Error {
 		return invalid("the record has %d headers; the topic takes %d", len(record.Headers), limits.GetRecordHeadersMax())
 	case record.TTL < 0:
 		return invalid("the TTL is negative")
-	case !record.DeliverAt.IsZero() && time.Until(record.DeliverAt) > aheadMax:
-		return invalid("DeliverAt is more than 366 days ahead")
 	}
 	for _, header := range record.Headers {
 		if len(header.Key) > headerKeyBytesMax || !utf8.ValidString(header.Key) {

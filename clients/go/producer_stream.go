@@ -44,7 +44,7 @@ func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 	}
 	p.mu.Unlock()
 	var rpc keldav1.ProduceService_ProduceStreamClient
-	r, err := p.client.openStream(ctx, func(r *route) (err error) {
+	r, err := p.client.openStream(ctx, appendLane, func(r *route) (err error) {
 		if rpc, err = keldav1.NewProduceServiceClient(r.conn).ProduceStream(r.ctx); err != nil {
 			return err
 		}
@@ -109,7 +109,8 @@ func (p *Producer) prepare(ctx context.Context, failure *Error, pauses *backoff)
 		p.mu.Lock()
 		p.trouble = failure
 		if asked > 0 {
-			p.outbox.expire(time.Now().Add(asked), failure)
+			p.pausedUntil = time.Now().Add(asked)
+			p.outbox.expire(p.pausedUntil, failure)
 			p.announce()
 		}
 		p.mu.Unlock()

@@ -41,6 +41,11 @@ func neverAcking() *broker {
 	return appending(func(ctx context.Context, _ *keldav1.ProduceHello, _ *keldav1.ProduceAppend) error { return hang(ctx) })
 }
 
+func (b *broker) withTopic(config *keldav1.TopicConfig) *broker {
+	b.config, b.call = config, func(context.Context) error { return nil }
+	return b
+}
+
 func TestALostAckIsRepeatedInTheSameSession(t *testing.T) {
 	seen := make(chan string, 10)
 	var appends atomic.Int32
@@ -80,6 +85,28 @@ func TestARecordThatBreaksALimitIsRefused(t *testing.T) {
 	_, err := p.Send(t.Context(), Record{Value: make([]byte, 998)})
 	is(t, err, ErrRecordTooLarge)
 	must(p.Send(t.Context(), Record{Value: make([]byte, 997)}))
+}
+
+func TestADeliverAtThatIsTooFarAheadFailsAlone(t *testing.T) {
+	const day = 24 * time.Hour
+	for retentionMs, limit := range map[int64]time.Duration{day.Milliseconds(): day, -1: 366 * day} {
+		p := must(neverAcking().withTopic(&keldav1.TopicConfig{RetentionMs: &retentionMs}).client(t).NewProducer(t.Context(), "t"))
+		must(p.Send(t.Context(), Record{DeliverAt: time.Now().Add(limit - time.Hour)}))
+		_, err := p.Send(t.Context(), Record{DeliverAt: time.Now().Add(limit + time.Hour)})
+		equal(t, status.Code(err), codes.InvalidArgument)
+	}
+}
+
+func TestRecordsFailAtOnceDuringAPauseBeyondTheDeliveryTimeout(t *testing.T) {
+	client := appending(func(context.Context, *keldav1.ProduceHello, *keldav1.ProduceAppend) error {
+		return refusal(codes.ResourceExhausted, ErrQuotaExceeded, time.Hour).Err()
+	}).client(t)
+	p := must(client.NewProducer(t.Context(), "t"))
+	for range 2 {
+		_, err := p.Produce(t.Context(), Record{})
+		is(t, err, ErrQuotaExceeded)
+		equal(t, status.Code(err), codes.ResourceExhausted)
+	}
 }
 
 func TestSendWaitsForRoomAndCloseGivesUpAtItsDeadline(t *testing.T) {
@@ -148,4 +175,23 @@ func TestOnlyARecordWithASpanAndWithoutATraceparentGetsOne(t *testing.T) {
 	equal(t, spare[0].Key, "")
 	equal(t, headers(traced, []Header{{"traceparent", []byte("own")}}), "[{traceparent own}]")
 	equal(t, headers(traced, make([]Header, 4)), "[{ } { } { } { }]")
+}
+
+// throttling sends `throttled` after each message.
+type throttling struct {
+	keldav1.ProduceService_ProduceStreamServer
+}
+
+func (s throttling) Send(response *keldav1.ProduceStreamResponse) error {
+	_ = s.ProduceService_ProduceStreamServer.Send(response)
+	return s.SendMsg(&keldav1.ProduceStreamResponse{Message: &keldav1.ProduceStreamResponse_Throttled{}})
+}
+
+func TestThrottledReachesTheOutbox(t *testing.T) {
+	acking := appending(func(context.Context, *keldav1.ProduceHello, *keldav1.ProduceAppend) error { return nil })
+	b := &broker{produce: func(s keldav1.ProduceService_ProduceStreamServer) error { return acking.produce(throttling{s}) }}
+	p := must(b.client(t).NewProducer(t.Context(), "t"))
+	must(p.Produce(t.Context(), Record{}))
+	is(t, p.Close(t.Context()), nil)
+	equal(t, p.outbox.renewedAt.IsZero(), false)
 }

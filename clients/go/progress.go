@@ -107,11 +107,14 @@ func (p *progress) records(message *keldav1.ConsumeRecords) *Error {
 		if base < 0 || base > math.MaxInt64-batchRecordsMax {
 			return protocolError("an offset is out of range")
 		}
-		from, to := max(c.next, base), min(c.stop, base+int64(len(records)))
-		if from >= to {
+		to := min(c.stop, base+int64(len(records)))
+		if c.next >= to {
 			continue
 		}
-		records = records[from-base : to-base]
+		if c.next < base {
+			return protocolError("records are missing without a gap")
+		}
+		records = records[c.next-base : to-base]
 		for i := range records {
 			if records[i].Timestamp.IsZero() {
 				records[i].Timestamp = time.UnixMilli(stored.GetAppendTimeMs())

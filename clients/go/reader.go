@@ -6,15 +6,10 @@ import (
 	"iter"
 	"maps"
 	"sync"
-	"time"
+
+	"google.golang.org/grpc/codes"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
-)
-
-const (
-	readerHeartbeat = 2 * time.Second
-	// silentHeartbeatsMax is the number of missed heartbeats that means a dead stream.
-	silentHeartbeatsMax = 3
 )
 
 // Reader reads a topic: each partition in order, and no record twice. It resumes by itself when its stream breaks, and reads
@@ -158,7 +153,7 @@ type feed struct {
 
 // open makes one attempt to open a stream.
 func (f *feed) open(ctx context.Context) (failure *Error) {
-	f.route, failure = f.client.openStream(ctx, func(r *route) (err error) {
+	f.route, failure = f.client.openStream(ctx, mainLane, func(r *route) (err error) {
 		if f.rpc, err = keldav1.NewConsumeServiceClient(r.conn).Consume(r.ctx, f.request()); err != nil {
 			return err
 		}
@@ -166,8 +161,8 @@ func (f *feed) open(ctx context.Context) (failure *Error) {
 		if err != nil {
 			return err
 		}
-		if f.started = first.GetStarted(); f.started.GetHeartbeatIntervalMs() <= 0 {
-			return protocolError("a consume stream did not begin with its heartbeat interval")
+		if f.started = first.GetStarted(); f.started.GetHeartbeatIntervalMs() <= 0 || len(f.started.GetPositions()) == 0 {
+			return protocolError("a consume stream did not begin with positions and heartbeat interval")
 		}
 		f.topicID = f.started.GetTopicId()
 		return nil
@@ -182,8 +177,11 @@ func (f *feed) run(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return contextError(ctx)
-		case err == nil || err.Retryable && f.isComplete():
+		case (err == nil || err.Retryable) && f.isComplete():
 			return io.EOF
+		case err == nil:
+			// A later stream has an end of its own, which may be behind that of the first.
+			err = newError(codes.Unavailable, "the node does not have all records yet")
 		case !err.Retryable:
 			return err
 		}

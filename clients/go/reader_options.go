@@ -74,7 +74,7 @@ func (c *readerConfig) request(topic string) *keldav1.ConsumeRequest {
 		Start:               c.start.position,
 		Follow:              c.follow,
 		Format:              keldav1.RecordFormat_RECORD_FORMAT_BATCHES,
-		HeartbeatIntervalMs: int32(readerHeartbeat.Milliseconds()),
+		HeartbeatIntervalMs: int32(heartbeatInterval.Milliseconds()),
 		AllPartitions:       len(c.partitions) == 0,
 	}
 	if c.skipGaps {

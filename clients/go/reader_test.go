@@ -6,6 +6,9 @@ import (
 	"io"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -68,4 +71,40 @@ func TestAFollowingReaderTellsOfGapsAndOutlivesAContext(t *testing.T) {
 	go r.Close()
 	_, err = r.Next(t.Context())
 	is(t, err, ErrClosed)
+}
+
+func TestAReaderGoesOnIfAStreamEndsBeforeTheEndOfTheFirst(t *testing.T) {
+	client := consuming(func(request *keldav1.ConsumeRequest) []*keldav1.ConsumeResponse {
+		if request.TopicId == nil {
+			return []*keldav1.ConsumeResponse{started(0, 1, 60_000), {Event: &keldav1.ConsumeResponse_End{}}}
+		}
+		return []*keldav1.ConsumeResponse{started(0, 1, 60_000), batchAt(0, 1)}
+	}).client(t)
+	_, err := must(client.NewReader(t.Context(), "t")).Next(t.Context())
+	is(t, err, nil)
+}
+
+func TestAReaderFailsIfRecordsAreMissingOrCannotBeDecoded(t *testing.T) {
+	garbled, huge := &keldav1.ConsumeResponse{}, batchAt(0, 1)
+	garbled.ProtoReflect().SetUnknown([]byte{0xff})
+	huge.GetRecords().Batches[0].Batch.Records = make([]byte, messageBytesMax)
+	for _, message := range []*keldav1.ConsumeResponse{batchAt(1, 1), garbled, huge} {
+		client := consuming(func(request *keldav1.ConsumeRequest) []*keldav1.ConsumeResponse {
+			if request.TopicId != nil {
+				message = batchAt(0, 2)
+			}
+			return []*keldav1.ConsumeResponse{started(0, 2, 60_000), message}
+		}).client(t)
+		_, err := must(client.NewReader(t.Context(), "t")).Next(t.Context())
+		equal(t, status.Code(err), codes.Internal)
+	}
+}
+
+func TestOnlyAFollowingReaderResumesWithPartitionsThatWereAdded(t *testing.T) {
+	for _, follow := range []bool{false, true} {
+		config := readerConfig{start: Latest(), follow: follow}
+		p := progress{first: config.request("t"), cursors: map[int32]*cursor{0: {next: 1, stop: 2}}}
+		equal(t, p.request().AllPartitions, follow)
+		equal(t, p.request().Start, nil)
+	}
 }

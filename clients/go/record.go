@@ -16,7 +16,8 @@ type Record struct {
 	Headers []Header
 	// Timestamp is the time of the event. If it is zero, readers see the time at which the broker appended the record.
 	Timestamp time.Time
-	// DeliverAt, unless it is zero, keeps the record from queues until then.
+	// DeliverAt, unless it is zero, keeps the record from queues until then. It may be as far ahead as the topic keeps
+	// records, up to 366 days.
 	DeliverAt time.Time
 	// TTL, unless it is 0, makes queues drop the record once it has been due for so long.
 	TTL time.Duration

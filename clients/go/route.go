@@ -2,9 +2,9 @@ package kelda
 
 import (
 	"context"
+	"sync"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 )
 
@@ -14,33 +14,46 @@ const (
 	doubtAfter = time.Second
 	// answerTimeout is how long a stream may be silent while it owes a welcome or an ack.
 	answerTimeout = 10 * time.Second
+	// heartbeatInterval is that of the streams for which the client chooses it.
+	heartbeatInterval = 2 * time.Second
+	// silentHeartbeatsMax is the number of missed heartbeats that means a dead stream.
+	silentHeartbeatsMax = 3
 )
 
-// route is one call or stream to one node.
+// route is one call or stream to one node. It holds its place on a connection until cancel is called.
 type route struct {
 	client *Client
-	node   *node
-	conn   *grpc.ClientConn
+	conn   *connection
 	token  string
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 }
 
-func (c *Client) newRoute(ctx context.Context, n *node) *route {
-	r := &route{client: c, node: n, conn: n.conn.Load()}
-	ctx, r.token = c.tokens.authorize(ctx)
-	r.ctx, r.cancel = context.WithCancelCause(ctx)
-	return r
+func (c *Client) newRoute(ctx context.Context, n *node, l lane) (*route, *Error) {
+	conn, err := c.acquire(n, l)
+	if err != nil {
+		return nil, err
+	}
+	ctx, token := c.tokens.authorize(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
+	release := sync.OnceFunc(func() { c.release(conn) })
+	return &route{client: c, conn: conn, token: token, ctx: ctx, cancel: func(cause error) {
+		cancel(cause)
+		release()
+	}}, nil
 }
 
 // openStream makes one attempt to open a stream: greet must open it on the route, and read its first message. The stream
 // outlives ctx; the caller must cancel the route.
-func (c *Client) openStream(ctx context.Context, greet func(*route) error) (*route, *Error) {
+func (c *Client) openStream(ctx context.Context, l lane, greet func(*route) error) (*route, *Error) {
 	n, failure := c.nodes.pick(ctx, probeAgeMax)
 	if failure != nil {
 		return nil, failure
 	}
-	r := c.newRoute(context.WithoutCancel(ctx), n)
+	r, failure := c.newRoute(context.WithoutCancel(ctx), n, l)
+	if failure != nil {
+		return nil, failure
+	}
 	unlink := context.AfterFunc(ctx, func() { r.cancel(ending{contextError(ctx)}) })
 	defer r.limitSilence(answerTimeout)()
 	defer r.doubt()()
@@ -69,7 +82,7 @@ func (r *route) doubt() (stop func()) {
 	}
 	ctx, cancel := context.WithCancel(r.ctx)
 	check := func() {
-		for !c.nodes.isOutdone(ctx, r.node) {
+		for !c.nodes.isOutdone(ctx, r.conn.node) {
 			if c.sleep(ctx, doubtAfter) != nil {
 				return
 			}
@@ -105,10 +118,10 @@ func (r *route) explain(err error) *Error {
 		}
 	}
 	if failure.cause == errSilence {
-		r.client.redial(r.node, r.conn)
+		r.client.retire(r.conn)
 	}
 	if failure.blamesNode() {
-		r.client.nodes.blame(r.node)
+		r.client.nodes.blame(r.conn.node)
 	}
 	return failure
 }

@@ -3,68 +3,55 @@ package kelda
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
-	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/trace"
-	"go.opentelemetry.io/otel/trace/noop"
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
-// recorder stands in for an SDK. It describes each span that has ended.
-type recorder struct {
-	noop.TracerProvider
-	ended chan string
+func recording() (*tracetest.SpanRecorder, ClientOption) {
+	spans := tracetest.NewSpanRecorder()
+	return spans, WithTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans), sdktrace.WithSampler(sdktrace.AlwaysSample())))
 }
 
-type recordingTracer struct {
-	trace.Tracer
-	ended chan string
-}
-
-type recordingSpan struct {
-	noop.Span
-	parts []string
-	ended chan string
-}
-
-func (r recorder) Tracer(string, ...trace.TracerOption) trace.Tracer {
-	return recordingTracer{ended: r.ended}
-}
-
-func (r recordingTracer) Start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, trace.Span) {
-	config := trace.NewSpanStartConfig(options...)
-	parent := trace.SpanContextFromContext(ctx).SpanID()
-	span := &recordingSpan{parts: []string{name, config.SpanKind().String(), parent.String()}, ended: r.ended}
-	span.SetAttributes(config.Attributes()...)
-	return ctx, span
-}
-
-func (s *recordingSpan) IsRecording() bool          { return true }
-func (s *recordingSpan) End(...trace.SpanEndOption) { s.ended <- strings.Join(s.parts, ",") }
-
-func (s *recordingSpan) SetAttributes(attributes ...attribute.KeyValue) {
-	for _, it := range attributes {
-		s.parts = append(s.parts, it.Value.Emit())
+func describe(span sdktrace.ReadOnlySpan) string {
+	text := fmt.Sprint(span.Name(), ", ", span.SpanKind(), ", ", span.Parent().SpanID(), ", ", span.Status().Code, ",")
+	for _, it := range span.Attributes() {
+		text += fmt.Sprint(" ", strings.TrimPrefix(string(it.Key), "messaging."), "=", it.Value.Emit())
 	}
+	return text
 }
 
-func TestASendSpanEndsWithThePlaceOfItsRecord(t *testing.T) {
-	spans := recorder{ended: make(chan string, 1)}
-	b := appending(func(context.Context, *keldav1.ProduceHello, *keldav1.ProduceAppend) error { return nil })
-	p := must(b.client(t, WithTracerProvider(spans)).NewProducer(t.Context(), "t"))
-	for _, offset := range []string{"0", "100"} {
-		must(p.Produce(t.Context(), Record{}))
-		equal(t, <-spans.ended, "send t,producer,0000000000000000,kelda,send,send,t,0,"+offset)
+func TestASendSpanIsInTheHeaderAndEndsWithThePlaceOfItsRecord(t *testing.T) {
+	spans, option := recording()
+	headers := make(chan []byte, 2)
+	client := appending(func(_ context.Context, _ *keldav1.ProduceHello, a *keldav1.ProduceAppend) error {
+		for _, record := range must(Unpack(a.GetBatch())) {
+			header, _ := record.Header("traceparent")
+			headers <- header
+		}
+		return nil
+	}).client(t, option)
+	p := must(client.NewProducer(t.Context(), "t"))
+	ctx := Record{Headers: []Header{{"traceparent", []byte(traceparent)}}}.TraceContext(t.Context())
+	for i := range 2 {
+		must(p.Produce(ctx, Record{}))
+		span := spans.Ended()[i]
+		equal(t, describe(span), "send t, producer, b7ad6b7169203331, Unset, system=kelda operation.name=send operation.type=send "+
+			fmt.Sprint("destination.name=t destination.partition.id=0 kelda.offset=", 100*i))
+		equal(t, string(<-headers), traceparent[:36]+span.SpanContext().SpanID().String()+"-01")
 	}
 }
 
 func TestAProcessSpanIsBelowThatOfItsRecordAndHasTheError(t *testing.T) {
-	spans := recorder{ended: make(chan string, 1)}
-	member := delivering(1, make(chan string, 1)).client(t, WithTracerProvider(spans)).NewMember("g", []string{"t"}, ModeLog)
+	spans, option := recording()
+	member := delivering(1, make(chan string, 1)).client(t, option).NewMember("g", []string{"t"}, ModeLog)
 	failure := errors.New("failed")
 	is(t, member.Run(t.Context(), func(context.Context, ConsumedRecord) error { return failure }), failure)
-	equal(t, <-spans.ended, "process t,consumer,b7ad6b7169203331,kelda,process,process,t,0,0,g,_OTHER")
+	equal(t, describe(spans.Ended()[0]), "process t, consumer, b7ad6b7169203331, Error, system=kelda operation.name=process "+
+		"operation.type=process destination.name=t destination.partition.id=0 kelda.offset=0 consumer.group.name=g error.type=_OTHER")
 }

@@ -3,8 +3,16 @@ package session
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+const (
+	// repeatPause is the least time before the repeat of a commit that the broker could not check.
+	repeatPause = 500 * time.Millisecond
+	// patience is how long such repeats may hold up a revoke or a stop. An election takes less.
+	patience = 10 * time.Second
 )
 
 // partitions has, in LOG mode, the partitions that a member owns, their commits, and the ones to give up.
@@ -13,6 +21,8 @@ type partitions struct {
 	// The parts of owned whose commit is still to be sent, whose commit the broker could not check, and whose revoke is
 	// still to be answered.
 	uncommitted, unchecked, revoking map[place]*owned
+	// repeatAt is when the unchecked commits are due.
+	repeatAt time.Time
 }
 
 // owned is a partition in one epoch.
@@ -20,6 +30,10 @@ type owned struct {
 	epoch, topicID uint64
 	// The offsets after the records that have come, that handlers have had, and that are acked or deleted.
 	received, started, done int64
+	// answered is the highest commit that needs no more waiting: it is taken, refused for good, or out of patience.
+	answered int64
+	// uncheckedAt is the time of the first commit in a row that the broker could not check, or zero.
+	uncheckedAt time.Time
 	// The newest gap, from the received offset of its time on.
 	gapFrom, gapTo int64
 	// running is the job of this epoch, or nil.
@@ -27,7 +41,9 @@ type owned struct {
 }
 
 func newPartitions() partitions {
-	return partitions{map[place]*owned{}, map[place]*owned{}, map[place]*owned{}, map[place]*owned{}}
+	return partitions{
+		owned: map[place]*owned{}, uncommitted: map[place]*owned{}, unchecked: map[place]*owned{}, revoking: map[place]*owned{},
+	}
 }
 
 // rewind prepares for a new stream, which repeats the assignment, the revokes, and the records from the committed offsets on.
@@ -90,16 +106,49 @@ func (p *partitions) skip(gap *keldav1.GroupGap) {
 	}
 }
 
-func (p *partitions) noteUnchecked(offset *keldav1.GroupOffset) {
+// confirm takes the broker's answer to a commit. If it could not check that, pause is the delay that it asks for.
+func (p *partitions) confirm(offset *keldav1.GroupOffset, isChecked bool, pause time.Duration, now time.Time) {
 	at := place{offset.GetTopic(), offset.GetPartition()}
-	if o := p.owned[at]; o != nil && o.epoch == offset.GetEpoch() {
-		p.unchecked[at] = o
+	o := p.owned[at]
+	if o == nil || o.epoch != offset.GetEpoch() {
+		return
+	}
+	if isChecked {
+		o.answered, o.uncheckedAt = offset.GetOffset(), time.Time{}
+		delete(p.unchecked, at)
+		return
+	}
+	if o.uncheckedAt.IsZero() {
+		o.uncheckedAt = now
+	}
+	if len(p.unchecked) == 0 {
+		p.repeatAt = now.Add(max(pause, repeatPause))
+	}
+	p.unchecked[at] = o
+	if p.repeatAt.Sub(o.uncheckedAt) > patience {
+		o.answered = offset.GetOffset()
 	}
 }
 
-func (p *partitions) repeatUnchecked() {
+// repeatUnchecked repeats the commits that are due, and returns when the next ones are, or zero.
+func (p *partitions) repeatUnchecked(now time.Time) time.Time {
+	if len(p.unchecked) > 0 && now.Before(p.repeatAt) {
+		return p.repeatAt
+	}
 	maps.Copy(p.uncommitted, p.unchecked)
 	clear(p.unchecked)
+	return time.Time{}
+}
+
+func (o *owned) awaitsAnswer() bool { return o.answered < o.done }
+
+func (p *partitions) awaitAnswers() bool {
+	for _, o := range p.owned {
+		if o.awaitsAnswer() {
+			return true
+		}
+	}
+	return false
 }
 
 func (p *partitions) start(job *Job) {
@@ -139,11 +188,11 @@ func (p *partitions) takeCommits() (offsets []*keldav1.GroupOffset) {
 	return offsets
 }
 
-// revokeDone gives up the revoked partitions that have no running job. Their commits must have been sent.
+// revokeDone gives up the revoked partitions that have no running job, and no commit that may have to be repeated.
 func (p *partitions) revokeDone() *keldav1.SubscribeRevokeDone {
 	var done []*keldav1.AssignedPartition
 	for at, o := range p.revoking {
-		if o.running == nil && len(done) < entriesMax {
+		if o.running == nil && !o.awaitsAnswer() && len(done) < entriesMax {
 			done = append(done, &keldav1.AssignedPartition{Topic: at.topic, Partition: at.partition, Epoch: o.epoch, TopicId: o.topicID})
 			delete(p.revoking, at)
 		}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
@@ -84,16 +85,16 @@ func (s *Session) Take(message *keldav1.SubscribeResponse, now time.Time) error 
 		return s.confirm(event.Confirm, now)
 	case *keldav1.SubscribeResponse_Gap:
 		s.partitions.skip(event.Gap)
-	case *keldav1.SubscribeResponse_Heartbeat:
-		// Its interval is the pause before the repeat.
-		s.partitions.repeatUnchecked()
 	}
 	return nil
 }
 
-// Tick extends leases, and releases records that will not start. It must come before Start. It returns when it has
-// something to do again, or zero.
+// Tick repeats commits, extends leases, and releases records that will not start. It must come before Start. It returns when
+// it has something to do again, or zero.
 func (s *Session) Tick(now time.Time) time.Time {
+	if s.isLog() {
+		return s.partitions.repeatUnchecked(now)
+	}
 	// Without running jobs the member is about to leave, which releases all. Before that, they could come back to it.
 	s.leases.release(now, s.isStopped && s.backlog.running > 0, &s.backlog)
 	if s.isStopped && s.backlog.running == 0 {
@@ -155,7 +156,7 @@ func (s *Session) Stop() { s.isStopped = true }
 
 // IsFinished reports whether the session has stopped, and the broker has confirmed the verdicts of all jobs.
 func (s *Session) IsFinished() bool {
-	return s.isStopped && s.backlog.running == 0 && !s.hasVerdicts() && len(s.unconfirmed) == 0
+	return s.isStopped && s.backlog.running == 0 && !s.hasVerdicts() && len(s.unconfirmed) == 0 && !s.partitions.awaitAnswers()
 }
 
 func (s *Session) isLog() bool { return s.hello.Mode == keldav1.GroupMode_GROUP_MODE_LOG }
@@ -235,12 +236,21 @@ func (s *Session) confirm(confirm *keldav1.SubscribeConfirm, now time.Time) erro
 	if len(refused) > 0 && isFinal(codes.Code(confirm.GetOutcome().GetError().GetCode())) {
 		refused = refused[1:]
 	}
+	pause := retryDelay(confirm.GetOutcome())
 	for i, offset := range request.GetCommit().GetOffsets() {
-		if slices.Contains(refused, int32(i)) {
-			s.partitions.noteUnchecked(offset)
-		}
+		s.partitions.confirm(offset, !slices.Contains(refused, int32(i)), pause, now)
 	}
 	return nil
+}
+
+func retryDelay(outcome *keldav1.GroupOutcome) time.Duration {
+	for _, detail := range outcome.GetError().GetDetails() {
+		var retry errdetails.RetryInfo
+		if detail.UnmarshalTo(&retry) == nil {
+			return retry.GetRetryDelay().AsDuration()
+		}
+	}
+	return 0
 }
 
 // isFinal goes by the code, since all reasons of one code are retryable, or none is.

@@ -62,6 +62,11 @@ func (r *rig) assign(epoch uint64) {
 	r.take(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Assign{Assign: assign}})
 }
 
+func (r *rig) revoke() {
+	revoke := &keldav1.SubscribeRevoke{Partitions: []*keldav1.AssignedPartition{{Epoch: 1}}}
+	r.take(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Revoke{Revoke: revoke}})
+}
+
 // records sends one record for each key, from offset 0 on, in an epoch or lease.
 func (r *rig) records(id uint64, keys ...string) {
 	records := &keldav1.GroupRecords{Epoch: id, LeaseId: id, LeaseLeftMs: 30_000, Credit: &keldav1.Credit{Records: int64(len(keys))}}
@@ -126,12 +131,13 @@ func TestAPartitionRunsOneJobAtATimeAndIsGivenUpAfterItsCommit(t *testing.T) {
 	r := logRig(t)
 	job := r.starts(0)
 	r.starts(-1)
-	revoke := &keldav1.SubscribeRevoke{Partitions: []*keldav1.AssignedPartition{{Epoch: 1}}}
-	r.take(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Revoke{Revoke: revoke}})
+	r.revoke()
 	r.sends("")
 	r.Finish(job, ack)
 	r.starts(-1)
-	r.sends("commit 1@1, revoked")
+	r.sends("commit 1@1")
+	r.confirm(1, codes.OK)
+	r.sends("revoked")
 }
 
 func TestAResumedSessionRepeatsItsCommitButNoRecord(t *testing.T) {
@@ -184,8 +190,28 @@ func TestOnlyACommitThatWasNotCheckedIsRepeated(t *testing.T) {
 		r.sends("commit 1@1")
 		r.confirm(1, code)
 		r.sends("")
-		r.take(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Heartbeat{}})
+		r.now = r.now.Add(time.Second)
 		r.sends(want)
+	}
+}
+
+func TestAStopAndARevokeWaitForTheRepeatsOfACommitButNotForEver(t *testing.T) {
+	for last, refusals := range map[codes.Code]uint64{codes.OK: 3, codes.Unavailable: 20} {
+		r := logRig(t)
+		r.Finish(r.starts(0), ack)
+		r.revoke()
+		r.Stop()
+		for id := range refusals {
+			r.sends("commit 1@1")
+			r.confirm(id+1, codes.Unavailable)
+			r.sends("")
+			r.check(!r.IsFinished())
+			r.now = r.Tick(r.now)
+		}
+		r.sends("commit 1@1")
+		r.confirm(refusals+1, last)
+		r.sends("revoked")
+		r.check(r.IsFinished())
 	}
 }
 

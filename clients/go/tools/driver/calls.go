@@ -28,6 +28,9 @@ func (d *driver) connect(r *request) (err error) {
 	if r.CAFile != "" {
 		options = append(options, kelda.WithCAFile(r.CAFile))
 	}
+	if r.CertFile != "" {
+		options = append(options, kelda.WithClientCertificate(r.CertFile, r.KeyFile))
+	}
 	d.client, err = kelda.NewClient(r.Servers, with(options, kelda.WithTimeout, duration(r.TimeoutMs))...)
 	return err
 }

@@ -37,6 +37,8 @@ type request struct {
 	Follow, Latest                 bool
 	SkipGaps                       bool   `json:"skip_gaps"`
 	CAFile                         string `json:"ca_file"`
+	CertFile                       string `json:"cert_file"`
+	KeyFile                        string `json:"key_file"`
 	TokenFile                      string `json:"token_file"`
 	ReplicationFactor              int32  `json:"replication_factor"`
 	PerSecond                      int64  `json:"per_second"`
