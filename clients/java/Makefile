@@ -1,4 +1,4 @@
-# The Java client. Maven runs once for the package, and once more for the unit tests.
+# The Java client. Maven runs once for the package, once for the unit tests, and once as a user in the smoke test.
 
 # These programs end before the optimising compiler or a parallel collector would pay off.
 QUICK := -XX:+UseSerialGC -XX:TieredStopAtLevel=1
@@ -20,7 +20,7 @@ check: build/package
 	$(MVN) surefire:test
 
 smoke: build/package
-	JAVAC="$(JAVAC)" JAVA="java $(QUICK)" ./smoke.sh
+	MAVEN_OPTS="$(QUICK) $$MAVEN_OPTS" JAVA="java $(QUICK)" ./smoke.sh
 
 format:
 	$(FORMAT) --replace $(SOURCES)
@@ -28,10 +28,10 @@ format:
 clean:
 	rm -rf build target
 
-# Stubs, classes without warnings, Javadoc without warnings, the three jars, and target/lib.
+# Stubs, classes without warnings, Javadoc without warnings, the three jars, target/lib and target/repository.
 build/package: pom.xml LICENSE $(shell find src) $(wildcard ../../proto/kelda/v1/*.proto)
 	rm -rf target
-	$(MVN) --quiet -Ptools -DskipTests package
+	$(MVN) --quiet -Ptools -DskipTests verify
 	mkdir -p build
 	cp $$(ls target/kelda-client-*.jar | grep -v -e -sources.jar -e -javadoc.jar) build/kelda-client.jar
 	touch $@

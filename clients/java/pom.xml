@@ -140,7 +140,7 @@
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.5.4</version>
         <configuration>
-          <argLine>-XX:+UseSerialGC -XX:TieredStopAtLevel=1</argLine>
+          <argLine>-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djdk.net.hosts.file=src/test/hosts</argLine>
         </configuration>
       </plugin>
       <plugin>
@@ -199,7 +199,7 @@
   </build>
 
   <profiles>
-    <!-- For the Makefile: the jars that the driver, the examples and the formatter run on. -->
+    <!-- For the Makefile: the jars that the driver and the formatter run on, and a repository for the smoke test. -->
     <profile>
       <id>tools</id>
       <build>
@@ -236,6 +236,25 @@
                     </artifactItem>
                   </artifactItems>
                   <outputDirectory>target/tools</outputDirectory>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <artifactId>maven-install-plugin</artifactId>
+            <executions>
+              <execution>
+                <id>repository</id>
+                <phase>verify</phase>
+                <goals>
+                  <goal>install-file</goal>
+                </goals>
+                <configuration>
+                  <file>target/${project.build.finalName}.jar</file>
+                  <sources>target/${project.build.finalName}-sources.jar</sources>
+                  <javadoc>target/${project.build.finalName}-javadoc.jar</javadoc>
+                  <pomFile>pom.xml</pomFile>
+                  <localRepositoryPath>target/repository</localRepositoryPath>
                 </configuration>
               </execution>
             </executions>

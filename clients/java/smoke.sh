@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the quick start and the examples against the jar, with a broker at $KELDA_SERVER. `make smoke` calls it.
+# Builds the quick start and the examples in a user's Maven project, and runs them with a broker at $KELDA_SERVER. `make smoke` calls it.
 set -euo pipefail
 cd "$(dirname "$0")"
 work=$(mktemp -d)
@@ -27,18 +27,51 @@ await() {
     done
 }
 
-for jar in target/kelda-client-*.jar; do jar tf "$jar"; done >"$work/files"
+# block HEADING: the first code block after a heading of the README.
+block() {
+    awk -v heading="$1" '$0 == heading { found = 1 } found && /^```/ { if (inside) exit; inside = 1; next } inside' README.md
+}
+
+cp -r target/repository "$work"
+for jar in "$work"/repository/io/kelda/kelda-client/*/*.jar; do jar tf "$jar"; done >"$work/files"
 has "$work/files" META-INF/LICENSE io/kelda/v1/LogRecord.class io/kelda/v1/LogRecord.java io/kelda/client/Producer.html
 
-# A user's class path: the jar and its required dependencies, without the optional ones.
-mkdir "$work/lib"
-cp build/kelda-client.jar target/lib/*.jar "$work/lib"
-rm "$work"/lib/{lz4-java,zstd-jni,opentelemetry}-*.jar
-path="$work/classes:$work/lib/*"
+mkdir -p "$work/src/main/java"
+cp examples/*.java "$work/src/main/java"
+block '## Quick start' >"$work/src/main/java/QuickStart.java"
+# The project has a local repository of its own, with only our package. The usual one saves it the downloads.
+cache='<id>cache</id><url>file://${user.home}/.m2/repository</url><releases><checksumPolicy>ignore</checksumPolicy></releases>'
+cat >"$work/pom.xml" <<POM
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>example</groupId>
+  <artifactId>user</artifactId>
+  <version>1</version>
+  <properties>
+    <maven.compiler.release>17</maven.compiler.release>
+    <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+  </properties>
+  <dependencies>$(block '# Kelda client for Java')</dependencies>
+  <repositories><repository>$cache</repository></repositories>
+  <pluginRepositories><pluginRepository>$cache</pluginRepository></pluginRepositories>
+  <build><plugins>
+    <plugin>
+      <artifactId>maven-compiler-plugin</artifactId>
+      <version>3.14.1</version>
+      <configuration><compilerArgs><arg>-Xlint:all</arg><arg>-Werror</arg></compilerArgs></configuration>
+    </plugin>
+    <plugin>
+      <artifactId>maven-dependency-plugin</artifactId>
+      <version>3.8.1</version>
+    </plugin>
+  </plugins></build>
+</project>
+POM
+mvn --batch-mode --quiet --file "$work/pom.xml" -Dmaven.repo.local="$work/repository" -Dmdep.outputFile="$work/path" \
+    compiler:compile dependency:build-classpath
+grep -E '/(lz4-java|zstd-jni|opentelemetry|junit)/' "$work/path" && fail "a user gets a dependency that should be optional"
+path="$work/target/classes:$(cat "$work/path")"
 java="$JAVA -Dslf4j.internal.verbosity=ERROR"
-
-awk '/^## Quick start/ { found = 1 } found && /^```/ { if (inside) exit; inside = 1; next } inside' README.md >"$work/QuickStart.java"
-$JAVAC -cp "$work/lib/*" -d "$work/classes" "$work/QuickStart.java" examples/*.java
 
 timeout 120 $java -cp "$path" QuickStart >"$work/quick"
 has "$work/quick" '^ada: one anvil$'

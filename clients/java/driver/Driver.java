@@ -188,6 +188,9 @@ public final class Driver {
     var servers = Json.list(request, "servers").stream().map(JsonElement::getAsString);
     var builder = Client.builder(servers.toArray(String[]::new));
     Json.field(request, "ca_file").ifPresent(it -> builder.tls(Path.of(it.getAsString())));
+    Json.field(request, "cert_file")
+        .map(it -> Path.of(it.getAsString()))
+        .ifPresent(it -> builder.clientCertificate(it, Path.of(Json.text(request, "key_file"))));
     Json.field(request, "token_file").ifPresent(it -> builder.tokenFile(Path.of(it.getAsString())));
     Json.millis(request, "timeout_ms").ifPresent(builder::timeout);
     return builder.build();

@@ -53,25 +53,31 @@ final class Accumulator {
 
   /** Throws for a record with which the broker would refuse a whole batch. */
   void check(LogRecord record, OptionalInt partition) {
-    int size = record.getSerializedSize();
-    if (size > limits.getRecordBytesMax() || Batch.sizeOf(record) > limits.getBatchBytesMax()) {
-      int limit = Math.min(limits.getRecordBytesMax(), limits.getBatchBytesMax());
-      throw KeldaException.invalid(
-          "a record of " + size + " bytes is too large: the topic's limit is " + limit);
-    }
-    if (record.getHeadersCount() > limits.getRecordHeadersMax()) {
-      throw KeldaException.invalid(
-          "a record may have " + limits.getRecordHeadersMax() + " headers");
-    }
-    for (Header header : record.getHeadersList()) {
-      if (header.getKeyBytes().size() > HEADER_KEY_BYTES_MAX) {
-        throw KeldaException.invalid(
-            "the key of a header may have " + HEADER_KEY_BYTES_MAX + " bytes");
-      }
+    String violation = violation(record);
+    if (violation != null) {
+      throw KeldaException.invalid(violation);
     }
     if (partition.orElse(0) < 0 || partition.orElse(0) >= partitionCount) {
       throw KeldaException.invalid("choose a partition from 0 to " + (partitionCount - 1));
     }
+  }
+
+  /** Names the limit that a record exceeds; null if there is none. */
+  String violation(LogRecord record) {
+    int size = record.getSerializedSize();
+    if (size > limits.getRecordBytesMax() || Batch.sizeOf(record) > limits.getBatchBytesMax()) {
+      int limit = Math.min(limits.getRecordBytesMax(), limits.getBatchBytesMax());
+      return "a record of " + size + " bytes is too large: the topic's limit is " + limit;
+    }
+    if (record.getHeadersCount() > limits.getRecordHeadersMax()) {
+      return "a record may have " + limits.getRecordHeadersMax() + " headers";
+    }
+    for (Header header : record.getHeadersList()) {
+      if (header.getKeyBytes().size() > HEADER_KEY_BYTES_MAX) {
+        return "the key of a header may have " + HEADER_KEY_BYTES_MAX + " bytes";
+      }
+    }
+    return null;
   }
 
   /** An empty buffer has room for any record. */

@@ -35,6 +35,7 @@ import io.kelda.v1.Topic;
 import io.kelda.v1.TopicServiceGrpc;
 import io.kelda.v1.UpdateGroupRequest;
 import io.kelda.v1.UpdateTopicRequest;
+import io.kelda.v1.WatchClusterResponse;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -271,6 +272,18 @@ public final class Admin {
   }
 
   /**
+   * Tells the state of the cluster, and then each change. After a broken or silent stream it goes
+   * on with the whole state again, for as long as the client's timeout allows. An interrupt or the
+   * close of the client ends it with CANCELLED.
+   *
+   * @param listener gets each {@code state} and {@code change} in one piece, on this thread, and
+   *     returns whether to go on
+   */
+  public void watchCluster(Predicate<WatchClusterResponse> listener) {
+    ClusterWatch.run(nodes, listener);
+  }
+
+  /**
    * Makes any other unary call, and repeats it only after errors that leave no effect.
    *
    * @param <Q> type of the request
@@ -293,13 +306,13 @@ public final class Admin {
   private <Q, R> R call(
       MethodDescriptor<Q, R> method, Q request, Predicate<KeldaException> isSafe) {
     try (var link = new Link<>(nodes, method, request, new Signal(), isSafe)) {
-      return link.awaitFirst(request);
+      return link.await(request);
     }
   }
 
   private <Q, R> R repeat(MethodDescriptor<Q, R> method, Q request) {
     try (var link = new Link<>(nodes, method, request, new Signal())) {
-      return link.awaitFirst(request);
+      return link.await(request);
     }
   }
 

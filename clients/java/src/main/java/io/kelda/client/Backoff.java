@@ -9,11 +9,16 @@ final class Backoff {
 
   private long ceiling = FIRST_MS;
 
-  /** The pause after one more failure: at least as long as the broker has asked for. */
-  long next(KeldaException error) {
+  /** The pause after one more failure. */
+  long next() {
     long jitter = ThreadLocalRandom.current().nextLong(ceiling + 1);
     ceiling = Math.min(2 * ceiling, LONGEST_MS);
-    return Math.max(jitter, asked(error));
+    return jitter;
+  }
+
+  /** The same, but at least as long as the broker has asked for. */
+  long next(KeldaException error) {
+    return Math.max(next(), asked(error));
   }
 
   void reset() {

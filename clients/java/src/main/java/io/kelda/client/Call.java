@@ -129,6 +129,11 @@ final class Call<Q, R> implements AutoCloseable {
     heard(Clock.now());
   }
 
+  /** Only before the first answer. */
+  void postpone(long deadline) {
+    this.deadline = deadline;
+  }
+
   /** Waits for the answer until the deadline, because no other node could be asked instead. */
   void commit() {
     mayDoubt = false;

@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
  * Connections to a cluster, and the source of producers, readers and members.
@@ -29,6 +30,7 @@ public final class Client implements AutoCloseable {
   private final Nodes nodes;
   private final Set<Member> members = ConcurrentHashMap.newKeySet();
   private final Set<Producer> producers = ConcurrentHashMap.newKeySet();
+  private final AtomicBoolean isClosing = new AtomicBoolean();
 
   private Client(Nodes nodes) {
     this.nodes = nodes;
@@ -37,7 +39,8 @@ public final class Client implements AutoCloseable {
   /**
    * {@return a builder of a client}
    *
-   * @param servers addresses of nodes, each as {@code host:port}; commas may join several
+   * @param servers addresses of nodes, each as {@code host:port}; commas may join several. With
+   *     TLS, the JVM refuses a host name with {@code _}
    * @throws IllegalArgumentException if there is none, or one has another form
    */
   public static Builder builder(String... servers) {
@@ -80,21 +83,36 @@ public final class Client implements AutoCloseable {
 
   /**
    * Closes the members, then the producers, then the connections. Readers and calls that still wait
-   * fail with CANCELLED.
+   * fail with CANCELLED. All producers together have 30 s for their records.
+   *
+   * <p>In one of its handlers or callbacks it returns at once, and another thread does all this.
    *
    * @throws KeldaException as {@link Producer#close()}; everything is closed all the same
    */
   @Override
   public void close() {
     members.forEach(Member::stop);
+    boolean isFirst = !isClosing.getAndSet(true);
+    if (!Worker.isCurrentOf(nodes)) {
+      List<RuntimeException> failures = closeAll();
+      if (!failures.isEmpty()) {
+        throw failures.get(0);
+      }
+    } else if (isFirst) {
+      // Nobody can catch these failures. The futures of the records have them, too.
+      Worker.closeLater(this::closeAll);
+    }
+  }
+
+  private List<RuntimeException> closeAll() {
     var failures = new ArrayList<RuntimeException>();
     // Members first: their handlers may still produce, and open producers.
-    members.forEach(member -> attempt(member::close, failures));
-    producers.forEach(producer -> attempt(producer::close, failures));
+    members.forEach(member -> attempt(member::stopAndAwait, failures));
+    producers.forEach(Producer::hurry);
+    long deadline = Clock.now() + Producer.CLOSE_MS;
+    producers.forEach(producer -> attempt(() -> producer.closeBy(deadline), failures));
     nodes.close();
-    if (!failures.isEmpty()) {
-      throw failures.get(0);
-    }
+    return failures;
   }
 
   private static void attempt(Runnable step, List<RuntimeException> failures) {
@@ -130,13 +148,14 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Limits all attempts of one call together, and how long a reader or a member tries to resume.
+     * Limits all attempts of one call together, how long a reader or a member tries to resume, and
+     * how long a member that stops waits for its last confirms.
      *
-     * @param timeout by default 60 s
+     * @param timeout at least 1 ms; by default 60 s
      * @return this builder
      */
     public Builder timeout(Duration timeout) {
-      this.timeout = Clock.millis(timeout);
+      this.timeout = Clock.timeout(timeout);
       return this;
     }
 

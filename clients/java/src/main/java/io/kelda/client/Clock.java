@@ -23,6 +23,15 @@ final class Clock {
     return (duration.compareTo(LONGEST) > 0 ? LONGEST : duration).toMillis();
   }
 
+  /** A timeout within which something can succeed. */
+  static long timeout(Duration duration) {
+    long millis = millis(duration);
+    if (millis == 0) {
+      throw new IllegalArgumentException("a timeout must be at least 1 ms: " + duration);
+    }
+    return millis;
+  }
+
   /** A duration for a field of 32 bits. */
   static int intMillis(Duration duration) {
     return (int) Math.min(Integer.MAX_VALUE, millis(duration));

@@ -75,6 +75,12 @@ final class Leases {
     }
   }
 
+  /** Forgets the leases and their records, of which none may run. */
+  void abandon() {
+    backlog.remove(job -> held.containsKey(job.leaseId()));
+    held.clear();
+  }
+
   /** Asks for the extensions that are due. */
   void extend(long length, long now) {
     held.forEach(

@@ -59,8 +59,14 @@ final class Link<Q, R> implements AutoCloseable {
     return message;
   }
 
-  /** Waits for the first answer, with as many attempts as it takes. */
-  R awaitFirst(Q first) {
+  /** As {@link Patience#excuse}, while it is not open. */
+  void excuse(long idle) {
+    patience.excuse(idle);
+    call.postpone(patience.deadline());
+  }
+
+  /** Waits for the next answer, with as many attempts as it takes. */
+  R await(Q first) {
     while (true) {
       try {
         R message = poll();

@@ -25,16 +25,13 @@ import org.slf4j.LoggerFactory;
 public final class Member implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Member.class);
 
-  /** The member that the current thread works for. */
-  private static final ThreadLocal<Member> OWNER = new ThreadLocal<>();
-
   private final String group;
   private final MemberLoop loop;
   private final CountDownLatch hasEnded = new CountDownLatch(1);
   private final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  /** Whether one of its threads has closed a member, and so may be waiting for that one. */
-  private volatile boolean hasClosedMember;
+  /** Its error, or null. Set before {@code hasEnded}. */
+  private Throwable failure;
 
   /** How the members of a consumer group share records. The first member decides. */
   public enum Mode {
@@ -55,14 +52,17 @@ public final class Member implements AutoCloseable {
   private Member(Builder settings, Handler handler) {
     group = settings.hello.getGroup();
     var session = new Session(settings.hello.build(), settings.concurrency);
+    // The session limits the threads.
     var handlers =
-        Executors.newFixedThreadPool(settings.concurrency, task -> thread("handler", task));
+        Executors.newCachedThreadPool(
+            task -> new Worker(settings.nodes, "handler-" + group, false, task));
     loop = new MemberLoop(settings.nodes, session, handler, settings.onGap, handlers);
   }
 
   /**
    * {@return a future that completes when the member has ended and no handler runs} It fails with a
-   * {@link KeldaException} such as GROUP_MISMATCH, or in LOG mode with the exception of a handler.
+   * {@link KeldaException} such as GROUP_MISMATCH, with the exception of the listener for gaps, or
+   * in LOG mode with that of a handler.
    */
   public CompletableFuture<Void> ended() {
     return ended;
@@ -75,46 +75,46 @@ public final class Member implements AutoCloseable {
 
   /**
    * Starts no more handlers, waits for those that run and for the broker to confirm their outcomes,
-   * and leaves the consumer group. In a handler it may only stop. Errors go to {@link #ended}.
+   * and leaves the consumer group. In a handler or a callback it only stops, since the member may
+   * be waiting for that thread. Errors go to {@link #ended}; DEADLINE_EXCEEDED if the confirms did
+   * not come within the client's timeout.
    */
   @Override
   public void close() {
-    stop();
-    Member caller = OWNER.get();
-    if (caller != null) {
-      caller.hasClosedMember = true;
+    if (Worker.isCurrent()) {
+      stop();
+    } else {
+      stopAndAwait();
     }
+  }
+
+  void stopAndAwait() {
+    stop();
     try {
-      // A member must wait neither for itself, nor for one that waits for it.
-      if (caller == null || !hasClosedMember) {
-        hasEnded.await();
-      }
+      hasEnded.await();
     } catch (InterruptedException e) {
       throw KeldaException.interrupted(e);
     }
+    announceEnd();
   }
 
   private void run(Set<Member> siblings) {
-    Throwable failure = loop.run();
+    failure = loop.run();
     siblings.remove(this);
+    if (failure != null) {
+      LOG.error("a member of {} has ended: {}", group, failure.toString());
+    }
+    // First, because a callback may wait for a close: System.exit does, through a shutdown hook.
+    hasEnded.countDown();
+    announceEnd();
+  }
+
+  private void announceEnd() {
     if (failure == null) {
       ended.complete(null);
     } else {
-      LOG.error("a member of {} has ended: {}", group, failure.toString());
       ended.completeExceptionally(failure);
     }
-    hasEnded.countDown();
-  }
-
-  private Thread thread(String role, Runnable task) {
-    Runnable owned =
-        () -> {
-          OWNER.set(this);
-          task.run();
-        };
-    var thread = new Thread(owned, "kelda-" + role + "-" + group);
-    thread.setDaemon(false);
-    return thread;
   }
 
   /** Settings of a member. Those of a queue change the consumer group, for all its members. */
@@ -238,7 +238,8 @@ public final class Member implements AutoCloseable {
     /**
      * Tells of records that were deleted before they were processed, instead of logging them.
      *
-     * @param listener runs on the member's own thread, and must not block
+     * @param listener runs on the member's own thread, and must not block. An exception stops the
+     *     member
      * @return this builder
      */
     public Builder onGap(Consumer<Gap> listener) {
@@ -255,7 +256,7 @@ public final class Member implements AutoCloseable {
     public Member start(Handler handler) {
       var member = new Member(this, Objects.requireNonNull(handler));
       siblings.add(member);
-      member.thread("member", () -> member.run(siblings)).start();
+      new Worker(nodes, "member-" + member.group, false, () -> member.run(siblings)).start();
       return member;
     }
   }

@@ -21,9 +21,13 @@ final class MemberLoop {
   private static final SubscribeRequest HEARTBEAT =
       SubscribeRequest.newBuilder().setHeartbeat(MemberHeartbeat.getDefaultInstance()).build();
 
+  /** The wait to leave on a stream that is not known to work, such as one without a welcome. */
+  private static final long DOUBTFUL_LEAVE_MS = 1_000;
+
   private record Outcome(Job job, Throwable error) {}
 
   private final String group;
+  private final long timeout;
   private final Session session;
   private final Handler handler;
   private final Consumer<Gap> onGap;
@@ -39,6 +43,9 @@ final class MemberLoop {
   private SubscribeWelcome welcome;
   private long heartbeatAt;
 
+  /** When a member that has stopped no longer waits for its confirms. */
+  private long giveUpAt = Clock.NEVER;
+
   MemberLoop(
       Nodes nodes,
       Session session,
@@ -46,6 +53,7 @@ final class MemberLoop {
       Consumer<Gap> onGap,
       ExecutorService handlers) {
     this.group = session.hello().getHello().getGroup();
+    this.timeout = nodes.timeout();
     this.session = session;
     this.handler = handler;
     this.onGap = onGap;
@@ -60,19 +68,23 @@ final class MemberLoop {
 
   /** Runs until the member has ended, and no handler runs. Returns its error, or null. */
   Throwable run() {
-    Throwable failure;
     try (link) {
-      for (step(); !session.isFinished(); step()) {
-        long due = link.isOpen() ? heartbeatAt : Clock.NEVER;
+      for (step(); !session.isFinished() && Clock.now() < giveUpAt; step()) {
+        long due = Math.min(giveUpAt, link.isOpen() ? heartbeatAt : Clock.NEVER);
         signal.await(Math.min(due, Math.min(session.wakeAt(), link.call().wakeAt())));
       }
-      if (link.isOpen()) {
-        // If this fails, the session timeout removes the member.
-        link.call().finish(welcome.getSilenceMsMax());
+      if (!session.isFinished()) {
+        session.fail(
+            KeldaException.timeout(
+                "the last outcomes have no confirm; their records may come again"));
       }
-      failure = session.failure();
+      if (link.call().wasSent()) {
+        // If this fails, the session timeout removes the member.
+        boolean isWorking = link.isOpen() && session.isFinished();
+        link.call().finish(isWorking ? welcome.getSilenceMsMax() : DOUBTFUL_LEAVE_MS);
+      }
     } catch (RuntimeException | Error e) {
-      failure = e;
+      session.fail(e);
     }
     handlers.shutdown();
     try {
@@ -80,7 +92,7 @@ final class MemberLoop {
     } catch (InterruptedException e) {
       return KeldaException.interrupted(e);
     }
-    return failure;
+    return session.failure();
   }
 
   /** Does all that needs no waiting. */
@@ -89,11 +101,16 @@ final class MemberLoop {
       session.finish(it.job(), it.error());
     }
     for (SubscribeResponse event = receive(); event != null; event = receive()) {
-      report(event);
-      session.take(event, Clock.now());
+      log(event);
+      if (!event.hasGap() || accepts(event.getGap())) {
+        session.take(event, Clock.now());
+      }
     }
     if (isStopping) {
       session.stop();
+    }
+    if (session.isLeaving()) {
+      giveUpAt = Math.min(giveUpAt, Clock.now() + timeout);
     }
     session.tick(Clock.now());
     // Without a live stream, another member may own the records by now.
@@ -153,22 +170,31 @@ final class MemberLoop {
           try {
             tracing.process(group, job.record(), handler);
           } catch (Throwable e) {
-            LOG.warn("a handler of {} has failed at {}", group, job.record(), e);
             error = e;
+            LOG.warn("a handler of {} has failed at {}", group, job.record(), e);
+          } finally {
+            outcomes.add(new Outcome(job, error));
+            signal.raise();
           }
-          outcomes.add(new Outcome(job, error));
-          signal.raise();
         });
   }
 
-  private void report(SubscribeResponse event) {
+  /** Asks the listener. If that throws, the gap stays for the next owner. */
+  private boolean accepts(GroupGap gap) {
+    try {
+      onGap.accept(
+          new Gap(gap.getTopic(), gap.getPartition(), gap.getFromOffset(), gap.getToOffset()));
+      return true;
+    } catch (RuntimeException e) {
+      session.fail(e);
+      return false;
+    }
+  }
+
+  private void log(SubscribeResponse event) {
     if (event.hasWelcome()) {
       String verb = welcome.getResumed() ? "resumed" : "joined";
       LOG.info("{} has {} the consumer group {}", welcome.getMemberId(), verb, group);
-    } else if (event.hasGap()) {
-      GroupGap gap = event.getGap();
-      onGap.accept(
-          new Gap(gap.getTopic(), gap.getPartition(), gap.getFromOffset(), gap.getToOffset()));
     } else if (event.hasThrottled()) {
       LOG.debug("records of {} are held back: {}", group, event.getThrottled().getMessage());
     } else if (event.getConfirm().getOutcome().hasError()) {

@@ -5,7 +5,6 @@ import io.grpc.ChannelCredentials;
 import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
-import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -46,10 +45,8 @@ final class Node {
   Node(String address, ChannelCredentials credentials, Token token) {
     this.address = address;
     this.token = token;
-    // The path of a URI may not have the brackets of an IPv6 address.
-    String target = "dns:///" + address.replace("[", "%5B").replace("]", "%5D");
     this.channel =
-        Grpc.newChannelBuilder(target, credentials)
+        Channels.builder(address, credentials)
             .userAgent(Client.VERSION)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)
             .keepAliveTime(KEEPALIVE_S, TimeUnit.SECONDS)

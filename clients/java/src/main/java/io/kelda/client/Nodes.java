@@ -34,6 +34,10 @@ final class Nodes {
     return token;
   }
 
+  long timeout() {
+    return timeout;
+  }
+
   /** For a call or a stream that begins now. */
   Patience patience() {
     return new Patience(timeout, Clock.now());

@@ -27,6 +27,9 @@ final class Partitions {
     /** Offset after the records that are done or deleted. */
     long done;
 
+    /** The highest commit that the broker has stored, or has refused for good. */
+    long confirmed;
+
     /** The newest gap, from the {@code received} of its time on. */
     long gapFrom;
 
@@ -37,6 +40,10 @@ final class Partitions {
 
     Owned(AssignedPartition assigned) {
       this.assigned = assigned;
+    }
+
+    boolean isSettled() {
+      return !isRunning && confirmed >= done;
     }
   }
 
@@ -114,12 +121,23 @@ final class Partitions {
     }
   }
 
-  /** The broker could not check this commit; {@link #repeatUnchecked} sends it again. */
-  void noteUnchecked(GroupOffset offset) {
+  /** Takes the answer to a commit. {@link #repeatUnchecked} repeats one that was not checked. */
+  void confirm(GroupOffset offset, boolean isChecked) {
     var place = new Place(offset.getTopic(), offset.getPartition());
-    if (owns(place, offset.getEpoch())) {
+    if (!owns(place, offset.getEpoch())) {
+      return;
+    }
+    if (isChecked) {
+      // Confirms keep their order, and a later commit replaces an earlier one.
+      owned.get(place).confirmed = offset.getOffset();
+      unchecked.remove(place);
+    } else {
       unchecked.add(place);
     }
+  }
+
+  boolean hasUnchecked() {
+    return !unchecked.isEmpty();
   }
 
   void repeatUnchecked() {
@@ -165,11 +183,11 @@ final class Partitions {
         .toList();
   }
 
-  /** Gives up revoked partitions that have no running job. Their commits must have been sent. */
+  /** Gives up revoked partitions that have no running job, and no commit that may be repeated. */
   List<AssignedPartition> takeRevoked() {
     List<Place> places =
         revoking.stream()
-            .filter(place -> !owned.get(place).isRunning)
+            .filter(place -> owned.get(place).isSettled())
             .limit(Session.ENTRIES_MAX)
             .toList();
     places.forEach(revoking::remove);

@@ -32,6 +32,16 @@ final class Patience {
   }
 
   /**
+   * Nobody has driven the attempts for so long. That counts with a tenth of the timeout at most, so
+   * that they get their chance, and still end.
+   */
+  void excuse(long idle) {
+    if (deadline != Clock.NEVER) {
+      deadline += Math.max(0, idle - timeout / 10);
+    }
+  }
+
+  /**
    * The time of the next attempt.
    *
    * @throws KeldaException if there is none

@@ -13,9 +13,10 @@ import java.util.concurrent.CompletableFuture;
  * <p>The records of a partition are written in the order in which they were sent. After a lost
  * connection the producer sends batches again, and its session keeps them from being written twice.
  * It stops for good when its topic is deleted, or its stream is refused with another final error.
+ * It learns of new partitions and limits only when it opens a stream.
  */
 public final class Producer implements AutoCloseable {
-  private static final Duration CLOSE_TIMEOUT = Duration.ofSeconds(30);
+  static final long CLOSE_MS = 30_000;
 
   private final String topic;
   private final Set<Producer> siblings;
@@ -24,38 +25,45 @@ public final class Producer implements AutoCloseable {
   /** Also the lock for {@code isClosing}, and the monitor that announces results. */
   private final Accumulator accumulator;
 
+  private final Horizon horizon;
   private final Sender sender;
-  private final Thread thread;
+  private final Worker thread;
   private boolean isClosing;
 
   private Producer(Builder settings) {
     topic = settings.topic;
     siblings = settings.siblings;
-    accumulator = new Accumulator(settings.batchBytes, settings.bufferBytes, settings.linger);
+    horizon = new Horizon(settings.nodes, topic);
+    long linger = Math.min(settings.linger, settings.deliveryTimeout / 2);
+    accumulator = new Accumulator(settings.batchBytes, settings.bufferBytes, linger);
     sender =
         new Sender(
             settings.nodes, topic, accumulator, settings.compression, settings.deliveryTimeout);
-    thread = new Thread(sender, "kelda-producer-" + topic);
-    thread.setDaemon(true);
+    thread = new Worker(settings.nodes, "producer-" + topic, true, sender);
   }
 
   /**
    * Adds a record to a batch. Blocks while the buffer is full.
    *
    * <p>The producer's own thread completes the future, so its callbacks must not block. They may
-   * send. To cancel the future does not keep the record from being written.
+   * send: that waits for room in another producer, but exceeds a buffer rather than deadlock. To
+   * cancel the future does not keep the record from being written.
    *
    * @param record the record
-   * @return where it is written, or a {@link KeldaException}. After DEADLINE_EXCEEDED, CANCELLED or
+   * @return where it is written, or a {@link KeldaException}. After a retryable error, CANCELLED or
    *     SEQUENCE_OUT_OF_ORDER it may have been written all the same; also after INTERNAL, or an
    *     error that stops the producer, such as UNAUTHENTICATED. A record that is too large fails
    *     alone, with INVALID_ARGUMENT.
    */
   public CompletableFuture<Receipt> send(ProducerRecord record) {
     var result = new CompletableFuture<Receipt>();
-    LogRecord message = tracing.send(topic, record.message(), result);
+    LogRecord traced = tracing.send(topic, record.message(), result);
     try {
+      horizon.check(record.message());
       synchronized (accumulator) {
+        // A trace header must not cost the record its delivery.
+        boolean isTraced = traced != record.message() && accumulator.violation(traced) == null;
+        LogRecord message = isTraced ? traced : record.message();
         accumulator.check(message, record.partition());
         awaitRoom(message);
         if (accumulator.add(message, record.partition(), result, Clock.now())) {
@@ -75,7 +83,9 @@ public final class Producer implements AutoCloseable {
    * @throws IllegalStateException in a callback of one of its futures
    */
   public void flush() {
-    flush(Clock.NEVER);
+    if (!thread.awaitSafely(() -> flush(Clock.NEVER))) {
+      throw new IllegalStateException("a callback must not wait for its own producer");
+    }
   }
 
   /**
@@ -85,23 +95,49 @@ public final class Producer implements AutoCloseable {
    */
   @Override
   public void close() {
-    close(CLOSE_TIMEOUT);
+    closeBy(Clock.now() + CLOSE_MS);
   }
 
   /**
-   * Takes no more records, and sends those that it has.
+   * Takes no more records, and sends those that it has. In a callback of one of its futures it
+   * returns at once, and another thread waits for them.
    *
    * @param timeout after it, records without a result fail with CANCELLED
    * @throws KeldaException DEADLINE_EXCEEDED if there were such records
-   * @throws IllegalStateException in a callback of one of its futures
    */
   public void close(Duration timeout) {
-    long deadline = Clock.now() + Clock.millis(timeout);
-    requireOtherThread();
+    closeBy(Clock.now() + Clock.millis(timeout));
+  }
+
+  void closeBy(long deadline) {
+    boolean isFirst;
     synchronized (accumulator) {
+      isFirst = !isClosing;
       isClosing = true;
       accumulator.notifyAll();
     }
+    Runnable finish =
+        () -> {
+          if (!drain(deadline)) {
+            throw KeldaException.timeout(
+                "the producer of " + topic + " gave records up when it was closed");
+          }
+        };
+    if (!thread.awaitSafely(finish) && isFirst) {
+      Worker.closeLater(() -> drain(deadline));
+    }
+  }
+
+  /** Ends the linger of all batches. */
+  void hurry() {
+    synchronized (accumulator) {
+      accumulator.sealAll();
+    }
+    sender.wake();
+  }
+
+  /** Ends the sender, and returns whether all records had their results by the deadline. */
+  private boolean drain(long deadline) {
     boolean isComplete;
     try {
       isComplete = flush(deadline);
@@ -115,14 +151,10 @@ public final class Producer implements AutoCloseable {
     } catch (InterruptedException e) {
       throw KeldaException.interrupted(e);
     }
-    if (!isComplete) {
-      throw KeldaException.timeout(
-          "the producer of " + topic + " gave records up when it was closed");
-    }
+    return isComplete;
   }
 
   private boolean flush(long deadline) {
-    requireOtherThread();
     synchronized (accumulator) {
       long mark = accumulator.mark();
       hurry();
@@ -141,20 +173,16 @@ public final class Producer implements AutoCloseable {
       if (sender.stopped() != null) {
         throw sender.stopped();
       }
-      // A callback would wait for its own thread.
-      if (accumulator.hasRoom(message) || Thread.currentThread() == thread) {
+      if (accumulator.hasRoom(message)) {
         return;
       }
       if (accumulator.isAllLingering()) {
         hurry();
       }
-      await(Clock.NEVER);
+      if (!thread.awaitSafely(() -> await(Clock.NEVER))) {
+        return;
+      }
     }
-  }
-
-  private void hurry() {
-    accumulator.sealAll();
-    sender.wake();
   }
 
   private void await(long until) {
@@ -162,12 +190,6 @@ public final class Producer implements AutoCloseable {
       accumulator.wait(Math.max(1, until - Clock.now()));
     } catch (InterruptedException e) {
       throw KeldaException.interrupted(e);
-    }
-  }
-
-  private void requireOtherThread() {
-    if (Thread.currentThread() == thread) {
-      throw new IllegalStateException("a callback must not wait for its own producer");
     }
   }
 
@@ -204,7 +226,7 @@ public final class Producer implements AutoCloseable {
     /**
      * Sets how long a batch waits for more records.
      *
-     * @param linger by default 2 ms
+     * @param linger by default 2 ms; it ends after half of the delivery timeout at the latest
      * @return this builder
      */
     public Builder linger(Duration linger) {
@@ -236,16 +258,17 @@ public final class Producer implements AutoCloseable {
 
     /**
      * Sets how long a batch may be without an ack, linger and repeats included, before it fails.
-     * The time begins anew when the broker says that a quota slows the producer.
+     * The time begins anew when the broker says that a quota slows the producer. If the broker asks
+     * for a pause that ends too late, the batch fails at once with that error.
      *
-     * @param timeout by default 2 minutes; at most 12 hours
+     * @param timeout 1 ms to 12 hours; by default 2 minutes
      * @return this builder
      */
     public Builder deliveryTimeout(Duration timeout) {
       if (timeout.compareTo(DELIVERY_TIMEOUT_MAX) > 0) {
         throw new IllegalArgumentException("a delivery timeout may be 12 hours at most");
       }
-      deliveryTimeout = Clock.millis(timeout);
+      deliveryTimeout = Clock.timeout(timeout);
       return this;
     }
 

@@ -139,9 +139,12 @@ public final class ProducerRecord {
     }
 
     /**
-     * Keeps the record from queues until a time.
+     * Keeps the record from queues until a time. To check that, {@link Producer#send} asks for the
+     * topic's retention once a minute, and waits up to 9 s for it. Without an answer, a time beyond
+     * the retention fails the whole batch.
      *
-     * @param time at most 366 days ahead, and within the topic's retention
+     * @param time at most 366 days ahead, and within the topic's retention; otherwise the record
+     *     fails with INVALID_ARGUMENT
      * @return this builder
      */
     public Builder deliverAt(Instant time) {

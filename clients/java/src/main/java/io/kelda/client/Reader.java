@@ -18,8 +18,9 @@ import java.util.function.Consumer;
  * Reads all partitions of a topic, each in the order of its offsets, and returns no record twice.
  *
  * <p>When its stream breaks or falls silent, it resumes at another node, for as long as the
- * client's timeout allows. It has no thread, and reads only a few messages ahead. One thread at a
- * time may take records; any thread may ask for the position, or close it.
+ * client's timeout allows. It has no thread, so it resumes only while it is asked for a record; a
+ * pause between two calls uses a tenth of the timeout at most. It reads only a few messages ahead.
+ * One thread at a time may take records; any thread may ask for the position, or close it.
  */
 public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private static final int HEARTBEAT_MS = 2_000;
@@ -34,11 +35,14 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private KeldaException failure;
   private boolean isClosed;
 
+  /** When it last had no record to return. */
+  private long leftAt;
+
   private Reader(Nodes nodes, ConsumeRequest request, Consumer<Gap> onGap) {
     progress = new Progress(request, onGap);
     link = new Link<>(nodes, ConsumeServiceGrpc.getConsumeMethod(), request, signal);
     try {
-      start(link.awaitFirst(request));
+      start(link.await(request));
     } catch (KeldaException e) {
       link.close();
       throw e;
@@ -114,12 +118,19 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   }
 
   private StoredRecord next(long deadline) {
-    while (true) {
+    for (boolean hasWaited = false; ; hasWaited = true) {
       long wakeAt;
       synchronized (progress) {
+        if (!hasWaited && !link.isOpen()) {
+          link.excuse(Clock.now() - leftAt);
+        }
         StoredRecord record = isClosed ? null : advance();
-        if (record != null || hasEnded() || Clock.now() >= deadline) {
+        if (record != null) {
           return record;
+        }
+        leftAt = Clock.now();
+        if (hasEnded() || leftAt >= deadline) {
+          return null;
         }
         wakeAt = link.call().wakeAt();
       }

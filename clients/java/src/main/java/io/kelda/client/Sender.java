@@ -38,6 +38,9 @@ final class Sender implements Runnable {
 
   private long retryAt;
 
+  /** The end of the pause that the broker has asked for. */
+  private long askedUntil;
+
   /** Why the last attempt failed, unless something was acknowledged since. */
   private KeldaException failure;
 
@@ -62,7 +65,7 @@ final class Sender implements Runnable {
             .setWithoutSequences(true);
     var link = new Link<>(nodes, ProduceServiceGrpc.getProduceStreamMethod(), hello(), signal);
     try {
-      welcome(link.awaitFirst(hello()));
+      welcome(link.await(hello()));
       call = link.call();
     } catch (KeldaException e) {
       link.close();
@@ -125,7 +128,12 @@ final class Sender implements Runnable {
       String message = "no ack within " + deliveryTimeout + " ms; the record may have been written";
       fail(batch, new KeldaException(Status.Code.DEADLINE_EXCEEDED, message, failure));
     }
+    if (Clock.now() < askedUntil) {
+      expire(askedUntil - deliveryTimeout).forEach(batch -> fail(batch, failure));
+    }
     if (outbox.advanceEpoch()) {
+      // One pause, however many batches were refused.
+      retryAt = Math.max(retryAt, Clock.now() + backoff.next());
       leave();
     }
     if (call == null && (!outbox.isEmpty() || oldest() != null)) {
@@ -194,9 +202,7 @@ final class Sender implements Runnable {
     if (refusal == Outbox.Refusal.RESTART) {
       call.blame(error);
       pause(error);
-    } else if (refusal == Outbox.Refusal.PARKED) {
-      retryAt = Clock.now() + backoff.next(error);
-    } else {
+    } else if (refusal == Outbox.Refusal.FAILED) {
       fail(entry.batch, error);
     }
   }
@@ -258,6 +264,7 @@ final class Sender implements Runnable {
   private void pause(KeldaException error) {
     LOG.debug("the producer of {} needs a new stream: {}", hello.getTopic(), error.toString());
     failure = error;
+    askedUntil = Clock.now() + Backoff.asked(error);
     retryAt = Clock.now() + backoff.next(error);
     leave();
   }

@@ -52,6 +52,11 @@ final class Session {
   /** Commits and settles, oldest first. The first {@code sentCount} are on this stream. */
   private final List<SubscribeRequest> unconfirmed = new ArrayList<>();
 
+  private final Backoff backoff = new Backoff();
+
+  /** When the commits that the broker could not check are sent again. */
+  private long repeatAt = Clock.NEVER;
+
   private int sentCount;
   private long correlationId;
   private boolean isStopping;
@@ -76,22 +81,30 @@ final class Session {
       case REVOKE -> partitions.revoke(event.getRevoke().getPartitionsList());
       case CONFIRM -> confirm(event.getConfirm(), now);
       case GAP -> partitions.skip(event.getGap());
-      // Its interval is the pause before the repeat.
-      case HEARTBEAT -> partitions.repeatUnchecked();
       default -> {} // No bookkeeping follows from the others.
     }
   }
 
-  /** Extends leases, and releases records that will not start. It must precede {@link #start}. */
+  /**
+   * Extends leases, releases records that will not start, and repeats commits. It must precede
+   * {@link #start}.
+   */
   void tick(long now) {
-    // Without running jobs the member is about to leave, which releases all.
-    leases.release(isStopping && backlog.running() > 0, now);
+    if (isLeaving()) {
+      // To leave releases all, and a release before that would only bring the records back.
+      leases.abandon();
+    }
+    leases.release(isStopping, now);
     leases.extend(leaseLength, now);
+    if (now >= repeatAt) {
+      repeatAt = Clock.NEVER;
+      partitions.repeatUnchecked();
+    }
   }
 
-  /** When {@link #tick} has a lease to extend. */
+  /** When {@link #tick} has a lease to extend, or a commit to repeat. */
   long wakeAt() {
-    return leases.wakeAt();
+    return Math.min(leases.wakeAt(), repeatAt);
   }
 
   /** The next job that may run now; null if there is none. */
@@ -108,8 +121,9 @@ final class Session {
     backlog.finish(job);
     if (isLog()) {
       partitions.finish(job, error == null);
-      isStopping |= error != null;
-      failure = failure == null ? error : failure;
+      if (error != null) {
+        fail(error);
+      }
     } else if (error == null) {
       leases.settle(job, SettleAction.SETTLE_ACTION_ACK, "");
     } else if (error instanceof RejectException) {
@@ -124,8 +138,8 @@ final class Session {
   SubscribeRequest message() {
     if (sentCount == unconfirmed.size() && hasOutcomes()) {
       if (unconfirmed.size() >= UNCONFIRMED_MAX) {
-        // A partition is given up only after its commit. Credit passes commits, which replace each
-        // other, but not settlements, which would pile up.
+        // Credit passes commits, which replace each other, but not settlements, which would pile
+        // up.
         return isLog() ? credit() : null;
       }
       unconfirmed.add(seal());
@@ -147,12 +161,23 @@ final class Session {
     isStopping = true;
   }
 
-  /** Whether it has stopped, and the broker has confirmed the outcomes of all jobs. */
-  boolean isFinished() {
-    return isStopping && backlog.running() == 0 && !hasOutcomes() && unconfirmed.isEmpty();
+  /** Stops with an error. The first one counts. */
+  void fail(Throwable error) {
+    isStopping = true;
+    failure = failure == null ? error : failure;
   }
 
-  /** The error of a handler that has stopped it in LOG mode, or null. */
+  /** Whether it has stopped, and no job runs. */
+  boolean isLeaving() {
+    return isStopping && backlog.running() == 0;
+  }
+
+  /** Whether it is leaving, and the broker has confirmed the outcomes of all jobs. */
+  boolean isFinished() {
+    return isLeaving() && !hasOutcomes() && unconfirmed.isEmpty() && !partitions.hasUnchecked();
+  }
+
+  /** The error that has stopped it, or null. */
   Throwable failure() {
     return failure;
   }
@@ -244,15 +269,27 @@ final class Session {
     for (int index = 0; index < settlements.size(); index++) {
       leases.confirm(settlements.get(index), refused.contains(index), now);
     }
-    // The error is that of the first refusal. The repeat tells that of the next.
-    if (!refused.isEmpty() && !KeldaException.of(outcome.getError()).isRetryable()) {
-      refused.remove(outcome.getRefusedIndexes(0));
+    if (message.hasCommit()) {
+      confirmCommit(message.getCommit().getOffsetsList(), outcome, now);
     }
-    List<GroupOffset> offsets = message.getCommit().getOffsetsList();
-    for (int index = 0; index < offsets.size(); index++) {
-      if (refused.contains(index)) {
-        partitions.noteUnchecked(offsets.get(index));
+  }
+
+  private void confirmCommit(List<GroupOffset> offsets, GroupOutcome outcome, long now) {
+    Set<Integer> unchecked = new HashSet<>(outcome.getRefusedIndexesList());
+    if (!unchecked.isEmpty()) {
+      KeldaException error = KeldaException.of(outcome.getError());
+      // The error is that of the first refusal. The repeat tells that of the next.
+      if (!error.isRetryable()) {
+        unchecked.remove(outcome.getRefusedIndexes(0));
       }
+      if (repeatAt == Clock.NEVER) {
+        repeatAt = now + backoff.next(error);
+      }
+    } else if (repeatAt == Clock.NEVER) {
+      backoff.reset();
+    }
+    for (int index = 0; index < offsets.size(); index++) {
+      partitions.confirm(offsets.get(index), !unchecked.contains(index));
     }
   }
 }

@@ -1,6 +1,7 @@
 package io.kelda.client;
 
-import static io.kelda.client.Fixtures.assertFails;
+import static io.kelda.client.Fixtures.async;
+import static io.kelda.client.Fixtures.failure;
 import static io.kelda.client.Fixtures.status;
 import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -8,34 +9,24 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.grpc.Status;
+import io.kelda.v1.ClusterServiceGrpc;
+import io.kelda.v1.ClusterUpdate;
 import io.kelda.v1.ConsumeResponse;
 import io.kelda.v1.ConsumeServiceGrpc;
 import io.kelda.v1.ErrorReason;
-import io.kelda.v1.GroupMode;
 import io.kelda.v1.ListTopicsResponse;
-import io.kelda.v1.ProduceAck;
-import io.kelda.v1.ProduceAppend;
-import io.kelda.v1.ProduceHello;
 import io.kelda.v1.ProduceRequest;
 import io.kelda.v1.ProduceServiceGrpc;
-import io.kelda.v1.ProduceStreamResponse;
-import io.kelda.v1.SubscribeResponse;
 import io.kelda.v1.Topic;
 import io.kelda.v1.TopicServiceGrpc;
+import io.kelda.v1.WatchClusterResponse;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.CyclicBarrier;
-import java.util.concurrent.Executor;
-import java.util.function.Supplier;
-import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -43,10 +34,6 @@ import org.junit.jupiter.api.io.TempDir;
 /** The public API against a scripted broker. clients/conformance tests it against real ones. */
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class ClientTest {
-  private static final Executor THREADS = task -> new Thread(task).start();
-  private static final com.google.rpc.Status FENCED =
-      status(Status.Code.FAILED_PRECONDITION, "MEMBER_FENCED");
-
   @Test
   void aSilentAddressIsPassedOverAndPagesAreFollowed() throws Exception {
     try (var silent = new ServerSocket(0, 9, InetAddress.getByName("127.0.0.1"));
@@ -95,36 +82,6 @@ class ClientTest {
   }
 
   @Test
-  void aProducerRepeatsAnAppendInItsSessionAndGivesUpAtItsClose() throws Exception {
-    var welcome = ProduceStreamResponse.newBuilder().setWelcome(Fixtures.WELCOME).build();
-    try (var broker = new ScriptedBroker<>(ProduceServiceGrpc.getProduceStreamMethod());
-        var client = Client.builder(broker.address()).build()) {
-      var opening = async(() -> client.producer("t").open());
-      var first = broker.accept();
-      ProduceHello hello = first.take().getHello();
-      first.send(welcome);
-      Producer producer = opening.join();
-      var result = producer.send(ProducerRecord.builder().partition(2).build());
-      ProduceAppend append = first.take().getAppend();
-      first.fail(status(Status.Code.UNAVAILABLE, "NOT_READY"));
-
-      var second = broker.accept();
-      assertEquals(hello.toBuilder().setTopicId(7).build(), second.take().getHello());
-      second.send(welcome);
-      ProduceAppend repeat = second.take().getAppend();
-      assertEquals(append.toBuilder().setCorrelationId(repeat.getCorrelationId()).build(), repeat);
-      var ack = ProduceAck.newBuilder().setCorrelationId(repeat.getCorrelationId());
-      ack.getOkBuilder().addPartitionsBuilder().setPartition(2).setBaseOffset(40).setRecordCount(1);
-      second.send(ProduceStreamResponse.newBuilder().setAck(ack).build());
-      assertEquals(new Receipt(2, 40), result.join());
-
-      var unanswered = producer.send(ProducerRecord.of("k", "v"));
-      assertFails(Status.Code.DEADLINE_EXCEEDED, () -> producer.close(Duration.ZERO));
-      assertEquals(Status.Code.CANCELLED, failure(unanswered).code());
-    }
-  }
-
-  @Test
   void aReaderGivesASilentStreamUpAndItsCloseEndsAWait() throws Exception {
     var started = ConsumeResponse.newBuilder();
     started
@@ -142,27 +99,6 @@ class ClientTest {
       assertEquals(List.of(Progress.startAt(0, 5)), broker.accept().take().getPartitionsList());
       reader.close();
       assertNull(record.join());
-    }
-  }
-
-  @Test
-  void aMemberCancelsASilentStreamAndEndsWithAFinalError() throws Exception {
-    var welcome = SubscribeResponse.newBuilder();
-    welcome
-        .getWelcomeBuilder()
-        .setResumeToken("token")
-        .setHeartbeatIntervalMs(1)
-        .setSilenceMsMax(1);
-    try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
-        var client = Client.builder(broker.address()).build()) {
-      Member member = client.member("g", "t").start(record -> {});
-      var first = broker.accept();
-      first.send(welcome.build());
-      assertEquals("cancelled", first.end.join());
-      var second = broker.accept();
-      assertEquals("token", second.take().getHello().getResumeToken());
-      second.fail(FENCED);
-      assertEquals(ErrorReason.ERROR_REASON_MEMBER_FENCED, failure(member.ended()).reason());
     }
   }
 
@@ -192,79 +128,52 @@ class ClientTest {
   }
 
   @Test
-  void handlersThatCloseEachOthersMemberDoNotDeadlock() throws Exception {
-    try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
-        var client = Client.builder(broker.address()).build()) {
-      var members = new CopyOnWriteArrayList<Member>();
-      var bothRun = new CyclicBarrier(2);
-      var returned = new CompletableFuture<Void>();
-      Handler closing =
-          record -> {
-            bothRun.await();
-            members.forEach(Member::close);
-            returned.complete(null);
-          };
-      members.add(client.member("a", "t").start(closing));
-      members.add(client.member("b", "t").start(closing));
-      var streams = List.of(broker.accept(), broker.accept());
-      streams.forEach(stream -> deliver(stream, 1));
-      returned.get();
-      streams.forEach(stream -> stream.fail(FENCED));
+  void aHostNameMayHaveAnUnderscore() throws Exception {
+    try (var broker = new ScriptedBroker<>(TopicServiceGrpc.getListTopicsMethod());
+        var client =
+            Client.builder(broker.address().replace("127.0.0.1", "compose_kelda_1")).build()) {
+      var topics = async(() -> client.admin().listTopics(""));
+      var call = broker.accept();
+      call.send(ListTopicsResponse.getDefaultInstance());
+      call.finish();
+      assertEquals(List.of(), topics.join());
     }
   }
 
   @Test
-  void aCloseFlushesAProducerThatAHandlerOpensMeanwhile() throws Exception {
-    try (var produce = new ScriptedBroker<>(ProduceServiceGrpc.getProduceStreamMethod());
-        var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod(), produce)) {
-      var client = Client.builder(broker.address()).build();
-      var closing = new CompletableFuture<Void>();
-      var isStopping = new CountDownLatch(1);
-      Handler producing =
-          record -> {
-            CompletableFuture.runAsync(client::close, THREADS).thenAccept(closing::complete);
-            isStopping.await();
-            var producer = client.producer("t").linger(Duration.ofDays(1)).open();
-            producer.send(ProducerRecord.builder().partition(0).build());
-          };
-      client.member("g", "t").start(producing);
-      var subscribe = broker.accept();
-      deliver(subscribe, 2);
-      while (!subscribe.take().hasSettle()) {
-        // A member that stops releases the second record.
-      }
-      isStopping.countDown();
-      var stream = produce.accept();
-      stream.take();
-      stream.send(ProduceStreamResponse.newBuilder().setWelcome(Fixtures.WELCOME).build());
-      subscribe.fail(FENCED);
-      var ack =
-          ProduceAck.newBuilder().setCorrelationId(stream.take().getAppend().getCorrelationId());
-      ack.getOkBuilder().addPartitionsBuilder().setRecordCount(1);
-      stream.send(ProduceStreamResponse.newBuilder().setAck(ack).build());
-      closing.get();
+  void aTimeoutOfZeroIsRefused() {
+    var builder = Client.builder("127.0.0.1:1");
+    assertThrows(IllegalArgumentException.class, () -> builder.timeout(Duration.ZERO));
+  }
+
+  @Test
+  void aWatchJoinsThePartsOfAStateAndDropsThoseOfABrokenStream() throws Exception {
+    try (var broker = new ScriptedBroker<>(ClusterServiceGrpc.getWatchClusterMethod());
+        var client = Client.builder(broker.address()).build()) {
+      var told = new ArrayList<WatchClusterResponse>();
+      var watching =
+          async(
+              () -> {
+                client.admin().watchCluster(it -> told.add(it) && !it.hasChange());
+                return told;
+              });
+      var first = broker.accept();
+      first.send(state(true, "stale"));
+      first.fail(status(Status.Code.UNAVAILABLE, "NOT_READY"));
+      var second = broker.accept();
+      var change = WatchClusterResponse.newBuilder();
+      change.getChangeBuilder().addRemovedTopics("a");
+      second.send(state(true, "a"));
+      second.send(state(false, "b"));
+      second.send(WatchClusterResponse.getDefaultInstance());
+      second.send(change.build());
+      assertEquals(List.of(state(false, "a", "b"), change.build()), watching.join());
     }
   }
 
-  /** Welcomes a member to a queue, and gives it records. */
-  private static void deliver(ScriptedBroker.Exchange<?, SubscribeResponse> stream, int count) {
-    var event = SubscribeResponse.newBuilder();
-    event
-        .getWelcomeBuilder()
-        .setMode(GroupMode.GROUP_MODE_QUEUE)
-        .setHeartbeatIntervalMs(Integer.MAX_VALUE)
-        .setSilenceMsMax(Integer.MAX_VALUE);
-    stream.send(event.build());
-    var records = event.getRecordsBuilder().setLeaseLeftMs(Integer.MAX_VALUE);
-    IntStream.range(0, count).forEach(offset -> records.addRecordsBuilder().setOffset(offset));
-    stream.send(event.build());
-  }
-
-  private static <T> CompletableFuture<T> async(Supplier<T> action) {
-    return CompletableFuture.supplyAsync(action, THREADS);
-  }
-
-  private static KeldaException failure(CompletableFuture<?> future) {
-    return (KeldaException) assertThrows(CompletionException.class, future::join).getCause();
+  private static WatchClusterResponse state(boolean hasMore, String... topics) {
+    var state = ClusterUpdate.newBuilder().setMore(hasMore);
+    List.of(topics).forEach(name -> state.addTopicsBuilder().setName(name));
+    return WatchClusterResponse.newBuilder().setState(state).build();
   }
 }

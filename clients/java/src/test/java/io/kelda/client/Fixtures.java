@@ -10,6 +10,9 @@ import io.grpc.Status;
 import io.kelda.v1.Limits;
 import io.kelda.v1.LogRecord;
 import io.kelda.v1.ProduceWelcome;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.function.Supplier;
 
 /** Messages that several tests need. */
 final class Fixtures {
@@ -49,6 +52,14 @@ final class Fixtures {
 
   static KeldaException error(Status.Code code, String reason) {
     return KeldaException.of(status(code, reason));
+  }
+
+  static <T> CompletableFuture<T> async(Supplier<T> action) {
+    return CompletableFuture.supplyAsync(action, task -> new Thread(task).start());
+  }
+
+  static KeldaException failure(CompletableFuture<?> future) {
+    return (KeldaException) assertThrows(CompletionException.class, future::join).getCause();
   }
 
   static void assertFails(Status.Code code, Runnable action) {

@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.grpc.Status;
 import io.kelda.v1.ErrorReason;
 import io.kelda.v1.RecordBatch;
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.util.Arrays;
 import java.util.HexFormat;
@@ -19,6 +20,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.stream.IntStream;
+import net.jpountz.lz4.LZ4FrameInputStream;
 import org.junit.jupiter.api.Test;
 
 class FormatsTest {
@@ -80,6 +82,10 @@ class FormatsTest {
         HexFormat.of()
             .parseHex("04224d184040c0" + "03000080616263" + "050000000303001021" + "00000000");
     assertEquals("abcabcabca!", Lz4Frame.decode(frame, 100).toStringUtf8());
+    // Lz4Frame can go when the library takes this frame.
+    assertThrows(
+        Exception.class,
+        () -> new LZ4FrameInputStream(new ByteArrayInputStream(frame)).readAllBytes());
     for (int length = 0; length <= frame.length + 1; length++) {
       byte[] other = Arrays.copyOf(frame, length);
       if (length != frame.length) {
@@ -133,5 +139,17 @@ class FormatsTest {
         error, assertThrows(KeldaException.class, () -> patience.retryAt(error, true, 3_000)));
     patience.opened();
     assertTrue(patience.retryAt(error, true, 60_000) >= 63_000);
+  }
+
+  @Test
+  void aPauseOfTheCallerUsesATenthOfTheTimeoutAtMost() {
+    var patience = new Patience(5_000, 0);
+    patience.excuse(400);
+    assertEquals(5_000, patience.deadline());
+    patience.excuse(60_000);
+    assertEquals(64_500, patience.deadline());
+    patience.opened();
+    patience.excuse(60_000);
+    assertEquals(Clock.NEVER, patience.deadline());
   }
 }

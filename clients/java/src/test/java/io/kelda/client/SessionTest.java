@@ -14,10 +14,10 @@ import io.grpc.Status;
 import io.kelda.client.Backlog.Job;
 import io.kelda.v1.AssignedPartition;
 import io.kelda.v1.GroupMode;
+import io.kelda.v1.GroupOutcome;
 import io.kelda.v1.GroupRecords;
 import io.kelda.v1.OffsetRange;
 import io.kelda.v1.Settlement;
-import io.kelda.v1.SubscribeHeartbeat;
 import io.kelda.v1.SubscribeHello;
 import io.kelda.v1.SubscribeRequest;
 import io.kelda.v1.SubscribeResponse;
@@ -47,7 +47,7 @@ class SessionTest {
   }
 
   @Test
-  void aRevokeWaitsForTheHandlerAndFollowsItsCommit() {
+  void aRevokeWaitsForTheHandlerAndUntilItsCommitIsChecked() {
     own(false, 1);
     records(1, 0, "a", "b");
     Job job = session.start();
@@ -55,7 +55,13 @@ class SessionTest {
     assertEquals(List.of(), sent());
     session.finish(job, null);
     assertNull(session.start());
-    assertEquals(List.of("commit 1", "revoke done"), sent());
+    assertEquals(List.of("commit 1"), sent());
+    refuse(1, Status.Code.UNAVAILABLE, "NO_LEADER");
+    assertEquals(List.of(), sent());
+    session.tick(session.wakeAt());
+    assertEquals(List.of("commit 1"), sent());
+    take(event -> event.getConfirmBuilder().setCorrelationId(2), 0);
+    assertEquals(List.of("revoke done"), sent());
   }
 
   @Test
@@ -111,24 +117,20 @@ class SessionTest {
   }
 
   @Test
-  void aCommitThatCouldNotBeCheckedIsRepeatedAfterAHeartbeat() {
+  void aStopWaitsToRepeatACommitUntilItsAnswerIsFinal() {
     own(false, 1);
     records(1, 0, "a");
     session.finish(session.start(), null);
+    session.stop();
     sent();
-    var error = Fixtures.status(Status.Code.UNAVAILABLE, "NO_LEADER");
-    take(
-        event ->
-            event
-                .getConfirmBuilder()
-                .setCorrelationId(1)
-                .getOutcomeBuilder()
-                .addRefusedIndexes(0)
-                .setError(error),
-        0);
+    refuse(1, Status.Code.UNAVAILABLE, "NO_LEADER");
+    assertFalse(session.isFinished());
+    session.tick(1_000);
     assertEquals(List.of(), sent());
-    take(event -> event.setHeartbeat(SubscribeHeartbeat.getDefaultInstance()), 0);
+    session.tick(session.wakeAt());
     assertEquals(List.of("commit 1"), sent());
+    refuse(2, Status.Code.FAILED_PRECONDITION, "STALE_EPOCH");
+    assertTrue(session.isFinished());
   }
 
   @Test
@@ -226,6 +228,58 @@ class SessionTest {
     assertFalse(session.isFinished());
     take(event -> event.getConfirmBuilder().setCorrelationId(1), 0);
     assertTrue(session.isFinished());
+  }
+
+  @Test
+  void aMemberThatWaitsForItsLastConfirmExtendsNoLease() {
+    welcome(GROUP_MODE_QUEUE, false);
+    records(0, 0, "a", "b");
+    session.finish(session.start(), null);
+    session.stop();
+    session.tick(300);
+    assertEquals(List.of("ACK 0-1"), sent());
+    assertEquals(Clock.NEVER, session.wakeAt());
+  }
+
+  @Test
+  void aRecordWhoseExtensionIsRefusedDoesNotStart() {
+    welcome(GROUP_MODE_QUEUE, false);
+    records(0, 0, "a");
+    session.tick(300);
+    sent();
+    refuse(1, Status.Code.FAILED_PRECONDITION, "LEASE_LOST");
+    session.tick(310);
+    assertNull(session.start());
+  }
+
+  @Test
+  void aTopicThatWasMadeAgainStartsAtItsFirstRecord() {
+    own(false, 1);
+    records(1, 0, "old");
+    session.finish(session.start(), null);
+    take(
+        event -> event.getAssignBuilder().addPartitions(partition(1).toBuilder().setTopicId(8)), 0);
+    records(1, 0, "new");
+    assertNotNull(session.start());
+  }
+
+  @Test
+  void largeRecordsStopTheCredit() {
+    own(false, 1);
+    sent();
+    records(1, 0, "x".repeat(16 << 20));
+    session.start();
+    take(event -> event.getRecordsBuilder().getCreditBuilder().setBytes(16 << 20), 0);
+    assertNull(session.message());
+  }
+
+  /** Refuses a commit or a settlement, and asks for a pause of a second. */
+  private void refuse(long correlationId, Status.Code code, String reason) {
+    var outcome =
+        GroupOutcome.newBuilder()
+            .addRefusedIndexes(0)
+            .setError(Fixtures.delayed(Fixtures.status(code, reason), 1));
+    take(event -> event.getConfirmBuilder().setCorrelationId(correlationId).setOutcome(outcome), 0);
   }
 
   private void take(Consumer<SubscribeResponse.Builder> fill, long now) {

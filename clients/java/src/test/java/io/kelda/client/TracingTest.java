@@ -1,5 +1,6 @@
 package io.kelda.client;
 
+import static io.opentelemetry.api.common.AttributeKey.stringKey;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -7,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import io.kelda.v1.LogRecord;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
+import io.opentelemetry.api.trace.SpanKind;
 import io.opentelemetry.api.trace.StatusCode;
 import io.opentelemetry.api.trace.TraceFlags;
 import io.opentelemetry.api.trace.TraceState;
@@ -22,16 +24,18 @@ import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 
 class TracingTest {
+  static final Span SPAN =
+      Span.wrap(
+          SpanContext.create(
+              "a".repeat(32), "b".repeat(16), TraceFlags.getSampled(), TraceState.getDefault()));
+
   private static final LogRecord RECORD = Fixtures.record("k", "v");
 
   @Test
   void withoutAnSdkOnlyACurrentContextAddsAHeader() {
     Tracing tracing = Tracing.create();
     assertSame(RECORD, tracing.send("t", RECORD, new CompletableFuture<>()));
-    var context =
-        SpanContext.create(
-            "a".repeat(32), "b".repeat(16), TraceFlags.getSampled(), TraceState.getDefault());
-    Scope scope = Span.wrap(context).makeCurrent();
+    Scope scope = SPAN.makeCurrent();
     try (scope) {
       LogRecord traced = tracing.send("t", RECORD, new CompletableFuture<>());
       assertEquals(
@@ -60,6 +64,12 @@ class TracingTest {
       List<SpanData> spans = exporter.getFinishedSpanItems();
       assertEquals(List.of("send t", "process t"), spans.stream().map(SpanData::getName).toList());
       assertEquals(spans.get(0).getSpanId(), spans.get(1).getParentSpanId());
+      assertEquals(
+          List.of(SpanKind.PRODUCER, SpanKind.CONSUMER),
+          spans.stream().map(SpanData::getKind).toList());
+      assertEquals("t", spans.get(0).getAttributes().get(stringKey("messaging.destination.name")));
+      assertEquals(
+          "g", spans.get(1).getAttributes().get(stringKey("messaging.consumer.group.name")));
       assertEquals(StatusCode.ERROR, spans.get(1).getStatus().getStatusCode());
     }
   }

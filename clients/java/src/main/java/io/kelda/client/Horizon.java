@@ -1,0 +1,66 @@
+package io.kelda.client;
+
+import io.kelda.v1.GetTopicRequest;
+import io.kelda.v1.GetTopicResponse;
+import io.kelda.v1.LogRecord;
+import io.kelda.v1.TopicServiceGrpc;
+import java.time.Duration;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/**
+ * How far ahead a topic lets records be scheduled. The welcome does not tell its retention, so this
+ * asks for it, but only while records are scheduled.
+ */
+final class Horizon {
+  private static final Logger LOG = LoggerFactory.getLogger(Producer.class);
+  private static final long DELAY_MS_MAX = Duration.ofDays(366).toMillis();
+  private static final long FRESH_MS = 60_000;
+
+  private final Nodes nodes;
+  private final GetTopicRequest request;
+  private long limit = DELAY_MS_MAX;
+  private long staleAt;
+
+  Horizon(Nodes nodes, String topic) {
+    this.nodes = nodes;
+    this.request = GetTopicRequest.newBuilder().setName(topic).build();
+  }
+
+  /** Throws for a record with which the broker would refuse a whole batch. */
+  void check(LogRecord record) {
+    long now = record.hasDeliverAtMs() ? System.currentTimeMillis() : 0;
+    if (record.getDeliverAtMs() > now && record.getDeliverAtMs() - now > limit()) {
+      throw KeldaException.invalid(
+          "a record is scheduled too far ahead: the topic's limit is " + limit() + " ms");
+    }
+  }
+
+  private synchronized long limit() {
+    if (Clock.now() >= staleAt) {
+      try {
+        long retention = ask().getTopic().getConfig().getRetentionMs();
+        limit = retention > 0 ? Math.min(retention, DELAY_MS_MAX) : DELAY_MS_MAX;
+      } catch (KeldaException e) {
+        LOG.debug("the retention of {} is not known: {}", request.getName(), e.toString());
+        limit = DELAY_MS_MAX;
+      }
+      staleAt = Clock.now() + FRESH_MS;
+    }
+    return limit;
+  }
+
+  /** One attempt, since a sender waits for it. */
+  private GetTopicResponse ask() {
+    var signal = new Signal();
+    var method = TopicServiceGrpc.getGetTopicMethod();
+    try (var call = new Call<>(nodes, method, request, signal, 0, Clock.now() + Call.ANSWER_MS)) {
+      call.commit();
+      GetTopicResponse response;
+      while ((response = call.poll()) == null) {
+        signal.await(call.wakeAt());
+      }
+      return response;
+    }
+  }
+}

@@ -1,0 +1,60 @@
+package io.kelda.client;
+
+/** A thread of this library. It runs handlers or callbacks, which may call the library again. */
+final class Worker extends Thread {
+  private static final Object WAITS = new Object();
+
+  /** Stands for its client. */
+  private final Nodes owner;
+
+  /** The worker that this one waits for, or null. {@code WAITS} guards it. */
+  private Worker awaited;
+
+  Worker(Nodes owner, String name, boolean isDaemon, Runnable task) {
+    super(task, "kelda-" + name);
+    this.owner = owner;
+    setDaemon(isDaemon);
+  }
+
+  static boolean isCurrent() {
+    return currentThread() instanceof Worker;
+  }
+
+  static boolean isCurrentOf(Nodes owner) {
+    return currentThread() instanceof Worker current && current.owner == owner;
+  }
+
+  /** Finishes a close that the current worker cannot wait for. The JVM stays alive until then. */
+  static void closeLater(Runnable close) {
+    var thread = new Thread(close, "kelda-close");
+    thread.setDaemon(false);
+    thread.start();
+  }
+
+  /**
+   * Runs {@code wait}, which only this worker can end. Returns false instead if that would be a
+   * deadlock: this worker is the current thread, or waits for it, perhaps through others.
+   */
+  boolean awaitSafely(Runnable wait) {
+    if (!(currentThread() instanceof Worker caller)) {
+      wait.run();
+      return true;
+    }
+    synchronized (WAITS) {
+      for (Worker it = this; it != null; it = it.awaited) {
+        if (it == caller) {
+          return false;
+        }
+      }
+      caller.awaited = this;
+    }
+    try {
+      wait.run();
+      return true;
+    } finally {
+      synchronized (WAITS) {
+        caller.awaited = null;
+      }
+    }
+  }
+}
