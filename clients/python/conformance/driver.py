@@ -122,7 +122,8 @@ class Driver:
         }
 
     async def connect(self, request: Json) -> None:
-        tls = kelda.Tls(ca_file=request["ca_file"]) if request.get("ca_file") else None
+        files = options(request, "ca_file", "cert_file", "key_file")
+        tls = kelda.Tls(**files) if files else None
         self._client = kelda.Client(
             request["servers"], tls=tls, **options(request, "token_file", "timeout_ms")
         )

@@ -2,7 +2,7 @@
 
 import threading
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -14,6 +14,8 @@ from google.rpc.status_pb2 import Status
 from kelda import batch, errors
 from kelda.v1 import cluster_service_pb2 as cluster
 from kelda.v1 import consume_service_pb2 as consume
+from kelda.v1 import dead_letter_pb2 as letters
+from kelda.v1 import group_service_pb2 as groups
 from kelda.v1 import produce_service_pb2 as produce
 from kelda.v1 import subscribe_pb2 as subscribe
 from kelda.v1 import topic_service_pb2 as topics
@@ -52,7 +54,7 @@ def started(*ranges: tuple[int, int], heartbeat_ms: int = 60_000) -> consume.Con
 
 
 class Broker:
-    def __init__(self) -> None:
+    def __init__(self, streams_max: int = 256) -> None:
         self.is_ready = True
         self.token: str | None = None
         self.calls: list[Message] = []
@@ -62,27 +64,32 @@ class Broker:
         self.faults: deque[Status | str | None] = deque()
         self.logs: dict[int, list[LogRecord]] = defaultdict(list)
         self.sessions: dict[tuple[int, int], list[int]] = defaultdict(list)
-        # For the next consume streams. After its script, a stream is silent.
-        self.scripts: deque[list[consume.ConsumeResponse | Status]] = deque()
+        # For the next consume and watch streams. After its script, a stream is silent.
+        self.scripts: deque[Sequence[Message]] = deque()
         self.queue: deque[LogRecord] = deque()
         self.member_messages: list[subscribe.SubscribeRequest] = []
+        self.has_credit = threading.Event()
+        self.heartbeat_ms = 4000
+        self.has_heartbeat = threading.Event()
         self.has_left = False
         self._lock = threading.Lock()
         self._threads = ThreadPoolExecutor(16)
-        self._server = grpc.server(self._threads, options=[("grpc.so_reuseport", 0)])
+        options = [("grpc.so_reuseport", 0), ("grpc.max_concurrent_streams", streams_max)]
+        # Otherwise the keepalive of a client ends its idle streams.
+        options.append(("grpc.http2.max_ping_strikes", 0))
+        self._server = grpc.server(self._threads, options=options)
         unary = grpc.unary_unary_rpc_method_handler
+        stream = grpc.unary_stream_rpc_method_handler
         duplex = grpc.stream_stream_rpc_method_handler
         self._add("ClusterService/GetStatus", unary, self._status, cluster.GetStatusRequest)
         self._add("TopicService/ListTopics", unary, self._list, topics.ListTopicsRequest)
         self._add("TopicService/DeleteTopic", unary, self._delete, topics.DeleteTopicRequest)
         self._add("ProduceService/ProduceStream", duplex, self._produce, produce.ProduceStreamRequest)
         self._add("ConsumeService/Subscribe", duplex, self._subscribe, subscribe.SubscribeRequest)
-        self._add(
-            "ConsumeService/Consume",
-            grpc.unary_stream_rpc_method_handler,
-            self._consume,
-            consume.ConsumeRequest,
-        )
+        self._add("ConsumeService/Consume", stream, self._play, consume.ConsumeRequest)
+        self._add("ClusterService/WatchCluster", stream, self._play, cluster.WatchClusterRequest)
+        self._add("GroupService/ListGroups", unary, self._list_groups, groups.ListGroupsRequest)
+        self._add("GroupService/ListDeadLetters", unary, self._list_letters, letters.ListDeadLettersRequest)
         self.address = f"127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}"
 
     def __enter__(self) -> "Broker":
@@ -95,6 +102,9 @@ class Broker:
 
     def values(self, partition: int = 0) -> list[bytes]:
         return [record.value for record in self.logs[partition]]
+
+    def actions(self) -> list[int]:
+        return [it.action for message in self.member_messages for it in message.settle.settlements]
 
     def _add(self, path: str, kind: Callable[..., Any], method: object, request: type[Message]) -> None:
         service, name = path.split("/")
@@ -125,6 +135,18 @@ class Broker:
         page.topics.add(name=request.page_token or "a")
         return page
 
+    def _list_groups(self, request: groups.ListGroupsRequest, _context: grpc.ServicerContext) -> Message:
+        page = groups.ListGroupsResponse(next_page_token="" if request.page_token else "b")
+        page.groups.add(name=request.page_token or "a")
+        return page
+
+    def _list_letters(
+        self, request: letters.ListDeadLettersRequest, _context: grpc.ServicerContext
+    ) -> Message:
+        page = letters.ListDeadLettersResponse(next_offset=None if request.start_offset else 5)
+        page.dead_letters.add(offset=request.start_offset)
+        return page
+
     def _delete(self, request: Message, context: grpc.ServicerContext) -> Message:
         self._admit(request, context)
         return topics.DeleteTopicResponse()
@@ -153,6 +175,9 @@ class Broker:
 
     def _append(self, hello: produce.ProduceHello, append: produce.ProduceAppend) -> produce.ProduceAck:
         offsets, log = self.sessions[hello.session_epoch, append.partition], self.logs[append.partition]
+        packed = append.batch
+        if len(packed.records) > LIMITS.batch_bytes_max or packed.record_count > LIMITS.batch_records_max:
+            return produce.ProduceAck(error=status(errors.BatchTooLargeError))
         if append.sequence > len(offsets):
             return produce.ProduceAck(error=status(errors.SequenceOutOfOrderError))
         if append.sequence == len(offsets):
@@ -166,7 +191,7 @@ class Broker:
         )
         return ack
 
-    def _consume(self, request: Message, context: grpc.ServicerContext) -> Iterator[Message]:
+    def _play(self, request: Message, context: grpc.ServicerContext) -> Iterator[Message]:
         self._admit(request, context)
         ended = threading.Event()
         is_active = context.add_callback(ended.set)
@@ -185,12 +210,14 @@ class Broker:
         welcome = subscribe.SubscribeWelcome(
             resume_token="token",
             resumed=bool(hello.resume_token),
-            heartbeat_interval_ms=4000,
+            heartbeat_interval_ms=self.heartbeat_ms,
             silence_ms_max=600_000,
         )
         yield subscribe.SubscribeResponse(welcome=welcome)
         for request in requests:
             self.member_messages.append(request)
+            if request.HasField("heartbeat"):
+                self.has_heartbeat.set()
             if request.HasField("settle"):
                 if self.faults and self.faults.popleft():
                     context.abort(grpc.StatusCode.UNAVAILABLE, "dropped")
@@ -211,4 +238,7 @@ class Broker:
                     ConsumedRecord(offset=offset, record=self.logs[0][offset], delivery_count=1)
                 )
                 yield message
+            # After the queue was read, so that a test can add records for the next member.
+            if request.HasField("credit"):
+                self.has_credit.set()
         self.has_left = True

@@ -1,4 +1,5 @@
 import asyncio
+import math
 import socket
 from pathlib import Path
 from time import monotonic
@@ -10,12 +11,37 @@ from grpc import StatusCode
 
 import kelda
 from kelda import errors
+from kelda.v1.cluster_service_pb2 import ClusterHeartbeat, ClusterUpdate, WatchClusterResponse
 from kelda.v1.record_pb2 import LogRecord
 
 
 async def test_a_list_follows_pages_across_retries(broker: Broker, client: kelda.Client) -> None:
     broker.failures.extend([status(errors.NoLeaderError), status(errors.UnavailableError)])
     assert [topic.name for topic in await client.admin.list_topics("paged")] == ["a", "b"]
+
+
+async def test_consumer_groups_and_dead_letters_have_second_pages(client: kelda.Client) -> None:
+    assert [group.name for group in await client.admin.list_groups()] == ["a", "b"]
+    assert [letter.offset async for letter in client.admin.list_dead_letters("g")] == [0, 5]
+
+
+async def test_a_watch_joins_parts_and_starts_over_after_a_break(
+    broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kelda._watch._SILENCE_MAX", 600)
+
+    def message(event: str, *names: str, more: bool = False) -> WatchClusterResponse:
+        update = ClusterUpdate(removed_topics=names, more=more)
+        return WatchClusterResponse(state=update) if event == "state" else WatchClusterResponse(change=update)
+
+    heartbeat, change = WatchClusterResponse(heartbeat=ClusterHeartbeat()), message("change", "c")
+    broker.scripts.append([message("state", "lost", more=True), status(errors.NotReadyError)])
+    broker.scripts.append([message("state", "a", more=True), message("state", "b"), heartbeat, change])
+    watch = client.admin.watch_cluster()
+    assert [await anext(watch), await anext(watch)] == [message("state", "a", "b"), change]
+    await client.close()
+    with pytest.raises(errors.ClosedError):
+        await anext(watch)
 
 
 async def test_a_retry_delay_beyond_the_deadline_fails_at_once(broker: Broker, client: kelda.Client) -> None:
@@ -52,6 +78,19 @@ async def test_nodes_that_are_too_slow_for_a_probe_are_still_tried(
     monkeypatch.setattr("kelda._net.nodes._PROBE_TIMEOUT", -1)
     async with kelda.Client([broker.address] * 2) as client:
         assert await client.admin.list_topics()
+
+
+async def test_an_endless_timeout_works(broker: Broker) -> None:
+    async with kelda.Client(broker.address, timeout=math.inf) as client:
+        assert await client.admin.list_topics()
+
+
+async def test_more_streams_than_a_connection_takes_open_another() -> None:
+    with Broker(streams_max=2) as broker:
+        async with kelda.Client(broker.address) as client:
+            for _ in range(3):
+                await client.producer("t")
+            assert await client.admin.list_topics()
 
 
 async def test_a_new_token_is_tried_and_a_wrong_one_is_final(broker: Broker, tmp_path: Path) -> None:
@@ -103,6 +142,33 @@ async def test_a_close_flushes_a_producer_that_a_handler_opens_meanwhile(broker:
         await running.wait()
         closing.set()
     assert broker.values(1) == [b"a"]
+
+
+async def test_a_close_stops_all_members_before_it_waits_for_one(broker: Broker) -> None:
+    running = asyncio.Event()
+
+    async def handle(_: kelda.Record) -> None:
+        running.set()
+        await older.wait()
+
+    async with kelda.Client(broker.address) as client:
+        older = await client.member(lambda _: asyncio.sleep(0), group="old", topics="t", mode="queue")
+        await asyncio.to_thread(broker.has_credit.wait)
+        broker.queue.append(LogRecord())
+        await client.member(handle, group="new", topics="t", mode="queue")
+        await running.wait()
+
+
+@pytest.mark.parametrize("kind", ["producer", "reader", "member"])
+async def test_a_close_during_the_opening_holds(broker: Broker, client: kelda.Client, kind: str) -> None:
+    broker.scripts.append([started((0, 0))])
+    member = client.member(lambda _: asyncio.sleep(0), group="g", topics="t")
+    resource = {"producer": client.producer("t"), "reader": client.reader("t"), "member": member}[kind]
+    opening = asyncio.ensure_future(resource)
+    await asyncio.sleep(0)
+    await resource.close()
+    with pytest.raises(errors.ClosedError):
+        await opening
 
 
 def test_an_empty_ca_file_does_not_trust_the_default_roots(tmp_path: Path) -> None:

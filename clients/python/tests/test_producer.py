@@ -1,15 +1,16 @@
 import asyncio
-from time import monotonic
+import random
+from time import monotonic, time_ns
 
 import pytest
-from broker import LIMITS, Broker, status
+from broker import LIMITS, TOPIC_ID, Broker, status
 
 import kelda
 from kelda import errors
 from kelda._producer.accumulator import Accumulator
 from kelda._producer.delivery import Batch
 from kelda._producer.outbox import Outbox
-from kelda.v1.produce_service_pb2 import ProduceStreamResponse, ProduceThrottled, ProduceWelcome
+from kelda.v1.produce_service_pb2 import ProduceHello, ProduceStreamResponse, ProduceThrottled, ProduceWelcome
 
 VALUES = [b"%d" % number for number in range(40)]
 
@@ -42,6 +43,33 @@ async def test_a_forgotten_session_starts_over(broker: Broker, client: kelda.Cli
         assert await (await producer.send(b"b", partition=0)) == (0, 1)
 
 
+async def test_a_silent_stream_is_replaced_by_one_for_the_same_topic(
+    broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kelda._producer.sender._SILENCE_MAX", 0.4)
+    broker.faults.append("mute")
+    async with client.producer("t") as producer:
+        assert (await (await producer.send(b"a"))).offset == 0
+    hello = broker.calls[-1]
+    assert isinstance(hello, ProduceHello)
+    assert hello.topic_id == TOPIC_ID
+
+
+async def test_an_empty_key_is_a_key(client: kelda.Client) -> None:
+    async with client.producer("t") as producer:
+        receipts = [await (await producer.send(None, key=b"")) for _ in range(2)]
+    assert {receipt.partition for receipt in receipts} == {kelda.batch.partition_for(b"", 2)}
+
+
+async def test_batches_stay_within_the_limits_of_the_topic(client: kelda.Client) -> None:
+    # Compression makes the first batch larger, and the empty records are too many for one.
+    values = [random.randbytes(994), random.randbytes(994), *[b""] * 300]
+    async with client.producer("t", compression="gzip", linger=100) as producer:
+        for value in values:
+            await producer.send(value, partition=0)
+        await producer.flush()
+
+
 async def test_a_record_without_an_ack_times_out(broker: Broker, client: kelda.Client) -> None:
     broker.faults.append("mute")
     async with client.producer("t", delivery_timeout=0.05) as producer:
@@ -52,8 +80,10 @@ async def test_a_record_without_an_ack_times_out(broker: Broker, client: kelda.C
 async def test_a_retry_delay_beyond_the_timeout_fails_at_once(broker: Broker, client: kelda.Client) -> None:
     broker.faults.append(status(errors.DiskFullError, retry_after=3600))
     async with client.producer("t") as producer:
-        with pytest.raises(errors.DiskFullError):
-            await (await producer.send(b"a"))
+        # The second record comes during the delay.
+        for value in b"a", b"b":
+            with pytest.raises(errors.DiskFullError):
+                await (await producer.send(value))
 
 
 async def test_a_flush_raises_an_unseen_error_once(broker: Broker, client: kelda.Client) -> None:
@@ -89,6 +119,8 @@ async def test_a_record_that_the_topic_cannot_take_is_refused(client: kelda.Clie
             await producer.send(bytes(1000))
         with pytest.raises(errors.InvalidArgumentError):
             await producer.send(b"", headers=[("h", b"")] * 5)
+        with pytest.raises(errors.InvalidArgumentError):
+            await producer.send(b"", deliver_at_ms=time_ns())
         assert (await (await producer.send(bytes(997)))).offset == 0
 
 
@@ -170,7 +202,11 @@ async def test_a_quota_restarts_the_timeout_unless_the_batch_is_refused(
     client: kelda.Client, kind: str, deadline: int
 ) -> None:
     sender = client.producer("t")._sender
-    sender.outbox.batches.append(batch := Batch(0, born=0))
+    sender._accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=1), first=True)
+    sender._accumulator.add(b"", 0, None, now=0)
+    batch = sender._accumulator.take(now=1)
+    assert batch is not None
+    sender.outbox.batches.append(batch)
     for _ in range(3):
         sender._backoff.jitter()
         if kind == "refusals":

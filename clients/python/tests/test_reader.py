@@ -67,3 +67,14 @@ async def test_an_async_on_gap_is_refused_because_it_would_never_run(client: kel
 
     with pytest.raises(errors.InvalidArgumentError):
         client.reader("t", on_gap=on_gap)
+
+
+def test_a_partition_that_was_added_is_read_and_resumed() -> None:
+    progress = Progress(ConsumeRequest(follow=True, all_partitions=True))
+    progress.start(started((0, 0)).started)
+    added = ConsumeResponse()
+    added.partitions_added.positions.add(partition=1)
+    progress.take(added)
+    progress.take(records_message(1, 0, b"a"))
+    assert progress.unpack()
+    assert (progress.pop().partition, str(progress.position)) == (1, "7:0=0,1=1")

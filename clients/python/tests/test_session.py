@@ -1,3 +1,4 @@
+import sys
 from collections.abc import Iterable
 from typing import Any
 
@@ -11,6 +12,7 @@ from kelda.v1 import group_pb2 as group
 from kelda.v1.subscribe_pb2 import SubscribeHello, SubscribeRequest, SubscribeResponse
 
 PARTITION = {"topic": "t", "partition": 0, "epoch": 1}
+UNCHECKED = {"refused_indexes": [0], "error": status(errors.NoLeaderError)}
 
 
 def take(session: Session, now: float = 0, **event: Any) -> None:
@@ -60,8 +62,14 @@ def test_a_partition_is_given_up_after_its_running_job_and_the_commit() -> None:
     take(session, revoke={"partitions": [PARTITION]})
     assert not any(message.HasField("revoke_done") for message in sent(session))
     session.finish(job, None)
-    commit, done, *_ = sent(session)
-    assert (commit.commit.offsets[0].offset, len(done.revoke_done.partitions), started(session)) == (1, 1, [])
+    assert committed(session) == [1]
+    take(session, confirm={"correlation_id": 1, "outcome": UNCHECKED})
+    assert not any(message.HasField("revoke_done") for message in sent(session))
+    session.tick(session.tick(0))
+    assert committed(session) == [1]
+    take(session, confirm={"correlation_id": 2})
+    (done,) = sent(session)
+    assert (len(done.revoke_done.partitions), started(session)) == (1, [])
 
 
 def test_a_resumed_member_repeats_its_commit_but_no_record() -> None:
@@ -106,16 +114,44 @@ def test_a_gap_is_committed_after_the_records_before_it() -> None:
     assert committed(session) == [9]
 
 
-def test_an_unchecked_commit_is_repeated_at_the_next_heartbeat() -> None:
+def test_a_stopped_member_repeats_an_unchecked_commit_for_ten_seconds() -> None:
     session = joined(group.GROUP_MODE_LOG)
     deliver(session, [0])
     session.finish(started(session)[0], None)
-    sent(session)
-    outcome = {"refused_indexes": [0], "error": status(errors.NoLeaderError)}
-    take(session, confirm={"correlation_id": 1, "outcome": outcome})
-    assert committed(session) == []
-    take(session, heartbeat={})
-    assert committed(session) == [1]
+    session.stop()
+    for attempt in range(21):
+        assert not session.is_finished
+        session.tick(now := attempt / 2)
+        assert committed(session) == [1]
+        take(session, now, confirm={"correlation_id": attempt + 1, "outcome": UNCHECKED})
+        session.tick(now)
+        assert committed(session) == []
+    assert session.is_finished
+
+
+def test_a_stopped_member_extends_no_lease_of_a_waiting_record() -> None:
+    session = joined(group.GROUP_MODE_QUEUE, concurrency=1)
+    deliver(session, range(2))
+    session.finish(started(session)[0], None)
+    session.stop()
+    session.tick(1)
+    assert settled(session) == [(group.SETTLE_ACTION_ACK, 0, 1)]
+
+
+def test_an_exception_without_a_text_still_nacks() -> None:
+    class BrokenError(Exception):
+        def __str__(self) -> str:
+            raise TypeError
+
+    session = joined(group.GROUP_MODE_QUEUE)
+    deliver(session, [0])
+    session.finish(started(session)[0], BrokenError())
+    assert settled(session) == [(group.SETTLE_ACTION_NACK, 0, 1)]
+
+
+def test_the_largest_options_give_a_credit_that_the_broker_takes() -> None:
+    (message,) = sent(Session(SubscribeHello(), sys.maxsize, sys.maxsize, sys.maxsize))
+    assert max(message.credit.records, message.credit.bytes) < 2**62
 
 
 def test_verdicts_become_settlements_and_a_close_waits_for_their_confirm() -> None:
@@ -208,3 +244,8 @@ def test_a_refused_or_late_extension_ends_the_lease(now: float, refused: list[in
     take(session, now, confirm={"correlation_id": 1, "outcome": {"refused_indexes": refused}})
     session.tick(now)
     assert (group.SETTLE_ACTION_RELEASE, 1, 2) in settled(session)
+
+
+def test_a_confirm_that_answers_nothing_breaks_the_protocol() -> None:
+    with pytest.raises(errors.KeldaError, match="protocol"):
+        take(joined(group.GROUP_MODE_QUEUE), confirm={})

@@ -9,7 +9,8 @@ from broker import Broker, records_message, started
 
 import kelda
 from kelda import errors, sync
-from kelda.v1.group_pb2 import SETTLE_ACTION_NACK
+from kelda.v1.consume_service_pb2 import ConsumeGap, ConsumeResponse
+from kelda.v1.group_pb2 import SETTLE_ACTION_ACK, SETTLE_ACTION_NACK
 from kelda.v1.record_pb2 import LogRecord
 
 
@@ -65,8 +66,40 @@ def test_handlers_run_at_once_and_may_use_the_client(broker: Broker) -> None:
     assert broker.has_left
 
 
-def actions(broker: Broker) -> list[int]:
-    return [it.action for message in broker.member_messages for it in message.settle.settlements]
+def test_a_handler_may_close_its_client(broker: Broker) -> None:
+    closed = threading.Event()
+
+    def handle(_: kelda.Record) -> None:
+        client.close()
+        closed.set()
+
+    broker.queue.append(LogRecord())
+    with sync.Client(broker.address) as client:
+        member = client.member(handle, group="g", topics="t", mode="queue")
+        closed.wait()
+        member.wait()
+    assert (broker.actions(), broker.has_left) == ([SETTLE_ACTION_ACK], True)
+
+
+def test_a_second_close_waits_for_the_first(broker: Broker) -> None:
+    with ThreadPoolExecutor() as threads, sync.Client(broker.address) as client:
+        delivery = client.producer("t", linger=100).send(b"a")
+        both = threading.Barrier(2, timeout=60)
+
+        def close(_: int) -> bool:
+            both.wait()
+            client.close()
+            return delivery.done()
+
+        assert all(threads.map(close, range(2)))
+
+
+def test_a_close_in_on_gap_is_refused_and_leaves_the_client_whole(broker: Broker) -> None:
+    broker.scripts.append([started((0, 9)), ConsumeResponse(gap=ConsumeGap(to_offset=5))])
+    with sync.Client(broker.address) as client:
+        with pytest.raises(RuntimeError):
+            next(client.reader("t", on_gap=lambda _: client.close()))
+        assert [letter.offset for letter in client.admin.list_dead_letters("g")] == [0, 5]
 
 
 def test_a_coroutine_that_never_ran_is_not_acked(broker: Broker) -> None:
@@ -80,7 +113,7 @@ def test_a_coroutine_that_never_ran_is_not_acked(broker: Broker) -> None:
     with sync.Client(broker.address) as client:
         client.member(handle, group="g", topics="t", mode="queue")
         called.wait()
-    assert actions(broker) == [SETTLE_ACTION_NACK]
+    assert broker.actions() == [SETTLE_ACTION_NACK]
 
 
 def test_a_member_without_threads_leaves_instead_of_nacking_all(broker: Broker) -> None:

@@ -2,6 +2,7 @@ from collections.abc import AsyncIterator, Iterable
 
 from kelda._net.transport import Transport
 from kelda._position import Start, start_position
+from kelda._watch import watch
 from kelda.v1 import cluster_service_pb2 as cluster
 from kelda.v1 import dead_letter_pb2 as letters
 from kelda.v1 import group_service_pb2 as groups
@@ -21,6 +22,7 @@ class Admin:
 
     def __init__(self, transport: Transport) -> None:
         """@private"""  # noqa: D415
+        self._transport = transport
         self._call = transport.call
 
     async def create_topic(
@@ -185,6 +187,14 @@ class Admin:
     async def list_nodes(self) -> list[cluster.Node]:
         """Returns the nodes of the cluster."""
         return list((await self._call(lambda node: node.cluster.ListNodes, cluster.ListNodesRequest())).nodes)
+
+    def watch_cluster(self) -> AsyncIterator[cluster.WatchClusterResponse]:
+        """Iterates over the `state` of the cluster, and then over each `change`, until the caller stops.
+
+        Each message is whole, and none is a heartbeat. After a broken or silent stream, a new `state`
+        replaces all earlier messages. The close of the client raises `kelda.errors.ClosedError`.
+        """
+        return watch(self._transport)
 
     async def get_assignment_plan(self) -> cluster.GetAssignmentPlanResponse:
         """Returns the moves that would balance the cluster."""

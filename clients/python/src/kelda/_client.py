@@ -1,7 +1,8 @@
+import asyncio
 import re
 import socket
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AsyncExitStack
+from contextvars import Context
 from typing import Literal, get_args
 
 from kelda._admin import Admin
@@ -14,7 +15,7 @@ from kelda._position import Position, Start, start_position
 from kelda._producer.producer import Producer
 from kelda._reader.progress import Gap
 from kelda._reader.reader import Reader
-from kelda._resource import Resource
+from kelda._resource import Resource, cancel, logger
 from kelda.batch import Compression
 from kelda.errors._base import require
 from kelda.v1.group_pb2 import GroupMode, GroupTopics, QueueConfig
@@ -64,6 +65,8 @@ class Client:
         require(timeout > 0, "timeout must be above 0")
         self._transport = Transport(addresses, tls, Token(token, token_file), timeout)
         self._open: dict[Resource, None] = {}
+        self._closing: asyncio.Task[None] | None = None
+        self._is_reported = False
         self.admin: Admin = Admin(self._transport)
         """Manages topics, consumer groups, quotas and the cluster."""
 
@@ -74,13 +77,25 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Closes its members, readers and producers, and then its connections. It raises their errors."""
-        async with AsyncExitStack() as stack:
-            # A handler may open a producer meanwhile, which needs another round.
-            stack.push_async_callback(self.close if self._open else self._transport.close)
-            # The stack closes members first, because their handlers may still send.
-            for resource in sorted(self._open, key=lambda resource: isinstance(resource, Member)):
-                stack.push_async_callback(resource.close)
+        """Closes its members, then its readers and producers, and then its connections.
+
+        It raises their error, and logs further ones. In a handler, it only begins the close, because that
+        waits for the handler. Call it again outside, as `with` does, to wait for the end.
+        """
+        for member in self._members():
+            member.stop()
+        if self._closing is None:
+            # In the caller's context, the task would count as a part of its handler.
+            self._closing = Context().run(asyncio.create_task, self._close())
+        if self._is_in_handler():
+            return
+        try:
+            await asyncio.wait([self._closing])
+        finally:
+            await cancel(self._closing)
+        if not (self._is_reported or self._closing.cancelled()):
+            self._is_reported = True
+            self._closing.result()
 
     def producer(
         self,
@@ -209,6 +224,27 @@ class Client:
         return Member(
             self._transport, self._open, Session(hello, concurrency, prefetch, buffer_bytes), handler
         )
+
+    def _members(self) -> list[Member]:
+        # The sync face asks from other threads, so this takes a copy.
+        return [resource for resource in list(self._open) if isinstance(resource, Member)]
+
+    def _is_in_handler(self) -> bool:
+        return any(member._is_in_handler() for member in self._members())
+
+    async def _close(self) -> None:
+        if not self._open:
+            await self._transport.close()
+            return
+        try:
+            # Members go first, because their handlers may still send, or open a producer.
+            closes = [resource.close() for resource in self._members() or self._open]
+            if failures := [it for it in await asyncio.gather(*closes, return_exceptions=True) if it]:
+                for further in failures[1:]:
+                    logger.error("a further close has failed: %r", further)
+                raise failures[0]
+        finally:
+            await self._close()
 
 
 def _ms(seconds: float | None) -> int | None:

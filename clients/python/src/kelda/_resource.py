@@ -19,6 +19,7 @@ class Resource(ABC):
         self._transport = transport
         self._registry = registry
         self._was_opened = False
+        self._is_closed = False
 
     def __await__(self: Self) -> Generator[Any, None, Self]:
         return self.__aenter__().__await__()
@@ -32,7 +33,10 @@ class Resource(ABC):
                 self._was_opened = False
                 raise
             self._registry[self] = None
-        elif self not in self._registry:
+            # An earlier close had nothing to end.
+            if self._is_closed:
+                await self.close()
+        if self not in self._registry:
             raise ClosedError("it is closed, or still opens")
         return self
 
@@ -44,7 +48,7 @@ class Resource(ABC):
 
     @abstractmethod
     async def close(self) -> None:
-        """Ends its streams and tasks."""
+        """Sets `_is_closed`, ends its streams and tasks, and leaves the registry."""
 
 
 async def cancel(*tasks: asyncio.Task[Any]) -> None:

@@ -3,13 +3,16 @@
 from kelda._member.backlog import Backlog
 from kelda.v1.group_pb2 import Credit
 
+# The broker refuses sums above 2**62.
+_WINDOW_MAX = 2**60
+
 
 class Credits:
     """The credit of one stream. Together with the backlog, it stays within the window."""
 
     def __init__(self, concurrency: int, prefetch: int, buffer_bytes: int) -> None:
-        self._window_records = concurrency + prefetch
-        self._window_bytes = buffer_bytes
+        self._window_records = int(min(concurrency + prefetch, _WINDOW_MAX))
+        self._window_bytes = int(min(buffer_bytes, _WINDOW_MAX))
         # Smallest grant while records wait, so that the broker reads many at once.
         self._step = prefetch // 2
         # Granted and not spent; negative if overdrawn.

@@ -1,5 +1,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
 from functools import partial
 from time import monotonic
 
@@ -19,6 +20,9 @@ from kelda.v1.subscribe_pb2 import MemberHeartbeat, SubscribeRequest, SubscribeR
 
 Handler = Callable[[Record], Awaitable[object]]
 SubscribeStream = Stream[SubscribeRequest, SubscribeResponse]
+
+# The job of the caller's handler. It passes on to the tasks of the handler, and to the sync face's threads.
+_JOB: ContextVar[Job | None] = ContextVar("kelda_job", default=None)
 
 
 class Member(Resource):
@@ -59,17 +63,23 @@ class Member(Resource):
         Raises:
             kelda.errors.KeldaError: The error is final, such as `MemberFencedError`, or no stream opened
                 within the client's timeout.
+            RuntimeError: The caller is a handler of this member, and would wait for itself.
             Exception: In LOG mode, the exception of a handler.
         """
         if self._task is None:
             raise ClosedError("the member is not open: use `async with` or `await`")
+        if self._is_in_handler():
+            raise RuntimeError("a handler cannot wait for the end of its own member")
         await asyncio.wait([self._task])
         self._is_reported = True
+        self._registry.pop(self, None)
         if not self._task.cancelled():
             self._task.result()
 
     async def close(self, timeout: float | None = None) -> None:
         """Waits for the running handlers and their confirms, returns the other records, and leaves.
+
+        In a handler of this member, it is the same as `stop`.
 
         Args:
             timeout: Seconds until the handlers are cancelled. Their records come again after the session
@@ -79,9 +89,10 @@ class Member(Resource):
             kelda.errors.TimedOutError: The timeout has passed.
             Exception: As `wait`, unless that has raised it already.
         """
-        if self._task is None:
-            return
+        self._is_closed = True
         self.stop()
+        if self._task is None or self._is_in_handler():
+            return
         try:
             _, late = await asyncio.wait([self._task], timeout=timeout)
         finally:
@@ -91,6 +102,9 @@ class Member(Resource):
             raise TimedOutError("the member was closed before its handlers had their confirms")
         if not self._is_reported:
             await self.wait()
+
+    def _is_in_handler(self) -> bool:
+        return _JOB.get() in self._session.running
 
     async def _open(self) -> None:
         await self._connect()
@@ -153,7 +167,7 @@ class Member(Resource):
                 raise stream.silent()
             if (message := stream.poll()) is not None:
                 self._take(message, now)
-            extend_at = session.tick(now)
+            tick_at = session.tick(now)
             while (job := session.start()) is not None:
                 task = asyncio.create_task(self._handle(job))
                 self._handlers.add(task)
@@ -168,7 +182,7 @@ class Member(Resource):
                 heartbeat_at = now + self._heartbeat_interval * 3 / 4
                 if stream.is_drained:
                     stream.send(SubscribeRequest(heartbeat=MemberHeartbeat()))
-            await self._wakeup.wait(min(extend_at, heartbeat_at, self._heard_at + self._silence_max))
+            await self._wakeup.wait(min(tick_at, heartbeat_at, self._heard_at + self._silence_max))
 
     def _take(self, message: SubscribeResponse, now: float) -> None:
         self._heard_at = now
@@ -202,6 +216,7 @@ class Member(Resource):
             await cancel(opening)
 
     async def _handle(self, job: Job) -> None:
+        _JOB.set(job)
         with _tracing.process(self._session.hello.group, job.record, with_sdk=self._has_sdk):
             await self._handler(job.record)
 

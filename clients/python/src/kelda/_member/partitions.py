@@ -1,5 +1,6 @@
 """LOG mode: the partitions that a member owns, their commits, and giving them up."""
 
+import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import islice
@@ -22,9 +23,15 @@ class _Owned:
     received: int = 0
     started: int = 0
     done: int = 0
+    # The highest commit that the broker has taken, or refused for good.
+    answered: int = 0
     # The newest gap, from the `received` of its time on.
     gap: range = range(0)
     is_running: bool = False
+
+    @property
+    def is_idle(self) -> bool:
+        return not self.is_running and self.answered == self.done
 
 
 class Partitions:
@@ -35,8 +42,8 @@ class Partitions:
         self._owned: dict[Place, _Owned] = {}
         # Those whose commit is still to be sent, oldest first.
         self.uncommitted: dict[Place, None] = {}
-        # Those whose commit the broker could not check.
-        self._unchecked: set[Place] = set()
+        # Those whose commit the broker could not check, with the time of its repeat.
+        self.unchecked: dict[Place, float] = {}
         self._revoking: set[Place] = set()
 
     def rewind(self) -> None:
@@ -56,7 +63,7 @@ class Partitions:
             self._owned[place] = lost.pop(place) if is_kept else _Owned(assigned.epoch, assigned.topic_id)
         self._backlog.remove(lambda job: job.place in lost)
         self.uncommitted = {place: None for place in self.uncommitted if place not in lost}
-        self._unchecked.difference_update(lost)
+        self.unchecked = {place: at for place, at in self.unchecked.items() if place not in lost}
         self._revoking.difference_update(lost)
 
     def revoke(self, partitions: Iterable[AssignedPartition]) -> None:
@@ -96,15 +103,24 @@ class Partitions:
             if is_done:
                 self._commit(job.place, job.offset + 1)
 
-    def note_unchecked(self, offset: GroupOffset) -> None:
-        """Keeps a commit for `repeat_unchecked`."""
-        if self._owns(place := (offset.topic, offset.partition), offset.epoch):
-            self._unchecked.add(place)
+    def confirm(self, offset: GroupOffset, repeat_at: float | None) -> None:
+        """Takes the broker's answer to a commit. With `repeat_at`, the broker could not check it."""
+        if not self._owns(place := (offset.topic, offset.partition), offset.epoch):
+            return
+        if repeat_at is None:
+            self._owned[place].answered = offset.offset
+            self.unchecked.pop(place, None)
+        else:
+            self.unchecked[place] = repeat_at
 
-    def repeat_unchecked(self) -> None:
-        """Sends the commits again that the broker could not check."""
-        self.uncommitted.update(dict.fromkeys(self._unchecked))
-        self._unchecked.clear()
+    def repeat(self, now: float, until: float) -> float:
+        """Repeats the unchecked commits that are due, and drops those due after `until`.
+
+        Returns when the next one is due.
+        """
+        self.uncommitted.update({place: None for place, at in self.unchecked.items() if at <= now})
+        self.unchecked = {place: at for place, at in self.unchecked.items() if now < at <= until}
+        return min(self.unchecked.values(), default=math.inf)
 
     def take_commits(self) -> list[GroupOffset]:
         """Returns the offsets for one message."""
@@ -118,8 +134,11 @@ class Partitions:
         return offsets
 
     def take_revoked(self) -> list[AssignedPartition]:
-        """Gives up the revoked partitions that have no running job. Their commits must have been sent."""
-        idle = [place for place in self._revoking if not self._owned[place].is_running][:_ENTRIES_MAX]
+        """Gives up the revoked partitions that have no running job, and an answer to their last commit.
+
+        The broker ends this wait: it moves a partition anyway after the timeout of its revoke.
+        """
+        idle = [place for place in self._revoking if self._owned[place].is_idle][:_ENTRIES_MAX]
         self._revoking.difference_update(idle)
         owners = ((place, self._owned[place]) for place in idle)
         return [

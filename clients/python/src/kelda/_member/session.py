@@ -30,6 +30,9 @@ from kelda.v1.subscribe_pb2 import (
 
 # Most commits and settles under way. Further verdicts gather meanwhile, and go in one message.
 _UNCONFIRMED_MAX = 4
+# Seconds before the repeat of a commit that the broker could not check, and for all repeats after a stop.
+_REPEAT_PAUSE = 0.5
+_REPEATS_TIMEOUT = 10.0
 
 
 class RejectError(Exception):
@@ -53,11 +56,18 @@ class Session:
         self._sent = 0
         self._correlation_id = 0
         self._is_stopped = False
+        self._repeat_until = math.inf
+
+    @property
+    def running(self) -> set[Job]:
+        """The jobs that handlers have."""
+        return self._backlog.running
 
     @property
     def is_finished(self) -> bool:
         """Whether it has stopped, and the broker has confirmed the verdicts of all jobs."""
-        return self._is_stopped and not (self._backlog.running or self._has_verdicts() or self._unconfirmed)
+        is_busy = self.running or self._has_verdicts() or self._unconfirmed or self._partitions.unchecked
+        return self._is_stopped and not is_busy
 
     def stop(self) -> None:
         """Starts no more jobs."""
@@ -70,15 +80,12 @@ class Session:
                 self._welcome(message.welcome)
             case "records":
                 self._records(message.records, now)
-            case "assign":
+            case "assign" if self._is_log:
                 self._partitions.assign(message.assign.partitions)
             case "revoke":
                 self._partitions.revoke(message.revoke.partitions)
             case "confirm":
                 self._confirm(message.confirm, now)
-            case "heartbeat":
-                # Its interval is the pause before the repeat.
-                self._partitions.repeat_unchecked()
             case "gap":
                 gap = message.gap
                 self._partitions.skip(gap)
@@ -88,19 +95,21 @@ class Session:
                 logger.info("consumer group %s: %s", self.hello.group, message.throttled.message)
 
     def tick(self, now: float) -> float:
-        """Extends leases, and releases records that will not start. Call it before `start`.
+        """Extends leases, repeats commits, and releases records that will not start. Call it before `start`.
 
         Returns when it has more to do.
         """
-        # Without running jobs the member is about to leave, which releases all. Before that, they could come
-        # back to it.
-        self._leases.release(math.inf if self._is_stopped and self._backlog.running else now)
+        if self._is_stopped and not self.running:
+            # The member is about to leave, which releases all records. Before that, they could come back.
+            self._repeat_until = min(self._repeat_until, now + _REPEATS_TIMEOUT)
+            return self._partitions.repeat(now, self._repeat_until)
+        self._leases.release(math.inf if self._is_stopped else now)
         self._leases.extend(now)
-        return self._leases.wake_at()
+        return min(self._leases.wake_at(), self._partitions.repeat(now, math.inf))
 
     def start(self) -> Job | None:
         """Returns the next job that may run now."""
-        if self._is_stopped or len(self._backlog.running) >= self._concurrency:
+        if self._is_stopped or len(self.running) >= self._concurrency:
             return None
         job = self._backlog.start()
         if job is not None:
@@ -118,10 +127,10 @@ class Session:
         elif error is None:
             self._leases.settle(job, group_pb2.SETTLE_ACTION_ACK)
         elif isinstance(error, RejectError):
-            self._leases.settle(job, group_pb2.SETTLE_ACTION_REJECT, str(error))
+            self._leases.settle(job, group_pb2.SETTLE_ACTION_REJECT, _text(error))
         else:
             logger.warning("the handler failed at offset %d of %s/%d", job.offset, *job.place, exc_info=error)
-            self._leases.settle(job, group_pb2.SETTLE_ACTION_NACK, f"{type(error).__name__}: {error}")
+            self._leases.settle(job, group_pb2.SETTLE_ACTION_NACK, f"{type(error).__name__}: {_text(error)}")
 
     def message(self) -> SubscribeRequest | None:
         """Returns the next message for the stream."""
@@ -191,19 +200,29 @@ class Session:
                 self._backlog.push(job)
 
     def _confirm(self, confirm: SubscribeConfirm, now: float) -> None:
-        request = self._unconfirmed.popleft() if self._sent else SubscribeRequest()
+        if not self._sent:
+            raise protocol_error("a confirm answers nothing")
+        request = self._unconfirmed.popleft()
         if confirm.correlation_id != (request.commit if self._is_log else request.settle).correlation_id:
             raise protocol_error("a confirm is out of order")
         self._sent -= 1
         refused = list(confirm.outcome.refused_indexes)
         for index, settlement in enumerate(request.settle.settlements):
             self._leases.confirm(settlement, now, is_refused=index in refused)
-        if not confirm.outcome.HasField("error"):
-            return
-        error = KeldaError.from_status(confirm.outcome.error)
-        logger.warning("consumer group %s may deliver records again: %s", self.hello.group, error)
-        # The error is that of the first. The repeat tells that of the next.
-        unchecked = refused if error.retryable else refused[1:]
+        repeats: dict[int, float] = {}
+        if confirm.outcome.HasField("error"):
+            error = KeldaError.from_status(confirm.outcome.error)
+            logger.warning("consumer group %s may deliver records again: %s", self.hello.group, error)
+            # The error is that of the first. The repeat tells that of the next.
+            unchecked = refused if error.retryable else refused[1:]
+            repeats = dict.fromkeys(unchecked, now + max(error.retry_after or 0, _REPEAT_PAUSE))
         for index, offset in enumerate(request.commit.offsets):
-            if index in unchecked:
-                self._partitions.note_unchecked(offset)
+            self._partitions.confirm(offset, repeats.get(index))
+
+
+def _text(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:
+        # Otherwise its record would never be settled.
+        return ""

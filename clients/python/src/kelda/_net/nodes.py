@@ -42,6 +42,8 @@ _OPTIONS = (
     # Despite its name, this is the timeout of one attempt to connect.
     ("grpc.min_reconnect_backoff_ms", 5000),
     ("grpc.use_local_subchannel_pool", 1),
+    # A connection takes 256 streams. Further streams, and all calls, would wait for one of them to end.
+    ("grpc.service_config", '{"connectionScaling": {"maxConnectionsPerSubchannel": 10}}'),
 )
 # gRPC reports a reset stream or a failed write with these codes. The broker's own errors have details.
 _BROKEN = (StatusCode.CANCELLED, StatusCode.INTERNAL, StatusCode.UNKNOWN)
@@ -128,6 +130,7 @@ class Nodes:
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._nodes = nodes
         self._turn = random.randrange(len(nodes))
+        self._is_closed = False
 
     async def pick(self, deadline: float, *, sure: bool = False) -> Node:
         """Returns the next node that can serve, otherwise one that answers.
@@ -156,6 +159,7 @@ class Nodes:
 
     async def close(self) -> None:
         """Ends all probes and calls."""
+        self._is_closed = True
         probes = [node.probe for node in self._nodes if node.probe is not None]
         for probe in probes:
             probe.cancel()
@@ -172,7 +176,7 @@ class Nodes:
         pending = set(probes)
         while pending and (left := deadline - monotonic()) > 0:
             done, pending = await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED)
-            if any(probe.cancelled() for probe in done):
+            if self._is_closed:
                 raise errors.ClosedError("the client is closed")
             if ready := [probes[probe] for probe in done if probes[probe].is_ready]:
                 return ready

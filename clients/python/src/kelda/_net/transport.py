@@ -18,6 +18,8 @@ T = TypeVar("T")
 # Seconds between the checks of a node that owes an answer.
 DOUBT_INTERVAL = 0.5
 _OPEN_TIMEOUT = 10.0
+# A deadline that is too far ahead overflows in gRPC, and fails each attempt at once.
+_TIMEOUT_MAX = 366 * 24 * 3600
 _WITHOUT_EFFECT = (errors.NotReadyError, errors.NoCatalogLeaderError)
 _UNKNOWN_OUTCOME = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
@@ -27,7 +29,7 @@ class Transport:
 
     def __init__(self, addresses: Sequence[str], tls: Tls | None, token: Token, timeout: float) -> None:
         self.addresses = addresses
-        self.timeout = timeout
+        self.timeout = min(timeout, _TIMEOUT_MAX)
         self._credentials = None if tls is None else channel_credentials(tls)
         self._token = token
         self._nodes: Nodes | None = None

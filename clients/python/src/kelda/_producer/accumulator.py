@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import random
 import threading
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from functools import lru_cache
 from typing import TYPE_CHECKING
@@ -52,6 +52,8 @@ class Accumulator:
         self._lock = threading.Lock()
         self._open: dict[int, Batch] = {}
         self._full: deque[Batch] = deque()
+        # All batches without a result, oldest first: also those that were taken.
+        self._pending: OrderedDict[Batch, None] = OrderedDict()
         self._bytes = 0
         self._sticky = random.getrandbits(31)
         self._due_until = -math.inf
@@ -129,33 +131,34 @@ class Accumulator:
             return -math.inf if self._full else self._due_at()
 
     def press(self, now: float) -> list[Batch]:
-        """Makes all batches due, and returns them."""
+        """Makes all batches due, and returns those without a result."""
         with self._lock:
             self._due_until = max(self._due_until, now)
-            return [*self._full, *self._open.values()]
+            return list(self._pending)
 
     def oldest_born(self) -> float:
-        """Returns when the oldest batch got its first record."""
+        """Returns when the oldest batch without a result got its first record."""
         with self._lock:
-            oldest_open = next(iter(self._open.values())).born if self._open else math.inf
-            return min([oldest_open, *(batch.born for batch in self._full)])
+            return next(iter(self._pending)).born if self._pending else math.inf
 
     def remove(self, is_removed: Callable[[Batch], bool]) -> list[Batch]:
-        """Takes batches out that will not be sent."""
+        """Takes batches out that have failed. Returns them with those that were taken already."""
         with self._lock:
-            removed = [batch for batch in self._full if is_removed(batch)]
             self._full = deque(batch for batch in self._full if not is_removed(batch))
-            return removed + [self._seal(batch) for batch in list(self._open.values()) if is_removed(batch)]
+            for batch in list(filter(is_removed, self._open.values())):
+                self._seal(batch)
+            return list(filter(is_removed, self._pending))
 
     def release(self, batch: Batch) -> None:
         """Frees the room of a batch that has its result."""
         with self._lock:
+            del self._pending[batch]
             self._bytes -= batch.size
 
     def is_finished(self) -> bool:
         """Whether all records have their result, and no more can come."""
         with self._lock:
-            return self._refusal is not None and self._bytes == 0
+            return self._refusal is not None and not self._pending
 
     def _batch_for(self, size: int, partition: int | None, now: float) -> Batch:
         while True:
@@ -164,6 +167,7 @@ class Accumulator:
             if batch is None:
                 self.has_news = True
                 batch = self._open[chosen] = Batch(chosen, now)
+                self._pending[batch] = None
                 return batch
             if batch.size + size <= self._batch_bytes:
                 return batch

@@ -74,12 +74,11 @@ class Outbox:
         """Takes a batch out that is written."""
         self.batches.remove(batch)
 
-    def fail(self, is_failed: Callable[[Batch], bool]) -> list[Batch]:
+    def fail(self, is_failed: Callable[[Batch], bool]) -> None:
         """Takes batches out that have failed for good. Those on the stream keep their place in its window."""
         failed = [batch for batch in self.batches if is_failed(batch)]
         self.batches = [batch for batch in self.batches if batch not in failed]
         self._is_spent |= any(batch.sequence is not None for batch in failed)
-        return failed
 
     def has_predecessor(self, batch: Batch) -> bool:
         """Whether an earlier batch of the partition may still be written in this epoch."""

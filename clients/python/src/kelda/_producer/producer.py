@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from time import monotonic
+from time import monotonic, time
 from typing import TYPE_CHECKING, get_args
 
 from kelda import _tracing
@@ -26,6 +26,7 @@ Headers = Mapping[str, bytes] | Iterable[tuple[str, bytes]]
 
 # The broker forgets a session after 24 hours; a batch must have its result well before.
 _DELIVERY_TIMEOUT_MAX = 12 * 3600
+_DELAY_MS_MAX = 366 * 24 * 3600 * 1000
 
 
 class Producer(Resource):
@@ -85,7 +86,8 @@ class Producer(Resource):
             headers: Names and values, at most 64.
             partition: The partition, whatever the key is.
             timestamp_ms: When the event happened, since the Unix epoch. None: the time of the append.
-            deliver_at_ms: Queues deliver the record at this time since the Unix epoch, not before.
+            deliver_at_ms: Queues deliver the record at this time since the Unix epoch, not before. At most
+                366 days ahead. If it is further ahead than the topic's retention, its whole batch fails.
             ttl_ms: Queues drop the record after so much time.
 
         Returns:
@@ -111,7 +113,7 @@ class Producer(Resource):
         Raises:
             kelda.errors.KeldaError: A record has failed, and no delivery or flush has raised its error yet.
         """
-        batches = self._sender.outbox.batches + self._accumulator.press(monotonic())
+        batches = self._accumulator.press(monotonic())
         self._sender.wakeup.set()
         for batch in batches:
             await batch.done.wait()
@@ -128,6 +130,7 @@ class Producer(Resource):
             kelda.errors.TimedOutError: Records were left at the deadline. They may have been written.
             kelda.errors.KeldaError: As `flush`.
         """
+        self._is_closed = True
         if self._task is None:
             return
         self._accumulator.refuse(ClosedError("the producer is closed"))
@@ -166,6 +169,7 @@ class Producer(Resource):
         if timestamp_ms is not None:
             record.timestamp_ms = timestamp_ms
         if deliver_at_ms is not None:
+            require(deliver_at_ms - time() * 1000 <= _DELAY_MS_MAX, "deliver_at_ms is over 366 days ahead")
             record.deliver_at_ms = deliver_at_ms
         if ttl_ms is not None:
             require(ttl_ms > 0, "ttl_ms must be above 0")

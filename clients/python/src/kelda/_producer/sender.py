@@ -154,14 +154,13 @@ class Sender:
         return await self.open(await self._transport.nodes.pick(monotonic() + _SILENCE_MAX), math.inf)
 
     def _note(self, error: KeldaError) -> None:
-        """Raises an error that is final. Otherwise it fails the batches that cannot wait as long as asked."""
+        """Raises an error that is final. Otherwise it keeps the error, and the pause that it asks for."""
         if not error.retryable:
             raise error
         logger.info("the producer of %s reconnects: %s", self._hello.topic, error)
         self._failure = error
         if error.retry_after:
             self._retry_at = monotonic() + error.retry_after
-            self._fail(lambda batch: self._deadline(batch.born) <= self._retry_at, error)
 
     def _feed(self, stream: ProduceStream, now: float) -> None:
         while self.outbox.has_room and (due := self._accumulator.take(now)) is not None:
@@ -224,18 +223,22 @@ class Sender:
         return max(born, min(self._throttled_at, born + _RENEWAL_MAX)) + self._delivery_timeout
 
     def _expire(self, now: float) -> float:
-        """Fails the batches that are late. Returns when the next one is, or infinity if there is none."""
-        while True:
-            born = min([self._accumulator.oldest_born(), *(batch.born for batch in self.outbox.batches)])
-            if (deadline := self._deadline(born)) > now:
-                return deadline
-            cause = f"; the last error was: {self._failure}" if self._failure else ""
-            error = TimedOutError(f"the record got no ack within {self._delivery_timeout:g} s{cause}")
-            error.__cause__ = self._failure
-            self._fail(lambda batch: self._deadline(batch.born) <= now, error)
+        """Fails the batches that are late, or will be before the next attempt. Returns the next deadline."""
+        attempt_at = max(now, self._retry_at)
+        while (deadline := self._deadline(self._accumulator.oldest_born())) <= attempt_at:
+            error = self._failure if self._failure and attempt_at > now else self._timed_out()
+            self._fail(lambda batch: self._deadline(batch.born) <= attempt_at, error)
+        return deadline
+
+    def _timed_out(self) -> KeldaError:
+        cause = f"; the last error was: {self._failure}" if self._failure else ""
+        error = TimedOutError(f"the record got no ack within {self._delivery_timeout:g} s{cause}")
+        error.__cause__ = self._failure
+        return error
 
     def _fail(self, is_failed: Callable[[Batch], bool], error: KeldaError) -> None:
-        failed = self.outbox.fail(is_failed) + self._accumulator.remove(is_failed)
+        self.outbox.fail(is_failed)
+        failed = self._accumulator.remove(is_failed)
         unseen = [batch for batch in self.failed if not batch.is_reported]
         self.failed = (unseen + failed)[:_FAILED_BATCHES_KEPT]
         for batch in failed:

@@ -69,6 +69,7 @@ class Reader(Resource):
 
     async def close(self) -> None:
         """Ends the stream. An iteration that waits ends without an error."""
+        self._is_closed = True
         self._end()
         self._progress.records.clear()
         if self._filling is not None:

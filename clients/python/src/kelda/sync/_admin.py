@@ -1,8 +1,5 @@
-from collections.abc import Iterator
-
 from kelda._admin import Admin as AsyncAdmin
-from kelda.sync._portal import Face, blocking, like
-from kelda.v1.dead_letter_pb2 import DeadLetter, DeadLetterFilter
+from kelda.sync._portal import Face, blocking, iterating
 
 
 class Admin(Face[AsyncAdmin]):
@@ -23,6 +20,7 @@ class Admin(Face[AsyncAdmin]):
     fetch_offsets = blocking(AsyncAdmin.fetch_offsets)
     reset_offsets = blocking(AsyncAdmin.reset_offsets)
     cancel_scheduled = blocking(AsyncAdmin.cancel_scheduled)
+    list_dead_letters = iterating(AsyncAdmin.list_dead_letters)
     peek_dead_letter = blocking(AsyncAdmin.peek_dead_letter)
     redrive_dead_letters = blocking(AsyncAdmin.redrive_dead_letters)
     purge_dead_letters = blocking(AsyncAdmin.purge_dead_letters)
@@ -31,14 +29,9 @@ class Admin(Face[AsyncAdmin]):
     list_quotas = blocking(AsyncAdmin.list_quotas)
     get_status = blocking(AsyncAdmin.get_status)
     list_nodes = blocking(AsyncAdmin.list_nodes)
+    watch_cluster = iterating(AsyncAdmin.watch_cluster)
     get_assignment_plan = blocking(AsyncAdmin.get_assignment_plan)
     rebalance = blocking(AsyncAdmin.rebalance)
     drain_node = blocking(AsyncAdmin.drain_node)
     remove_node = blocking(AsyncAdmin.remove_node)
     transfer_leadership = blocking(AsyncAdmin.transfer_leadership)
-
-    @like(AsyncAdmin.list_dead_letters)
-    def list_dead_letters(self, group: str, matching: DeadLetterFilter | None = None) -> Iterator[DeadLetter]:
-        letters = self._inner.list_dead_letters(group, matching)
-        while (letter := self._portal.run(lambda: anext(letters, None))) is not None:
-            yield letter

@@ -14,7 +14,7 @@ from kelda._net.credentials import File, Tls
 from kelda._record import Record
 from kelda.errors._base import require
 from kelda.sync._admin import Admin
-from kelda.sync._portal import Face, Inner, P, Portal, described
+from kelda.sync._portal import Face, Inner, P, Portal, described, like
 from kelda.sync._streams import Member, Producer, Reader
 
 T = TypeVar("T")
@@ -82,7 +82,9 @@ class Client(Face[AsyncClient]):
         super().__init__(Portal.acquire(), inner)
         # It starts a thread only when none is idle, so the concurrency of the members is the limit.
         self._threads = ThreadPoolExecutor(sys.maxsize, "kelda-handler")
-        self._closing = threading.Lock()
+        # A signal handler may interrupt one close with another.
+        self._closing = threading.RLock()
+        self._is_closed = False
         self.admin: Admin = Admin(self._portal, inner.admin)
         """Manages topics, consumer groups, quotas and the cluster."""
 
@@ -92,16 +94,21 @@ class Client(Face[AsyncClient]):
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    @like(AsyncClient.close)
     def close(self) -> None:
-        """Closes its members, readers and producers, and then its connections. It raises their errors."""
-        # The first call keeps the lock for ever.
-        if not self._closing.acquire(blocking=False):
-            return
-        try:
+        self._portal.check_thread()
+        if self._inner._is_in_handler():
             self._portal.run(self._inner.close)
-        finally:
-            self._threads.shutdown(wait=False)
-            self._portal.release()
+            return
+        with self._closing:
+            if self._is_closed:
+                return
+            self._is_closed = True
+            try:
+                self._portal.run(self._inner.close)
+            finally:
+                self._threads.shutdown(wait=False)
+                self._portal.release()
 
     producer = _opening(AsyncClient.producer, Producer)
     reader = _opening(AsyncClient.reader, Reader)

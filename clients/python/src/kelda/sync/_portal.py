@@ -2,9 +2,10 @@ import asyncio
 import concurrent.futures
 import inspect
 import threading
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar
+from types import GenericAlias
+from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, get_args
 
 from kelda._resource import cancel
 from kelda.errors import ClosedError
@@ -46,10 +47,14 @@ class Portal:
         self._thread.join()
         self._loop.close()
 
-    def run(self, start: Callable[[], Awaitable[T]]) -> T:
-        """Awaits something on the loop. An interrupt of the caller, such as Ctrl-C, cancels it."""
+    def check_thread(self) -> None:
+        """Refuses a caller on the loop's own thread, which would wait for itself."""
         if threading.current_thread() is self._thread:
             raise RuntimeError("a callback of the client must not make a blocking call of the client")
+
+    def run(self, start: Callable[[], Awaitable[T]]) -> T:
+        """Awaits something on the loop. An interrupt of the caller, such as Ctrl-C, cancels it."""
+        self.check_thread()
 
         async def call() -> T:
             return await start()
@@ -107,6 +112,21 @@ def blocking(
         return self._portal.run(lambda: method(self._inner, *args, **kwargs))
 
     return described(call, method, {})
+
+
+def iterating(
+    method: Callable[Concatenate[Inner, P], AsyncIterator[T]],
+) -> Callable[Concatenate[Face[Inner], P], Iterator[T]]:
+    """Makes a generator of an async one. The loop closes that when the caller drops it."""
+
+    def call(self: Face[Inner], /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        items = method(self._inner, *args, **kwargs)
+        while (item := self._portal.run(lambda: anext(items, None))) is not None:
+            yield item
+
+    return described(
+        call, method, {"return": GenericAlias(Iterator, get_args(method.__annotations__["return"]))}
+    )
 
 
 def like(method: Callable[..., Any]) -> Callable[[T], T]:
