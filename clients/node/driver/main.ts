@@ -37,7 +37,7 @@ type Required = Record<
   string
 > &
   Record<"id" | "partitions" | "replication_factor" | "per_second" | "count" | "job", number>;
-type Optional = Record<"ca_file" | "token_file" | "position" | "traceparent", string> &
+type Optional = Record<`${string}_file` | "position" | "traceparent", string> &
   Record<"follow" | "skip_gaps" | "latest", boolean> &
   Record<"partition" | "offset" | "concurrency" | "buffer_bytes" | "attempts_max", number> &
   Record<`${string}_ms`, number> & { compression: Compression };
@@ -152,8 +152,12 @@ const operations: Record<string, (request: Request) => unknown> = {
     const position = Position.parse(request.position ?? "");
     return { topic_id: position.topicId, offsets: [...position.offsets], position };
   },
-  connect({ servers, ca_file, token_file, timeout_ms }) {
-    const tls = ca_file !== undefined && { caFile: ca_file };
+  connect({ servers, ca_file, cert_file, key_file, token_file, timeout_ms }) {
+    const tls = ca_file !== undefined && {
+      caFile: ca_file,
+      certFile: cert_file,
+      keyFile: key_file,
+    };
     client = new Client({ servers, tls, tokenFile: token_file, timeoutMs: timeout_ms });
   },
   async create_topic({ topic, partitions, replication_factor }) {

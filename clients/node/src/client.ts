@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import type { SecureContextOptions } from "node:tls";
+import { createSecureContext, type SecureContext } from "node:tls";
 import { Admin } from "./admin/admin.js";
 import { loadCodecs, unpack } from "./batch/codec.js";
 import { invalid } from "./errors.js";
@@ -43,14 +43,14 @@ export class Client implements AsyncDisposable {
    * Makes a client. It connects at the first call.
    *
    * @throws KeldaError INVALID_ARGUMENT for a malformed option. Node's error if a file of TLS cannot
-   * be read.
+   * be read, or the certificate and the key are malformed.
    */
   constructor(options: ClientOptions) {
     if (options.token !== undefined && options.tokenFile !== undefined) {
       throw invalid("give either token or tokenFile");
     }
     const token = options.tokenFile === undefined ? options.token : tokenFile(options.tokenFile);
-    const tls = options.tls ? secureOptions(options.tls === true ? {} : options.tls) : undefined;
+    const tls = options.tls ? secureContext(options.tls === true ? {} : options.tls) : undefined;
     this.#connections = addresses(options.servers).map((address) => new Connection(address, tls));
     const nodes = this.#connections.map(({ node }) => node);
     this.#channel = new Channel(nodes, { ...options, token });
@@ -67,7 +67,9 @@ export class Client implements AsyncDisposable {
     const opening = new Scope(undefined, options.signal);
     try {
       const producer = await opening.race(Producer.open(this.#channel, scope, topic, options));
-      return track(this.#producers, producer, scope);
+      this.#producers.add(producer);
+      scope.onAbort(() => this.#producers.delete(producer));
+      return producer;
     } catch (error) {
       scope.abort(error);
       throw error;
@@ -92,13 +94,14 @@ export class Client implements AsyncDisposable {
    * @throws KeldaError INVALID_ARGUMENT for a malformed option.
    */
   member(options: MemberOptions): Member {
-    const scope = new Scope(this.#channel.scope);
-    return track(this.#members, new Member(this.#channel, scope, options), scope);
+    const member: Member = new Member(this.#channel, options, () => this.#members.delete(member));
+    this.#members.add(member);
+    return member;
   }
 
   /**
    * Closes the members, then the producers that their handlers may use, then the readers and the
-   * connections. Calls that are still under way fail with CANCELLED.
+   * connections. Calls that are still under way fail with CANCELLED. A handler must not wait for it.
    *
    * @throws KeldaError as {@link Producer.close} does.
    */
@@ -116,14 +119,10 @@ export class Client implements AsyncDisposable {
   }
 }
 
-/** Keeps `item` in `set` until its scope ends. */
-function track<T>(set: Set<T>, item: T, scope: Scope): T {
-  set.add(item);
-  scope.onAbort(() => set.delete(item));
-  return item;
-}
-
-function secureOptions({ caFile, certFile, keyFile }: TlsOptions): SecureContextOptions {
+function secureContext({ caFile, certFile, keyFile }: TlsOptions): SecureContext {
+  if ((certFile === undefined) !== (keyFile === undefined)) {
+    throw invalid("give both certFile and keyFile, or neither");
+  }
   const read = (path: string | undefined) => (path === undefined ? undefined : readFileSync(path));
-  return { ca: read(caFile), cert: read(certFile), key: read(keyFile) };
+  return createSecureContext({ ca: read(caFile), cert: read(certFile), key: read(keyFile) });
 }

@@ -61,6 +61,11 @@ export function startPosition(start: Start): StartPosition {
 function place(start: Start): StartPosition["position"] {
   if (start === "earliest") return { case: "boundary", value: Boundary.EARLIEST };
   if (start === "latest") return { case: "boundary", value: Boundary.LATEST };
-  if ("offset" in start) return { case: "offset", value: start.offset };
-  return { case: "timestampMs", value: BigInt(Math.ceil(start.timestampMs)) };
+  // Plain JavaScript may pass anything, such as the text of a position.
+  const { offset, timestampMs = Number.NaN }: { offset?: bigint; timestampMs?: number } = start;
+  if (offset !== undefined) return { case: "offset", value: offset };
+  if (!Number.isFinite(timestampMs)) {
+    throw invalid('from must be "earliest", "latest", an offset, a time or a parsed Position');
+  }
+  return { case: "timestampMs", value: BigInt(Math.ceil(timestampMs)) };
 }

@@ -21,7 +21,10 @@ export interface NewRecord {
   headers?: readonly Header<Bytes>[] | undefined;
   /** When the event happened, in milliseconds since 1970. By default, the time of the append. */
   timestampMs?: number | undefined;
-  /** Queues get the record at this time, not before. In milliseconds since 1970. */
+  /**
+   * Queues get the record at this time, not before. In milliseconds since 1970, at most 366 days
+   * ahead. A time further ahead than the topic's retention fails the whole batch of the record.
+   */
   deliverAtMs?: number | undefined;
   /** Queues drop the record after so many milliseconds. */
   ttlMs?: number | undefined;

@@ -61,7 +61,7 @@ export class Tracing {
   /** Runs a handler in a span below the context of its record. */
   async process(group: string, record: ConsumedRecord, handle: () => unknown): Promise<void> {
     const { context, trace, ROOT_CONTEXT, SpanKind } = this.#api;
-    const remote = remoteContext(record);
+    const remote = this.#remoteContext(record);
     const parent = remote ? trace.setSpanContext(ROOT_CONTEXT, remote) : ROOT_CONTEXT;
     const options = {
       kind: SpanKind.CONSUMER,
@@ -82,6 +82,13 @@ export class Tracing {
     }
   }
 
+  #remoteContext(record: ConsumedRecord): Api.SpanContext | undefined {
+    const [, traceId, spanId, flags] = TRACEPARENT.exec(headerText(record, "traceparent")) ?? [];
+    if (!traceId || !spanId || !flags) return undefined;
+    const traceState = this.#api.createTraceState(headerText(record, "tracestate"));
+    return { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true };
+  }
+
   #end(span: Api.Span, error: unknown): void {
     if (error !== undefined) {
       span.setAttribute("error.type", error instanceof Error ? error.name : "_OTHER");
@@ -100,10 +107,7 @@ function attributes(operation: string, topic: string): Api.Attributes {
   };
 }
 
-function remoteContext(record: ConsumedRecord): Api.SpanContext | undefined {
-  const header = record.headers.find(({ key }) => key === "traceparent");
-  const [, traceId, spanId, flags] =
-    (header && TRACEPARENT.exec(decoder.decode(header.value))) ?? [];
-  if (!traceId || !spanId || !flags) return undefined;
-  return { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true };
+function headerText({ headers }: ConsumedRecord, name: string): string {
+  const header = headers.find(({ key }) => key === name);
+  return header ? decoder.decode(header.value) : "";
 }

@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { Client } from "../src/index.js";
-import { TopicService } from "../src/proto.js";
-import { connect, forever, refusal, serve } from "./support.js";
+import { Client, type TlsOptions } from "../src/index.js";
+import { ClusterService, GroupService, TopicService } from "../src/proto.js";
+import { connect, refusal, serve } from "./support.js";
 
 const { getTopic, createTopic, listTopics } = TopicService.method;
 
@@ -41,7 +41,13 @@ test("a create is repeated only while it certainly had no effect", async (t) => 
 });
 
 test("a call ends at its deadline, at its signal, and when the client closes", async (t) => {
-  const client = await connect(t, (router) => router.rpc(getTopic, () => forever));
+  // A handler that never ends would leave the timer of its deadline behind, and the process alive.
+  const client = await connect(t, (router) =>
+    router.rpc(getTopic, async (_, { signal }) => {
+      if (!signal.aborted) await once(signal, "abort");
+      throw signal.reason;
+    }),
+  );
   const { topics } = client.admin;
   await assert.rejects(topics.get({}, { timeoutMs: 20 }), { code: "DEADLINE_EXCEEDED" });
   await assert.rejects(topics.get({}, { signal: AbortSignal.timeout(20) }), {
@@ -106,4 +112,57 @@ test("a list follows its pages", async (t) => {
   const names = [];
   for await (const { name } of client.admin.topics.list({ prefix: "p" })) names.push(name);
   assert.deepEqual(names, ["p", "p2"]);
+});
+
+test("consumer groups, dead letters and a redrive follow their pages", async (t) => {
+  await using client = await connect(t, (router) =>
+    router.service(GroupService, {
+      listGroups: ({ pageToken }) => ({
+        groups: [{ name: `g${pageToken}` }],
+        nextPageToken: pageToken ? "" : "2",
+      }),
+      listDeadLetters: ({ startOffset }) => ({
+        deadLetters: [{ offset: startOffset }],
+        nextOffset: startOffset ? undefined : 5n,
+      }),
+      redriveDeadLetters: ({ startOffset, endOffset }) =>
+        startOffset
+          ? { redrivenCount: endOffset }
+          : { redrivenCount: 1n, nextOffset: 5n, endOffset: 10n },
+    }),
+  );
+  const { groups } = client.admin;
+  const seen = [];
+  for await (const { name } of groups.list()) seen.push(name);
+  for await (const { offset } of groups.listDeadLetters({})) seen.push(offset);
+  assert.deepEqual([seen, await groups.redriveDeadLetters({})], [["g", "g2", 0n, 5n], 11n]);
+});
+
+test("a watch joins the parts of a state, and starts anew after a broken stream", async (t) => {
+  const part = (name: string, more: boolean) => ({ topics: [{ name }], more });
+  let streams = 0;
+  await using client = await connect(t, (router) =>
+    router.rpc(ClusterService.method.watchCluster, async function* () {
+      yield { event: { case: "state", value: part(`a${++streams}`, true) } };
+      if (streams === 1) throw refusal(14, "NOT_READY");
+      yield { event: { case: "state", value: part("b", false) } };
+      yield { event: { case: "heartbeat", value: {} } };
+      yield { event: { case: "change", value: part("c", false) } };
+      throw refusal(7, "");
+    }),
+  );
+  const seen: string[] = [];
+  const watching = async () => {
+    for await (const { type, update } of client.admin.cluster.watch()) {
+      seen.push(`${type} ${update.topics.map(({ name }) => name)}`);
+    }
+  };
+  await assert.rejects(watching, { code: "PERMISSION_DENIED" });
+  assert.deepEqual(seen, ["state a2,b", "change c"]);
+});
+
+test("a certificate without its key, or a malformed one, is refused at once", () => {
+  const make = (tls: TlsOptions) => () => new Client({ servers: "127.0.0.1:1", tls });
+  assert.throws(make({ certFile: "package.json" }), { code: "INVALID_ARGUMENT" });
+  assert.throws(make({ certFile: "package.json", keyFile: "package.json" }), /PEM/);
 });

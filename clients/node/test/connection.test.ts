@@ -10,7 +10,7 @@ import { Client } from "../src/index.js";
 import { Connection } from "../src/net/connection.js";
 import { Deferred } from "../src/net/scope.js";
 import { ConsumeResponseSchema, ConsumeService } from "../src/proto.js";
-import { connect } from "./support.js";
+import { connect, forever } from "./support.js";
 
 /** Returns an address that ignores connects: its thread accepts none, and its backlog is full. */
 async function deadHost(t: TestContext): Promise<string> {
@@ -61,4 +61,14 @@ test("a closed reader frees a stream that has arrived in full", async (t) => {
   while (!stream.closed) await setImmediate();
   reader.close();
   await once(stream, "close");
+});
+
+test("a client has more streams than one connection allows", async (t) => {
+  await using client = await connect(t, (router) =>
+    router.rpc(ConsumeService.method.consume, async function* () {
+      yield { event: { case: "started", value: { heartbeatIntervalMs: 600_000 } } };
+      await forever;
+    }),
+  );
+  await Promise.all(Array.from({ length: 101 }, () => client.reader("t")));
 });

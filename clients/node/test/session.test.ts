@@ -112,7 +112,33 @@ test("log: a partition is given up after its running job and its commit", () => 
   assert.deepEqual(play.verdicts(), []);
   play.session.finish(job);
   play.start();
-  assert.deepEqual(play.verdicts(), ["commit 0=1", "revoked 0"]);
+  assert.deepEqual(play.verdicts(), ["commit 0=1"]);
+  play.confirm(1n, status(14, "NO_LEADER"));
+  assert.deepEqual(play.verdicts(), []);
+  play.take({ case: "heartbeat", value: {} });
+  assert.deepEqual(play.verdicts(), ["commit 0=1"]);
+  play.confirm(2n);
+  assert.deepEqual(play.verdicts(), ["revoked 0"]);
+});
+
+test("log: a stopped member repeats a commit that the broker could not check, three times", () => {
+  const play = new Play({ mode: "log" });
+  play.records([0]);
+  play.session.finish(play.start(0)[0]);
+  play.session.stop();
+  for (const id of [1n, 2n, 3n, 4n]) {
+    play.take({ case: "heartbeat", value: {} });
+    assert.deepEqual(play.verdicts(), ["commit 0=1"]);
+    play.confirm(id, status(14, "NO_LEADER"));
+    assert.equal(play.session.isFinished, id === 4n);
+  }
+});
+
+test("log: a record that comes twice on one stream runs once", () => {
+  const play = new Play({ mode: "log" });
+  play.records([0, 0]);
+  play.session.finish(play.start(0)[0]);
+  play.start();
 });
 
 test("log: a resumed session repeats its unconfirmed commit and no record", () => {
@@ -222,6 +248,16 @@ test("queue: a lease is extended for records that wait or run, one extension at 
   assert.deepEqual(play.verdicts(), ["EXTEND 0..2"]);
 });
 
+test("queue: a stopped member extends no lease of a record that waits", () => {
+  const play = new Play({ mode: "queue" });
+  play.records([0, 1]);
+  play.session.finish(play.start(0)[0]);
+  play.session.stop();
+  assert.deepEqual(play.verdicts(), ["ACK 0..1"]);
+  play.now = 300;
+  assert.deepEqual(play.verdicts(), ["RELEASE 1..2"]);
+});
+
 test("queue: a record whose lease may have ended does not start", () => {
   const play = new Play({ mode: "queue" });
   play.records([0, 1]);
@@ -274,6 +310,30 @@ test("queue: whatever a handler throws nacks its record", () => {
     play.session.finish(play.start(0)[0], { error });
     assert.deepEqual(play.verdicts(), ["NACK 0..1"]);
   }
+});
+
+test("queue: a record does not start after the broker has refused its extension", () => {
+  const play = new Play({ mode: "queue" });
+  play.records([0, 1]);
+  const [job] = play.start(0);
+  play.now = 300;
+  play.verdicts();
+  play.confirm(1n, status(9, "LEASE_LOST"));
+  play.session.finish(job);
+  play.start();
+});
+
+test("a new stream gets its credit anew", () => {
+  const play = new Play({ mode: "queue", concurrency: 2 });
+  play.messages();
+  play.welcome(true);
+  assert.deepEqual(play.messages(), ["credit 2"]);
+});
+
+test("one name is not taken for a list of topics", () => {
+  assert.throws(() => new Play({ mode: "log", topics: "t" as never }), {
+    code: "INVALID_ARGUMENT",
+  });
 });
 
 test("a confirm out of order is an error", () => {

@@ -10,38 +10,14 @@ import {
   type ConsumeRequest,
   ConsumeService,
   type LogRecord,
-  type ProduceAppend,
+  type ProduceHello,
   ProduceService,
 } from "../src/proto.js";
-import { connect, forever, refusal, serve } from "./support.js";
+import { connect, forever, LIMITS, producing, refusal, serve, status } from "./support.js";
 
 const SPAN = { traceId: "1".repeat(32), spanId: "2".repeat(16), traceFlags: 1 };
 const TRACEPARENT = `00-${SPAN.traceId}-${SPAN.spanId}-01`;
-const LIMITS = {
-  recordBytesMax: 1000,
-  batchBytesMax: 2000,
-  batchRecordsMax: 100,
-  recordHeadersMax: 64,
-};
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-
-/** A broker that acks an append with the offset that `answer` gives. */
-function producing(answer: (append: ProduceAppend) => Promise<bigint>, limits = LIMITS) {
-  return (router: ConnectRouter) =>
-    router.rpc(ProduceService.method.produceStream, async function* (requests) {
-      for await (const { message } of requests) {
-        if (message.case !== "append") {
-          yield { message: { case: "welcome", value: { window: 4, partitionCount: 1, limits } } };
-          continue;
-        }
-        const partitions = [{ baseOffset: await answer(message.value) }];
-        const result = { case: "ok", value: { partitions } } as const;
-        yield {
-          message: { case: "ack", value: { correlationId: message.value.correlationId, result } },
-        };
-      }
-    });
-}
 
 test("a producer repeats an append on a new stream, and a large record fails alone", async (t) => {
   const sequences: bigint[] = [];
@@ -76,6 +52,47 @@ test("a full buffer holds records back, and ends the linger", async (t) => {
   gate.resolve();
   await producer.flush();
   assert.equal((await (await waiting).result()).offset, 1n);
+});
+
+test("a small record does not pass a large one that waits for room", async (t) => {
+  await using client = await connect(
+    t,
+    producing(async ({ sequence }) => sequence),
+  );
+  const producer = await client.producer("t", { bufferBytes: 100, batchBytes: 1 });
+  const sends = [1, 200, 1].map((size) => producer.send({ value: "x".repeat(size) }));
+  assert.deepEqual(
+    (await Promise.all(sends)).map(({ offset }) => offset),
+    [0n, 1n, 2n],
+  );
+});
+
+test("after a refused batch, a producer goes on in the next epoch of the same topic", async (t) => {
+  const hellos: ProduceHello[] = [];
+  await using client = await connect(t, (router) =>
+    router.rpc(ProduceService.method.produceStream, async function* (requests) {
+      for await (const { message } of requests) {
+        if (message.case === "hello") {
+          hellos.push(message.value);
+          const value = { window: 1, partitionCount: 1, limits: LIMITS, topicId: 7n };
+          yield { message: { case: "welcome", value } };
+        } else if (message.case === "append") {
+          if (hellos.length > 1) throw refusal(9, "TOPIC_REPLACED");
+          const result = { case: "error", value: status(3, "INVALID_FIELD") } as const;
+          const value = { correlationId: message.value.correlationId, result };
+          yield { message: { case: "ack", value } };
+        }
+      }
+    }),
+  );
+  const producer = await client.producer("t");
+  await assert.rejects(producer.send({}), { reason: "INVALID_FIELD" });
+  await assert.rejects(producer.send({}), { reason: "TOPIC_REPLACED" });
+  const [first, second] = hellos;
+  assert.deepEqual(
+    [second?.sessionId, second?.sessionEpoch, second?.topicId],
+    [first?.sessionId, 1, 7n],
+  );
 });
 
 test("a close gives the records up at its deadline", async (t) => {
@@ -128,6 +145,24 @@ test("a producer keeps within the limits of its latest welcome", async (t) => {
   await assert.rejects(producer.send({ value: "x".repeat(100) }), { code: "INVALID_ARGUMENT" });
 });
 
+test("a record that is due too late fails alone", async (t) => {
+  await using client = await connect(
+    t,
+    producing(async () => 0n),
+  );
+  const producer = await client.producer("t");
+  const inDays = (days: number) => producer.send({ deliverAtMs: Date.now() + days * 86_400_000 });
+  await Promise.all([inDays(365), assert.rejects(inDays(367), { code: "INVALID_ARGUMENT" })]);
+});
+
+test("records that cannot outlast the broker's delay fail at once, also later ones", async (t) => {
+  const broker = producing(() => Promise.reject(refusal(8, "DISK_FULL", 7_200_000)));
+  await using client = await connect(t, broker);
+  const producer = await client.producer("t", { deliveryTimeoutMs: 3_600_000 });
+  await assert.rejects(producer.send({}), { reason: "DISK_FULL" });
+  await assert.rejects(producer.send({}), { reason: "DISK_FULL" });
+});
+
 test("a record gets the current trace context, unless it has one", async (t) => {
   const records: LogRecord[] = [];
   const broker = producing(async ({ payload }) => {
@@ -167,6 +202,25 @@ test("a reader gives a silent stream up, and resumes with the topic's id", async
   assert.deepEqual([offsets, `${reader.position}`], [[0n, 1n], "7:0=2"]);
   const last = requests.at(-1);
   assert.deepEqual([last?.topicId, last?.allPartitions, last?.start], [7n, true, undefined]);
+});
+
+test("ending the iterator ends a reader that waits for records", async (t) => {
+  await using client = await connect(t, (router) =>
+    router.rpc(ConsumeService.method.consume, async function* () {
+      yield { event: { case: "started", value: { heartbeatIntervalMs: 600_000 } } };
+      await forever;
+    }),
+  );
+  const iterator = (await client.reader("t"))[Symbol.asyncIterator]();
+  const [next] = await Promise.all([iterator.next(), iterator.return?.()]);
+  assert.equal(next.done, true);
+});
+
+test("a reader refuses a start that it does not know", async (t) => {
+  await using client = await connect(t, () => {});
+  for (const from of ["7:0=1" as "latest", { timestampMs: Number.NaN }]) {
+    await assert.rejects(client.reader("t", { from }), { code: "INVALID_ARGUMENT" });
+  }
 });
 
 test("a close ends a reader that waits for a new token", async (t) => {

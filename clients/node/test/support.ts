@@ -2,12 +2,21 @@ import { once } from "node:events";
 import { createServer, type Http2Session, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import type { TestContext } from "node:test";
-import { create } from "@bufbuild/protobuf";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { ConnectError, type ConnectRouter } from "@connectrpc/connect";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { Client, type ClientOptions } from "../src/index.js";
-import { ClusterService, type Status, StatusSchema } from "../src/proto.js";
+import {
+  ClusterService,
+  ConsumeService,
+  type LogRecordSchema,
+  type ProduceAppend,
+  ProduceService,
+  type Status,
+  StatusSchema,
+  type SubscribeResponseSchema,
+} from "../src/proto.js";
 
 /** Makes a status as the broker does. */
 export function status(code: number, reason: string, retryAfterMs?: number): Status {
@@ -46,7 +55,10 @@ export async function serve(
     routes(router);
   };
   const sessions: Http2Session[] = [];
-  const server = createServer(connectNodeAdapter({ routes: withStatus }));
+  const server = createServer(
+    { settings: { maxConcurrentStreams: 100 } },
+    connectNodeAdapter({ routes: withStatus }),
+  );
   server.on("session", (session) => sessions.push(session));
   server.on("stream", (stream, headers) => onStream(stream, headers[":path"] ?? ""));
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -67,3 +79,59 @@ export async function connect(
 }
 
 export const forever = new Promise<never>(() => {});
+
+export const LIMITS = {
+  recordBytesMax: 1000,
+  batchBytesMax: 2000,
+  batchRecordsMax: 100,
+  recordHeadersMax: 64,
+};
+
+/** A broker that acks an append with the offset that `answer` gives. */
+export function producing(answer: (append: ProduceAppend) => Promise<bigint>, limits = LIMITS) {
+  return (router: ConnectRouter) =>
+    router.rpc(ProduceService.method.produceStream, async function* (requests) {
+      for await (const { message } of requests) {
+        if (message.case !== "append") {
+          yield { message: { case: "welcome", value: { window: 4, partitionCount: 1, limits } } };
+          continue;
+        }
+        const partitions = [{ baseOffset: await answer(message.value) }];
+        const result = { case: "ok", value: { partitions } } as const;
+        yield {
+          message: { case: "ack", value: { correlationId: message.value.correlationId, result } },
+        };
+      }
+    });
+}
+
+type SubscribeEvent = MessageInitShape<typeof SubscribeResponseSchema>["event"];
+
+/** Makes the welcome of a member that need not hurry. */
+export function welcome(
+  fields: { heartbeatIntervalMs?: number; silenceMsMax?: number } = {},
+): SubscribeEvent {
+  const value = { resumeToken: "r", heartbeatIntervalMs: 1000, silenceMsMax: 600_000, ...fields };
+  return { case: "welcome", value };
+}
+
+/** Makes a lease of these records. */
+export function lease(...records: MessageInitShape<typeof LogRecordSchema>[]): SubscribeEvent {
+  const numbered = records.map((record, index) => ({ offset: BigInt(index), record }));
+  return {
+    case: "records",
+    value: { topic: "t", leaseId: 1n, leaseLeftMs: 600_000n, records: numbered },
+  };
+}
+
+/** A broker that answers each hello with the events of `greet`, and confirms each settle. */
+export function subscribing(greet: () => Iterable<SubscribeEvent> | AsyncIterable<SubscribeEvent>) {
+  return (router: ConnectRouter) =>
+    router.rpc(ConsumeService.method.subscribe, async function* (requests) {
+      for await (const { message } of requests) {
+        if (message.case === "hello") for await (const event of greet()) yield { event };
+        if (message.case !== "settle") continue;
+        yield { event: { case: "confirm", value: { correlationId: message.value.correlationId } } };
+      }
+    });
+}

@@ -77,6 +77,16 @@ for (const compression of ["none", "lz4", "zstd", "gzip"] as const) {
   });
 }
 
+test("a batch with a wrong count is refused before its records are decoded", async () => {
+  const batch = await packBatch([{}]);
+  // Two records, and the second one is malformed.
+  const records = Uint8Array.of(0x0a, 0, 0x0a, 1, 0xff);
+  const wrong = { ...batch, records, crc32c: crc32c(records) };
+  await assert.rejects(unpackBatch(wrong), { code: "DATA_LOSS", message: /claims/ });
+  const tooMany = await packBatch(Array.from({ length: 65_537 }, () => ({})));
+  await assert.rejects(unpackBatch(tooMany), { code: "DATA_LOSS" });
+});
+
 test("the size of a frame's content is known before it is decompressed", async () => {
   for (const size of [1, 300, 70_000, 500_000]) {
     const records = [{ value: "ab".repeat(size) }, { value: randomBytes(size) }];

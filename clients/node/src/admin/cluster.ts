@@ -13,6 +13,7 @@ import {
   type TransferLeadershipRequestSchema,
 } from "../gen/kelda/v1/cluster_service_pb.js";
 import type { CallOptions, Channel } from "../net/channel.js";
+import { type ClusterEvent, watch } from "./watch.js";
 
 const { method } = ClusterService;
 
@@ -33,6 +34,17 @@ export class Cluster {
   /** Returns the nodes in order of id. */
   async listNodes(options?: CallOptions): Promise<Node[]> {
     return (await this.#channel.call(method.listNodes, {}, options)).nodes;
+  }
+
+  /**
+   * Yields the state of the cluster, then each change. After a broken or silent stream it opens
+   * another, which begins with the state again. Leaving the loop ends it.
+   *
+   * @throws KeldaError CANCELLED when the client closes; the last error if no node has given it a
+   * stream within the client's timeout. It throws the reason of an aborted `signal`.
+   */
+  watch({ signal }: Pick<CallOptions, "signal"> = {}): AsyncGenerator<ClusterEvent, void> {
+    return watch(this.#channel, signal);
   }
 
   /** Returns the moves that would balance the cluster. */

@@ -1,6 +1,7 @@
 import { gunzipSync, gzipSync } from "node:zlib";
 import * as zstd from "@bokuweb/zstd-wasm";
 import { create, fromBinary } from "@bufbuild/protobuf";
+import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { crc32c } from "@node-rs/crc32";
 import { compressFrameSync, decompressFrameSync } from "lz4-napi";
 import { KeldaError, messageOf } from "../errors.js";
@@ -16,6 +17,7 @@ import { lz4ContentSize, zstdContentSize } from "./frames.js";
 import { RecordSetWriter, recordSize } from "./writer.js";
 
 const DECOMPRESSED_BYTES_MAX = 16 << 20;
+const RECORDS_MAX = 65_536;
 const ZSTD_LEVEL = 3;
 
 /** The compression of a batch. */
@@ -75,14 +77,24 @@ export function unpack(batch: RecordBatch): LogRecord[] {
     const content = decompress(batch.compression, asBuffer(batch.records));
     // Views of a plain array are cheaper than those of a Buffer, and alike for all compressions.
     const plain = new Uint8Array(content.buffer, content.byteOffset, content.length);
-    const { records } = fromBinary(RecordSetSchema, plain);
-    if (records.length === 0 || records.length !== batch.recordCount) {
-      throw new Error(`it has ${records.length} records and claims ${batch.recordCount}`);
-    }
-    return records;
+    checkCount(plain, batch.recordCount);
+    return fromBinary(RecordSetSchema, plain, { readUnknownFields: false }).records;
   } catch (cause) {
     throw new KeldaError("DATA_LOSS", `a batch cannot be unpacked: ${messageOf(cause)}`, { cause });
   }
+}
+
+/** It comes before the decoding: two bytes are enough for a record, which then takes a hundred. */
+function checkCount(recordSet: Uint8Array, claimed: number): void {
+  if (claimed < 1 || claimed > RECORDS_MAX) throw new Error(`it claims ${claimed} records`);
+  const reader = new BinaryReader(recordSet);
+  let count = 0;
+  while (reader.pos < reader.len && count <= claimed) {
+    const [field, wireType] = reader.tag();
+    reader.skip(wireType, field);
+    if (field === RecordSetSchema.field.records.number) count++;
+  }
+  if (count !== claimed) throw new Error(`it does not have the ${claimed} records that it claims`);
 }
 
 function decompress(compression: Wire, bytes: Buffer): Uint8Array {

@@ -18,8 +18,10 @@ const TAG = {
 export function recordSize(record: NewRecord): number {
   let size = fieldSize(record.key) + fieldSize(record.value);
   for (const { key, value } of record.headers ?? []) {
-    if (byteLength(key) > HEADER_KEY_BYTES_MAX) {
-      throw invalid(`the key of a header may have at most ${HEADER_KEY_BYTES_MAX} bytes`);
+    if (typeof key !== "string" || byteLength(key) > HEADER_KEY_BYTES_MAX) {
+      throw invalid(
+        `the key of a header must be a string of at most ${HEADER_KEY_BYTES_MAX} bytes`,
+      );
     }
     size += framedSize(fieldSize(key) + fieldSize(value));
   }

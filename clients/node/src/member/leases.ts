@@ -58,10 +58,11 @@ export class Leases {
     return true;
   }
 
-  /** Releases the waiting records whose lease may have ended, or all. */
-  release(now: number, all: boolean): void {
+  /** Releases the waiting records whose lease may have ended, or needs an extension, or all. */
+  release(now: number, which: "ended" | "due" | "all"): void {
     const isOver = (lease: Lease | undefined) =>
-      lease !== undefined && (all || lease.endsAt <= now);
+      lease !== undefined &&
+      (which === "all" || lease.endsAt <= now || (which === "due" && lease.extendAt <= now));
     if (this.backlog.waiting === 0 || ![...this.#held.values()].some(isOver)) return;
     for (const job of this.backlog.remove((job) => isOver(this.#held.get(job.leaseId)))) {
       this.settle(job, SettleAction.RELEASE);

@@ -2,7 +2,6 @@ import { protocolError } from "../errors.js";
 import { ConsumeService } from "../gen/kelda/v1/consume_service_pb.js";
 import type { SubscribeHello, SubscribeResponse } from "../gen/kelda/v1/subscribe_pb.js";
 import type { Call, Stream } from "../net/call.js";
-import { OPEN_MS_MAX } from "../net/channel.js";
 import { silence } from "../net/failures.js";
 import { Mailbox } from "../net/mailbox.js";
 import type { Request } from "./session.js";
@@ -25,7 +24,7 @@ export class Link {
 
   static async open(call: Call, hello: SubscribeHello): Promise<Link> {
     const requests = new Mailbox<Request>({ message: { case: "hello", value: hello } });
-    const stream = await call.stream(ConsumeService.method.subscribe, requests, OPEN_MS_MAX);
+    const stream = await call.stream(ConsumeService.method.subscribe, requests);
     const { event } = stream.first;
     if (event.case !== "welcome") throw protocolError("a stream began without a welcome");
     const { heartbeatIntervalMs, silenceMsMax } = event.value;

@@ -3,12 +3,17 @@ import { Backoff } from "../net/backoff.js";
 import type { Call } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { blamesNode } from "../net/failures.js";
+import type { Node } from "../net/nodes.js";
 import { Scope } from "../net/scope.js";
 import { Tracing } from "../tracing.js";
 import type { Job } from "./backlog.js";
 import { Link } from "./link.js";
 import type { Handler, MemberOptions } from "./options.js";
 import { type Failure, Session } from "./session.js";
+
+/** Handlers may block the event loop so long. Then it gets a rest, to send and to receive. */
+const BLOCKED_MS_MAX = 20;
+const REST_MS = 2;
 
 /**
  * A member of a consumer group, which gives records to a handler.
@@ -22,6 +27,7 @@ export class Member implements AsyncDisposable {
   readonly #options: MemberOptions;
   readonly #session: Session;
   readonly #scope: Scope;
+  readonly #onEnd: () => void;
   readonly #backoff = new Backoff();
   readonly #handlers = new Set<Promise<void>>();
   #handle!: (job: Job) => unknown;
@@ -29,15 +35,22 @@ export class Member implements AsyncDisposable {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #immediate: ReturnType<typeof setImmediate> | undefined;
   #run: Promise<void> | undefined;
+  /** No handler starts before this time. */
+  #restUntil = 0;
+  /** The last node that has asked the member to stay away. */
+  #avoided: { node: Node; until: number } | undefined;
+  /** It has stopped, and only confirms are missing. */
+  #hasDeadline = false;
   /** All verdicts are confirmed. If leaving fails now, the session timeout removes the member. */
   #isLeaving = false;
 
-  /** @internal The member aborts `scope` when it has ended. */
-  constructor(channel: Channel, scope: Scope, options: MemberOptions) {
-    this.#channel = channel;
-    this.#scope = scope;
-    this.#options = options;
+  /** @internal The member calls `onEnd` after its last handler. */
+  constructor(channel: Channel, options: MemberOptions, onEnd: () => void) {
     this.#session = new Session(options);
+    this.#channel = channel;
+    this.#scope = new Scope(channel.scope);
+    this.#options = options;
+    this.#onEnd = onEnd;
   }
 
   /**
@@ -45,11 +58,13 @@ export class Member implements AsyncDisposable {
    * gracefully, without an error. A member runs once.
    *
    * A lease is extended for as long as its handler runs, so give a handler that can hang a timeout.
-   * A handler that blocks the event loop also blocks the heartbeats.
+   * While a handler blocks the event loop, no heartbeat and no extension is sent. If one call blocks
+   * for half of the session timeout or of the lease, its record may come again.
    *
    * @throws KeldaError a final error, such as GROUP_MISMATCH or MEMBER_FENCED; the last error if no
-   * node has given it a stream within the client's timeout. In a log, it also throws whatever the
-   * handler has thrown. No handler runs any more by then.
+   * node has given it a stream within the client's timeout; DEADLINE_EXCEEDED if the last confirms
+   * take that long. In a log, it also throws whatever the handler has thrown. No handler runs any
+   * more by then.
    */
   async run(
     handler: Handler,
@@ -69,6 +84,7 @@ export class Member implements AsyncDisposable {
   async close(): Promise<void> {
     this.#stop();
     await this.#run?.catch(() => {});
+    this.#onEnd();
   }
 
   /** Calls {@link Member.close}. */
@@ -78,7 +94,8 @@ export class Member implements AsyncDisposable {
 
   #stop(): void {
     this.#session.stop();
-    this.#advance();
+    // Not on this stack: the caller may be a handler.
+    this.#schedule();
   }
 
   async #live(handler: Handler): Promise<void> {
@@ -88,26 +105,29 @@ export class Member implements AsyncDisposable {
       return tracing ? tracing.process(this.#options.group, record, handle) : handle();
     };
     try {
-      for (;;) await this.#serve();
+      while (!this.#session.isFinished) await this.#serve();
     } catch (error) {
-      if (!this.#isLeaving) throw error;
-    } finally {
-      this.#scope.abort();
-      clearTimeout(this.#timer);
-      await Promise.all(this.#handlers);
+      if (!this.#isLeaving) this.#session.failure ??= { error };
     }
+    this.#scope.abort();
+    await Promise.all(this.#handlers);
+    // This ends the timer, and tells the last notices.
+    this.#advance();
+    this.#onEnd();
     if (this.#session.failure) throw this.#session.failure.error;
   }
 
   /** Opens a stream and uses it until it breaks. It returns when it is time for the next one. */
   async #serve(): Promise<void> {
-    const open = (call: Call) => Link.open(call, this.#session.hello);
-    const link = await this.#channel.persist(open, { scope: this.#scope, backoff: this.#backoff });
+    const persistence = { scope: this.#scope, backoff: this.#backoff };
+    const link = await this.#channel.persist((call) => this.#open(call), persistence);
+    let drainMs = 0;
     try {
       this.#link = link;
       for (let message = link.stream.first; ; message = await link.next()) {
-        const { case: kind } = message.event;
-        if (kind !== "welcome" && kind !== "assign") this.#backoff.reset();
+        const { event } = message;
+        if (event.case === "drain") drainMs = Number(event.value.retryAfterMs);
+        else if (event.case !== "welcome" && event.case !== "assign") this.#backoff.reset();
         this.#session.take(message, performance.now());
         this.#schedule();
       }
@@ -117,10 +137,18 @@ export class Member implements AsyncDisposable {
       if (this.#isLeaving || !KeldaError.is(error) || !error.retryable) throw error;
       this.#session.notices.push({ type: "disconnected", error });
       this.#advance();
+      const until = performance.now() + Math.max(drainMs, error.retryAfterMs ?? 0);
+      this.#avoided = { node: link.stream.call.node, until };
       // The session runs out meanwhile, and the next node has not asked for a pause.
-      const movesOn = blamesNode(error) && this.#channel.nodes.all.length > 1;
-      await this.#scope.sleep(this.#backoff.next(movesOn ? 0 : error.retryAfterMs));
+      if (blamesNode(error)) await this.#scope.sleep(this.#backoff.next());
+      else await this.#channel.pause(error, persistence);
     }
+  }
+
+  async #open(call: Call): Promise<Link> {
+    const leftMs = this.#avoided?.node === call.node ? this.#avoided.until - performance.now() : 0;
+    if (leftMs > 0) await call.scope.sleep(leftMs);
+    return Link.open(call, this.#session.hello);
   }
 
   /** A turn of the event loop between handlers lets messages and heartbeats through. */
@@ -144,33 +172,42 @@ export class Member implements AsyncDisposable {
     if (this.#isLeaving || this.#scope.aborted) return;
     const link = this.#link;
     if (link) this.#work(link);
-    if (!session.isFinished) return;
-    this.#isLeaving = true;
-    clearTimeout(this.#timer);
-    if (link) link.leave();
-    else this.#scope.abort();
+    if (session.isFinished) {
+      this.#isLeaving = true;
+      clearTimeout(this.#timer);
+      if (link) link.leave();
+      else this.#scope.abort();
+    } else if (session.isIdle && !this.#hasDeadline) {
+      this.#hasDeadline = true;
+      const { timeoutMs } = this.#channel;
+      const message = `no confirm within ${timeoutMs} ms, so records may come again`;
+      this.#scope.abortAfter(timeoutMs, () => new KeldaError("DEADLINE_EXCEEDED", message));
+    }
   }
 
   #work(link: Link): void {
     const session = this.#session;
-    const now = performance.now();
+    const start = performance.now();
+    let now = start;
     session.tick(now);
-    while (link.isAlive(now)) {
+    while (now >= this.#restUntil && link.isAlive(now)) {
       const job = session.start();
       if (!job) break;
       const running = this.#process(job).then(() => void this.#handlers.delete(running));
       this.#handlers.add(running);
+      now = performance.now();
+      if (now - start > BLOCKED_MS_MAX) this.#restUntil = now + REST_MS;
     }
     link.send(now, () => session.message());
-    const delayMs = Math.min(link.heartbeatAt, session.wakeAt()) - now;
+    const wakeAt = Math.min(link.heartbeatAt, session.wakeAt());
+    const delayMs = now < this.#restUntil ? REST_MS : wakeAt - now;
     this.#timer = setTimeout(() => this.#advance(), Math.max(Math.ceil(delayMs), 1));
   }
 
   async #process(job: Job): Promise<void> {
     let failure: Failure | undefined;
     try {
-      // Not on this stack: the handler may call the member.
-      await Promise.resolve(job).then(this.#handle);
+      await this.#handle(job);
     } catch (error) {
       failure = { error };
     }

@@ -15,6 +15,8 @@ interface Owned {
   started: bigint;
   /** The offset after the records that are processed or deleted. */
   done: bigint;
+  /** The highest offset whose commit the broker has stored, or refused for good. */
+  confirmed: bigint;
   /** The newest gap, from the `received` of its time on. */
   gap?: { from: bigint; to: bigint };
   isRunning: boolean;
@@ -34,6 +36,10 @@ export class Partitions {
     return this.#uncommitted.size > 0;
   }
 
+  get hasUnchecked(): boolean {
+    return this.#unchecked.size > 0;
+  }
+
   /** A new stream repeats the assignment, the revokes, and the records after the commits. */
   rewind(): void {
     this.backlog.remove((job) => this.#owned.has(job.place));
@@ -50,8 +56,8 @@ export class Partitions {
       const isKept =
         old?.assigned.epoch === assigned.epoch && old.assigned.topicId === assigned.topicId;
       if (isKept) lost.delete(place);
-      const fresh = { assigned, received: 0n, started: 0n, done: 0n, isRunning: false };
-      this.#owned.set(place, isKept ? old : fresh);
+      const offsets = { received: 0n, started: 0n, done: 0n, confirmed: 0n };
+      this.#owned.set(place, isKept ? old : { assigned, ...offsets, isRunning: false });
     }
     this.backlog.remove((job) => lost.has(job.place));
     for (const owned of lost.values()) {
@@ -70,10 +76,10 @@ export class Partitions {
     this.backlog.remove((job) => places.has(job.place));
   }
 
-  /** Tells whether a record is this member's, and no handler has had it in this epoch. */
+  /** Tells whether a record is this member's, and is new in this epoch. */
   admit(job: Job, epoch: bigint): boolean {
     const owned = this.#inEpoch(job.place, epoch);
-    if (!owned || job.offset < owned.started) return false;
+    if (!owned || job.offset < owned.received) return false;
     owned.received = job.offset + 1n;
     return true;
   }
@@ -89,9 +95,13 @@ export class Partitions {
     this.#commit(owned, owned.done);
   }
 
-  noteUnchecked(offset: GroupOffset): void {
+  /** Takes the broker's answer to the commit of an offset. */
+  confirm(offset: GroupOffset, isUnchecked: boolean): void {
     const owned = this.#inEpoch(placeOf(offset), offset.epoch);
-    if (owned) this.#unchecked.add(owned);
+    if (!owned) return;
+    if (!isUnchecked) owned.confirmed = offset.offset;
+    if (isUnchecked && offset.offset > owned.confirmed) this.#unchecked.add(owned);
+    else this.#unchecked.delete(owned);
   }
 
   repeatUnchecked(): void {
@@ -122,9 +132,9 @@ export class Partitions {
     });
   }
 
-  /** Gives up the revoked partitions without a running job. Their commits must have been sent. */
+  /** Gives up the revoked partitions whose last job is confirmed. The broker limits that wait. */
   takeRevoked(): AssignedPartition[] {
-    const idle = take(this.#revoking, (owned) => !owned.isRunning);
+    const idle = take(this.#revoking, (it) => !it.isRunning && it.confirmed === it.done);
     return idle.map(({ assigned }) => ({ ...assigned, metadata: "" }));
   }
 

@@ -24,6 +24,9 @@ import { Partitions } from "./partitions.js";
 /** Most commits and settles on their way. Further verdicts gather meanwhile, for one message. */
 const UNCONFIRMED_MAX = 4;
 
+/** So many times a stopped member repeats a commit that the broker could not check. */
+const LAST_REPEATS_MAX = 3;
+
 const MODES: Record<Mode, GroupMode> = {
   log: GroupMode.LOG,
   queue: GroupMode.QUEUE,
@@ -46,7 +49,7 @@ export class Session {
   /** The first message of the next stream. */
   readonly hello: SubscribeHello;
   readonly notices: Notice[] = [];
-  /** In LOG mode, the first error of a handler. */
+  /** The first error that ends the member, such as that of a handler in LOG mode. */
   failure: Failure | undefined;
   readonly #mode: Mode;
   readonly #window: [concurrency: number, prefetchRecords: number, bufferBytes: number];
@@ -59,6 +62,7 @@ export class Session {
   #sentCount = 0;
   #correlationId = 0n;
   #isStopped = false;
+  #lastRepeats = 0;
 
   constructor(options: MemberOptions) {
     const { mode, concurrency = 1, bufferBytes = 16 << 20 } = options;
@@ -74,10 +78,15 @@ export class Session {
     this.hello = firstHello(options);
   }
 
-  /** Whether it has stopped, and the broker has confirmed the verdicts of all jobs. */
+  /** Whether it has stopped, and no job runs. */
+  get isIdle(): boolean {
+    return this.#isStopped && this.#backlog.running === 0;
+  }
+
+  /** Whether it is idle, and the broker has confirmed the verdicts of all jobs. */
   get isFinished(): boolean {
-    const isSettled = !this.#hasVerdicts && this.#unconfirmed.length === 0;
-    return this.#isStopped && this.#backlog.running === 0 && isSettled;
+    const mustRepeat = this.#partitions.hasUnchecked && this.#lastRepeats < LAST_REPEATS_MAX;
+    return this.isIdle && !this.#hasVerdicts && this.#unconfirmed.length === 0 && !mustRepeat;
   }
 
   get #hasVerdicts(): boolean {
@@ -95,8 +104,7 @@ export class Session {
     else if (event.case === "assign") this.#partitions.assign(event.value.partitions);
     else if (event.case === "revoke") this.#partitions.revoke(event.value.partitions);
     else if (event.case === "confirm") this.#confirm(event.value, now);
-    // Its interval is the pause before the repeat.
-    else if (event.case === "heartbeat") this.#partitions.repeatUnchecked();
+    else if (event.case === "heartbeat") this.#heartbeat();
     else if (event.case === "throttled")
       this.notices.push({ type: "throttled", message: event.value.message });
     else if (event.case === "gap") {
@@ -108,8 +116,10 @@ export class Session {
 
   /** Extends leases, and releases records that will not start. It must come before `start`. */
   tick(now: number): void {
-    // Without running jobs the member is about to leave, which releases all.
-    this.#leases.release(now, this.#isStopped && this.#backlog.running > 0);
+    // An idle member is about to leave, which releases all. Records that it released now could come
+    // back for its remaining credit, and keep it from leaving.
+    if (this.#isStopped) this.#leases.release(now, this.isIdle ? "due" : "all");
+    else this.#leases.release(now, "ended");
     this.#leases.extend(now);
   }
 
@@ -145,8 +155,7 @@ export class Session {
   /** Returns the next message for the stream. */
   message(): Request["message"] | undefined {
     if (this.#sentCount === this.#unconfirmed.length && this.#hasVerdicts) {
-      // A partition is given up only after its commit. Credit passes commits, which replace each
-      // other, but not settlements, which would pile up.
+      // Credit passes commits, which replace each other, but not settlements, which would pile up.
       if (this.#unconfirmed.length >= UNCONFIRMED_MAX) {
         return this.#partitions.hasCommits ? this.#credit() : undefined;
       }
@@ -190,6 +199,12 @@ export class Session {
     this.notices.push({ type: "joined", memberId, resumed });
   }
 
+  /** Its interval is the pause before the repeat of a commit. */
+  #heartbeat(): void {
+    if (this.isIdle && this.#partitions.hasUnchecked) this.#lastRepeats++;
+    this.#partitions.repeatUnchecked();
+  }
+
   #records(message: GroupRecords, now: number): void {
     const { topic, partition, leaseId, epoch } = message;
     const place = placeOf(message);
@@ -229,9 +244,9 @@ export class Session {
       return;
     }
     // The error is that of the first. The repeat tells that of the next.
-    for (const index of refused.slice(error && !error.retryable ? 1 : 0)) {
-      const offset = oldest.value.offsets[index];
-      if (offset) this.#partitions.noteUnchecked(offset);
+    const unchecked = new Set(refused.slice(error && !error.retryable ? 1 : 0));
+    for (const [index, offset] of oldest.value.offsets.entries()) {
+      this.#partitions.confirm(offset, unchecked.has(index));
     }
   }
 }
@@ -239,6 +254,8 @@ export class Session {
 /** It asks for decoded records: credit counts the compressed bytes of batches, which bound no memory. */
 function firstHello(options: MemberOptions): SubscribeHello {
   const { group, topics, mode, from = "earliest", leaseMs, attemptsMax, retryDelayMs } = options;
+  // Plain JavaScript may pass one name, and its letters would be valid names.
+  if (typeof topics === "string") throw invalid("topics must be an array of names");
   const config = { leaseMs, attemptsMax, retryDelayMs };
   return create(SubscribeHelloSchema, {
     group,

@@ -7,10 +7,13 @@ import type {
 } from "@bufbuild/protobuf";
 import { KeldaError } from "../errors.js";
 import { blamesNode, fromTransport, silence, streamEnded } from "./failures.js";
+import { Mailbox } from "./mailbox.js";
 import type { Node, Nodes, RequestHeaders } from "./nodes.js";
 import { type Scope, TIMER_MS_MAX } from "./scope.js";
 import { authorization, type TokenSource } from "./token.js";
 
+/** How long one node may take to send the first message of a stream. */
+const OPEN_MS_MAX = 10_000;
 /** After so long without an answer, a probe asks whether the node still serves. */
 const DOUBT_MS = 1000;
 /** The broker's deadline ends later than the client's, so that a timeout always looks the same. */
@@ -33,7 +36,7 @@ export class Call {
   constructor(
     readonly scope: Scope,
     private readonly nodes: Nodes,
-    private readonly node: Node,
+    readonly node: Node,
     private readonly token: string | TokenSource | undefined,
     private readonly headers: RequestHeaders,
   ) {
@@ -62,7 +65,6 @@ export class Call {
   async stream<I extends DescMessage, O extends DescMessage>(
     method: DescMethodStreaming<I, O>,
     requests: AsyncIterable<MessageInitShape<I>>,
-    firstMsMax: number,
   ): Promise<Stream<MessageShape<O>>> {
     const { signal } = this.#controller;
     const answer = this.node.transport.stream(method, signal, undefined, this.headers, requests);
@@ -73,9 +75,19 @@ export class Call {
       return result.value;
     };
     const next = () => this.#hear(read());
-    this.expect(firstMsMax);
+    this.expect(OPEN_MS_MAX);
     this.doubt();
     return { call: this, first: await next(), next };
+  }
+
+  /** Opens a stream that has only one request. */
+  serverStream<I extends DescMessage, O extends DescMessage>(
+    method: DescMethodStreaming<I, O>,
+    request: MessageInitShape<I>,
+  ): Promise<Stream<MessageShape<O>>> {
+    const requests = new Mailbox(request);
+    requests.end();
+    return this.stream(method, requests);
   }
 
   /** Fails the call unless a message comes in time. A limit that already runs stays. */

@@ -12,9 +12,6 @@ import { type Node, Nodes } from "./nodes.js";
 import { Scope } from "./scope.js";
 import { authorization, type TokenSource } from "./token.js";
 
-/** How long one node may take to send the first message of a stream. */
-export const OPEN_MS_MAX = 10_000;
-
 /** Options of every client. */
 export interface ConnectionOptions {
   /** Addresses of nodes. Any node takes any call. A text may hold several, with commas between. */
@@ -121,6 +118,14 @@ export class Channel {
     } finally {
       limit.abort();
     }
+  }
+
+  /** Waits before a broken stream is opened again. Throws its error if that cannot help in time. */
+  async pause(error: unknown, { scope, backoff }: { scope: Scope; backoff: Backoff }) {
+    scope.throwIfAborted();
+    if (!KeldaError.is(error) || !error.retryable) throw error;
+    if ((error.retryAfterMs ?? 0) >= this.timeoutMs) throw error;
+    await scope.sleep(backoff.next(error.retryAfterMs));
   }
 
   async #unary<I extends DescMessage, O extends DescMessage>(

@@ -1,5 +1,5 @@
 import * as http2 from "node:http2";
-import type { SecureContextOptions } from "node:tls";
+import type { SecureContext } from "node:tls";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { invalid } from "../errors.js";
 import { Node } from "./nodes.js";
@@ -11,6 +11,9 @@ const STREAM_WINDOW_BYTES = 2 * MIB;
 const CONNECTION_WINDOW_BYTES = 16 * MIB;
 /** In megabytes. Node resets streams above this; its default of 10 is less than one message. */
 const SESSION_MEMORY_MAX = 512;
+/** Each server should allow so many streams (RFC 9113, 6.5.2). Further ones may wait for ever. */
+const SESSION_STREAMS_MAX = 100;
+const SESSIONS_MAX = 32;
 /** Silence is counted in ticks of a second, so a blocked event loop does not count as silence. */
 const PING_TICKS = 2;
 const DEAD_TICKS = 9;
@@ -22,18 +25,18 @@ interface SessionState {
   socket: AbortController;
 }
 
-/** The HTTP/2 connection to one node. Connect's own manager cannot widen its window. */
+/** The HTTP/2 sessions with one node. Connect's own manager cannot widen its window. */
 export class Connection {
   readonly authority: string;
   readonly node: Node;
-  readonly #tls: SecureContextOptions | undefined;
-  /** After a GOAWAY, an older session goes on beside the current one. */
-  readonly #sessions = new Map<http2.Http2Session, SessionState>();
-  #current: http2.ClientHttp2Session | undefined;
+  readonly #tls: SecureContext | undefined;
+  /** After a GOAWAY, a session keeps its streams and gets no new ones. */
+  readonly #sessions = new Map<http2.ClientHttp2Session, SessionState>();
+  #isClosed = false;
   /** That of the call for which Connect is about to ask for a stream. It aborts when the call ends. */
   #signal: AbortSignal | undefined;
 
-  constructor(address: string, tls: SecureContextOptions | undefined) {
+  constructor(address: string, tls: SecureContext | undefined) {
     const url = `${tls ? "https" : "http"}://${address}`;
     if (address.includes("/") || !URL.canParse(url)) {
       throw invalid(`${JSON.stringify(address)} is no address of the form host:port`);
@@ -62,8 +65,8 @@ export class Connection {
     path: string,
     headers: http2.OutgoingHttpHeaders,
   ): Promise<http2.ClientHttp2Stream> {
-    const current = this.#current;
-    const session = current && !current.closed && !current.destroyed ? current : this.#open();
+    if (this.#isClosed) throw new Error("the client is closed");
+    const session = this.#choose();
     // Node ends a stream before it resets it, and a member that ends its stream leaves its consumer
     // group. Waiting for trailers holds that end back.
     const waitForTrailers = path.endsWith("/Subscribe");
@@ -74,8 +77,12 @@ export class Connection {
     const unanswered = () => stream.emit("error", new Error("the connection was closed"));
     stream.once("close", unanswered).once("response", () => stream.off("close", unanswered));
     stream.on("error", () => {});
-    // Connect leaves a stream alone that the broker has ended, and Node keeps it until it is read.
-    this.#signal?.addEventListener("abort", () => stream.removeAllListeners("readable").resume());
+    // Connect leaves a stream alone that the broker has ended. Node keeps it until it is read, and
+    // until this side has ended too.
+    this.#signal?.addEventListener("abort", () => {
+      stream.removeAllListeners("readable").resume();
+      if (!stream.writableEnded) stream.close(http2.constants.NGHTTP2_CANCEL);
+    });
     this.#count(session, 1);
     stream.once("close", () => this.#count(session, -1));
     return stream;
@@ -83,19 +90,29 @@ export class Connection {
 
   /** Connect calls it for each chunk of a response. */
   notifyResponseByteRead({ session }: http2.ClientHttp2Stream): void {
-    const state = session && this.#sessions.get(session);
+    const state = this.#sessions.get(session as http2.ClientHttp2Session);
     if (state) state.silentTicks = 0;
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const [session, { socket }] of this.#sessions) {
       session.destroy();
       socket.abort();
     }
   }
 
+  /** Returns the session with the fewest streams, or a new one if all are full. */
+  #choose(): http2.ClientHttp2Session {
+    const usable = [...this.#sessions].filter(([it]) => !it.closed && !it.destroyed);
+    const [best] = usable.sort(([, a], [, b]) => a.streams - b.streams);
+    if (!best) return this.#open();
+    const [session, { streams }] = best;
+    return streams < SESSION_STREAMS_MAX || usable.length >= SESSIONS_MAX ? session : this.#open();
+  }
+
   /** Only a session with streams keeps the process alive. */
-  #count(session: http2.Http2Session, change: number): void {
+  #count(session: http2.ClientHttp2Session, change: number): void {
     const state = this.#sessions.get(session);
     if (!state) return;
     state.streams += change;
@@ -105,7 +122,7 @@ export class Connection {
 
   #open(): http2.ClientHttp2Session {
     const state = { streams: 0, silentTicks: 0, socket: new AbortController() };
-    const socketOptions = { ...this.#tls, signal: state.socket.signal };
+    const socketOptions = { secureContext: this.#tls, signal: state.socket.signal };
     const session = http2.connect(this.authority, {
       ...socketOptions,
       maxSessionMemory: SESSION_MEMORY_MAX,
@@ -134,7 +151,6 @@ export class Connection {
       this.node.isReady = false;
     });
     this.#sessions.set(session, state);
-    this.#current = session;
     return session;
   }
 }

@@ -8,7 +8,6 @@ import {
   type ProduceStreamResponse,
 } from "../gen/kelda/v1/produce_service_pb.js";
 import type { Call, Stream } from "../net/call.js";
-import { OPEN_MS_MAX } from "../net/channel.js";
 import { Mailbox } from "../net/mailbox.js";
 
 /** Eight batches of a megabyte stay well below the 16 MiB that would hold a connection up. */
@@ -29,7 +28,7 @@ export interface Link {
 
 export async function openLink(call: Call, hello: Hello): Promise<Link> {
   const requests: Link["requests"] = new Mailbox({ message: { case: "hello", value: hello } });
-  const stream = await call.stream(ProduceService.method.produceStream, requests, OPEN_MS_MAX);
+  const stream = await call.stream(ProduceService.method.produceStream, requests);
   const { message } = stream.first;
   if (message.case !== "welcome") throw protocolError("a produce stream began without a welcome");
   const { window, limits, partitionCount, topicId } = message.value;

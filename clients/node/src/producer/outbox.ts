@@ -136,8 +136,8 @@ export class Outbox {
 
   /** Fails the batches whose timeout ends by `now`. Returns whether the stream must be given up. */
   expire(now: number, error: () => KeldaError): boolean {
+    if (this.bytes === 0 || this.#firstExpiry() > now) return false;
     const late = new Set(this.batches().filter((batch) => this.#expiresAt(batch) <= now));
-    if (late.size === 0) return false;
     const wasSent = this.#sent.some((batch) => late.has(batch));
     this.#sent = this.#sent.filter((batch) => !late.has(batch));
     this.#parked = this.#parked.filter((batch) => !late.has(batch));
@@ -160,7 +160,7 @@ export class Outbox {
     const canAdmit = !this.#hasHole && this.#inFlight.size < window;
     const lingering = canAdmit ? this.#queue[0] : undefined;
     const dueAt = lingering ? lingering.bornAt + this.options.lingerMs : Number.POSITIVE_INFINITY;
-    return this.batches().reduce((at, batch) => Math.min(at, this.#expiresAt(batch)), dueAt);
+    return Math.min(dueAt, this.#firstExpiry());
   }
 
   /** A batch goes on filling while the window is full, however long it has lingered. */
@@ -206,8 +206,14 @@ export class Outbox {
     this.epoch++;
     this.#sequences.clear();
     for (const batch of this.#parked) batch.sends = 0;
-    this.#queue = [...this.#parked, ...this.#queue];
+    this.#queue = [...this.#parked, ...this.#queue].sort((a, b) => a.bornAt - b.bornAt);
     this.#parked = [];
+  }
+
+  /** The queue may be long, and only its oldest batch matters. */
+  #firstExpiry(): number {
+    const batches = [...this.#sent, ...this.#parked, ...this.#queue.slice(0, 1)];
+    return Math.min(...batches.map((batch) => this.#expiresAt(batch)));
   }
 
   #expiresAt({ bornAt, sends }: Batch): number {

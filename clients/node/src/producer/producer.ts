@@ -14,6 +14,8 @@ import { Sender } from "./sender.js";
 
 /** The broker forgets a session after 24 hours; a batch must have its result well before. */
 const DELIVERY_TIMEOUT_MS_MAX = 12 * 3600 * 1000;
+/** The broker refuses a later `deliverAtMs`. No welcome tells the lower limit of a topic's retention. */
+const DELAY_MS_MAX = 366 * 24 * 3600 * 1000;
 
 /** How a producer writes. `signal` and `timeoutMs` concern only its opening. */
 export interface ProducerOptions extends CallOptions {
@@ -208,6 +210,9 @@ export class Producer implements AsyncDisposable {
       throw invalid(`a record may have at most ${recordHeadersMax} headers`);
     }
     const size = recordSize(record);
+    if (record.deliverAtMs !== undefined && record.deliverAtMs - Date.now() > DELAY_MS_MAX) {
+      throw invalid("deliverAtMs may be at most 366 days ahead, in milliseconds since 1970");
+    }
     if (size > recordBytesMax || framedSize(size) > batchBytesMax) {
       const limit = Math.min(recordBytesMax, batchBytesMax);
       throw invalid(`the record has ${size} bytes, and the limit of ${this.topic} is ${limit}`);

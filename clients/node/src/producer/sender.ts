@@ -34,6 +34,8 @@ export class Sender {
   #isPumpQueued = false;
   /** Why the last attempt has failed, unless something was acknowledged since. */
   #failure: KeldaError | undefined;
+  /** The broker has asked for no attempt before this time. */
+  #pausedUntil = 0;
 
   constructor(
     private readonly parts: SenderParts,
@@ -112,11 +114,17 @@ export class Sender {
     this.#failure = undefined;
   }
 
-  /** Batches that cannot outlast the pause that the broker asks for fail at once. */
   #note(error: KeldaError): void {
     this.#failure = error;
-    if (error.retryAfterMs) {
-      this.parts.outbox.expire(performance.now() + error.retryAfterMs, () => error);
+    this.#pausedUntil = performance.now() + (error.retryAfterMs ?? 0);
+    this.#tick();
+  }
+
+  /** Batches that cannot outlast the pause that the broker asks for fail at once. */
+  #tick(): void {
+    const error = this.#failure;
+    if (error && performance.now() < this.#pausedUntil) {
+      this.parts.outbox.expire(this.#pausedUntil, () => error);
     }
     this.#pump();
   }
@@ -136,8 +144,9 @@ export class Sender {
     else if (outbox.bytes > 0) this.#work?.resolve();
     clearTimeout(this.#timer);
     if (outbox.bytes === 0) return;
-    const delayMs = Math.ceil(outbox.wakeAt(this.#link?.window ?? 0) - now);
-    this.#timer = setTimeout(() => this.#pump(), Math.min(Math.max(delayMs, 1), TIMER_MS_MAX));
+    const wakeAt = outbox.wakeAt(this.#link?.window ?? 0);
+    const delayMs = wakeAt <= this.#pausedUntil ? 0 : Math.ceil(wakeAt - now);
+    this.#timer = setTimeout(() => this.#tick(), Math.min(Math.max(delayMs, 1), TIMER_MS_MAX));
   }
 
   #feed({ stream, requests, window }: Link, now: number): void {

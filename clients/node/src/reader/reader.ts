@@ -11,8 +11,7 @@ import {
 import { RecordFormat } from "../gen/kelda/v1/record_pb.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call, Stream } from "../net/call.js";
-import { type Channel, OPEN_MS_MAX } from "../net/channel.js";
-import { Mailbox } from "../net/mailbox.js";
+import type { Channel } from "../net/channel.js";
 import { Scope } from "../net/scope.js";
 import { Position, type Start, startPosition } from "../position.js";
 import type { ConsumedRecord, Gap } from "../record.js";
@@ -83,7 +82,17 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
    * a damaged batch; the last error if no node has given it a stream within the client's timeout.
    */
   [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord> {
-    return this.#records;
+    return {
+      next: () => this.#records.next(),
+      // The generator's own would wait for a `next` that is under way, which may never end.
+      return: () => {
+        this.close();
+        return this.#records.return();
+      },
+      [Symbol.asyncIterator]() {
+        return this;
+      },
+    };
   }
 
   /** Ends the reader. A loop over it ends without an error. */
@@ -124,12 +133,9 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
 
   /** Opens the next stream, unless nothing is left to read. */
   async #resume(error: unknown): Promise<Stream<ConsumeResponse> | undefined> {
-    this.#scope.throwIfAborted();
-    if (!KeldaError.is(error) || !error.retryable) throw error;
-    if ((error.retryAfterMs ?? 0) >= this.#channel.timeoutMs) throw error;
+    await this.#channel.pause(error, { scope: this.#scope, backoff: this.#backoff });
     const left = this.#progress.unfinished();
     if (left.length === 0) return undefined;
-    await this.#scope.sleep(this.#backoff.next(error.retryAfterMs));
     const { topicId } = this.#progress;
     return this.#open({
       ...this.#request,
@@ -142,11 +148,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   }
 
   async #open(request: ConsumeRequest): Promise<Stream<ConsumeResponse>> {
-    const attempt = (call: Call) => {
-      const requests = new Mailbox(request);
-      requests.end();
-      return call.stream(ConsumeService.method.consume, requests, OPEN_MS_MAX);
-    };
+    const attempt = (call: Call) => call.serverStream(ConsumeService.method.consume, request);
     const stream = await this.#channel.persist(attempt, {
       scope: this.#scope,
       backoff: this.#backoff,
