@@ -46,7 +46,7 @@ pub(crate) struct ClientOptions {
 impl ClientOptions {
     /// Connects to the first broker that can serve.
     pub(crate) async fn connect(&self) -> Result<Client, Failure> {
-        Ok(Client::connect(self.options()).await?)
+        Ok(Client::try_connect(self.options()).await?)
     }
 
     /// The same for the client.

@@ -1,6 +1,6 @@
 //! Members of the Rust client against real nodes.
 
-use std::{collections::BTreeMap, future::pending, net::SocketAddr};
+use std::{collections::BTreeMap, future::pending, net::SocketAddr, time::Duration};
 
 use kelda_client::{Client, Error, Job, MemberOptions, Options, Verdict};
 use kelda_proto::v1::{self, GroupMode, SettleAction};
@@ -246,4 +246,26 @@ async fn offsets_and_leases_need_no_stream() {
     let leases = groups.receive(request).await.unwrap().leases;
     let settled = groups.settle(GROUP, all(&leases, SettleAction::Ack)).await;
     assert_eq!(settled, Ok(taken(1)));
+}
+
+#[tokio::test]
+async fn a_receive_with_an_unknown_outcome_is_not_repeated() {
+    let (node, _) = start(1, 0).await;
+    let after = Duration::from_secs(1);
+    let options = Options {
+        servers: vec![node.node.address().to_string()],
+        request_timeout: after,
+        call_timeout: Duration::from_secs(3600),
+        ..Options::default()
+    };
+    let groups = Client::connect(options).await.unwrap().groups();
+    let request = v1::ReceiveRequest {
+        group: GROUP.to_owned(),
+        topics: named(&[TOPIC]),
+        wait_ms_max: 25_000,
+        ..Default::default()
+    };
+    // Repeats would go on for minutes.
+    let error = soon("it fails", groups.receive(request)).await.unwrap_err();
+    assert!(error.retryable(), "{error}");
 }

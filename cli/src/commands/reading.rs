@@ -58,7 +58,7 @@ impl Reader {
         }
         let client = match client {
             Some(client) => client,
-            None => Client::connect(self.options()).await?,
+            None => Client::try_connect(self.options()).await?,
         };
         let mut service = client.cluster_service();
         let status = service.get_status(GetStatusRequest {}).await;

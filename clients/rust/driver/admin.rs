@@ -1,7 +1,7 @@
 //! The client, and its calls.
 
 use kelda_client::v1::{CreateTopicRequest, Quota, QuotaKey, QuotaKind, QuotaScope};
-use kelda_client::{Client, Error, Options, Tls, Token};
+use kelda_client::{Client, Error, Identity, Options, Tls, Token};
 use serde_json::{Value, json};
 
 use crate::Answer;
@@ -9,10 +9,16 @@ use crate::wire::{self, Request};
 
 pub(crate) async fn connect(request: Request) -> Result<Client, Error> {
     let defaults = Options::default();
+    let files = request.cert_file.zip(request.key_file);
+    let identity = files.map(|(certificate_file, key_file)| Identity {
+        certificate_file,
+        key_file,
+    });
     let options = Options {
         servers: request.servers,
         tls: request.ca_file.map(|file| Tls {
             ca_file: Some(file),
+            identity,
             ..Tls::default()
         }),
         token: request.token_file.map(Token::File),

@@ -35,6 +35,8 @@ pub(crate) struct Request {
     pub(crate) count: usize,
     pub(crate) job: usize,
     pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) cert_file: Option<PathBuf>,
+    pub(crate) key_file: Option<PathBuf>,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) traceparent: Option<String>,
     pub(crate) position: Option<String>,

@@ -44,13 +44,13 @@ pub struct Options {
     /// and until it does not any more while another one does.
     pub servers: Vec<String>,
     /// Whether further calls and streams take turns on all servers that can serve. Otherwise they use one at a time.
-    /// The bare stubs take turns too, but a failure of theirs takes no server out of use.
+    /// The bare stubs take turns too, and leave a server once a call has lost its connection.
     pub spread: bool,
     /// TLS. None: plain HTTP/2.
     pub tls: Option<Tls>,
     /// The token for a proxy in front of the nodes. Without TLS it is sent in the clear.
     pub token: Option<Token>,
-    /// How long to wait for a connection to one of them; of several each gets 2 seconds at most.
+    /// How long one attempt to connect may take; with several servers, 2 seconds at most.
     pub connect_timeout: Duration,
     /// How long to wait for the answer to one attempt of a call. A connection that goes silent meanwhile is given up
     /// after `keepalive_timeout`, whatever this says.
@@ -58,11 +58,11 @@ pub struct Options {
     /// How long a server may take to answer a ping, which it gets after a second of silence while an answer is awaited.
     /// Too short a time drops the connections to a busy server.
     pub keepalive_timeout: Duration,
-    /// How long all attempts of a call may take together, and the pauses between them. A producer goes by its delivery
-    /// timeout instead, and for a consumer it is how long it may get nowhere.
+    /// How long all attempts of a call or of [`Client::connect`] may take together, and the pauses between them. A producer
+    /// goes by its delivery timeout instead, and for a consumer it is how long it may get nowhere.
     pub call_timeout: Duration,
     /// Connections to each server in use, taken in turn. More than one helps only when a single connection's task
-    /// is busy all the time.
+    /// is busy all the time. The client adds connections if it has more streams than these can carry.
     pub channels: usize,
     /// How failed calls are repeated.
     pub retry: Retry,
@@ -93,11 +93,41 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the first of the servers that can serve, or else to one that answers.
+    /// Connects to the first of the servers that can serve, otherwise to one that answers. While none answers, it tries
+    /// again until [`Options::call_timeout`].
     ///
     /// # Errors
     /// [`Error::Address`], [`Error::Credentials`], [`Error::Connect`].
     pub async fn connect(options: Options) -> Result<Client, Error> {
+        let deadline = Instant::now() + options.call_timeout.min(FOREVER);
+        let mut backoff = Backoff::new(options.retry);
+        let mut error = Error::Connect {
+            servers: options.servers.clone(),
+            detail: "no answer in time".to_owned(),
+        };
+        while let Ok(result) = timeout_at(deadline, Client::try_connect(options.clone())).await {
+            error = match result {
+                Err(error) if error.retryable() && !options.servers.is_empty() => error,
+                result => return result,
+            };
+            match backoff.next_attempt(None) {
+                Some(pause) if Instant::now() + pause < deadline => tokio::time::sleep(pause).await,
+                _ => break,
+            }
+        }
+        Err(error)
+    }
+
+    /// As [`Client::connect`], but it tries each server once.
+    pub async fn try_connect(mut options: Options) -> Result<Client, Error> {
+        for timeout in [
+            &mut options.connect_timeout,
+            &mut options.request_timeout,
+            &mut options.keepalive_timeout,
+            &mut options.call_timeout,
+        ] {
+            *timeout = FOREVER.min(*timeout);
+        }
         let connections = Connections::open(&options).await?;
         Ok(Client {
             connections: Arc::new(connections),
@@ -186,12 +216,21 @@ impl Client {
     }
 
     /// Makes a call, and repeats it while that may help.
-    pub(crate) async fn call<T, F, Answer>(&self, mut attempt: F) -> Called<T>
+    pub(crate) async fn call<T, F, Answer>(&self, attempt: F) -> Called<T>
     where
         F: FnMut(Channel) -> Answer,
         Answer: Future<Output = Result<Response<T>, Status>>,
     {
-        let limit = self.options.call_timeout.min(FOREVER);
+        self.call_with(Repeat::Always, attempt).await
+    }
+
+    /// As [`Client::call`], also for a call that is not idempotent.
+    pub(crate) async fn call_with<T, F, Answer>(&self, repeat: Repeat, mut attempt: F) -> Called<T>
+    where
+        F: FnMut(Channel) -> Answer,
+        Answer: Future<Output = Result<Response<T>, Status>>,
+    {
+        let limit = self.options.call_timeout;
         let deadline = Instant::now() + limit;
         let mut backoff = Backoff::new(self.options.retry);
         let mut unsure = false;
@@ -212,8 +251,8 @@ impl Client {
                 Err(error) => self.renew(error, token),
             };
             let pause = backoff.next_attempt(error.retry_after());
-            let pause =
-                pause.filter(|pause| error.retryable() && Instant::now() + *pause < deadline);
+            let helps = error.retryable() && (repeat == Repeat::Always || !error.indefinite());
+            let pause = pause.filter(|pause| helps && Instant::now() + *pause < deadline);
             let Some(pause) = pause else {
                 return Called {
                     result: Err(error.after(said, limit)),
@@ -245,6 +284,34 @@ impl Client {
         }
     }
 
+    /// Opens a stream within `time`, on other connections than those of generation `failed`. Also returns the generation
+    /// of those it used.
+    pub(crate) async fn open<T, Opening>(
+        &self,
+        failed: Option<u64>,
+        time: Duration,
+        open: impl FnOnce(Arc<Channel>) -> Opening,
+    ) -> (u64, Result<T, Error>)
+    where
+        Opening: Future<Output = Result<T, Error>>,
+    {
+        let after = self.options.request_timeout.min(time);
+        let mut generation = failed.unwrap_or_default();
+        let opening = async {
+            let pool = match failed {
+                Some(failed) => self.replace(failed).await?,
+                None => self.pool(),
+            };
+            generation = pool.generation;
+            tokio::select! {
+                opened = open(pool.stream_channel()) => opened,
+                error = self.outdone(&pool) => Err(error),
+            }
+        };
+        let opened = timeout(after, opening).await;
+        (generation, opened.unwrap_or(Err(Error::Timeout { after })))
+    }
+
     async fn within_timeout<T>(
         &self,
         pool: &Pool,
@@ -267,6 +334,14 @@ impl Client {
             }),
         }
     }
+}
+
+/// When a call that failed with a retryable error is made again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repeat {
+    Always,
+    /// Only if it certainly had no effect.
+    IfRefused,
 }
 
 /// How a call went.

@@ -1,6 +1,6 @@
 //! Connections to the servers in use, and moving on from one that fails.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,23 +15,50 @@ use crate::transport::{Channel, Route};
 
 /// Pause between two probes of a server that is not in use, when calls are spread.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// Most streams on a connection. A broker allows 256 calls and streams together.
+const STREAMS_MAX: usize = 200;
 
 /// Connections to one server.
 pub(crate) struct Pool {
     /// Counts the pools: says which one failed.
     pub(crate) generation: u64,
     server: usize,
+    route: Route,
     /// Whether the server said that it can serve when it was chosen.
     is_ready: bool,
-    channels: Vec<Channel>,
-    next: AtomicUsize,
+    /// Never empty. The first is next. Each further reference is a stream.
+    channels: Mutex<Vec<Arc<Channel>>>,
 }
 
 impl Pool {
     /// The channels in turn.
     pub(crate) fn channel(&self) -> Channel {
-        let turn = self.next.fetch_add(1, Ordering::Relaxed);
-        self.channels[turn % self.channels.len()].clone()
+        let mut channels = self.channels();
+        let channel = Channel::clone(&channels[0]);
+        channels.rotate_left(1);
+        channel
+    }
+
+    /// A channel with room for a stream, which MUST keep it for as long as it is open.
+    pub(crate) fn stream_channel(&self) -> Arc<Channel> {
+        let mut channels = self.channels();
+        let has_room = |channel: &&Arc<Channel>| Arc::strong_count(channel) <= STREAMS_MAX;
+        let channel = channels.iter().find(has_room).cloned();
+        let channel = channel.unwrap_or_else(|| {
+            let added = Arc::new(channels[0].sibling(&self.route));
+            channels.push(Arc::clone(&added));
+            added
+        });
+        channels.rotate_left(1);
+        channel
+    }
+
+    fn has_failed(&self) -> bool {
+        self.channels()[0].has_failed()
+    }
+
+    fn channels(&self) -> MutexGuard<'_, Vec<Arc<Channel>>> {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -64,7 +91,7 @@ impl Connections {
         let servers = Arc::new(Servers {
             addresses: options.servers.clone(),
             routes: routes.collect::<Result<_, _>>()?,
-            channels: options.channels.max(1),
+            channels: options.channels,
             in_use: Mutex::default(),
             generations: AtomicU64::new(0),
         });
@@ -82,6 +109,10 @@ impl Connections {
     /// The pools in use, in turn.
     pub(crate) fn current(&self) -> Arc<Pool> {
         let mut in_use = self.servers.in_use();
+        // Nobody reports the failures of bare stubs.
+        while in_use.len() > 1 && in_use[0].has_failed() {
+            in_use.remove(0);
+        }
         let pool = Arc::clone(&in_use[0]);
         in_use.rotate_left(1);
         pool
@@ -161,20 +192,28 @@ impl Servers {
         })
     }
 
-    /// Brings a server into use, in place of the pool of generation `failed` and of any that could not serve.
+    /// Brings a server into use, in place of the pool of generation `failed` and of any that could not serve. Returns the
+    /// pool to go on with.
     fn take(&self, choice: Choice, failed: Option<u64>) -> Arc<Pool> {
-        // The others connect when they are used.
-        let more = (1..self.channels).map(|_| self.routes[choice.server].connect_lazy());
+        let mut in_use = self.in_use();
+        in_use.retain(|it| it.is_ready && Some(it.generation) != failed);
+        // The prober has found a better one while this one was chosen.
+        if let Some(ready) = in_use.first().filter(|_| !choice.is_ready) {
+            return Arc::clone(ready);
+        }
+        let route = &self.routes[choice.server];
+        let mut channels = vec![Arc::new(choice.channel)];
+        while channels.len() < self.channels {
+            channels.push(Arc::new(channels[0].sibling(route)));
+        }
         let pool = Arc::new(Pool {
             generation: self.generations.fetch_add(1, Ordering::Relaxed),
             server: choice.server,
+            route: route.clone(),
             is_ready: choice.is_ready,
-            channels: std::iter::once(choice.channel).chain(more).collect(),
-            next: AtomicUsize::new(0),
+            channels: Mutex::new(channels),
         });
-        let mut in_use = self.in_use();
-        in_use
-            .retain(|it| it.is_ready && it.server != pool.server && Some(it.generation) != failed);
+        in_use.retain(|it| it.server != pool.server);
         in_use.push(Arc::clone(&pool));
         pool
     }
@@ -185,7 +224,7 @@ impl Servers {
 
     /// Brings a server into use whenever it is not, and says that it can serve.
     async fn probe(&self, server: usize) {
-        let is_it = |pool: &Arc<Pool>| pool.server == server && pool.is_ready;
+        let is_it = |pool: &Arc<Pool>| pool.server == server && pool.is_ready && !pool.has_failed();
         loop {
             let is_in_use = self.in_use().iter().any(is_it);
             if !is_in_use
@@ -202,6 +241,29 @@ impl Servers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_cannot_serve_does_not_join_one_that_came_into_use_meanwhile() {
+        let route = |_| Route::new("127.0.0.1:1", &Options::default(), None).unwrap();
+        let servers = Servers {
+            addresses: Vec::new(),
+            routes: (0..2).map(route).collect(),
+            channels: 1,
+            in_use: Mutex::default(),
+            generations: AtomicU64::new(0),
+        };
+        let choice = |server: usize, is_ready| Choice {
+            server,
+            channel: servers.routes[server].connect_lazy(),
+            is_ready,
+        };
+        let ready = servers.take(choice(0, true), None).generation;
+        for server in 0..2 {
+            assert_eq!(servers.take(choice(server, false), None).generation, ready);
+            assert_eq!(servers.in_use().len(), 1);
+        }
+        assert!(!servers.take(choice(1, false), Some(ready)).is_ready);
+    }
 
     #[tokio::test]
     async fn an_unreachable_server_is_named_in_the_error() {

@@ -2,13 +2,16 @@
 
 use kelda_proto::v1::{self, ErrorReason};
 
-use crate::client::{Called, Client, group_service};
+use crate::client::{Called, Client, Repeat, group_service};
 use crate::error::Error;
 
 /// Calls a method of the service, and repeats it while that may help.
 macro_rules! call {
     ($groups:ident.$method:ident($request:ident)) => {
-        $groups.client.call(|channel| {
+        call!($groups.$method($request), Repeat::Always)
+    };
+    ($groups:ident.$method:ident($request:ident), $repeat:expr) => {
+        $groups.client.call_with($repeat, |channel| {
             let request = $groups.client.request($request.clone());
             async move { group_service(channel).$method(request).await }
         })
@@ -104,9 +107,10 @@ impl Groups {
         Ok(call!(self.reset_offsets(request)).await.result?.resets)
     }
 
-    /// Leases records of a queue. Keep `wait_ms_max` below [`crate::Options::request_timeout`].
+    /// Leases records of a queue. Keep `wait_ms_max` below [`crate::Options::request_timeout`]. It is not repeated after
+    /// an unknown outcome, since each lease costs its records an attempt.
     pub async fn receive(&self, request: v1::ReceiveRequest) -> Result<v1::ReceiveResponse, Error> {
-        call!(self.receive(request)).await.result
+        call!(self.receive(request), Repeat::IfRefused).await.result
     }
 
     /// Settles records that [`Groups::receive`] has leased.
@@ -152,14 +156,16 @@ impl Groups {
         })
     }
 
-    /// Takes all steps of a redrive, and returns their sum. A step that is repeated may produce some records twice.
+    /// Takes all steps of a redrive, and returns their sum. A step is not repeated after an unknown outcome, since that may
+    /// produce some records twice.
     pub async fn redrive_dead_letters(
         &self,
         mut request: v1::RedriveDeadLettersRequest,
     ) -> Result<v1::RedriveDeadLettersResponse, Error> {
         let mut sum = v1::RedriveDeadLettersResponse::default();
         loop {
-            let step = call!(self.redrive_dead_letters(request)).await.result?;
+            let step = call!(self.redrive_dead_letters(request), Repeat::IfRefused);
+            let step = step.await.result?;
             sum.redriven_count = sum.redriven_count.saturating_add(step.redriven_count);
             sum.skipped_count = sum.skipped_count.saturating_add(step.skipped_count);
             sum.end_offset = step.end_offset;

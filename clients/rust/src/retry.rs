@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::client::Options;
+use crate::client::{FOREVER, Options};
 use crate::error::Error;
 use crate::random;
 
@@ -68,7 +68,14 @@ impl Backoff {
             .min(self.retry.backoff_max);
         self.failures = self.failures.saturating_add(1);
         let jittered = doubled.mul_f64((random % 1000) as f64 / 1000.0);
-        jittered.max(asked.unwrap_or_default())
+        jittered.max(asked.unwrap_or_default()).min(FOREVER)
+    }
+}
+
+/// As `sleep`, which waits for the next millisecond also if `pause` is zero.
+pub(crate) async fn pause_for(pause: Duration) {
+    if !pause.is_zero() {
+        tokio::time::sleep(pause).await;
     }
 }
 

@@ -1,15 +1,15 @@
 //! One connection, and the way to a server that it takes.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
-use futures::future::MapOk;
+use futures::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use http::{Request, Response, StatusCode};
 use tonic::body::Body;
-use tonic::transport::channel::ResponseFuture;
 use tonic::transport::{self, Endpoint};
 use tonic::{Code, Status};
 use tower_service::Service;
@@ -20,8 +20,8 @@ use crate::token::Bearer;
 
 /// Lets one stream fill the pipe: the default of 64 KiB stalls on every larger batch.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
-/// Room for several streams of a connection.
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// Room for the windows of all streams that a broker allows: otherwise a few readers that pause would stop all others.
+const CONNECTION_WINDOW_BYTES: u32 = 256 * STREAM_WINDOW_BYTES;
 /// Fewer, larger reads and writes: together with the windows more than twice the rate of the default 16 KiB. From
 /// 128 KiB to this, reading batches of 1 MiB gains 18 %; 1 MiB would add 2 % and hold up small answers for longer.
 const FRAME_BYTES: u32 = 256 << 10;
@@ -37,12 +37,29 @@ const TURN_MAX: Duration = Duration::from_secs(2);
 pub struct Channel {
     inner: transport::Channel,
     bearer: Option<Arc<Bearer>>,
+    /// Shared by all connections of a pool.
+    has_failed: Arc<AtomicBool>,
+}
+
+impl Channel {
+    /// Whether a call has lost this connection, or a sibling.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// One more connection on the same route, which is made when it is used.
+    pub(crate) fn sibling(&self, route: &Route) -> Channel {
+        Channel {
+            inner: route.endpoint.connect_lazy(),
+            ..self.clone()
+        }
+    }
 }
 
 impl Service<Request<Body>> for Channel {
     type Response = Response<Body>;
     type Error = transport::Error;
-    type Future = MapOk<ResponseFuture, fn(Response<Body>) -> Response<Body>>;
+    type Future = BoxFuture<'static, Result<Response<Body>, transport::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.inner.poll_ready(context)
@@ -52,7 +69,9 @@ impl Service<Request<Body>> for Channel {
         if let Some(bearer) = &self.bearer {
             request.headers_mut().insert(AUTHORIZATION, bearer.header());
         }
-        self.inner.call(request).map_ok(as_grpc)
+        let has_failed = Arc::clone(&self.has_failed);
+        let response = self.inner.call(request).map_ok(as_grpc);
+        Box::pin(response.inspect_err(move |_| has_failed.store(true, Ordering::Relaxed)))
     }
 }
 
@@ -80,6 +99,7 @@ fn as_grpc(response: Response<Body>) -> Response<Body> {
 }
 
 /// The way to one server.
+#[derive(Clone)]
 pub(crate) struct Route {
     endpoint: Endpoint,
     bearer: Option<Arc<Bearer>>,
@@ -101,14 +121,17 @@ impl Route {
         Ok(self.channel(inner.map_err(|error| root_cause(&error))?))
     }
 
-    /// A connection that is made when it is used.
+    #[cfg(test)]
     pub(crate) fn connect_lazy(&self) -> Channel {
         self.channel(self.endpoint.connect_lazy())
     }
 
     fn channel(&self, inner: transport::Channel) -> Channel {
-        let bearer = self.bearer.clone();
-        Channel { inner, bearer }
+        Channel {
+            inner,
+            bearer: self.bearer.clone(),
+            has_failed: Arc::default(),
+        }
     }
 }
 

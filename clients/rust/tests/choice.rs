@@ -8,7 +8,7 @@ use std::time::Duration;
 use kelda_client::v1::cluster_service_server::{ClusterService, ClusterServiceServer};
 use kelda_client::v1::*;
 use kelda_client::{Client, Options};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::Notify;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status};
@@ -106,7 +106,10 @@ impl Server {
     }
 
     async fn start(&self) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        self.serve(TcpListener::bind("127.0.0.1:0").await.expect("a port"))
+    }
+
+    fn serve(&self, listener: TcpListener) -> SocketAddr {
         let address = listener.local_addr().expect("an address");
         let service = ClusterServiceServer::new(self.clone());
         tokio::spawn(async move {
@@ -198,4 +201,17 @@ async fn calls_spread_over_the_servers_that_can_serve() {
     };
     let spread = tokio::time::timeout(PATIENCE, spreading).await;
     spread.expect("each has had its turn");
+}
+
+#[tokio::test]
+async fn a_client_waits_for_a_server_that_starts_later() {
+    // It keeps the port, and refuses connections.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let servers = [socket.local_addr().unwrap()];
+    let mut connecting = std::pin::pin!(connect(&servers));
+    let early = tokio::time::timeout(Duration::from_millis(50), &mut connecting);
+    assert!(early.await.is_err());
+    Server::new(Some("late"), true).serve(socket.listen(8).unwrap());
+    assert_eq!(answering(&connecting.await).await, "late");
 }

@@ -6,9 +6,10 @@ mod support;
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kelda_client::v1::{ConsumeRequest, ErrorReason, RecordFormat};
 use kelda_client::{Client, Consumer, Error, Event, Options, Retry};
-use support::{Node, Script, Shared, TOPIC, client, connect};
+use support::{Node, Script, Shared, TOPIC, before_any_timeout, client, connect};
 
 async fn consume(client: &Client, heartbeat_interval_ms: i32) -> Consumer {
     let request = ConsumeRequest {
@@ -64,12 +65,60 @@ async fn a_broken_stream_goes_on_where_it_was() {
 }
 
 #[tokio::test]
-async fn silence_means_that_the_stream_is_dead() {
+async fn silence_means_that_the_stream_is_dead_also_if_each_wait_is_cancelled() {
     let shared = Shared::new(1);
-    shared.lock().scripts = [Script::Silence(1), Script::End(1)].into();
+    // A busy machine may make any stream seem silent.
+    shared.lock().scripts = vec![Script::Silence(1); 200].into();
     let (first, second) = (Node::start(&shared), Node::start(&shared));
     let mut consumer = consume(&client(&[&first, &second]).await, 100).await;
-    assert_eq!(read(&mut consumer).await.expect("recovers"), [0, 1, 2, 3]);
+    let mut offsets = Vec::new();
+    let reading = async {
+        while offsets.len() < 4 {
+            if let Some(Ok(Some(Event::Records { records, .. }))) = consumer.next().now_or_never() {
+                offsets.extend(records.iter().map(|consumed| consumed.offset));
+            }
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    before_any_timeout(reading).await;
+    assert_eq!(offsets, [0, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_message_that_unpacks_to_much_comes_in_parts() {
+    let shared = Shared::new(1);
+    shared.lock().scripts = [Script::Dense(10)].into();
+    let node = Node::start(&shared);
+    let mut consumer = consume(&client(&[&node]).await, 60_000).await;
+    let mut parts = Vec::new();
+    while let Some(Event::Records { records, .. }) = consumer.next().await.unwrap() {
+        let next_offset = consumer.positions()[0].next_offset;
+        parts.push((records[0].offset, records.len(), next_offset));
+    }
+    assert_eq!(parts, [(0, 4, 4), (4, 4, 8), (8, 2, 10)]);
+}
+
+#[tokio::test]
+async fn consumers_that_pause_do_not_hold_up_their_connection() {
+    let shared = Shared::new(1);
+    shared.lock().scripts = vec![Script::Flood; 8].into();
+    let node = Node::start(&shared);
+    let client = connect(Options {
+        servers: vec![node.address.clone()],
+        request_timeout: Duration::from_secs(3600),
+        keepalive_timeout: Duration::from_secs(3600),
+        ..Options::default()
+    })
+    .await;
+    let pausing = async {
+        let _paused = futures::future::join_all((0..8).map(|_| consume(&client, 60_000))).await;
+        // The windows of all their streams.
+        while shared.lock().flooded_bytes < 8 * (4 << 20) {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        client.topics().list("").await.unwrap();
+    };
+    before_any_timeout(pausing).await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Closing, the tower service, readers and tokens, against a broker with scripted faults.
+//! Closing, the tower service, readers, lists, bare stubs and tokens, against a broker with scripted faults.
 
 mod support;
 
@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use kelda_client::v1::{ConsumeRequest, ErrorReason, LogRecord};
+use kelda_client::v1::{ConsumeRequest, ErrorReason, ListTopicsRequest, LogRecord};
 use kelda_client::{Code, Error, Options, ProducerOptions, ProducerService, Token};
-use support::{Fault, Node, Script, Shared, TOPIC, client, connect};
+use support::{Fault, Node, Script, Shared, TOPIC, before_any_timeout, client, connect};
 use tower_service::Service as _;
 
 fn record(number: i64) -> LogRecord {
@@ -157,4 +157,32 @@ async fn a_refused_token_is_final_unless_its_file_has_another() {
         (error.code(), error.retryable()),
         (Code::Unauthenticated, false)
     );
+}
+
+#[tokio::test]
+async fn a_list_has_all_pages() {
+    let node = Node::start(&Shared::new(1));
+    let topics = client(&[&node]).await.topics().list("my-").await.unwrap();
+    let names: Vec<_> = topics.iter().map(|topic| &topic.name).collect();
+    assert_eq!(names, ["my-first", "my-second"]);
+}
+
+#[tokio::test]
+async fn bare_stubs_leave_a_dead_node() {
+    // Its refusals tell it from the other.
+    let refusing = Shared::new(1);
+    refusing.lock().token = Some("another".to_owned());
+    let (first, second) = (Node::start(&refusing), Node::start(&Shared::new(1)));
+    let client = connect(Options {
+        servers: vec![first.address.clone(), second.address.clone()],
+        ..Options::default()
+    })
+    .await;
+    let is_answered = async || {
+        let request = ListTopicsRequest::default();
+        client.topic_service().list_topics(request).await.is_ok()
+    };
+    before_any_timeout(async { while is_answered().await == is_answered().await {} }).await;
+    drop(first);
+    before_any_timeout(async { while !(is_answered().await && is_answered().await) {} }).await;
 }

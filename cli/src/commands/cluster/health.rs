@@ -93,7 +93,7 @@ impl Health {
     /// What the cluster looks like, or with `--wait` what it looks like once it is healthy. `last` is what it looked like
     /// meanwhile.
     async fn look(&self, options: &ClientOptions, last: &mut Option<View>) -> Result<View, Error> {
-        let client = Client::connect(options.options()).await?;
+        let client = Client::try_connect(options.options()).await?;
         // Says at once whether the broker knows the others.
         client.cluster().nodes().await?;
         let mut stream = client.cluster().watch().await?;

@@ -1,26 +1,25 @@
 //! Reading topics: a stream that unpacks batches and resumes by itself.
 //!
-//! `progress` keeps the positions and knows what a message means; this file owns the stream and opens a new one
-//! when it breaks.
+//! `progress` keeps the positions and knows what a message means; `messages` is one stream; this file opens a new
+//! one when it breaks.
 
+mod messages;
 mod progress;
 
 use std::time::Duration;
 
 use futures::Stream;
+use futures::future::BoxFuture;
 use kelda_proto::v1::consume_response::Event as Message;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, LogRecord, RecordFormat};
-use tonic::Streaming;
 
-use crate::client::{Client, consume_service};
+use crate::client::Client;
 use crate::error::Error;
 use crate::position::Position;
-use crate::retry::Patience;
+use crate::retry::{Patience, pause_for};
 use crate::token::TokenVersion;
+use messages::{Messages, Opened};
 use progress::Progress;
-
-/// Silence of this many heartbeat intervals means that the stream is dead.
-const SILENT_INTERVALS_MAX: u32 = 3;
 
 /// A record that was read.
 #[derive(Clone, Debug, PartialEq)]
@@ -94,17 +93,20 @@ pub struct Consumer {
     client: Client,
     request: ConsumeRequest,
     progress: Progress,
-    stream: Option<Streaming<ConsumeResponse>>,
-    /// Connections that the stream is on.
+    state: State,
+    /// Connections of the last stream, or attempt to open one.
     generation: u64,
-    /// Connections to give up before the next stream is opened.
-    failed: Option<u64>,
-    /// The token that the stream was opened with.
+    /// The token as it was before that.
     token: TokenVersion,
-    silence_max: Duration,
     patience: Patience,
-    finished: bool,
     throttled: Duration,
+}
+
+/// It holds all that a cancelled [`Consumer::next`] must not lose.
+enum State {
+    Opening(BoxFuture<'static, (u64, Result<Opened, Error>)>),
+    Open(Box<Messages>),
+    Finished,
 }
 
 impl Client {
@@ -117,21 +119,22 @@ impl Client {
         if request.format() == RecordFormat::Unspecified {
             request.set_format(RecordFormat::Batches);
         }
+        let patience = Patience::new(self.options());
+        let left = patience.time_left();
         let mut consumer = Consumer {
             client: self.clone(),
             progress: Progress::new(request.follow),
+            state: opening(self.clone(), request.clone(), None, Duration::ZERO, left),
             request,
-            stream: None,
             generation: 0,
-            failed: None,
-            token: TokenVersion::default(),
-            silence_max: self.options().request_timeout,
-            patience: Patience::new(self.options()),
-            finished: false,
+            token: self.token_version(),
+            patience,
             throttled: Duration::ZERO,
         };
-        while let Err(error) = consumer.open().await {
-            consumer.recover(error).await?;
+        while matches!(consumer.state, State::Opening(_)) {
+            if let Err(error) = consumer.advance().await {
+                consumer.reopen(error)?;
+            }
         }
         Ok(consumer)
     }
@@ -142,14 +145,17 @@ impl Consumer {
     ///
     /// Safe to cancel: an event is either returned or still to come.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
-        while !self.finished {
-            let failure = match self.advance().await {
-                Ok(Some(event)) => return Ok(Some(event)),
-                Ok(None) => continue,
-                Err(error) => error,
+        while !matches!(self.state, State::Finished) {
+            let event = match self.advance().await {
+                Ok(event) => event,
+                Err(error) => self.reopen(error).map(|()| self.progress.ended())?,
             };
-            self.stream = None;
-            self.recover(failure).await?;
+            if matches!(event, Some(Event::End { .. })) {
+                self.state = State::Finished;
+            }
+            if event.is_some() {
+                return Ok(event);
+            }
         }
         Ok(None)
     }
@@ -184,87 +190,59 @@ impl Consumer {
 
     /// Takes one step: opens a stream or takes its next message, which may be no event.
     async fn advance(&mut self) -> Result<Option<Event>, Error> {
-        let Some(stream) = &mut self.stream else {
-            if let Some(end) = self.progress.ended() {
-                self.finished = true;
-                return Ok(Some(end));
+        match &mut self.state {
+            State::Opening(opening) => {
+                let (generation, opened) = opening.await;
+                self.generation = generation;
+                let (messages, started) = opened?;
+                self.progress.start(started)?;
+                self.state = State::Open(messages);
+                self.patience.opened();
+                Ok(None)
             }
-            self.open().await?;
-            return Ok(None);
-        };
-        let after = self.silence_max;
-        let message = tokio::time::timeout(after, stream.message())
-            .await
-            .map_err(|_| Error::Timeout { after })??;
-        let Some(message) = message else {
-            return Err(Error::Disconnected {
-                detail: "the stream ended without an end".to_owned(),
-            });
-        };
-        self.throttled = self.throttled.saturating_add(throttled(&message));
-        let event = self.progress.take(message)?;
-        self.patience.progressed();
-        self.finished = matches!(event, Some(Event::End { .. }));
-        Ok(event)
-    }
-
-    /// Opens a stream at the present positions and takes its first message.
-    async fn open(&mut self) -> Result<(), Error> {
-        let request = self.progress.resume(&self.request);
-        self.token = self.client.token_version();
-        let time_left = self.patience.time_left();
-        let after = self.client.options().request_timeout.min(time_left);
-        let opening = async {
-            let pool = match self.failed {
-                Some(failed) => self.client.replace(failed).await?,
-                None => self.client.pool(),
-            };
-            self.generation = pool.generation;
-            let mut service = consume_service(pool.channel());
-            let started = async {
-                let mut stream = service.consume(request).await?.into_inner();
-                let first = stream.message().await?;
-                Ok::<_, Error>((stream, first))
-            };
-            tokio::select! {
-                started = started => started,
-                error = self.client.outdone(&pool) => Err(error),
+            State::Open(messages) => {
+                let message = match self.progress.rest() {
+                    Some(rest) => rest,
+                    None => messages.next().await?,
+                };
+                self.throttled = self.throttled.saturating_add(throttled(&message));
+                let event = self.progress.take(message)?;
+                self.patience.progressed();
+                Ok(event)
             }
-        };
-        let (stream, first) = tokio::time::timeout(after, opening)
-            .await
-            .map_err(|_| Error::Timeout { after })??;
-        let Some(Message::Started(started)) = first.and_then(|message| message.event) else {
-            return Err(Error::Protocol {
-                detail: "a stream did not begin with Started",
-            });
-        };
-        let interval = u64::try_from(started.heartbeat_interval_ms)
-            .ok()
-            .filter(|interval| *interval > 0)
-            .ok_or(Error::Protocol {
-                detail: "a heartbeat interval is not positive",
-            })?;
-        self.progress.start(started)?;
-        self.silence_max = Duration::from_millis(interval) * SILENT_INTERVALS_MAX;
-        self.stream = Some(stream);
-        self.failed = None;
-        self.patience.opened();
-        Ok(())
-    }
-
-    /// Waits before the next stream, or gives up with `error`.
-    async fn recover(&mut self, error: Error) -> Result<(), Error> {
-        let error = self.client.renew(error, self.token);
-        if error.blames_server() {
-            self.failed = Some(self.generation);
+            State::Finished => Ok(None),
         }
+    }
+
+    /// Begins to open the next stream at the present positions, or gives up with `error`.
+    fn reopen(&mut self, error: Error) -> Result<(), Error> {
+        self.state = State::Finished;
+        let error = self.client.renew(error, self.token);
+        self.token = self.client.token_version();
+        let failed = error.blames_server().then_some(self.generation);
         let asked = error.retry_after();
-        let pause = self.patience.pause(error, asked);
-        self.finished = pause.is_err();
-        tokio::time::sleep(pause?).await;
+        let pause = self.patience.pause(error, asked)?;
+        let request = self.progress.resume(&self.request);
+        let left = self.patience.time_left();
+        self.state = opening(self.client.clone(), request, failed, pause, left);
         Ok(())
     }
+}
+
+/// Opens a stream after `pause`, on other connections than those that have `failed`.
+fn opening(
+    client: Client,
+    request: ConsumeRequest,
+    failed: Option<u64>,
+    pause: Duration,
+    time_left: Duration,
+) -> State {
+    State::Opening(Box::pin(async move {
+        pause_for(pause).await;
+        let open = |channel| Messages::open(channel, request);
+        let time = time_left.saturating_sub(pause);
+        client.open(failed, time, open).await
+    }))
 }
 
 /// How long a message says that its stream has waited for quotas.

@@ -83,6 +83,12 @@ pub enum Error {
     /// A record or batch breaks a rule: refused before it was sent, or damaged when it was read.
     #[error(transparent)]
     Batch(#[from] batch::Error),
+    /// The broker would refuse this record, and its whole batch with it.
+    #[error("cannot send the record: {advice}")]
+    Record {
+        /// What is wrong with it, and what to do.
+        advice: &'static str,
+    },
     /// The topic has no such partition.
     #[error("the topic has no partition {partition}: choose one below {partition_count}")]
     UnknownPartition {
@@ -145,6 +151,7 @@ impl Error {
             | Error::Credentials { .. }
             | Error::Position
             | Error::Batch(_)
+            | Error::Record { .. }
             | Error::UnknownPartition { .. }
             | Error::Protocol { .. }
             | Error::Abandoned { .. }
@@ -163,6 +170,7 @@ impl Error {
             Error::Address { .. }
             | Error::Credentials { .. }
             | Error::Position
+            | Error::Record { .. }
             | Error::UnknownPartition { .. }
             | Error::Batch(
                 batch::Error::RecordTooLarge { .. }
@@ -173,6 +181,13 @@ impl Error {
             Error::Protocol { .. } => Code::Internal,
             Error::Abandoned { .. } | Error::Unprocessed { .. } => Code::Aborted,
             Error::Closed => Code::Cancelled,
+        }
+    }
+
+    /// The error of a stream that has ended with OK too early.
+    pub(crate) fn ended() -> Error {
+        Error::Disconnected {
+            detail: "the broker ended the stream".to_owned(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The stream of a member: opening, heartbeats, silence, and the move to another server.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -9,16 +10,16 @@ use kelda_proto::v1::{
     MemberHeartbeat, SubscribeHello, SubscribeRequest, SubscribeResponse, SubscribeWelcome,
 };
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::session::duration;
 use crate::client::{Client, consume_service};
-use crate::connection::Pool;
 use crate::error::Error;
-use crate::retry::Patience;
+use crate::retry::{Patience, pause_for};
 use crate::token::TokenVersion;
+use crate::transport::Channel;
 
 /// Most messages that wait for the transport.
 const OUTGOING_MAX: usize = 64;
@@ -54,16 +55,17 @@ struct Stream {
     silent_at: Instant,
     /// How long its node has asked to be left alone.
     drain: Duration,
+    _channel: Arc<Channel>,
 }
 
 impl Link {
     pub(super) fn new(client: Client, hello: SubscribeHello) -> Self {
         let patience = Patience::new(client.options());
-        let opening = open(client.clone(), hello, None, patience.time_left());
+        let left = patience.time_left();
         Link {
             token: client.token_version(),
+            state: opening(client.clone(), hello, None, Duration::ZERO, left),
             client,
-            state: State::Opening(Box::pin(opening)),
             generation: 0,
             patience,
             abandoned: None,
@@ -133,15 +135,11 @@ impl Link {
             State::Opening(_) => error.retry_after(),
         };
         let pause = self.patience.pause(error, asked)?;
-        let left = self.patience.time_left().saturating_sub(pause);
         if let State::Open(stream) = &self.state {
             self.abandoned = Some(stream.outgoing.clone());
         }
-        let client = self.client.clone();
-        self.state = State::Opening(Box::pin(async move {
-            sleep(pause).await;
-            open(client, hello, failed, left).await
-        }));
+        let left = self.patience.time_left();
+        self.state = opening(self.client.clone(), hello, failed, pause, left);
         Ok(())
     }
 
@@ -156,16 +154,16 @@ impl Link {
 }
 
 impl Stream {
-    async fn open(pool: &Pool, hello: SubscribeHello) -> Result<Opened, Error> {
+    async fn open(channel: Arc<Channel>, hello: SubscribeHello) -> Result<Opened, Error> {
         let (outgoing, requests) = mpsc::channel(OUTGOING_MAX);
         let message = Some(Message::Hello(hello));
         outgoing
             .try_send(SubscribeRequest { message })
             .expect("a new channel has room");
-        let mut service = consume_service(pool.channel());
+        let mut service = consume_service(Channel::clone(&channel));
         let response = service.subscribe(ReceiverStream::new(requests)).await?;
         let mut incoming = response.into_inner();
-        let first = incoming.message().await?.ok_or_else(ended)?;
+        let first = incoming.message().await?.ok_or_else(Error::ended)?;
         let Some(Event::Welcome(welcome)) = first.event else {
             return Err(Error::Protocol {
                 detail: "a stream did not begin with Welcome",
@@ -186,6 +184,7 @@ impl Stream {
             send_at: now,
             silent_at: now + silence_max,
             drain: Duration::ZERO,
+            _channel: channel,
         };
         Ok((Box::new(stream), welcome))
     }
@@ -206,38 +205,23 @@ impl Stream {
             return Ok(None);
         };
         self.silent_at = now + self.silence_max;
-        Ok(message.ok_or_else(ended)?.event)
+        Ok(message.ok_or_else(Error::ended)?.event)
     }
 }
 
-/// Opens a stream, on other connections than those that have `failed`. Also returns the generation of those it used.
-async fn open(
+/// Opens a stream after `pause`, on other connections than those that have `failed`.
+fn opening(
     client: Client,
     hello: SubscribeHello,
     failed: Option<u64>,
+    pause: Duration,
     time_left: Duration,
-) -> (u64, Result<Opened, Error>) {
-    let after = client.options().request_timeout.min(time_left);
-    let mut pool = client.pool();
-    let opening = async {
-        if let Some(failed) = failed {
-            pool = client.replace(failed).await?;
-        }
-        tokio::select! {
-            // A stream that is cancelled has had no credit, and so no records.
-            opened = Stream::open(&pool, hello) => opened,
-            error = client.outdone(&pool) => Err(error),
-        }
-    };
-    let opened = timeout(after, opening).await;
-    (
-        pool.generation,
-        opened.unwrap_or(Err(Error::Timeout { after })),
-    )
-}
-
-fn ended() -> Error {
-    Error::Disconnected {
-        detail: "the broker ended the stream".to_owned(),
-    }
+) -> State {
+    State::Opening(Box::pin(async move {
+        pause_for(pause).await;
+        // A stream that is cancelled has had no credit, and so no records.
+        let open = |channel| Stream::open(channel, hello);
+        let time = time_left.saturating_sub(pause);
+        client.open(failed, time, open).await
+    }))
 }

@@ -84,7 +84,8 @@ impl Member {
     }
 
     /// Gives jobs to `handler` until `shutdown` is ready. Then it waits for the running handlers and for the broker to
-    /// confirm their verdicts, returns the other records, and leaves the consumer group.
+    /// confirm their verdicts, returns the other records, and leaves the consumer group. It repeats a commit that the broker
+    /// cannot check up to three times, a heartbeat apart.
     ///
     /// Each future of the handler is a task, and must not block its thread; a panic in it counts as a nack. Its leases are
     /// extended for as long as it runs, so give it a timeout if it can hang. Only dropping this future cancels handlers.
@@ -151,11 +152,10 @@ impl Member {
         {
             let span = Processing::start(self.session.group(), &job);
             let work = span.within(|| handler(job));
-            let work = AssertUnwindSafe(span.around(work)).catch_unwind();
-            self.running.spawn(async move {
-                let panicked = |_| Verdict::nack("the handler panicked");
-                (ticket, work.await.unwrap_or_else(panicked))
-            });
+            let work = AssertUnwindSafe(work).catch_unwind();
+            let work = work.map(|it| it.unwrap_or_else(|_| Verdict::nack("the handler panicked")));
+            let work = span.around(work);
+            self.running.spawn(async move { (ticket, work.await) });
         }
         self.link.send(now, || self.session.message());
         self.session.notices().for_each(&mut self.on_notice);

@@ -14,13 +14,13 @@ use crate::error::Error;
 /// What is found out about a server while it owes an ack.
 #[derive(Default)]
 pub(super) struct Doubt {
-    /// Since when the oldest ack is owed. Whoever gives one is well.
+    /// Since when it owes acks and is silent. Whoever gives one is well.
     since: Option<Instant>,
     check: Option<BoxFuture<'static, Error>>,
 }
 
 impl Doubt {
-    /// Takes note of since when an ack is owed.
+    /// Takes note of since when it owes acks and is silent.
     pub(super) fn note(&mut self, since: Option<Instant>, client: &Client, pool: &Arc<Pool>) {
         if self.since == since {
             return;

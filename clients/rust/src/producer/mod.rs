@@ -7,6 +7,7 @@ mod accumulator;
 mod delivery;
 mod doubt;
 mod driver;
+mod limits;
 mod options;
 mod outbox;
 mod service;
@@ -19,8 +20,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
-use kelda_proto::batch;
-use kelda_proto::v1::{Limits, LogRecord};
+use kelda_proto::v1::LogRecord;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -28,15 +28,18 @@ use tokio::time::Instant;
 use crate::client::Client;
 use crate::error::Error;
 use crate::trace::Sending;
-use accumulator::{Accumulator, Bounds, Taken};
+use accumulator::{Accumulator, Taken};
 pub use delivery::{Delivery, RecordPosition};
 use driver::Driver;
+use limits::Limits;
 pub use options::ProducerOptions;
 pub use service::ProducerService;
 use stream::Session;
 
 /// Brokers forget a session after 24 hours: a batch must be settled well before.
 const DELIVERY_TIMEOUT_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+/// Far beyond the window of any broker.
+const IN_FLIGHT_MAX: usize = 1 << 16;
 
 /// What a producer has done so far, in records.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -65,7 +68,6 @@ pub struct Summary {
 pub struct Producer {
     shared: Arc<Shared>,
     topic: String,
-    rules: batch::Rules,
     driver: AbortHandle,
     /// Ready when the driver has ended.
     ended: future::Shared<BoxFuture<'static, ()>>,
@@ -82,6 +84,8 @@ struct Shared {
 
 struct State {
     accumulator: Accumulator,
+    /// Of the last welcome.
+    limits: Limits,
     summary: Summary,
     /// First failure since the last flush.
     unflushed: Option<Error>,
@@ -122,6 +126,7 @@ impl Client {
         options.linger = options.linger.min(options.delivery_timeout);
         let ack_timeout_max = self.options().request_timeout.min(DELIVERY_TIMEOUT_MAX);
         options.ack_timeout = options.ack_timeout.min(ack_timeout_max);
+        options.in_flight = options.in_flight.clamp(1, IN_FLIGHT_MAX);
         let session = Session::new(&options);
         let (stream, welcome) = stream::open_first(self, topic, &options, session).await?;
         // Later streams are of the same topic, whatever is created under its name.
@@ -133,22 +138,12 @@ impl Client {
                 partition_count,
             });
         }
-        let rules = rules(&welcome.limits);
-        let batch_bytes = options.batch_bytes.clamp(1, rules.batch_bytes_max);
-        let in_flight = options.in_flight.max(1);
-        let in_flight_bytes = batch_bytes.saturating_mul(in_flight);
-        let bounds = Bounds {
-            batch_bytes,
-            batch_records: options.batch_records.clamp(1, rules.batch_records_max),
-            linger: options.linger,
-            batches_max: in_flight,
-            buffer_bytes_max: options
-                .buffer_bytes
-                .unwrap_or(in_flight_bytes.saturating_mul(2)),
-        };
+        let limits = Limits::new(&welcome.limits, &options);
+        let bounds = limits.bounds(&options);
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 accumulator: Accumulator::new(bounds, partition_count, options.partition),
+                limits,
                 summary: Summary::default(),
                 unflushed: None,
                 closing: false,
@@ -162,7 +157,6 @@ impl Client {
         Ok(Producer {
             shared,
             topic: topic.to_owned(),
-            rules,
             driver: driver.abort_handle(),
             ended: driver.map(drop).boxed().shared(),
         })
@@ -173,7 +167,8 @@ impl Producer {
     /// Sends a record: waits until there is room for it, and returns a handle to learn what became of it.
     ///
     /// # Errors
-    /// [`Error::Batch`] if the record breaks a limit; [`Error::Closed`]; what stopped the producer, if it is stopped.
+    /// [`Error::Batch`] or [`Error::Record`] if the record breaks a limit of the topic, as of the producer's last stream;
+    /// [`Error::Closed`]; what stopped the producer, if it is stopped.
     pub async fn send(&self, record: LogRecord) -> Result<Delivery, Error> {
         let delivery = self.trace(&record, None, true).await?;
         Ok(delivery.expect("a delivery that is asked for is given"))
@@ -267,7 +262,7 @@ impl Producer {
             return self.push(record, partition, wants_delivery).await;
         };
         // A trace must not make a record break a limit.
-        let fits = batch::check_record(0, &traced, &self.rules).is_ok();
+        let fits = self.shared.lock().limits.check(&traced).is_ok();
         let record = if fits { &traced } else { record };
         let delivery = self.push(record, partition, true).await;
         let delivery = delivery.map(|it| it.expect("a delivery that is asked for is given"));
@@ -281,15 +276,14 @@ impl Producer {
         partition: Option<u32>,
         wants_delivery: bool,
     ) -> Result<Option<Delivery>, Error> {
-        let record_bytes = batch::check_record(0, record, &self.rules)?;
-        if let Some(taken) = self.try_push(record, partition, record_bytes, wants_delivery)? {
+        if let Some(taken) = self.try_push(record, partition, wants_delivery)? {
             return Ok(taken.delivery);
         }
         loop {
             let mut result = std::pin::pin!(self.shared.results.notified());
             // Counts as waiting from here on, so no result is missed before it waits.
             result.as_mut().enable();
-            if let Some(taken) = self.try_push(record, partition, record_bytes, wants_delivery)? {
+            if let Some(taken) = self.try_push(record, partition, wants_delivery)? {
                 return Ok(taken.delivery);
             }
             result.await;
@@ -301,11 +295,11 @@ impl Producer {
         &self,
         record: &LogRecord,
         partition: Option<u32>,
-        record_bytes: usize,
         wants_delivery: bool,
     ) -> Result<Option<Taken>, Error> {
         let mut state = self.shared.lock();
         state.check_open()?;
+        let record_bytes = state.limits.check(record)?;
         let partition_count = state.accumulator.partition_count();
         if let Some(partition) = partition.filter(|it| *it >= partition_count) {
             return Err(Error::UnknownPartition {
@@ -329,21 +323,5 @@ impl Producer {
 impl Drop for Producer {
     fn drop(&mut self) {
         self.driver.abort();
-    }
-}
-
-/// What the topic allows, as far as the broker says.
-fn rules(allowed: &Limits) -> batch::Rules {
-    let defaults = batch::Rules::default();
-    let limit = |told: i32, default: usize| {
-        let told = usize::try_from(told).ok();
-        told.filter(|told| *told > 0).unwrap_or(default)
-    };
-    batch::Rules {
-        record_bytes_max: limit(allowed.record_bytes_max, defaults.record_bytes_max),
-        batch_bytes_max: limit(allowed.batch_bytes_max, defaults.batch_bytes_max),
-        batch_records_max: limit(allowed.batch_records_max, defaults.batch_records_max),
-        record_headers_max: limit(allowed.record_headers_max, defaults.record_headers_max),
-        ..defaults
     }
 }

@@ -24,15 +24,16 @@ pub struct ProducerOptions {
     pub in_flight: usize,
     /// Most bytes that the producer holds; then a send waits. None: twice those of `in_flight` full batches.
     pub buffer_bytes: Option<usize>,
-    /// How long a stream may owe an ack or its welcome before it is given up for a new one. At most
-    /// [`crate::Options::request_timeout`].
+    /// How long a stream may be silent while it owes acks or its welcome, before it is given up for a new one. A slow link
+    /// must carry one batch in this time. At most [`crate::Options::request_timeout`].
     pub ack_timeout: Duration,
     /// Session id; None: a random one. A producer takes over from one of the same id that started at least a second
     /// earlier, which then fails. Without meaning for `Acks::None`, which has no session: there a repeat after a
     /// lost connection may write records twice.
     pub session: Option<String>,
     /// How long a record may be on its way, repeats included, before it counts as failed. At most 12 hours.
-    /// It begins anew whenever the broker says that a quota slows the producer.
+    /// It begins anew whenever the broker says that a quota slows the producer. A record fails at once if the broker
+    /// asks for a pause that ends later.
     pub delivery_timeout: Duration,
     /// Id that the topic must have. None: that of whichever topic has the name when the producer is made.
     pub topic_id: Option<u64>,

@@ -10,12 +10,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::ProducerOptions;
-use crate::client::{Client, FOREVER, produce_service};
+use super::limits::now_ms;
+use crate::client::{Client, produce_service};
 use crate::connection::Pool;
 use crate::error::Error;
 use crate::random;
 use crate::retry::Backoff;
 use crate::token::TokenVersion;
+use crate::transport::Channel;
 
 /// Under which name the broker remembers a producer. An empty id: not at all.
 #[derive(Clone, Debug)]
@@ -50,16 +52,8 @@ impl Session {
 
 /// Seconds since the start of 2026: higher for each later producer of a session, with no memory of the last one.
 fn epoch_now() -> i32 {
-    const START_OF_2026: u64 = 1_767_225_600;
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "nothing else of a client survives its restart"
-    )]
-    let now = std::time::SystemTime::now();
-    let since = now
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap_or_default();
-    i32::try_from(since.as_secs().saturating_sub(START_OF_2026)).unwrap_or(i32::MAX)
+    const START_OF_2026: i64 = 1_767_225_600;
+    i32::try_from((now_ms() / 1000 - START_OF_2026).max(0)).unwrap_or(i32::MAX)
 }
 
 /// What a `ProduceWelcome` says.
@@ -83,6 +77,7 @@ pub(super) struct Stream {
     pub(super) pool: Arc<Pool>,
     /// The token that it was opened with.
     pub(super) token: TokenVersion,
+    _channel: Arc<Channel>,
 }
 
 impl Stream {
@@ -94,7 +89,7 @@ impl Stream {
         options: &ProducerOptions,
         session: Session,
     ) -> Result<(Stream, Welcome), Error> {
-        let in_flight = options.in_flight.max(1);
+        let (in_flight, channel) = (options.in_flight, pool.stream_channel());
         // Room for all that may be without an ack, so handing over never waits.
         let (appends, requests) = mpsc::channel(in_flight + 1);
         let hello = ProduceHello {
@@ -108,11 +103,11 @@ impl Stream {
         hand_over(&appends, Request::Hello(hello))?;
         let (after, token) = (options.ack_timeout, client.token_version());
         let opening = async {
-            let mut service = produce_service(pool.channel());
+            let mut service = produce_service(Channel::clone(&channel));
             let requests = ReceiverStream::new(requests);
             let welcomed = async {
                 let mut answers = service.produce_stream(requests).await?.into_inner();
-                let first = answers.message().await?;
+                let first = answers.message().await?.ok_or_else(Error::ended)?;
                 Ok::<_, Error>((answers, first))
             };
             tokio::select! {
@@ -132,6 +127,7 @@ impl Stream {
             session,
             pool,
             token,
+            _channel: channel,
         };
         Ok((stream, welcome))
     }
@@ -147,18 +143,17 @@ impl Stream {
 
     /// The next ack; `None` if the broker says that a quota delays it. Safe to cancel.
     pub(super) async fn ack(&mut self) -> Result<Option<ProduceAck>, Error> {
-        let answer = self.answers.message().await?;
-        let Some(answer) = answer else {
-            return Err(Error::Disconnected {
-                detail: "the broker ended the stream".to_owned(),
-            });
-        };
-        match answer.message {
-            Some(Response::Ack(ack)) => Ok(Some(ack)),
-            Some(Response::Throttled(_)) => Ok(None),
-            _ => Err(Error::Protocol {
-                detail: "an answer on a produce stream is no ack",
-            }),
+        loop {
+            let answer = self.answers.message().await?.ok_or_else(Error::ended)?;
+            return match answer.message {
+                Some(Response::Ack(ack)) => Ok(Some(ack)),
+                Some(Response::Throttled(_)) => Ok(None),
+                Some(Response::Welcome(_)) => Err(Error::Protocol {
+                    detail: "a produce stream has a second welcome",
+                }),
+                // A message of a later version.
+                None => continue,
+            };
         }
     }
 
@@ -178,7 +173,7 @@ pub(super) async fn open_first(
     options: &ProducerOptions,
     mut session: Session,
 ) -> Result<(Stream, Welcome), Error> {
-    let limit = client.options().call_timeout.min(FOREVER);
+    let limit = client.options().call_timeout;
     let deadline = Instant::now() + limit;
     let mut backoff = Backoff::new(client.options().retry);
     let mut said = None;
@@ -228,8 +223,8 @@ fn hand_over(requests: &mpsc::Sender<ProduceStreamRequest>, message: Request) ->
     })
 }
 
-fn welcome(first: Option<ProduceStreamResponse>) -> Result<Welcome, Error> {
-    let Some(Response::Welcome(welcome)) = first.and_then(|answer| answer.message) else {
+fn welcome(first: ProduceStreamResponse) -> Result<Welcome, Error> {
+    let Some(Response::Welcome(welcome)) = first.message else {
         return Err(Error::Protocol {
             detail: "a produce stream did not begin with Welcome",
         });

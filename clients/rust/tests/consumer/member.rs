@@ -1,6 +1,7 @@
 //! Members of consumer groups, with the test as their broker.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -8,6 +9,7 @@ use kelda_client::v1::subscribe_request::Message;
 use kelda_client::v1::subscribe_response::Event;
 use kelda_client::v1::*;
 use kelda_client::{MemberOptions, Verdict};
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::support::{Node, Shared, Subscription, client, status};
@@ -144,4 +146,44 @@ async fn heartbeats_go_on_while_a_handler_runs() {
         let heartbeat = stream.find(|it| matches!(it, Message::Heartbeat(_)));
         assert!(heartbeat.await.is_some());
     }
+}
+
+#[tokio::test]
+async fn a_panic_is_a_nack_and_no_handler_starts_without_a_stream() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let member = client.member(SubscribeHello::default(), MemberOptions::default());
+    let (starts, mut started) = watch::channel(0);
+    let go = Arc::new(Notify::new());
+    let gate = Arc::clone(&go);
+    let handler = move |_| {
+        starts.send_modify(|count| *count += 1);
+        let gate = Arc::clone(&gate);
+        async move {
+            gate.notified().await;
+            panic!("the handler has a bug");
+        }
+    };
+    tokio::spawn(member.run(handler, pending()));
+    let (first, _) = Subscription::accept(&shared, NEVER_MS).await;
+    first.deliver(1);
+    first.deliver(2);
+    started.changed().await.unwrap();
+    drop(first.answers);
+    Subscription::called(&shared).await;
+    go.notify_one();
+    // The member shares this thread.
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(*started.borrow(), 1);
+
+    let (mut second, _) = Subscription::accept(&shared, NEVER_MS).await;
+    let Some(Message::Settle(settle)) = second.find(|it| matches!(it, Message::Settle(_))).await
+    else {
+        panic!("the member has left");
+    };
+    assert_eq!(settle.settlements[0].action(), SettleAction::Nack);
+    started.wait_for(|count| *count == 2).await.unwrap();
 }

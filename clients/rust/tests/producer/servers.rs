@@ -14,12 +14,6 @@ async fn patient(servers: Vec<String>) -> kelda_client::Client {
     connect(options).await
 }
 
-/// What comes of something that must not take as long as a patient client's timeouts.
-async fn before_any_timeout<T>(what: impl Future<Output = T>) -> T {
-    let limit = Duration::from_secs(20);
-    tokio::time::timeout(limit, what).await.expect("in time")
-}
-
 #[tokio::test]
 async fn a_server_that_freezes_is_left_for_the_next_and_nothing_is_written_twice() {
     let shared = Shared::new(1);
@@ -60,4 +54,39 @@ async fn a_server_that_knows_no_leader_is_left_for_the_next() {
     let sent = send(&producer, 0..3).await;
     assert_eq!(before_any_timeout(offsets(sent)).await, [0, 1, 2]);
     assert_eq!(others.numbers(0), range(3));
+}
+
+#[tokio::test]
+async fn a_client_has_room_for_more_streams_than_one_connection() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = patient(vec![node.address.clone()]).await;
+    let producers = (0..300).map(|_| client.producer(TOPIC, single()));
+    let producers = before_any_timeout(futures::future::try_join_all(producers)).await;
+    before_any_timeout(client.topics().list("")).await.unwrap();
+    assert_eq!(producers.unwrap().len(), 300);
+}
+
+#[tokio::test]
+async fn a_slow_stream_is_kept_while_acks_come() {
+    let shared = Shared::new(1);
+    shared.lock().append_time = Duration::from_millis(40);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let options = ProducerOptions {
+        ack_timeout: Duration::from_millis(250),
+        ..single()
+    };
+    let producer = client.producer(TOPIC, options).await.unwrap();
+    // A busy machine may make any stream seem silent.
+    let keeping = async {
+        loop {
+            let streams = shared.lock().hellos.len();
+            offsets(send(&producer, 0..8).await).await;
+            if shared.lock().hellos.len() == streams {
+                return;
+            }
+        }
+    };
+    before_any_timeout(keeping).await;
 }

@@ -21,6 +21,10 @@ pub(crate) enum Script {
     Silence(usize),
     /// This many batches of two records, then the end.
     End(usize),
+    /// One small message with this many batches that unpack to a MiB each, then the end.
+    Dense(usize),
+    /// As many bytes as the stream takes.
+    Flood,
 }
 
 /// The broker's end of a subscribe stream.
@@ -86,9 +90,12 @@ impl ConsumeService for Shared {
             Script::Fail(reason) => return Err(status(reason)),
             Script::Break(batches) => (batches, Some(Err(status(ErrorReason::NoLeader)))),
             Script::Silence(batches) => (batches, None),
+            Script::Flood => (0, None),
+            Script::Dense(_) => (0, Some(said(Event::End(ConsumeEnd::default())))),
             Script::End(batches) => (batches, Some(said(Event::End(ConsumeEnd::default())))),
         };
-        let (answers, stream) = mpsc::channel(64);
+        let (answers, stream) = mpsc::channel(1);
+        let shared = self.clone();
         tokio::spawn(async move {
             let started = ConsumeStarted {
                 positions: vec![PartitionPosition {
@@ -104,12 +111,53 @@ impl ConsumeService for Shared {
             for number in 0..batches as i64 {
                 let _ = answers.send(two_records(start + 2 * number)).await;
             }
+            match script {
+                Script::Dense(batches) => drop(answers.send(dense(batches)).await),
+                Script::Flood => flood(&shared, &answers).await,
+                _ => {}
+            }
             match last {
                 Some(last) => drop(answers.send(last).await),
                 None => answers.closed().await,
             }
         });
         Ok(Response::new(ReceiverStream::new(stream)))
+    }
+}
+
+fn zeros(bytes: usize, compression: Compression) -> Option<RecordBatch> {
+    let record = LogRecord {
+        value: Some(vec![0; bytes].into()),
+        ..LogRecord::default()
+    };
+    Some(batch::pack(&[record], compression).expect("valid"))
+}
+
+fn stored(batch: Option<RecordBatch>, count: usize) -> Answer {
+    let batches = (0..)
+        .zip(vec![batch; count])
+        .map(|(base_offset, batch)| StoredBatch {
+            base_offset,
+            append_time_ms: 5,
+            batch,
+        });
+    said(Event::Records(ConsumeRecords {
+        batches: batches.collect(),
+        next_offset: count as i64,
+        end_offset: 100,
+        ..ConsumeRecords::default()
+    }))
+}
+
+fn dense(batches: usize) -> Answer {
+    stored(zeros((1 << 20) - 16, Compression::Zstd), batches)
+}
+
+async fn flood(shared: &Shared, answers: &mpsc::Sender<Answer>) {
+    const BYTES: usize = 64 << 10;
+    let batch = zeros(BYTES, Compression::None);
+    while answers.send(stored(batch.clone(), 1)).await.is_ok() {
+        shared.lock().flooded_bytes += BYTES;
     }
 }
 

@@ -8,6 +8,7 @@
 
 mod consume;
 mod produce;
+mod topics;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use kelda_client::v1::consume_service_server::ConsumeServiceServer;
 use kelda_client::v1::produce_service_server::ProduceServiceServer;
+use kelda_client::v1::topic_service_server::TopicServiceServer;
 use kelda_client::v1::*;
 use kelda_client::{Client, Options, Retry};
 use tokio::net::TcpListener;
@@ -28,6 +30,8 @@ pub(crate) use consume::{Script, Subscription};
 pub(crate) use produce::Fault;
 
 pub(crate) const TOPIC: &str = "orders";
+/// Far longer than any test needs, and shorter than the timeouts that must play no part.
+const PATIENCE: Duration = Duration::from_secs(45);
 
 /// What all nodes of the cluster know.
 pub(crate) struct Cluster {
@@ -39,12 +43,20 @@ pub(crate) struct Cluster {
     pub(crate) faults: VecDeque<Fault>,
     /// Refuse every append, for now.
     pub(crate) refuse_all: Option<ErrorReason>,
+    /// The delay that the refusal of an append asks for.
+    pub(crate) retry_after: Option<Duration>,
+    /// How long each append takes.
+    pub(crate) append_time: Duration,
+    /// Send a message of a later version before each ack.
+    pub(crate) is_newer: bool,
     /// The first messages of all produce streams.
     pub(crate) hellos: Vec<ProduceHello>,
     /// What happens to the consume streams to come.
     pub(crate) scripts: VecDeque<Script>,
     /// The requests of all consume streams.
     pub(crate) consumes: Vec<ConsumeRequest>,
+    /// How many bytes [`Script::Flood`] has got rid of.
+    pub(crate) flooded_bytes: usize,
     /// Subscribe streams, for the test to answer.
     pub(crate) subscriptions: VecDeque<Subscription>,
     /// The `authorization` that calls must have, as at a proxy.
@@ -65,9 +77,13 @@ impl Shared {
             logs: BTreeMap::new(),
             faults: VecDeque::new(),
             refuse_all: None,
+            retry_after: None,
+            append_time: Duration::ZERO,
+            is_newer: false,
             hellos: Vec::new(),
             scripts: VecDeque::new(),
             consumes: Vec::new(),
+            flooded_bytes: 0,
             subscriptions: VecDeque::new(),
             token: None,
             sessions: HashMap::new(),
@@ -122,8 +138,10 @@ impl Node {
             let listener = TcpListener::from_std(listener).expect("a listener");
             let guard = shared.clone();
             tonic::transport::Server::builder()
+                .max_concurrent_streams(256)
                 .layer(InterceptorLayer::new(move |request| guard.admit(request)))
                 .add_service(ProduceServiceServer::new(shared.clone()))
+                .add_service(TopicServiceServer::new(shared.clone()))
                 .add_service(ConsumeServiceServer::new(shared))
                 .serve_with_incoming(TcpListenerStream::new(listener))
                 .await
@@ -181,9 +199,21 @@ pub(crate) async fn connect(options: Options) -> Client {
     Client::connect(options).await.expect("a node that listens")
 }
 
+/// What comes of something that must not take as long as a timeout of a minute.
+pub(crate) async fn before_any_timeout<T>(what: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, what).await.expect("in time")
+}
+
 /// A status as brokers make it.
 pub(crate) fn status(reason: ErrorReason) -> Status {
+    status_with(reason, None)
+}
+
+fn status_with(reason: ErrorReason, retry_after: Option<Duration>) -> Status {
     let mut details = ErrorDetails::new();
+    if retry_after.is_some() {
+        details.set_retry_info(retry_after);
+    }
     let name = reason.as_str_name().trim_start_matches("ERROR_REASON_");
     details.set_error_info(name, "kelda", HashMap::new());
     Status::with_error_details(reason.meaning().code, name, details)

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Cluster, Shared, TOPIC, status};
+use super::{Cluster, Shared, TOPIC, status, status_with};
 
 /// What happens to an append.
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +67,13 @@ impl ProduceService for Shared {
                 let Some(Asked::Append(append)) = message.message else {
                     return;
                 };
+                let append_time = shared.lock().append_time;
+                if !append_time.is_zero() {
+                    tokio::time::sleep(append_time).await;
+                }
+                if shared.lock().is_newer {
+                    let _ = answers.send(Ok(ProduceStreamResponse::default())).await;
+                }
                 let answer = shared.lock().append(&hello, &append);
                 let (answer, broken) = match answer {
                     Ok(None) => continue,
@@ -130,7 +137,7 @@ impl Cluster {
         let result = match result {
             Ok(response) => produce_ack::Result::Ok(response),
             Err(reason) => {
-                let error = rpc::Status::decode(status(reason).details());
+                let error = rpc::Status::decode(status_with(reason, self.retry_after).details());
                 produce_ack::Result::Error(error.expect("it has details"))
             }
         };

@@ -2,15 +2,21 @@
 
 use kelda_proto::v1::start_position::Position as Start;
 use kelda_proto::v1::{
-    self, ConsumeRequest, ConsumeResponse, PartitionStart, StartPosition, StoredBatch,
+    self, Compression, ConsumeRequest, ConsumeResponse, LogRecord, PartitionStart, StartPosition,
+    StoredBatch,
 };
 use kelda_proto::v1::{ConsumeRecords, ConsumeStarted, consume_response::Event as Message};
 use kelda_proto::{batch, limits};
+use prost::Message as _;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{ConsumedRecord, Event, PartitionPosition};
 use crate::error::Error;
+
+/// An event takes no further batch once its decompressed records have this size. The broker counts compressed bytes, so one
+/// message may unpack to gigabytes.
+const DECOMPRESSED_BYTES_ENOUGH: usize = 4 << 20;
 
 /// Position in a partition.
 #[derive(Clone, Copy)]
@@ -49,6 +55,8 @@ pub(super) struct Progress {
     /// Of the first stream: the positions mean nothing in another topic of the same name.
     topic_id: Option<u64>,
     partitions: BTreeMap<u32, Position>,
+    /// The batches of the last message that are not unpacked yet.
+    rest: Option<ConsumeRecords>,
 }
 
 impl Progress {
@@ -57,6 +65,7 @@ impl Progress {
             follow,
             topic_id: None,
             partitions: BTreeMap::new(),
+            rest: None,
         }
     }
 
@@ -135,6 +144,12 @@ impl Progress {
         Ok(position.public(partition))
     }
 
+    /// The rest of the last message, which MUST be taken before the next one.
+    pub(super) fn rest(&mut self) -> Option<ConsumeResponse> {
+        let event = Some(Message::Records(self.rest.take()?));
+        Some(ConsumeResponse { event })
+    }
+
     /// Takes a message of a stream that has started.
     pub(super) fn take(&mut self, message: ConsumeResponse) -> Result<Option<Event>, Error> {
         match message.event {
@@ -179,9 +194,9 @@ impl Progress {
 
     fn records(&mut self, message: ConsumeRecords) -> Result<Option<Event>, Error> {
         let partition = unsigned(message.partition.into())? as u32;
-        let next_offset = unsigned(message.next_offset)?;
+        let mut next_offset = unsigned(message.next_offset)?;
         let end_offset = unsigned(message.end_offset)?;
-        let position = self.position(partition)?;
+        let position = *self.position(partition)?;
         let wanted = position.next_offset..position.stop_offset;
 
         let mut records = Vec::with_capacity(message.records.len());
@@ -192,9 +207,22 @@ impl Progress {
                 records.push(ConsumedRecord { offset, record });
             }
         }
-        for stored in message.batches {
-            unpack(stored, &wanted, &mut records)?;
+        let (mut batches, mut bytes) = (message.batches.into_iter(), 0);
+        while bytes < DECOMPRESSED_BYTES_ENOUGH
+            && let Some(stored) = batches.next()
+        {
+            bytes += unpack(stored, &wanted, &mut records)?;
         }
+        if let Some(next) = batches.as_slice().first() {
+            next_offset = unsigned(next.base_offset)?;
+            self.rest = Some(ConsumeRecords {
+                records: Vec::new(),
+                batches: batches.collect(),
+                throttled_ms: 0,
+                ..message
+            });
+        }
+        let position = self.position(partition)?;
         position.advance(next_offset);
         position.learn(end_offset, age(message.end_age_ms));
         Ok((!records.is_empty()).then_some(Event::Records {
@@ -223,17 +251,22 @@ impl Progress {
     }
 }
 
-/// Unpacks a batch and adds those of its records that are wanted.
+/// Unpacks a batch and adds those of its records that are wanted. Returns its size in memory if it was compressed, otherwise 0.
 fn unpack(
     stored: StoredBatch,
     wanted: &std::ops::Range<u64>,
     records: &mut Vec<ConsumedRecord>,
-) -> Result<(), Error> {
+) -> Result<usize, Error> {
     let base_offset = unsigned(stored.base_offset)?;
     let batch = stored.batch.ok_or(Error::Protocol {
         detail: "a stored batch lacks its batch",
     })?;
     let unpacked = batch::unpack(&batch, limits::DECOMPRESSED_BYTES_MAX)?;
+    let size = |record: &LogRecord| record.encoded_len() + size_of::<ConsumedRecord>();
+    let bytes = match batch.compression() {
+        Compression::None | Compression::Unspecified => 0,
+        _ => unpacked.iter().map(size).sum(),
+    };
     records.reserve(unpacked.len());
     for (offset, mut record) in (base_offset..).zip(unpacked) {
         if !wanted.contains(&offset) {
@@ -242,7 +275,7 @@ fn unpack(
         record.timestamp_ms.get_or_insert(stored.append_time_ms);
         records.push(ConsumedRecord { offset, record });
     }
-    Ok(())
+    Ok(bytes)
 }
 
 /// An age as it is told; none is negative.

@@ -33,6 +33,8 @@ use partitions::Partitions;
 const UNCONFIRMED_MAX: usize = 4;
 /// Most partitions or settlements in a message, which keeps it below the broker's limit with the longest names.
 const ENTRIES_MAX: usize = 1000;
+/// How many times a stopped member repeats commits that the broker could not check: a partition may have no leader for long.
+const LAST_REPEATS_MAX: u32 = 3;
 
 /// All that a member knows, across its streams.
 pub(super) struct Session {
@@ -50,6 +52,8 @@ pub(super) struct Session {
     correlation_id: u64,
     /// Records that handlers may still get. With 0, the member shuts down.
     records_left: usize,
+    /// How many times it has repeated commits since it stopped.
+    last_repeats: u32,
     failure: Option<Error>,
     notices: Vec<Notice>,
 }
@@ -75,6 +79,7 @@ impl Session {
             sent_count: 0,
             correlation_id: 0,
             records_left: records_max.unwrap_or(usize::MAX),
+            last_repeats: 0,
             failure: None,
             notices: Vec::new(),
         }
@@ -103,16 +108,21 @@ impl Session {
             }
             Event::Throttled(throttle) => self.notices.push(Notice::Throttled(throttle)),
             // Its interval is the pause before the repeat.
-            Event::Heartbeat(_) => self.partitions.repeat_unchecked(),
-            Event::Drain(_) => {}
+            Event::Heartbeat(_) if self.waits_to_repeat() => {
+                self.last_repeats += u32::from(self.records_left == 0);
+                self.partitions.repeat_unchecked();
+            }
+            Event::Heartbeat(_) | Event::Drain(_) => {}
         }
         Ok(())
     }
 
     /// Extends leases, and releases records that will not start. It MUST come before [`Session::start`].
     pub(super) fn tick(&mut self, now: Instant) {
-        // Without running jobs the member is about to leave, which releases all. Before that, they could come back to it.
-        let release_all = self.records_left == 0 && self.backlog.job_count() > 0;
+        // Without running jobs the member is about to leave, which releases all. Before that, they could come back to it. So it
+        // releases them only if it would have to extend them.
+        let is_due = || self.wake_at().is_some_and(|at| at <= now);
+        let release_all = self.records_left == 0 && (self.backlog.job_count() > 0 || is_due());
         self.leases.release(now, release_all, &mut self.backlog);
         self.leases.extend(now);
     }
@@ -159,8 +169,7 @@ impl Session {
     pub(super) fn message(&mut self) -> Option<Message> {
         if self.sent_count == self.unconfirmed.len() && self.has_verdicts() {
             if self.unconfirmed.len() >= UNCONFIRMED_MAX {
-                // A partition is given up only after its commit. Credit passes commits, which replace each other, but not
-                // settlements, which would pile up.
+                // Credit passes commits, which replace each other, but not settlements, which would pile up.
                 let may_pass = self.partitions.has_commits();
                 return may_pass.then(|| self.credit()).flatten();
             }
@@ -196,10 +205,15 @@ impl Session {
             && self.backlog.job_count() == 0
             && !self.has_verdicts()
             && self.unconfirmed.is_empty()
+            && !self.waits_to_repeat()
     }
 
     pub(super) fn result(self) -> Result<(), Error> {
         self.failure.map_or(Ok(()), Err)
+    }
+
+    fn waits_to_repeat(&self) -> bool {
+        self.partitions.has_unchecked() && self.last_repeats < LAST_REPEATS_MAX
     }
 
     fn has_verdicts(&self) -> bool {
@@ -285,8 +299,9 @@ impl Session {
                 // The error is that of the first. The repeat tells that of the next.
                 let is_final = error.as_ref().is_some_and(|it| !it.retryable());
                 let refused = outcome.refused_indexes.iter().skip(is_final.into());
-                for offset in refused.filter_map(|index| commit.offsets.get(*index as usize)) {
-                    self.partitions.note_unchecked(offset);
+                for (index, offset) in (0..).zip(&commit.offsets) {
+                    let is_unchecked = refused.clone().any(|it| *it == index);
+                    self.partitions.confirm(offset, is_unchecked);
                 }
             }
             _ => {}

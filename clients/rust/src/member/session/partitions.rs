@@ -37,6 +37,8 @@ struct Owned {
     gap: Range<i64>,
     /// Whether a job of this epoch runs.
     is_running: bool,
+    /// Whether the broker has yet to check the commit of `done_offset`.
+    is_committing: bool,
 }
 
 impl Partitions {
@@ -109,12 +111,21 @@ impl Partitions {
         }
     }
 
-    /// The broker could not check this commit; [`Partitions::repeat_unchecked`] sends it again.
-    pub(super) fn note_unchecked(&mut self, offset: &GroupOffset) {
+    /// Takes the answer to a commit. If the broker could not check it, [`Partitions::repeat_unchecked`] sends it again.
+    pub(super) fn confirm(&mut self, offset: &GroupOffset, is_unchecked: bool) {
         let place = (offset.topic.clone(), offset.partition);
-        if self.owned.get(&place).map(|owned| owned.epoch) == Some(offset.epoch) {
-            self.unchecked.insert(place);
+        // A later commit has replaced any other.
+        let is_last = |it: &&mut Owned| (it.epoch, it.done_offset) == (offset.epoch, offset.offset);
+        if let Some(owned) = self.owned.get_mut(&place).filter(is_last) {
+            owned.is_committing = is_unchecked;
+            if is_unchecked {
+                self.unchecked.insert(place);
+            }
         }
+    }
+
+    pub(super) fn has_unchecked(&self) -> bool {
+        !self.unchecked.is_empty()
     }
 
     pub(super) fn repeat_unchecked(&mut self) {
@@ -152,12 +163,12 @@ impl Partitions {
         offsets.collect()
     }
 
-    /// Gives up the revoked partitions that have no running job. Their commits MUST have been sent.
+    /// Gives up the revoked partitions that have no running job, and whose commits the broker has checked.
     pub(super) fn revoke_done(&mut self) -> Option<SubscribeRevokeDone> {
         let mut partitions = Vec::new();
         self.revoking.retain(|place| {
             let owned = &self.owned[place];
-            let stays = owned.is_running || partitions.len() == ENTRIES_MAX;
+            let stays = owned.is_running || owned.is_committing || partitions.len() == ENTRIES_MAX;
             if !stays {
                 partitions.push(AssignedPartition {
                     topic: place.0.clone(),
@@ -182,6 +193,8 @@ impl Partitions {
         };
         if offset > owned.done_offset {
             owned.done_offset = offset;
+            owned.is_committing = true;
+            self.unchecked.remove(&place);
             self.uncommitted.insert(place);
         }
     }

@@ -97,6 +97,20 @@ impl Stage {
         }));
     }
 
+    fn refuse_first(&mut self, correlation_id: u64, code: tonic::Code) {
+        self.take(Event::Confirm(SubscribeConfirm {
+            correlation_id,
+            outcome: Some(v1::GroupOutcome {
+                accepted_count: 0,
+                refused_indexes: vec![0],
+                error: Some(kelda_proto::rpc::Status {
+                    code: code.into(),
+                    ..Default::default()
+                }),
+            }),
+        }));
+    }
+
     /// Starts all jobs that may run, and returns their offsets.
     fn start(&mut self) -> Vec<u64> {
         self.session.tick(self.now);
@@ -181,7 +195,13 @@ fn a_revoked_partition_is_given_up_after_its_job_and_its_commit_while_others_go_
     }));
     assert_eq!(stage.sent(), "");
     stage.finish(0, Verdict::Ack);
-    assert_eq!(stage.sent(), "Commit 1 in 7, Done 0 in 7");
+    assert_eq!(stage.sent(), "Commit 1 in 7");
+    stage.refuse_first(1, tonic::Code::Unavailable);
+    assert_eq!(stage.sent(), "");
+    stage.take(Event::Heartbeat(Default::default()));
+    assert_eq!(stage.sent(), "Commit 1 in 7");
+    stage.confirm(2, &[]);
+    assert_eq!(stage.sent(), "Done 0 in 7");
     stage.finish(100, Verdict::Ack);
     assert_eq!(stage.start(), [101]);
 }
@@ -269,23 +289,37 @@ fn a_commit_that_the_broker_could_not_check_is_repeated_after_its_next_heartbeat
         stage.finish(0, Verdict::Ack);
         stage.finish(100, Verdict::Ack);
         assert_eq!(stage.sent(), "Commit 1 in 7, Commit 101 in 7");
-        stage.take(Event::Confirm(SubscribeConfirm {
-            correlation_id: 1,
-            outcome: Some(v1::GroupOutcome {
-                accepted_count: 1,
-                refused_indexes: vec![0],
-                error: Some(kelda_proto::rpc::Status {
-                    code: code.into(),
-                    ..Default::default()
-                }),
-            }),
-        }));
+        stage.refuse_first(1, code);
         assert_eq!(stage.sent(), "");
         for sent in [repeated, ""] {
             stage.take(Event::Heartbeat(Default::default()));
             assert_eq!(stage.sent(), sent);
         }
     }
+}
+
+#[test]
+fn a_stopped_member_repeats_a_commit_that_the_broker_could_not_check_three_times() {
+    let mut stage = log();
+    stage.session.stop();
+    stage.finish(0, Verdict::Ack);
+    stage.finish(100, Verdict::Stop);
+    for correlation_id in 1..=4 {
+        assert_eq!(stage.sent(), "Commit 1 in 7");
+        stage.refuse_first(correlation_id, tonic::Code::Unavailable);
+        assert_eq!(stage.session.is_finished(), correlation_id == 4);
+        stage.take(Event::Heartbeat(Default::default()));
+    }
+}
+
+#[test]
+fn a_stopped_member_that_waits_for_a_confirm_releases_records_instead_of_extending_them() {
+    let mut stage = queue();
+    stage.finish(0, Verdict::Ack);
+    stage.session.stop();
+    assert_eq!(stage.sent(), "Ack [0..1]");
+    stage.now += duration(1000);
+    assert_eq!(stage.sent(), "Release [1..3]");
 }
 
 #[test]

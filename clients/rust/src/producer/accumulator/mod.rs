@@ -213,9 +213,15 @@ impl Accumulator {
         self.partition_count
     }
 
-    /// The topic has this many partitions now.
-    pub(super) fn set_partition_count(&mut self, partition_count: u32) {
+    /// The topic has these bounds and this many partitions now.
+    pub(super) fn adapt(&mut self, bounds: Bounds, partition_count: u32) {
+        self.bounds = bounds;
         self.partition_count = partition_count;
+    }
+
+    /// Stops waiting for the results of batches that were taken: a panic has lost them.
+    pub(super) fn forget_taken(&mut self) {
+        self.unresolved.clear();
     }
 
     /// Seals everything, whatever the bounds: for giving up.
@@ -239,9 +245,11 @@ impl Accumulator {
         self.next_id += 1;
         self.by_age.insert(id, partition);
         self.unresolved.insert(id);
+        // Many partitions must not reserve a full batch each.
+        let share = self.bounds.buffer_bytes_max / self.by_age.len();
         let open = Open {
             id,
-            encoded: BytesMut::with_capacity(self.size_hint.max(size)),
+            encoded: BytesMut::with_capacity(self.size_hint.min(share).max(size)),
             record_count: 0,
             born: now,
             completion: None,

@@ -31,10 +31,8 @@ pub(super) struct Entry {
     sequence: i64,
     /// Of its present stream.
     correlation_id: u64,
-    /// When it was put on its present stream.
-    sent_at: Instant,
-    /// It was on some stream, so it may have been written.
-    pub(super) ever_sent: bool,
+    /// How many times it was put on a stream.
+    pub(super) sends: u32,
     /// How many acks of it had an error.
     pub(super) refusals: u32,
     admitted_at: Instant,
@@ -54,6 +52,7 @@ pub(super) struct Outbox {
     lanes: HashMap<u32, Lane>,
     epoch: i32,
     renewed_at: Option<Instant>,
+    silent_since: Option<Instant>,
 }
 
 impl Outbox {
@@ -66,6 +65,7 @@ impl Outbox {
             lanes: HashMap::new(),
             epoch,
             renewed_at: None,
+            silent_since: None,
         }
     }
 
@@ -97,8 +97,7 @@ impl Outbox {
             batch,
             sequence,
             correlation_id: 0,
-            sent_at: now,
-            ever_sent: false,
+            sends: 0,
             refusals: 0,
             admitted_at: now,
         });
@@ -110,11 +109,13 @@ impl Outbox {
             return None;
         }
         let entry = self.entries.get_mut(self.sent)?;
+        if self.sent == 0 {
+            self.silent_since = Some(now);
+        }
         self.sent += 1;
         entry.correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
-        entry.sent_at = now;
-        entry.ever_sent = true;
+        entry.sends = entry.sends.saturating_add(1);
         Some(ProduceAppend {
             correlation_id: entry.correlation_id,
             partition: Some(crate::topics::wire_partition(entry.sealed.partition)),
@@ -147,11 +148,15 @@ impl Outbox {
         })
     }
 
-    /// Lets the timeouts begin anew, also for batches that are not admitted yet.
+    /// The stream has said something.
+    pub(super) fn heard(&mut self, now: Instant) {
+        self.silent_since = Some(now);
+    }
+
+    /// Lets the delivery timeouts begin anew, also for batches that are not admitted yet.
     pub(super) fn renew(&mut self, now: Instant) {
         self.renewed_at = Some(now);
         for entry in &mut self.entries {
-            entry.sent_at = now;
             if entry.refusals < REFUSALS_MAX && now < entry.admitted_at + RENEWAL_MAX {
                 entry.sealed.born = now;
             }
@@ -189,7 +194,7 @@ impl Outbox {
         let (lost, kept): (Vec<_>, Vec<_>) = self
             .entries
             .drain(..)
-            .partition(|entry| entry.ever_sent || entry.sealed.born + age <= now);
+            .partition(|entry| entry.sends > 0 || entry.sealed.born + age <= now);
         self.sent = 0;
         self.epoch += 1;
         self.lanes.clear();
@@ -206,14 +211,9 @@ impl Outbox {
         self.entries.drain(..).collect()
     }
 
-    /// When the batch that waits longest for its ack was sent.
-    pub(super) fn oldest_sent_at(&self) -> Option<Instant> {
-        self.entries.front().filter(|_| self.sent > 0)?;
-        self.entries
-            .iter()
-            .take(self.sent)
-            .map(|entry| entry.sent_at)
-            .min()
+    /// Since when the stream owes acks and has said nothing.
+    pub(super) fn silent_since(&self) -> Option<Instant> {
+        self.silent_since.filter(|_| self.sent > 0)
     }
 
     /// When the oldest batch got its first record, or its timeout began anew.

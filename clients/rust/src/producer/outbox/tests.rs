@@ -66,10 +66,27 @@ fn quotas_renew_the_timeout_of_a_batch_unless_it_keeps_failing_or_is_too_old() {
     let now = born + AGE;
     outbox.renew(now);
     outbox.admit(sealed(2, 0, born), RecordBatch::default(), now);
-    assert_eq!(outbox.oldest_sent_at(), Some(now));
     assert_eq!(ids(&outbox.take_expired(AGE, now)), [1]);
     outbox.renew(born + RENEWAL_MAX);
     assert_eq!(ids(&outbox.take_expired(AGE, born + RENEWAL_MAX)), [0]);
+}
+
+#[test]
+fn silence_counts_from_the_last_answer_or_from_the_first_append_that_is_owed_one() {
+    let start = Instant::now();
+    let mut outbox = Outbox::new(0);
+    (0..3).for_each(|id| admit(&mut outbox, id, 0, start));
+    assert_eq!(outbox.silent_since(), None);
+    let first = drain(&mut outbox, 1, start)[0].correlation_id;
+    let second = drain(&mut outbox, 2, start + AGE)[0].correlation_id;
+    assert_eq!(outbox.silent_since(), Some(start));
+    outbox.heard(start + 2 * AGE);
+    outbox.settle(first);
+    assert_eq!(outbox.silent_since(), Some(start + 2 * AGE));
+    outbox.settle(second);
+    assert_eq!(outbox.silent_since(), None);
+    drain(&mut outbox, 1, start + 3 * AGE);
+    assert_eq!(outbox.silent_since(), Some(start + 3 * AGE));
 }
 
 #[test]

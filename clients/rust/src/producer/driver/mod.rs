@@ -1,22 +1,26 @@
 //! The task behind a producer: owns outbox and stream, sends what is due, takes acks, and opens a new stream when
 //! the old one breaks.
 
+mod results;
+
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kelda_proto::v1::produce_ack::Result as AckResult;
 use kelda_proto::v1::{ErrorReason, ProduceAck};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::accumulator::Sealed;
-use super::delivery::Outcome;
 use super::doubt::Doubt;
-use super::outbox::{Entry, Outbox};
+use super::limits::Limits;
+use super::outbox::Outbox;
 use super::stream::{Session, Stream};
 use super::target::Target;
 use super::wire::{pack, position};
 use super::{ProducerOptions, Shared};
-use crate::client::Client;
+use crate::client::{Client, FOREVER};
 use crate::connection::Pool;
 use crate::error::Error;
 use crate::retry::Backoff;
@@ -76,6 +80,11 @@ impl Driver {
 
     /// Runs until the producer is closed or stopped.
     pub(super) async fn run(mut self, first: Stream) {
+        // So that `drop` runs after a panic, not during it: there, a second one would end the process.
+        let _ = AssertUnwindSafe(self.drive(first)).catch_unwind().await;
+    }
+
+    async fn drive(&mut self, first: Stream) {
         let mut stream = Some(first);
         let error = loop {
             let current = match stream.take() {
@@ -116,16 +125,16 @@ impl Driver {
                 return Leave::Finished;
             }
             let ack_timeout = self.target.options.ack_timeout;
-            let sent_at = self.outbox.oldest_sent_at();
-            doubt.note(sent_at, &self.target.client, &stream.pool);
-            let ack_due = sent_at.map(|sent| sent + ack_timeout);
+            let silent_since = self.outbox.silent_since();
+            doubt.note(silent_since, &self.target.client, &stream.pool);
+            let ack_due = silent_since.map(|since| since + ack_timeout);
             if ack_due.is_some_and(|due| due <= now) {
                 return Leave::Broken(Error::Timeout { after: ack_timeout });
             }
-            let wake = self.wake_at(now).min(ack_due.unwrap_or(now + FAR));
             // All are safe to cancel: an ack stays in the stream, a notice in the Notify, a check in the doubt.
             tokio::select! {
                 ack = stream.ack() => {
+                    self.outbox.heard(Instant::now());
                     let leave = match ack {
                         Ok(Some(ack)) => self.take_ack(ack),
                         Ok(None) => {
@@ -138,9 +147,8 @@ impl Driver {
                         return leave;
                     }
                 }
-                () = self.shared.work.notified() => {}
                 error = doubt.confirmed() => return Leave::Broken(error),
-                () = tokio::time::sleep_until(wake) => {}
+                () = self.idle(ack_due) => {}
             }
         }
     }
@@ -156,11 +164,7 @@ impl Driver {
                 return Ok(None);
             }
             if self.outbox.is_empty() {
-                // Both are safe to cancel: a notice stays in the Notify.
-                tokio::select! {
-                    () = self.shared.work.notified() => {}
-                    () = tokio::time::sleep_until(self.wake_at(now)) => {}
-                }
+                self.idle(None).await;
                 continue;
             }
             match self.open().await {
@@ -191,7 +195,7 @@ impl Driver {
             // The opening is not dropped, so it gets on however often deadlines pass.
             tokio::select! {
                 done = &mut opening => break done?,
-                () = tokio::time::sleep_until(self.wake_at(Instant::now())) => {
+                () = self.idle(None) => {
                     let now = Instant::now();
                     self.expire(now);
                     self.gather(now);
@@ -203,9 +207,9 @@ impl Driver {
         self.pool_failed = false;
         let (stream, welcome) = opened?;
         let mut state = self.shared.lock();
-        state
-            .accumulator
-            .set_partition_count(welcome.partition_count);
+        state.limits = Limits::new(&welcome.limits, &target.options);
+        let bounds = state.limits.bounds(&target.options);
+        state.accumulator.adapt(bounds, welcome.partition_count);
         Ok(stream)
     }
 
@@ -317,95 +321,6 @@ impl Driver {
         Some(Leave::GivenUp)
     }
 
-    /// Fails what is on its way for too long; whether the stream has to be left for it.
-    fn expire(&mut self, now: Instant) -> bool {
-        let timeout = self.target.options.delivery_timeout;
-        if self
-            .outbox
-            .oldest_born()
-            .is_none_or(|born| born + timeout > now)
-        {
-            return false;
-        }
-        let error = self.late();
-        if self.has_session() {
-            self.abandon(&error, now);
-        } else {
-            for entry in self.outbox.take_expired(timeout, now) {
-                self.settle(entry, Err(error.clone()), false);
-            }
-        }
-        true
-    }
-
-    /// The error of what is on its way for too long: with what the broker said, if it was not silent.
-    fn late(&self) -> Error {
-        let after = self.target.options.delivery_timeout;
-        Error::Timeout { after }.after(self.failure.clone(), after)
-    }
-
-    /// Fails every batch that may have been written, because `cause` leaves a hole in front of them.
-    fn abandon(&mut self, cause: &Error, now: Instant) {
-        let timeout = self.target.options.delivery_timeout;
-        for entry in self.outbox.abandon(timeout, now) {
-            let error = if entry.sealed.born + timeout <= now {
-                self.late()
-            } else {
-                Error::Abandoned {
-                    cause: Box::new(cause.clone()),
-                }
-            };
-            self.settle(entry, Err(error), false);
-        }
-    }
-
-    /// Fails everything, now and from now on.
-    fn stop(&mut self, error: &Error) {
-        self.shared.lock().stopped = Some(error.clone());
-        for entry in self.outbox.take_all() {
-            self.settle(entry, Err(error.clone()), false);
-        }
-        self.shared.lock().accumulator.seal_all();
-        loop {
-            let sealed = self.shared.lock().accumulator.take_sealed();
-            let Some(sealed) = sealed else { break };
-            let bytes = sealed.records.len();
-            self.resolve(sealed, bytes, Err(error.clone()), false);
-        }
-        self.shared.results.notify_waiters();
-    }
-
-    fn settle(&self, entry: Entry, outcome: Outcome, duplicate: bool) {
-        self.resolve(entry.sealed, entry.bytes, outcome, duplicate);
-    }
-
-    /// Gives a batch its result.
-    fn resolve(&self, sealed: Sealed, bytes: usize, outcome: Outcome, duplicate: bool) {
-        let count = u64::from(sealed.record_count);
-        {
-            let mut state = self.shared.lock();
-            state.accumulator.resolve(sealed.id, bytes);
-            match &outcome {
-                Ok(_) => {
-                    state.summary.acknowledged += count;
-                    state.summary.duplicates += if duplicate { count } else { 0 };
-                }
-                Err(error) => {
-                    state.summary.failed += count;
-                    state
-                        .summary
-                        .first_error
-                        .get_or_insert_with(|| error.clone());
-                    state.unflushed.get_or_insert_with(|| error.clone());
-                }
-            }
-        }
-        if let Some(completion) = sealed.completion {
-            completion.complete(outcome);
-        }
-        self.shared.results.notify_waiters();
-    }
-
     fn has_session(&self) -> bool {
         !self.session_id.is_empty()
     }
@@ -415,30 +330,56 @@ impl Driver {
         state.closing && state.accumulator.is_empty()
     }
 
+    /// When the time of the oldest batch is up.
+    fn expiry(&self) -> Option<Instant> {
+        Some(self.outbox.oldest_born()? + self.target.options.delivery_timeout)
+    }
+
     /// When there is something to do that nobody announces.
     fn wake_at(&self, now: Instant) -> Instant {
         let linger = self.shared.lock().accumulator.next_due();
-        let expiry = self.outbox.oldest_born();
-        let expiry = expiry.map(|born| born + self.target.options.delivery_timeout);
         let far = now + FAR;
-        far.min(linger.unwrap_or(far)).min(expiry.unwrap_or(far))
+        far.min(linger.unwrap_or(far))
+            .min(self.expiry().unwrap_or(far))
     }
 
-    /// Waits before the next stream, but not beyond a deadline.
+    /// Waits for news from the senders or for a deadline, and at most `until`.
+    async fn idle(&self, until: Option<Instant>) {
+        let wake = self.wake_at(Instant::now());
+        let wake = until.map_or(wake, |until| until.min(wake));
+        // A notice stays in the Notify.
+        let _ = timeout_at(wake, self.shared.work.notified()).await;
+    }
+
+    /// Waits before the next stream: as long as the broker asks, otherwise not beyond a deadline. Batches that cannot wait
+    /// so long fail at once.
     async fn pause(&mut self, error: &Error) {
         self.failure = Some(error.clone());
-        let until = Instant::now() + self.backoff.pause(error.retry_after());
-        let expiry = self.outbox.oldest_born();
-        let expiry = expiry.map_or(until, |born| born + self.target.options.delivery_timeout);
-        tokio::time::sleep_until(until.min(expiry)).await;
+        let (now, asked) = (Instant::now(), error.retry_after());
+        let allowed_at = now + asked.unwrap_or_default().min(FOREVER);
+        let until = now + self.backoff.pause(asked);
+        let until = self.expiry().map_or(until, |at| at.min(until));
+        let until = until.max(allowed_at);
+        loop {
+            let now = Instant::now();
+            self.expire(now);
+            self.gather(now);
+            if now < allowed_at {
+                self.fail_early(allowed_at, error);
+            }
+            if now >= until || self.is_finished() {
+                return;
+            }
+            self.idle(Some(until)).await;
+        }
     }
 }
 
 impl Drop for Driver {
-    /// The task was aborted, by a drop or at the deadline of a close: its records get their result.
+    /// The task was aborted, by a drop or at the deadline of a close, or it has panicked: its records get their result.
     fn drop(&mut self) {
         let is_stopped = self.shared.lock().stopped.is_some();
-        if !is_stopped && !self.is_finished() && !std::thread::panicking() {
+        if !is_stopped && !self.is_finished() {
             self.stop(&Error::Closed);
         }
     }
