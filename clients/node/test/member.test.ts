@@ -67,6 +67,8 @@ test("the event loop turns after a handler that has blocked it", async (t) => {
     events.push(`handler ${offset}`);
     if (offset === 1n) return void member.close();
     void setImmediate().then(() => events.push("turn"));
+    // This uses the whole rest up, as a busy machine may.
+    queueMicrotask(() => block(5));
     block(30);
   });
   assert.deepEqual(events, ["handler 0", "turn", "handler 1"]);

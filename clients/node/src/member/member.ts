@@ -201,7 +201,8 @@ export class Member implements AsyncDisposable {
     link.send(now, () => session.message());
     const wakeAt = Math.min(link.heartbeatAt, session.wakeAt());
     const delayMs = now < this.#restUntil ? REST_MS : wakeAt - now;
-    this.#timer = setTimeout(() => this.#advance(), Math.max(Math.ceil(delayMs), 1));
+    // Timers come before I/O, so one that is due at once would leave the event loop no turn.
+    this.#timer = setTimeout(() => this.#schedule(), Math.max(Math.ceil(delayMs), 1));
   }
 
   async #process(job: Job): Promise<void> {

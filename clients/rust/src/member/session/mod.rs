@@ -52,7 +52,7 @@ pub(super) struct Session {
     correlation_id: u64,
     /// Records that handlers may still get. With 0, the member shuts down.
     records_left: usize,
-    /// How many times it has repeated commits since it stopped.
+    /// How many times it has repeated commits since it stopped and its last job ended.
     last_repeats: u32,
     failure: Option<Error>,
     notices: Vec<Notice>,
@@ -109,7 +109,8 @@ impl Session {
             Event::Throttled(throttle) => self.notices.push(Notice::Throttled(throttle)),
             // Its interval is the pause before the repeat.
             Event::Heartbeat(_) if self.waits_to_repeat() => {
-                self.last_repeats += u32::from(self.records_left == 0);
+                let is_idle = self.records_left == 0 && self.backlog.job_count() == 0;
+                self.last_repeats += u32::from(is_idle);
                 self.partitions.repeat_unchecked();
             }
             Event::Heartbeat(_) | Event::Drain(_) => {}
