@@ -166,3 +166,9 @@ test("a certificate without its key, or a malformed one, is refused at once", ()
   assert.throws(make({ certFile: "package.json" }), { code: "INVALID_ARGUMENT" });
   assert.throws(make({ certFile: "package.json", keyFile: "package.json" }), /PEM/);
 });
+
+test("an address without its host or port is refused at once", () => {
+  for (const servers of ["127.0.0.1", ":8080", "[::1]", "http://broker:8080"]) {
+    assert.throws(() => new Client({ servers }), { code: "INVALID_ARGUMENT" }, servers);
+  }
+});

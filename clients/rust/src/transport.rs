@@ -153,6 +153,9 @@ fn endpoint(server: &str, options: &Options) -> Result<Endpoint, Error> {
     if endpoint.uri().scheme_str() != Some(scheme) {
         return Err(address(other_scheme.to_owned()));
     }
+    if endpoint.uri().host().is_none_or(str::is_empty) {
+        return Err(address("the host is missing".to_owned()));
+    }
     if endpoint.uri().port().is_none() {
         return Err(address("the port is missing".to_owned()));
     }

@@ -215,3 +215,18 @@ async fn a_client_waits_for_a_server_that_starts_later() {
     Server::new(Some("late"), true).serve(socket.listen(8).unwrap());
     assert_eq!(answering(&connecting.await).await, "late");
 }
+
+#[tokio::test]
+async fn an_address_without_its_host_or_port_is_refused_at_once() {
+    for server in [":8080", "127.0.0.1"] {
+        let options = Options {
+            servers: vec![server.to_owned()],
+            ..Options::default()
+        };
+        let refused = Client::connect(options).await.err();
+        assert!(
+            matches!(refused, Some(kelda_client::Error::Address { .. })),
+            "{server}"
+        );
+    }
+}

@@ -38,7 +38,7 @@ export class Connection {
 
   constructor(address: string, tls: SecureContext | undefined) {
     const url = `${tls ? "https" : "http"}://${address}`;
-    if (address.includes("/") || !URL.canParse(url)) {
+    if (!/^[^/]+:\d+$/.test(address) || !URL.canParse(url)) {
       throw invalid(`${JSON.stringify(address)} is no address of the form host:port`);
     }
     this.authority = new URL(url).origin;
