@@ -77,7 +77,7 @@ async fn connect(addresses: &[SocketAddr]) -> Client {
     let options = Options {
         servers: addresses.iter().map(ToString::to_string).collect(),
         spread: false,
-        keepalive_timeout: std::time::Duration::from_secs(1),
+        keepalive_timeout: Duration::from_secs(1),
         ..Default::default()
     };
     Client::connect(options).await.expect("connected")
@@ -132,7 +132,7 @@ async fn a_key_waits_for_its_retries_and_its_dead_letter_while_others_pass() {
     let stuck = worker.next().await;
     let later = Verdict::Nack {
         detail: String::new(),
-        delay: Some(std::time::Duration::MAX),
+        delay: Some(Duration::MAX),
     };
     assert_eq!(worker.next().await.end(later), (2, 1));
     assert_eq!(stuck.end(Verdict::nack("busy")), (0, 1));
