@@ -16,6 +16,7 @@ from case import Case, Party, Run
 from checks import Failure, all_of
 from scenarios import SCENARIOS
 
+# Their drivers must be built. Any other clients/NAME/build/driver comes after them.
 LANGUAGES = ("rust", "python", "go", "node", "java")
 CLIENTS = Path(__file__).resolve().parents[1]
 # More scenarios at once only wait for the processor.
@@ -32,7 +33,8 @@ def parse_arguments():
     parser.add_argument("--driver", action="append", default=[], metavar="NAME=PATH", help="adds or replaces a driver")
     parser.add_argument("--table", type=Path, metavar="FILE", help="also writes the table to this file")
     arguments = parser.parse_args()
-    paths = {language: CLIENTS / language / "build/driver" for language in LANGUAGES}
+    built = sorted(path.parents[1].name for path in CLIENTS.glob("*/build/driver"))
+    paths = {language: CLIENTS / language / "build/driver" for language in (*LANGUAGES, *built)}
     for name, _, path in (it.partition("=") for it in arguments.driver):
         if not (name.isascii() and name.isalnum() and path):
             parser.error("--driver takes NAME=PATH, with a name of letters and digits")

@@ -82,11 +82,11 @@ class Case(Shared):
     async def topic(self, partitions=1, replicas=3, suffix=""):
         return await self.cluster.create_topic(self.name + suffix, partitions, replicas)
 
-    async def proxy(self, ports=None, own_address=False):
+    async def proxy(self, ports=None, own_address=False, frames=False):
         """By default to the three nodes. With `own_address` the nodes see an IP address that no other case has."""
         number = next(self.run.numbers)
         source = f"127.1.{number // 200}.{number % 200 + 1}" if own_address else "127.0.0.1"
-        proxy = await Proxy(ports or self.cluster.ports, source).start()
+        proxy = await Proxy(ports or self.cluster.ports, source, frames).start()
         self.cleanup.push_async_callback(proxy.close)
         return proxy
 
@@ -94,7 +94,7 @@ class Case(Shared):
         """A new driver, which ends with the case. Without servers it is not connected."""
         self.drivers.append(driver := await self.run.start_driver(self.language, self))
         if servers:
-            await driver.connect(servers=servers, timeout_ms=timeout_ms, **options)
+            await driver.call("connect", servers=servers, timeout_ms=timeout_ms, **options)
         return driver
 
     async def common_driver(self):
@@ -103,5 +103,5 @@ class Case(Shared):
         self.drivers.append(driver)
         if self.cluster:
             options = {"servers": self.cluster.addresses, "timeout_ms": PATIENCE_MS}
-            await self.run.once(driver, lambda: driver.connect(**options))
+            await self.run.once(driver, lambda: driver.call("connect", **options))
         return driver

@@ -103,24 +103,14 @@ class Driver:
     async def error(self, op, **fields):
         return await self.ask(op, **fields).error()
 
-    async def connect(self, **options):
-        """A client that connects at once may give up after one round, which a busy machine can spoil."""
-        errors = []
-
-        async def connected():
-            errors.append(await self.error("connect", **options))
-            require(not errors[-1] or errors[-1]["retryable"] and len(errors) < 10, f"connect: {errors[-1]}")
-            return not errors[-1]
-
-        await until("the client connects", connected)
-
     def name(self, kind):
         return f"{kind}{next(self.numbers)}"
 
     async def open(self, kind, topic, **options):
         """Opens a producer or a reader, and returns its name."""
         if kind == "producer":
-            options.setdefault("delivery_timeout_ms", PATIENCE_MS)
+            # The proxy looks for values in the bytes that pass.
+            options = {"compression": "none", "delivery_timeout_ms": PATIENCE_MS, **options}
         name = self.name(kind)
         await self.call(kind, name=name, topic=topic, **options)
         return name

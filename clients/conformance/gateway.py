@@ -1,5 +1,6 @@
 """nginx before a cluster, with the configuration that users get."""
 
+import random
 import shutil
 import signal
 from pathlib import Path
@@ -22,20 +23,8 @@ async def certify(directory, name, subject, extensions, *signer):
     (directory / "extensions.cnf").write_text("\n".join(["subjectKeyIdentifier=hash", *extensions]))
     request = "-config", "empty.cnf", "-subj", f"/CN={subject}", "-keyout", f"{name}.key", "-out", "request.pem"
     await openssl(directory, "req", "-new", *NEW_KEY, *request)
-    await openssl(
-        directory,
-        "x509",
-        "-req",
-        "-in",
-        "request.pem",
-        "-days",
-        "2",
-        "-extfile",
-        "extensions.cnf",
-        "-out",
-        f"{name}.pem",
-        *signer,
-    )
+    files = "-in", "request.pem", "-extfile", "extensions.cnf", "-out", f"{name}.pem"
+    await openssl(directory, "x509", "-req", "-days", "2", *files, *signer)
 
 
 async def make_authority(directory):
@@ -56,26 +45,38 @@ class Gateway:
     def address(self):
         return f"localhost:{self.port}"
 
-    async def start(self, cluster, tokens, host="localhost"):
-        """`tokens` maps each token to OWNER:RIGHT."""
+    @property
+    def certificate(self):
+        """The fields of `connect` for a gateway that is `mutual`."""
+        return {"cert_file": str(self.directory / "client.pem"), "key_file": str(self.directory / "client.key")}
+
+    async def start(self, cluster, tokens, host, mutual):
+        """`tokens` maps each token to OWNER:RIGHT. With `mutual`, a client also needs a certificate."""
         require(shutil.which("nginx"), "nginx is not on the PATH: see tools/install")
         self.directory.mkdir()
-        extensions = [f"subjectAltName=DNS:{host}", "extendedKeyUsage=serverAuth", "authorityKeyIdentifier=keyid"]
-        signer = "-CA", self.authority, "-CAkey", self.authority.with_suffix(".key"), "-set_serial", "1"
-        await certify(self.directory, "server", host, extensions, *signer)
+        await self._issue("server", host, "extendedKeyUsage=serverAuth")
+        if mutual:
+            await self._issue("client", "client.example", "extendedKeyUsage=clientAuth")
+            shutil.copy(self.authority, self.directory / "clients.pem")
         self._write_tokens(tokens)
         # Another program may take the port before nginx does.
         for _ in range(3):
-            await self._spawn(cluster)
+            await self._spawn(cluster, mutual)
             await until("nginx starts", lambda: "start worker process " in self._log() or self.process.returncode is not None)
             if self.process.returncode is None:
                 break
         require(self.process.returncode is None, f"nginx has ended: {self._log()}")
         return self
 
-    async def _spawn(self, cluster):
+    async def _issue(self, name, host, usage):
+        serial = random.getrandbits(63)
+        signer = "-CA", self.authority, "-CAkey", self.authority.with_suffix(".key"), "-set_serial", serial
+        await certify(self.directory, name, host, [f"subjectAltName=DNS:{host}", usage, "authorityKeyIdentifier=keyid"], *signer)
+
+    async def _spawn(self, cluster, mutual):
         self.port, text = machine.free_port(), CONFIGURATION.read_text()
         changes = [(f"server 127.0.0.1:{8081 + node};", f"server {it};") for node, it in enumerate(cluster.addresses)]
+        changes += [("#ssl_", "ssl_")] if mutual else []
         for old, new in [*changes, ("listen 8443", f"listen 127.0.0.1:{self.port}")]:
             require(old in text, f"nginx.conf lacks {old}")
             text = text.replace(old, new)

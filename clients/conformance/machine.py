@@ -19,8 +19,9 @@ _ports_taken = set()
 
 
 async def spawn(*command, last_signal=signal.SIGKILL, **options):
-    """Starts a process that `end` or `end_all` ends with `last_signal`."""
+    """Starts a process that `end` or `end_all` ends with `last_signal`. It also gets that signal if the runner is killed."""
     options.setdefault("stdin", DEVNULL)
+    command = "setpriv", f"--pdeathsig={last_signal.name}", *command
     process = await asyncio.create_subprocess_exec(*map(str, command), env=ENVIRONMENT, **options)
     _running[process] = last_signal
     return process

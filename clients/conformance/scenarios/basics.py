@@ -117,10 +117,21 @@ async def order(case):
 
 @scenario()
 async def spread_over_nodes(case):
-    """The first address is dead and the second is silent."""
+    """The first address is dead and the second is silent. The other three refuse their first connections."""
     topic, proxy, mute = await case.topic(), await case.proxy(), await case.proxy(case.cluster.ports[:1])
     mute.mute = {0}
-    driver = await case.driver([f"127.0.0.1:{machine.free_port()}", *mute.addresses, *proxy.addresses])
+    proxy.block()
+
+    async def connect():
+        driver = await case.driver([f"127.0.0.1:{machine.free_port()}", *mute.addresses, *proxy.addresses])
+        await driver.call("get_topic", topic=topic)
+        return driver
+
+    async def open_later():
+        await until("the client has tried each node", lambda: len(proxy.turned_away) == len(NODES))
+        proxy.restore()
+
+    driver, _ = await all_of(connect(), open_later())
 
     async def calls_spread():
         for _ in NODES:

@@ -32,6 +32,8 @@ async def group_rebalance(case):
     await cluster.until_group(first.group, "a partition is being revoked", revoking)
     await asyncio.sleep(WATCH_SECONDS)
     same("jobs of the second member while the handlers of the first run", second.values, [])
+    partitions = (await cluster.group(first.group))["partitions"]
+    same("commits while the first handlers run", [it["position"]["offset"] for it in partitions], [0, 0])
     first.release()
     await cluster.until_group(
         first.group, "each member has a partition", lambda it: [m["partition_count"] for m in it["members"]] == [1, 1]

@@ -2,12 +2,13 @@
 
 import asyncio
 
-from checks import PATIENCE_MS, all_of, require, same, until
+from checks import PATIENCE_MS, all_of, same, until
 from cluster import NAMES, NODES, lag
 from member import Member
 from records import place, record, value
 
 from .basics import check_acks
+from .producing import until_stored
 from .registry import scenario
 
 
@@ -21,7 +22,7 @@ class Load:
     async def run(self):
         while not self.stopped:
             if sum(not request.done for request in self.requests) < 20:
-                records = [record(str(len(self.records) + number), key=str(number)) for number in range(4)]
+                records = [record(f"load {len(self.records) + number}.", key=str(number)) for number in range(4)]
                 self.records += records
                 self.requests.append(await self.driver.send(self.producer, records))
             await asyncio.sleep(0.2)
@@ -46,8 +47,8 @@ async def lead(cluster, topic, node):
     await until(f"{NAMES[node]} leads {topic}", leads)
 
 
-async def ride_through(case, victim, fault):
-    """The victim has all streams of the client, and leads the partition, when the fault comes."""
+async def ride_through(case, victim, fault, heal=False):
+    """When the fault comes, the victim leads the partition, has all streams of the client, and owes acks of stored records."""
     cluster, topic, proxy = case.cluster, await case.topic(), await case.proxy()
     proxy.refused = set(NODES) - {victim}
     driver = await case.driver(proxy.addresses)
@@ -60,23 +61,20 @@ async def ride_through(case, victim, fault):
     # No load runs while a slower language starts.
     await case.together(lambda: asyncio.sleep(0))
 
-    async def strike():
-        # Appends pile up in the frozen node, so the fault hits some that have no ack.
-        cluster.freeze(victim)
-        await asyncio.sleep(1)
-        await fault()
-
     async def direct():
-        await load.goes_on()
         await case.together(lambda: all_of(*(lead(cluster, f"{case.party.name}-{it}", victim) for it in case.party.present)))
+        await load.goes_on()
+        proxy.drop_answers_after(f"load {len(load.records)}.")
+        await until_stored(cluster, topic, len(load.records) + 1)
+        await case.together(fault)
         proxy.restore()
-        await case.together(strike)
+        if heal:
+            await case.together(cluster.heal)
         await load.goes_on()
         load.stopped = True
 
     await all_of(load.run(), direct())
     results = [result for request in load.requests for result in await request.acks()]
-    require(sum(proxy.count(topic, node) for node in NODES) > 3, "the client opened no stream again")
     stored = await cluster.consume(topic)
     check_acks(stored, load.records, results)
     read += (await driver.read(reader, len(stored) - 1))["records"]
@@ -94,13 +92,12 @@ async def leader_killed(case):
 
 @scenario(cluster="doomed")
 async def leader_frozen(case):
-    await ride_through(case, 1, lambda: asyncio.sleep(0))
+    async def freeze():
+        case.cluster.freeze(1)
+
+    await ride_through(case, 1, freeze)
 
 
 @scenario(cluster="doomed")
 async def all_nodes_restarted(case):
-    async def restart():
-        await case.cluster.kill(*NODES)
-        await case.cluster.heal()
-
-    await ride_through(case, 2, restart)
+    await ride_through(case, 2, lambda: case.cluster.kill(*NODES), heal=True)

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from os.path import commonprefix
 
 from checks import PATIENCE_MS, is_error, require, same, until
 from member import Member, hold
@@ -13,6 +14,8 @@ from .registry import scenario
 
 # How long a scenario watches for something that must not happen. A busy machine cannot make that fail.
 WATCH_SECONDS = 2
+# A SubscribeRequest with a MemberHeartbeat, after its length.
+MEMBER_HEARTBEAT = "\0\0\0\0\x02\x32\0"
 
 
 async def until_stored(cluster, topic, count):
@@ -24,7 +27,8 @@ async def until_stored(cluster, topic, count):
 
 async def lose_ack(case, proxy, driver, producer, records, before):
     """Returns a request for each record, after the log has grown beyond `before` records and the proxy has lost the ack."""
-    proxy.dropping, lost = {DOWN}, proxy.lost[DOWN]
+    lost = proxy.lost[DOWN]
+    proxy.drop_answers_after(commonprefix(values(records)))
     requests = [await driver.send(producer, [it]) for it in records]
     await until_stored(case.cluster, case.name, before + 1)
     await until("the proxy has lost an answer", lambda: proxy.lost[DOWN] > lost)
@@ -84,10 +88,17 @@ async def quota_and_retry_info(case):
 @scenario(slow=True)
 async def deadline(case):
     cluster, topic, proxy = case.cluster, await case.topic(), await case.proxy(own_address=True)
-    driver, timeout = await case.driver(proxy.addresses[:1], timeout_ms=2000), 2
-    producer, acked = driver.name("producer"), []
+    producer, timeout, acked = "producer", 2, []
 
     # With such short timeouts, a busy machine can make any single attempt fail.
+    async def connected():
+        driver = await case.driver(None)
+        error = await driver.error("connect", servers=proxy.addresses[:1], timeout_ms=timeout * 1000)
+        if error:
+            require(error["retryable"], f"connect: {error}")
+            await driver.close()
+        return not error and driver
+
     async def opened():
         return not await driver.error("producer", name=producer, topic=topic, delivery_timeout_ms=4000)
 
@@ -97,6 +108,7 @@ async def deadline(case):
         acked.extend([] if result.get("error") else [(place(result), text)])
         return not result.get("error")
 
+    driver = await until("a client connects", connected)
     await until("the producer opens", opened)
     await until("a record is delivered", delivered)
     (lost,) = await lose_ack(case, proxy, driver, producer, [record("its ack is lost")], len(await cluster.consume(topic)))
@@ -146,7 +158,9 @@ async def close_while_busy(case):
     same("a read that a close has ended", [(await reading.ok()).get(it) or None for it in ("records", "error")], [None, None])
 
     closing = driver.ask("close", name=member.name)
+    heartbeats = proxy.count(MEMBER_HEARTBEAT)
     await asyncio.sleep(WATCH_SECONDS)
+    await until("a heartbeat while the handlers run", lambda: closing.done or proxy.count(MEMBER_HEARTBEAT) > heartbeats)
     require(not closing.done, f"the member closed while its handlers ran: {closing.message}")
     member.release()
     await closing.ok()
@@ -168,9 +182,9 @@ async def back_pressure(case):
     topic, proxy = await case.topic(replicas=1), await case.proxy()
     driver = await case.driver(proxy.addresses)
     producer = await driver.open("producer", topic, buffer_bytes=128 << 10)
-    records = [record(text.ljust(4096)) for text in numbered(0, 160)]
+    records = [record(f"record {text}.".ljust(4096)) for text in numbered(0, 160)]
     results = await driver.deliver(producer, records[:1])
-    proxy.dropping = {DOWN}
+    proxy.drop_answers_after("record 1.")
     request = driver.ask("send", name=producer, records=records[1:])
     await until_stored(case.cluster, topic, 2)
     await asyncio.sleep(WATCH_SECONDS)

@@ -78,16 +78,22 @@ async def reconnect_and_resume(case):
     await member.until_jobs(1)
     before = await cluster.group(member.group)
 
-    # The member's ack is lost with its stream. Meanwhile the topic gets records, and a partition.
+    # The member's ack is lost with its stream. The topic gets records before and after the cut, and a partition.
     proxy.dropping = {UP}
     member.release()
     await until("the proxy has lost a message", lambda: proxy.lost[UP])
-    await cluster.produce(topic, numbered(10, 15))
+    # A stream starts with a whole batch, so only batches of one record show a resume that is one offset too far.
+    await cluster.produce(topic, ["10"])
     proxy.block()
+    await cluster.produce(topic, ["11"])
+    await cluster.produce(topic, numbered(12, 15))
     await cluster.run("topic", "alter", topic, "--partitions=2")
     await cluster.produce(topic, ["added"], partition=1)
     proxy.restore()
-    read += (await driver.read(reader, 12))["records"]
+    # A record that is lost must not make the scenario wait for it.
+    for _ in range(12):
+        if not {"14", "added"} <= set(values(read)):
+            read += (await driver.read(reader, 1))["records"]
     expected = [*numbered(0, 15), "added"]
     same("records of the reader", values(sorted(read, key=lambda it: it["partition"])), expected)
     await member.until_jobs(16)
@@ -99,7 +105,8 @@ async def reconnect_and_resume(case):
     proxy.block()
     await cluster.run("topic", "delete", topic)
     await case.topic(2)
-    await cluster.produce(topic, numbered(100, 120))
+    # The old offsets exist in the new topic, too.
+    await all_of(*(cluster.produce(topic, numbered(100, 120), partition=partition) for partition in (0, 1)))
     proxy.restore()
     is_error(
         "a reader whose topic was replaced",
@@ -110,22 +117,31 @@ async def reconnect_and_resume(case):
 
 @scenario(slow=True)
 async def silent_peer(case):
-    """The connections to the only address fall silent, as behind a firewall that has forgotten them. New ones work."""
-    topic, proxy = await case.topic(), await case.proxy()
+    """First the streams fall silent while pings pass, which only missing heartbeats and acks can show.
+
+    Then the connections do, as behind a firewall that has forgotten them. New streams and new connections work.
+    """
+    topic, proxy = await case.topic(), await case.proxy(frames=True)
     driver = await case.driver(proxy.addresses[:1])
     producer = await driver.open("producer", topic)
     reader, member = await driver.open("reader", topic, follow=True), Member(driver, topic, "log")
-    await driver.deliver(producer, [record("0")])
-    read = (await driver.read(reader, 1))["records"]
-    await member.until_jobs(1)
+
+    async def carry(start, end):
+        texts = numbered(start, end)
+        _, answer = await all_of(driver.deliver(producer, [record(it) for it in texts]), driver.read(reader, len(texts)))
+        same("records of the reader", values(answer["records"]), texts)
+        await member.until_jobs(end)
+
+    await carry(0, 1)
+    proxy.stall()
+    await carry(1, 3)
+    require(proxy.lost[DOWN], "the silent streams lost nothing")
     proxy.silence()
-    _, answer = await all_of(driver.deliver(producer, [record("1"), record("2")]), driver.read(reader, 2))
-    await member.until_jobs(3)
-    require(proxy.lost[UP] and proxy.lost[DOWN], "the silent connections lost nothing")
+    await carry(3, 5)
+    require(proxy.lost[UP], "the silent connections lost nothing")
     await case.cluster.until_group(member.group, "the member has committed", lambda it: lag(it) == 0)
-    same("records in the log", values(await case.cluster.consume(topic)), numbered(0, 3))
-    same("records of the reader", values(read + answer["records"]), numbered(0, 3))
-    same("records of the member", member.values, numbered(0, 3))
+    same("records in the log", values(await case.cluster.consume(topic)), numbered(0, 5))
+    same("records of the member", member.values, numbered(0, 5))
 
 
 async def fill_backlog(case):

@@ -1,6 +1,6 @@
 """TLS and tokens, through nginx."""
 
-from checks import all_of, is_error, require, same, until
+from checks import PATIENCE_MS, all_of, is_error, require, same, until
 from gateway import Gateway, make_authority
 from member import Member
 from records import numbered, record, values
@@ -13,14 +13,14 @@ def tokens(case, *kinds, right="write"):
     return {f"{kind}-{language}": f"{kind}-{language}:{right}" for kind in kinds for language in case.run.drivers}
 
 
-async def gateway(case, known, authority="trusted", host="localhost"):
+async def gateway(case, known, authority="trusted", host="localhost", mutual=False):
     """One nginx for all languages."""
 
     async def start():
         signer = await case.run.once(("authority", authority), lambda: make_authority(case.run.path(authority)))
         nginx = Gateway(case.run.path("nginx"), signer)
         case.party.cleanup.push_async_callback(nginx.close)
-        return await nginx.start(case.cluster, known, host)
+        return await nginx.start(case.cluster, known, host, mutual)
 
     return await case.party.once((authority, host), start)
 
@@ -36,8 +36,12 @@ class TokenFile:
         draft.replace(self.path)
 
 
-async def connect(case, nginx, token):
-    return await case.driver([nginx.address], ca_file=str(nginx.authority), token_file=str(token.path))
+def credentials(nginx, token):
+    return {"ca_file": str(nginx.authority), "token_file": str(token.path)}
+
+
+async def connect(case, nginx, token, **options):
+    return await case.driver([nginx.address], **credentials(nginx, token), **options)
 
 
 class Streams:
@@ -60,37 +64,41 @@ class Streams:
         await all_of(self.member.close(), *(self.driver.call("close", name=name) for name in (self.producer, self.reader)))
 
 
+async def refuse_impostors(case, topic, known, options):
+    """These would serve a client that does not check the CA, or the name."""
+    impostors = [await gateway(case, known, authority="unknown"), await gateway(case, known, host="elsewhere.example")]
+    proxy = await case.proxy([it.port for it in impostors])
+    servers = [f"localhost:{port}" for port in proxy.ports]
+    # A new driver on a busy machine may need more time than this to try both.
+    for timeout_ms in (3000, 12_000, 48_000):
+        driver = await case.driver(None)
+        # A client may connect at once, or with its first call.
+        error = await driver.error("connect", servers=servers, timeout_ms=timeout_ms, **options)
+        error = error or await driver.error("get_topic", topic=topic)
+        require(error, "the client trusts a certificate of an unknown CA, or of another name")
+        if len(tried := {link.target for link in proxy.links if link.requests}) == len(impostors):
+            break
+    require(len(tried) == len(impostors), f"the client has not tried both impostors: {error}")
+    lines = [line for it in impostors for line in (it.directory / "access.log").read_text().splitlines()]
+    same("calls that gave an impostor the token", [line for line in lines if f" good-{case.language}:" in line], [])
+
+
 @scenario()
 async def tls(case):
+    """The two scenarios below show TLS without a client certificate."""
     known, token, topic = tokens(case, "good"), TokenFile(case, "good"), await case.topic()
-    nginx = await gateway(case, known)
-    streams = await Streams().open(await connect(case, nginx, token), topic)
+    nginx = await gateway(case, known, mutual=True)
+    streams = await Streams().open(await connect(case, nginx, token, **nginx.certificate), topic)
     await streams.carry_records()
     await streams.close()
     same("records in the log", values(await case.cluster.consume(topic)), numbered(0, 3))
 
-    # These would serve a client that does not check the CA, or the name.
-    impostors = [await gateway(case, known, authority="unknown"), await gateway(case, known, host="elsewhere.example")]
-    proxy = await case.proxy([it.port for it in impostors])
-    driver = await case.driver(None)
-    options = {"ca_file": str(nginx.authority), "token_file": str(token.path), "timeout_ms": 3000}
-    # A client may connect at once, or with its first call.
-    eager = await driver.error("connect", servers=[f"localhost:{port}" for port in proxy.ports], **options)
-
-    async def both_refused():
-        error = eager or await driver.error("get_topic", topic=topic)
-        require(error, "the client trusts a certificate of an unknown CA, or of another name")
-        return eager or {link.target for link in proxy.links if link.requests} == {0, 1}
-
-    await until("the client has tried both impostors", both_refused)
-    require(proxy.links, f"the client did not connect: {eager}")
-    reached = [
-        line
-        for it in impostors
-        for line in (it.directory / "access.log").read_text().splitlines()
-        if f"good-{case.language}:" in line
-    ]
-    same("calls that gave an impostor the token", reached, [])
+    driver, options = await case.driver(None), credentials(nginx, token)
+    error = await driver.error("connect", servers=[nginx.address], timeout_ms=PATIENCE_MS, **options)
+    error = error or await driver.error("get_topic", topic=topic)
+    is_error("a client without a certificate", error, code="UNAUTHENTICATED", retryable=False)
+    require("client certificate is missing" in error["message"], f"the error does not tell why nginx has refused: {error}")
+    await refuse_impostors(case, topic, known, options)
 
 
 @scenario(slow=True)

@@ -67,6 +67,14 @@ async def batch_encoding(case):
     await check_unpacking(driver, load("batches"))
     await check_packing(case, driver, ["none"])
 
+    # The reader must use the check that `unpack` has shown.
+    topic, proxy = await case.topic(replicas=1, suffix="-damaged"), await case.proxy(frames=True)
+    await case.cluster.produce(topic, ["pay 100"])
+    proxy.damage = b"pay 100", b"pay 900"
+    answer = await (await case.driver(proxy.addresses)).read_all(topic)
+    same("records of a batch that was damaged on its way", values(answer["records"]), [])
+    is_error("a reader of that batch", answer.get("error"), code="DATA_LOSS")
+
 
 @scenario()
 async def compression(case):
