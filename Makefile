@@ -251,4 +251,5 @@ bench: tools ## Measures Kelda beside the raw disk and writes bench/results/ (BE
 
 chaos: tools ## Injects faults into clusters under load, some forty minutes of them, and writes bench/results/ (CHAOS="--scale 0.1" for less).
 	$(RELEASE)
-	KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda cargo test --workspace --locked --test chaos -- inject-faults $(CHAOS)
+	KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda KELDA_TEST_VOLUME_BYTES=1MiB \
+		cargo test --workspace --locked --test chaos -- inject-faults $(CHAOS)

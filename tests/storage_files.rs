@@ -1,4 +1,4 @@
-//! A database that was cut or changed while its node was stopped: the node refuses to start, or serves what is right
+//! A file that was cut or changed while its node was stopped: the node refuses to start, or serves what is right
 //! and says DATA_LOSS about the rest. It never serves anything else, never forgets silently, and never panics.
 
 mod support;
@@ -18,8 +18,8 @@ use support::{
 use tonic::Code;
 
 const DATABASE: &str = "kelda.redb";
-const MARKER: &str = "kelda.marker";
-/// Damaged copies that are looked at in a run.
+const VOLUME: &str = "volume-00000001.redb";
+/// Damaged copies of each file that are looked at in a run.
 const CUTS: u64 = 12;
 const FLIPS: u64 = 60;
 /// Processes at a time.
@@ -47,8 +47,8 @@ impl Random {
 
 /// What a stopped node has left.
 struct Stored {
-    marker: Vec<u8>,
-    database: Vec<u8>,
+    /// By name.
+    files: BTreeMap<&'static str, Vec<u8>>,
     /// Values by topic.
     topics: BTreeMap<&'static str, Vec<String>>,
 }
@@ -86,12 +86,11 @@ async fn stored() -> Stored {
         topics.insert(topic, values);
     }
     node.node.shutdown().await;
-    let read = |file| fs::read(directory.path().join(file)).expect("read");
-    Stored {
-        marker: read(MARKER),
-        database: read(DATABASE),
-        topics,
-    }
+    let read = |file| (file, fs::read(directory.path().join(file)).expect("read"));
+    let files = ["kelda.marker", "kelda.age", DATABASE, VOLUME]
+        .map(read)
+        .into();
+    Stored { files, topics }
 }
 
 fn value(record: Option<v1::LogRecord>) -> String {
@@ -113,13 +112,13 @@ enum Outcome {
 }
 
 impl Stored {
-    /// Starts a node on a damaged database and looks at every record.
-    async fn look(&self, database: &[u8]) -> Outcome {
+    /// Starts a node with other bytes in one file, and looks at every record.
+    async fn look(&self, name: &str, damaged: &[u8]) -> Outcome {
         let directory = tempfile::tempdir().expect("a directory");
-        let write =
-            |file, bytes: &[u8]| fs::write(directory.path().join(file), bytes).expect("written");
-        write(MARKER, &self.marker);
-        write(DATABASE, database);
+        for (file, bytes) in &self.files {
+            let bytes = if *file == name { damaged } else { bytes };
+            fs::write(directory.path().join(file), bytes).expect("written");
+        }
         match process::start(directory.path(), 1 << 20).await {
             Start::Refused(message) => {
                 assert!(message.len() > 20, "{message}");
@@ -181,13 +180,17 @@ impl Stored {
     }
 
     /// Looks at many damaged copies and counts what became of them.
-    async fn look_at_all(&self, copies: Vec<Vec<u8>>) -> BTreeMap<Outcome, usize> {
+    async fn look_at_all(&self, name: &str, copies: Vec<Vec<u8>>) -> BTreeMap<Outcome, usize> {
         let mut outcomes = BTreeMap::new();
-        let looks = copies.iter().map(|copy| self.look(copy));
+        let looks = copies.iter().map(|copy| self.look(name, copy));
         let mut looks = stream::iter(looks).buffer_unordered(AT_ONCE);
         while let Some(outcome) = looks.next().await {
             *outcomes.entry(outcome).or_default() += 1;
         }
+        println!("{name}: {outcomes:?}");
+        let costs_the_node =
+            [Outcome::Refused, Outcome::Ended].map(|it| outcomes.contains_key(&it));
+        assert!(name == DATABASE || costs_the_node == [false; 2]);
         outcomes
     }
 }
@@ -213,41 +216,49 @@ fn found(answer: v1::FetchResponse, offset: i64) -> Option<String> {
 #[tokio::test]
 async fn an_untouched_copy_is_unharmed() {
     let stored = stored().await;
-    let outcome = stored.look(&stored.database).await;
+    let outcome = stored.look(DATABASE, &stored.files[DATABASE]).await;
     assert_eq!(outcome, Outcome::Unharmed);
 }
 
 #[tokio::test]
-async fn a_cut_database_is_refused_or_serves_what_is_right() {
+async fn a_cut_file_is_refused_or_serves_what_is_right() {
     let stored = stored().await;
     let mut random = Random(1);
-    let length = stored.database.len();
-    let cuts = (0..CUTS).map(|_| stored.database[..random.below(length)].to_vec());
-    let outcomes = stored.look_at_all(cuts.collect()).await;
-    assert!(!outcomes.contains_key(&Outcome::Unharmed), "{outcomes:?}");
+    for name in [DATABASE, VOLUME] {
+        let file = &stored.files[name];
+        let cuts = (0..CUTS).map(|_| file[..random.below(file.len())].to_vec());
+        let outcomes = stored.look_at_all(name, cuts.collect()).await;
+        assert!(!outcomes.contains_key(&Outcome::Unharmed), "{outcomes:?}");
+    }
 }
 
 #[tokio::test]
-async fn a_database_with_flipped_bits_is_refused_or_serves_what_is_right() {
+async fn a_file_with_flipped_bits_is_refused_or_serves_what_is_right() {
     let stored = stored().await;
-    let used: Vec<usize> = (0..stored.database.len())
-        .filter(|at| stored.database[*at] != 0)
-        .collect();
     let mut random = Random(2);
-    let flip = |_| {
-        let mut copy = stored.database.clone();
-        for _ in 0..=random.below(3) {
-            let mut at = used[random.below(used.len())];
-            if random.below(2) == 0 {
-                // The front of a page, where the tree keeps its own numbers.
-                at = at / 4096 * 4096 + random.below(64);
+    for name in [DATABASE, VOLUME] {
+        let file = &stored.files[name];
+        let used: Vec<usize> = (0..file.len()).filter(|at| file[*at] != 0).collect();
+        let flip = |_| {
+            let mut copy = file.clone();
+            for _ in 0..=random.below(3) {
+                let mut at = used[random.below(used.len())];
+                if random.below(2) == 0 {
+                    // The front of a page, where the tree keeps its own numbers.
+                    at = at / 4096 * 4096 + random.below(64);
+                }
+                copy[at] ^= 1 << random.below(8);
             }
-            copy[at] ^= 1 << random.below(8);
-        }
-        copy
-    };
-    let outcomes = stored.look_at_all((0..FLIPS).map(flip).collect()).await;
-    println!("{outcomes:?}");
-    let noticed = FLIPS as usize - outcomes.get(&Outcome::Unharmed).copied().unwrap_or(0);
-    assert!(noticed >= 10, "{outcomes:?}");
+            copy
+        };
+        let outcomes = stored
+            .look_at_all(name, (0..FLIPS).map(flip).collect())
+            .await;
+        let noticed = FLIPS as usize - outcomes.get(&Outcome::Unharmed).copied().unwrap_or(0);
+        // Most of the small metadata database is pages that it no longer needs.
+        assert!(
+            noticed >= if name == VOLUME { 10 } else { 3 },
+            "{outcomes:?}"
+        );
+    }
 }

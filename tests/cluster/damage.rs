@@ -1,7 +1,10 @@
 //! Replicas that a bad disk has damaged: their partition is served by the others, everybody can see what is wrong, and they
 //! are replaced.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use kelda_proto::{
     payload,
@@ -17,7 +20,7 @@ use crate::support::{
         Cluster, Damage,
         operator::{places, settled, transfer},
     },
-    connect, pages, record,
+    connect, files, pages, record,
     wait::eventually,
 };
 
@@ -241,4 +244,27 @@ async fn a_record_that_is_damaged_at_the_leader_is_read_from_another_replica() {
     lead(&cluster, id).await;
     let values = ask::all_values(cluster.addresses()[0], 4).await;
     assert!(values.iter().all(|it| *it == value));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_lost_its_active_volume_in_a_crash_serves_and_gets_its_replica_back() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    settled(&cluster, 0, 3).await;
+    lead(&cluster, 1).await;
+    let produced = ask::produce(cluster.addresses()[0], "a").await;
+    produced.expect("produced");
+    cluster[2].kill();
+    let active = files::volumes(&cluster[2].directory()).pop();
+    fs::write(active.expect("it has one"), [7; 10_000]).expect("written");
+    cluster[2].start();
+    cluster.ready().await;
+    let log = cluster[2].log();
+    assert!(log.contains("the volume that was written last is damaged"));
+    let produced = ask::produce(cluster.addresses()[2], "b").await;
+    assert_eq!(produced.expect("the leader is well"), 1);
+    replaced(&cluster, 2).await;
+    sound(&cluster, 2).await;
+    lead(&cluster, cluster.ids().await[2]).await;
+    assert_eq!(ask::all_values(cluster.addresses()[2], 2).await, ["a", "b"]);
 }

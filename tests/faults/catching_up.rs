@@ -69,6 +69,7 @@ pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
         free_floor_bytes: 0,
         tail_bytes: 1 << 20,
         cache_bytes: 1 << 20,
+        volume_bytes: 16 << 20,
     };
     let storage = Storage::open(config, Hooks::default()).expect("opened");
     let metrics = Metrics::new("test");

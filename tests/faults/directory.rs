@@ -13,7 +13,7 @@ use kelda_server::{
 };
 
 use crate::support::{
-    TestNode, config,
+    TestNode, config, files,
     orders::{Orders, TOPIC},
     panics,
 };
@@ -99,6 +99,12 @@ async fn a_database_that_was_put_into_another_clusters_directory_is_refused() {
     };
     copy(mine.path(), "kelda.marker");
     copy(other.path(), "kelda.redb");
+    for volume in files::volumes(other.path()) {
+        copy(
+            other.path(),
+            &volume.file_name().expect("a name").to_string_lossy(),
+        );
+    }
     let error = refused(config(Some(mixed.path()))).await;
     assert!(matches!(error, StartError::OtherCluster { .. }));
     let path = mixed.path().display().to_string();
@@ -197,13 +203,13 @@ async fn a_marker_that_cannot_be_understood_is_refused() {
     let marker = fs::read_to_string(&path).expect("read");
     let of = |version| {
         let version = format!("\"format_version\": {version}");
-        let other = marker.replace("\"format_version\": 4", &version);
+        let other = marker.replace("\"format_version\": 5", &version);
         assert_ne!(other, marker);
         other
     };
     for (content, advice) in [
-        (&*of(5), "use a newer kelda"),
-        (&*of(1), "choose an empty --data-dir"),
+        (&*of(6), "use a newer kelda"),
+        (&*of(4), "choose an empty --data-dir"),
         (&marker[..20], "restore the data directory from a copy"),
     ] {
         fs::write(&path, content).expect("written");

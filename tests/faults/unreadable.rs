@@ -1,7 +1,5 @@
 //! A block of the disk that cannot be read any more, under a real process.
 
-use std::{fs, path::Path};
-
 use kelda_proto::{
     payload,
     v1::{
@@ -12,7 +10,7 @@ use kelda_proto::{
 use tonic::{Code, Status};
 
 use crate::support::{
-    TestNode, assert_refused, calls, config,
+    TestNode, assert_refused, calls, config, files,
     process::{self, NodeProcess, Start},
     record,
 };
@@ -49,15 +47,6 @@ async fn produce(node: &NodeProcess, topic: &str) {
     produce.produce(request).await.expect("produced");
 }
 
-/// Where the value is in the file of the database.
-fn place_of(directory: &Path, value: &str) -> usize {
-    let database = fs::read(directory.join("kelda.redb")).expect("read");
-    let middle = &value.as_bytes()[..10_000];
-    let places = database.windows(middle.len());
-    let mut places = places.enumerate().filter(|(_, bytes)| *bytes == middle);
-    places.next().expect("it is stored").0
-}
-
 #[tokio::test]
 async fn a_block_that_cannot_be_read_costs_its_records_and_nothing_else() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -71,10 +60,12 @@ async fn a_block_that_cannot_be_read_costs_its_records_and_nothing_else() {
         node.produce_values("bad", &[&value(number)]).await;
     }
     node.node.shutdown().await;
-    let place = place_of(&data, &value(DAMAGED)).to_string();
+    let (volume, places) = files::find(&data, &value(DAMAGED).as_bytes()[..10_000]);
+    let place = places[0].to_string();
 
     let environment = [
         ("LD_PRELOAD", library.as_os_str()),
+        ("UNREADABLE_FILE", volume.as_os_str()),
         ("UNREADABLE", place.as_ref()),
     ];
     let Start::Serves(node) = process::start_with(&data, 1 << 20, environment).await else {

@@ -42,6 +42,7 @@ async fn purged(node: &mut Node) -> Option<u64> {
         free_floor_bytes: 0,
         tail_bytes: 1 << 20,
         cache_bytes: 1 << 20,
+        volume_bytes: 16 << 20,
     };
     let storage = Storage::open(config, Hooks::default()).ok()?;
     let mut count = 0;

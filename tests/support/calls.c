@@ -1,6 +1,6 @@
 // Stands in front of the C library. Notes in the file SYNCS what is synced and renamed, by path and in order. Lets reads of
-// the database fail that touch one of the bytes whose places are in UNREADABLE, separated by commas. Lets syncs last as
-// long as the file STALLED exists.
+// the file UNREADABLE_FILE fail that touch one of the bytes whose places are in UNREADABLE, separated by commas. Lets
+// syncs last as long as the file STALLED exists.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static void note(const char *what, const char *path) {
@@ -52,13 +53,19 @@ int rename(const char *from, const char *to) {
     return result;
 }
 
+static int is_unreadable(int file) {
+    struct stat open, meant;
+    const char *path = getenv("UNREADABLE_FILE");
+    return path && fstat(file, &open) == 0 && stat(path, &meant) == 0 && open.st_ino == meant.st_ino;
+}
+
 ssize_t pread64(int file, void *bytes, size_t length, off64_t at) {
     ssize_t (*real)(int, void *, size_t, off64_t) =
         (ssize_t (*)(int, void *, size_t, off64_t))dlsym(RTLD_NEXT, "pread64");
     const char *bad = getenv("UNREADABLE");
     for (; bad && *bad; bad += strspn(bad, ",")) {
         off64_t place = strtoll(bad, (char **)&bad, 10);
-        if (at <= place && place < at + (off64_t)length) {
+        if (at <= place && place < at + (off64_t)length && is_unreadable(file)) {
             errno = EIO;
             return -1;
         }

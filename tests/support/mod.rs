@@ -6,6 +6,7 @@ pub(crate) mod calls;
 pub(crate) mod checker;
 pub(crate) mod cluster;
 pub(crate) mod disk;
+pub(crate) mod files;
 pub(crate) mod orders;
 pub(crate) mod pages;
 pub(crate) mod panics;

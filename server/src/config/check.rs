@@ -161,6 +161,10 @@ impl Config {
             self.cache_bytes >= MIB,
             "--cache-bytes must be at least 1 MiB",
         );
+        require(
+            self.volume_bytes >= MIB as u64,
+            "--volume-bytes must be at least 1 MiB",
+        );
     }
 
     /// Lists all mistakes at once.

@@ -134,15 +134,20 @@ pub struct Config {
     pub stop_timeout: Duration,
     /// Free disk space below which the node takes no records; reads and deletes still work
     ///
-    /// Up to half of it may be space that deleted records left inside the database, whose file seldom shrinks. The other
+    /// Up to half of it may be space that deleted records still take, and that the node then frees. The other
     /// half should be more than --in-flight-bytes. An eighth of it, at most 64 MiB, is reserved in a file, so that the node
     /// can write what it must when other programs have filled the disk. 0: the disk may fill up, which ends the node.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "1GiB", help_heading = LIMITS)]
     pub free_floor_bytes: u64,
+    /// Size of the files that hold the records
+    ///
+    /// After a crash the node reads and verifies the one that it wrote last. A file takes at most 1/64 of the disk.
+    #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "256MiB", help_heading = LIMITS)]
+    pub volume_bytes: u64,
     /// Memory for recently appended records, which are then read without the disk
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "32MiB", help_heading = MEMORY)]
     pub tail_bytes: usize,
-    /// Memory for the page cache of the database
+    /// Memory for the page caches of the storage files
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "32MiB", help_heading = MEMORY)]
     pub cache_bytes: usize,
     /// Memory for produced records that are not committed yet; when it is full, producers wait
@@ -271,6 +276,7 @@ impl Config {
             free_floor_bytes: self.free_floor_bytes,
             tail_bytes: self.tail_bytes,
             cache_bytes: self.cache_bytes,
+            volume_bytes: self.volume_bytes,
         }
     }
 

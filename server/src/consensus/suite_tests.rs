@@ -65,8 +65,14 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             free_floor_bytes: 0,
             tail_bytes: 1 << 20,
             cache_bytes: 1 << 20,
+            volume_bytes: 16 << 20,
         };
-        let storage = Storage::open(config, Hooks::default()).expect("a new store opens");
+        // The suite deletes the directory under the writer. Failures before that reach it as errors.
+        let hooks = Hooks {
+            on_fatal: Arc::new(|_| {}),
+            ..Hooks::default()
+        };
+        let storage = Storage::open(config, hooks).expect("a new store opens");
         let store = storage.group(GroupId(1));
         let state = store.load().await.expect("an empty store loads");
         let snapshot = Arc::new(Mutex::new(None));

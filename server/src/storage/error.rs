@@ -5,6 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rustix::io::Errno;
+
 use crate::types::{GroupId, LogIndex};
 
 /// What is wrong with stored bytes.
@@ -46,6 +48,15 @@ pub enum Error {
     /// The disk cannot read what was asked for.
     #[error("reading from the disk failed: {0}")]
     Read(Arc<io::Error>),
+    /// A file cannot be opened or read, for a reason that says nothing about its content.
+    #[error("cannot use a file of the data directory: {0}")]
+    Unavailable(Arc<io::Error>),
+    /// A file cannot be opened until others are closed.
+    #[error("the process has too many open files: raise ulimit -n, or lower --connections-max")]
+    NoDescriptor,
+    /// After a crash, the volume that the group wrote to last was damaged.
+    #[error("the last writes of Raft group {0} are lost: their volume was damaged")]
+    Lost(GroupId),
     /// An entry, or a piece of it, is not there.
     #[error("entry {index} of Raft group {group} is missing from the disk")]
     Missing {
@@ -98,7 +109,7 @@ impl Error {
     pub fn damage(&self) -> Option<Damage> {
         match self {
             Error::Read(_) => Some(Damage::Unreadable),
-            Error::Missing { .. } => Some(Damage::Missing),
+            Error::Missing { .. } | Error::Lost(_) => Some(Damage::Missing),
             Error::Corrupt { .. } | Error::CorruptRow { .. } | Error::Damaged(_) => {
                 Some(Damage::Changed)
             }
@@ -114,7 +125,7 @@ impl Error {
     /// What everybody is told after this error stopped the writer.
     pub(super) fn into_failed(self) -> Error {
         match self {
-            Error::Read(source) => Error::Failed(source),
+            Error::Read(source) | Error::Unavailable(source) => Error::Failed(source),
             failed @ (Error::Failed(_) | Error::Closed) => failed,
             other => Error::Failed(Arc::new(io::Error::other(other.to_string()))),
         }
@@ -123,8 +134,39 @@ impl Error {
     pub(super) fn unreadable(error: io::Error) -> Error {
         match error.kind() {
             io::ErrorKind::UnexpectedEof => Error::damaged("the file is shorter than it should be"),
-            _ => Error::Read(Arc::new(error)),
+            io::ErrorKind::InvalidData => Error::damaged(&error),
+            _ => Error::of_file(Errno::from_io_error(&error), error),
         }
+    }
+
+    pub(super) fn unopened(name: &str, error: &io::Error) -> Error {
+        let named = io::Error::new(error.kind(), format!("{name}: {error}"));
+        Error::of_file(Errno::from_io_error(error), named)
+    }
+
+    /// Only a lack of file descriptors passes by itself, and leaves nothing half made.
+    pub(super) fn uncreated(name: &str, error: &io::Error) -> Error {
+        match Error::unopened(name, error) {
+            Error::NoDescriptor => Error::NoDescriptor,
+            other => other.into_failed(),
+        }
+    }
+
+    /// A file that is gone, or that the disk or its file system cannot read, is damage. A lack of memory or of permissions
+    /// must not cost a replica.
+    fn of_file(errno: Option<Errno>, error: io::Error) -> Error {
+        match errno {
+            Some(Errno::MFILE | Errno::NFILE) => Error::NoDescriptor,
+            None | Some(Errno::NOENT | Errno::IO | Errno::BADMSG) => Error::Read(Arc::new(error)),
+            #[cfg(target_os = "linux")]
+            Some(Errno::UCLEAN) => Error::Read(Arc::new(error)),
+            Some(_) => Error::Unavailable(Arc::new(error)),
+        }
+    }
+
+    /// Whether it is about what some group has stored, so that the others can write on.
+    pub(super) fn spares_others(&self) -> bool {
+        self.is_corrupt() || matches!(self, Error::Unavailable(_))
     }
 
     pub(super) fn damaged(detail: &(impl ToString + ?Sized)) -> Error {
@@ -199,4 +241,22 @@ pub enum OpenError {
         /// Why.
         source: io::Error,
     },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_the_disk_says_about_a_file_is_damage() {
+        let of = |errno: Errno| Error::unopened("file", &errno.into());
+        for errno in [Errno::NOENT, Errno::IO, Errno::BADMSG] {
+            assert!(of(errno).is_corrupt(), "{errno}");
+        }
+        for errno in [Errno::ACCESS, Errno::NOMEM, Errno::STALE] {
+            assert!(matches!(of(errno), Error::Unavailable(_)), "{errno}");
+            assert!(!Error::unreadable(errno.into()).is_corrupt(), "{errno}");
+        }
+        assert!(matches!(of(Errno::MFILE), Error::NoDescriptor));
+    }
 }

@@ -13,7 +13,7 @@ use super::types::{Applied, BatchRead, Done, Entry, EntryHead, EntryId, GroupSta
 use super::{Error, reader};
 use crate::types::{GroupId, LogIndex, Offset, OffsetRow};
 
-/// Bytes read from the disk in one go: a read transaction that lives long keeps the file from reusing its pages.
+/// Bytes read from the disk in one go: the writer waits for the reads under way before it seals or deletes a volume.
 const STEP_BYTES: usize = 4 << 20;
 
 /// The log and the state of one group. Cheap to clone.
@@ -26,10 +26,6 @@ pub struct GroupStore {
 impl GroupStore {
     pub(super) fn new(handle: Arc<Handle>, group: Arc<Group>) -> GroupStore {
         GroupStore { handle, group }
-    }
-
-    pub(super) fn into_group(self) -> Arc<Group> {
-        self.group
     }
 
     /// The group.
@@ -101,25 +97,10 @@ impl GroupStore {
         self.change(Change::Vote(vote), |_| {}).await
     }
 
-    /// Deletes the entries from `from` on. Durable on return, and in effect for reads at once. If they are many, the last
-    /// ones go first, in steps, so that other groups need not wait for all of them.
+    /// Deletes the entries from `from` on. Durable on return, and in effect for reads at once.
     pub async fn truncate(&self, from: LogIndex) -> Result<(), Error> {
-        let place = self.group.place;
-        // The first step is in the queue before anything else is waited for.
-        let mut at = self.group.with(|tail| tail.last_entries(from));
-        loop {
-            self.change(Change::Truncate(at), move |tail| tail.truncate(from))
-                .await?;
-            if at == from {
-                return Ok(());
-            }
-            let step = self.view(move |view| reader::last_entries(view, place, from, STEP_BYTES));
-            at = match step.await {
-                // What is damaged is to go, too.
-                Err(error) if error.is_corrupt() => from,
-                at => at?,
-            };
-        }
+        self.change(Change::Truncate(from), move |tail| tail.truncate(from))
+            .await
     }
 
     /// Deletes the entries up to and with `upto`, and their offset rows, and saves the snapshot that stands for them.
@@ -387,19 +368,10 @@ impl GroupStore {
     ) -> Result<T, Error> {
         let shared = self.handle.shared.clone();
         let stepped = shared.stepped;
-        let read = move || {
-            let mut found = Err(Error::Closed);
-            let read = shared.backend.read(&mut |view| {
-                found = Ok(work(view)?);
-                Ok(())
-            });
-            match read {
-                // A write has failed, so everything ends.
-                Err(error @ Error::Failed(_)) => Err(shared.fail(error)),
-                // The writer closed the database after a failure.
-                Err(Error::Closed) => Err(shared.failure.get().cloned().unwrap_or(Error::Closed)),
-                read => read.and(found),
-            }
+        let read = move || match shared.backend.read(work) {
+            // The writer closed the files after a failure.
+            Err(Error::Closed) => Err(shared.failure.get().cloned().unwrap_or(Error::Closed)),
+            read => read,
         };
         let found = if stepped {
             tokio::task::yield_now().await;

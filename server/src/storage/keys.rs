@@ -1,10 +1,12 @@
 //! Every table and key of the database, with frozen names and numbers. Integers in keys are big-endian, so that
 //! byte order is number order.
 
-use crate::types::{GroupId, LogIndex, Offset};
+use std::ops::RangeInclusive;
 
-/// Where the rows of a group are. A group that was deleted and comes back gets another place, so that it neither waits for
-/// the rows of its former self to go, nor minds if they never do.
+use crate::types::{CATALOG_GROUP, GroupId, LogIndex, Offset};
+
+/// Where the rows of a group are. A group that was deleted and comes back gets another place, so that its rows never mix
+/// with the dead rows of its former self in a volume.
 ///
 /// The lower 48 bits are the group, the others count its lives here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,24 +56,53 @@ pub(super) enum Table {
     State = 3,
     /// `(place u64, kind u8)` -> see [`Meta`].
     Meta = 4,
-    /// `(place u64)` -> nothing: rows of the place are still to be deleted. Those up to the purge point, or all if it has none
-    /// in [`Table::Meta`].
-    Pending = 5,
+    /// `(place u64, table u8, first u64)` -> which volume has a stretch of [`Table::Heads`] or [`Table::Offsets`].
+    Extents = 5,
     /// `(name bytes)` -> facts about the database itself.
     Format = 6,
+    /// `(volume u64)` -> how much of the volume is still needed.
+    Volumes = 7,
+    /// `(place u64)` -> nothing: the place has written to the active volume.
+    Dirty = 8,
+    /// `(age u64)` -> the rows that a transaction changed.
+    Journal = 9,
 }
 
 impl Table {
-    /// Every table, in order of its number.
-    pub(super) const ALL: [Table; 7] = [
+    pub(super) const COUNT: usize = 10;
+
+    /// The tables of the metadata database, in order of their numbers.
+    pub(super) const METADATA: [Table; 9] = [
         Table::Heads,
         Table::Chunks,
         Table::Offsets,
         Table::State,
         Table::Meta,
-        Table::Pending,
+        Table::Extents,
         Table::Format,
+        Table::Volumes,
+        Table::Dirty,
     ];
+
+    /// The tables of a volume.
+    pub(super) const VOLUME: [Table; 4] =
+        [Table::Heads, Table::Chunks, Table::Offsets, Table::Journal];
+
+    /// The tables with the rows of groups.
+    pub(super) const OF_PLACES: [Table; 6] = [
+        Table::Heads,
+        Table::Chunks,
+        Table::Offsets,
+        Table::State,
+        Table::Meta,
+        Table::Extents,
+    ];
+
+    /// The place of a row that belongs in a volume. The catalog's log does not: a node cannot do without it.
+    pub(super) fn place_in_volumes(self, key: &[u8]) -> Option<Place> {
+        let is_log = matches!(self, Table::Heads | Table::Chunks | Table::Offsets);
+        Place::of_key(key).filter(|place| is_log && place.group() != CATALOG_GROUP)
+    }
 
     /// Name in the database.
     pub(super) const fn name(self) -> &'static str {
@@ -81,8 +112,11 @@ impl Table {
             Table::Offsets => "offsets",
             Table::State => "state",
             Table::Meta => "meta",
-            Table::Pending => "pending",
+            Table::Extents => "extents",
             Table::Format => "format",
+            Table::Volumes => "volumes",
+            Table::Dirty => "dirty",
+            Table::Journal => "journal",
         }
     }
 }
@@ -103,6 +137,10 @@ pub(super) enum Meta {
     Applied = 5,
     /// Number and combined checksum of the group's rows in [`Table::State`].
     StateDigest = 6,
+    /// The volume with which the group lost what it wrote last.
+    Lost = 7,
+    /// Number and combined checksum of the keys of the group's rows in [`Table::Extents`].
+    ExtentDigest = 8,
 }
 
 impl Meta {
@@ -115,18 +153,18 @@ impl Meta {
             Meta::Snapshot => "the snapshot",
             Meta::Applied => "the applied state",
             Meta::StateDigest => "the digest of the state rows",
+            Meta::ExtentDigest => "the digest of the extents",
+            Meta::Lost => "the mark of a lost volume",
         }
     }
 }
 
 /// Key of the format version in [`Table::Format`].
 pub(super) const FORMAT_KEY: &[u8] = b"version";
-/// Key of the most bytes that the rows occupy in [`Table::Format`], a big-endian u64.
-pub(super) const OCCUPIED_KEY: &[u8] = b"occupied";
 /// Key of the census of [`Table::Meta`] in [`Table::Format`].
 pub(super) const CENSUS_KEY: &[u8] = b"census";
-/// Key of the number of transactions so far in [`Table::Format`], a big-endian u64.
-pub(super) const AGE_KEY: &[u8] = b"age";
+/// Key of the last checkpoint and the open volumes in [`Table::Format`].
+pub(super) const LEDGER_KEY: &[u8] = b"ledger";
 /// Key of what the node knows of the others in [`Table::Format`]: sealed, of the rooms above.
 pub(super) const NOTES_KEY: &[u8] = b"notes";
 
@@ -134,16 +172,16 @@ pub(super) const NOTES_KEY: &[u8] = b"notes";
 pub(super) const CHUNK_KEY_BYTES: usize = 18;
 
 pub(super) fn head(place: Place, index: LogIndex) -> [u8; 16] {
-    pair(place.0, index.0)
+    pair(place, index.0)
 }
 
 pub(super) fn offset(place: Place, base: Offset) -> [u8; 16] {
-    pair(place.0, base.0)
+    pair(place, base.0)
 }
 
 pub(super) fn chunk(place: Place, index: LogIndex, chunk: u16) -> [u8; CHUNK_KEY_BYTES] {
     let mut key = [0; CHUNK_KEY_BYTES];
-    key[..16].copy_from_slice(&pair(place.0, index.0));
+    key[..16].copy_from_slice(&pair(place, index.0));
     key[16..].copy_from_slice(&chunk.to_be_bytes());
     key
 }
@@ -177,11 +215,32 @@ pub(super) fn second(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(*key.get(8..)?.first_chunk()?))
 }
 
-fn pair(first: u64, second: u64) -> [u8; 16] {
+/// Key of an index or an offset.
+pub(super) fn pair(place: Place, second: u64) -> [u8; 16] {
     let mut key = [0; 16];
-    key[..8].copy_from_slice(&first.to_be_bytes());
+    key[..8].copy_from_slice(&place.0.to_be_bytes());
     key[8..].copy_from_slice(&second.to_be_bytes());
     key
+}
+
+/// Exclusive upper bound of the keys that begin with this pair.
+pub(super) fn after(place: Place, second: u64) -> Vec<u8> {
+    match second.checked_add(1) {
+        Some(next) => pair(place, next).to_vec(),
+        None => place_end(place).to_vec(),
+    }
+}
+
+/// The numbers whose [`pair`] with the place lies in `[from, to)`. Each bound is a pair, a pair with more bytes, or a
+/// bound of the place.
+pub(super) fn seconds(place: Place, from: &[u8], to: &[u8]) -> Option<RangeInclusive<u64>> {
+    // The first number whose key is not below the bound.
+    let ceiling = |bound: &[u8]| match Place::of_key(bound) {
+        Some(other) if other > place => None,
+        _ => second(bound).map_or(Some(0), |it| it.checked_add((bound.len() > 16).into())),
+    };
+    let last = ceiling(to).map_or(Some(u64::MAX), |end| end.checked_sub(1))?;
+    Some(ceiling(from)?..=last).filter(|range| !range.is_empty())
 }
 
 #[cfg(test)]
@@ -202,6 +261,21 @@ mod tests {
     }
 
     #[test]
+    fn bounds_become_the_numbers_between_them() {
+        let it = Place(3);
+        let above = |second| [&pair(it, second)[..], &[0]].concat();
+        assert_eq!(seconds(it, &place(it), &place_end(it)), Some(0..=u64::MAX));
+        assert_eq!(seconds(it, &pair(it, 2), &pair(it, 5)), Some(2..=4));
+        assert_eq!(seconds(it, &above(2), &above(5)), Some(3..=5));
+        assert_eq!(
+            seconds(it, &place(it), &above(u64::MAX)),
+            Some(0..=u64::MAX)
+        );
+        assert_eq!(seconds(it, &place(it), &pair(it, 0)), None);
+        assert_eq!(seconds(it, &pair(it, 5), &pair(it, 5)), None);
+    }
+
+    #[test]
     fn every_life_of_a_group_has_a_place_of_its_own() {
         let first = Place::first(GroupId(7)).unwrap();
         let lives: Vec<_> = std::iter::successors(Some(first), |place| Some(place.next()))
@@ -213,7 +287,7 @@ mod tests {
 
     #[test]
     fn table_numbers_are_their_places() {
-        for (place, table) in Table::ALL.iter().enumerate() {
+        for (place, table) in Table::METADATA.iter().enumerate() {
             assert_eq!(*table as usize, place);
         }
     }

@@ -1,11 +1,12 @@
-//! Storage: the logs and states of all groups of a node, in one redb database owned by one writer thread.
+//! Storage: the logs and states of all groups of a node, in redb files that one writer thread owns.
 //!
 //! Everything that writes goes through one bounded, ordered queue; the thread takes what is waiting, makes one
 //! transaction, commits it (fsync), then fires every callback. Rooms above never see redb. Start reading at
-//! [`Storage`], then `writer/`. The byte layout is drawn in `docs/storage-format.md`.
+//! [`Storage`], then `writer/` and `backend/`. The byte layout is drawn in `docs/storage-format.md`.
 
 mod backend;
 pub mod codec;
+mod directory;
 mod error;
 mod founder;
 mod group;
@@ -21,7 +22,6 @@ mod rows;
 #[cfg(feature = "simulation")]
 mod steps;
 mod store;
-mod sweep;
 mod tail;
 mod token;
 mod types;
@@ -30,6 +30,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
+pub use directory::{Directory, File};
 pub use error::{Damage, Error, OpenError, RECOVERY};
 pub use founder::{delete_founder, read_founder, write_founder};
 pub use group::GroupStore;
@@ -44,4 +45,4 @@ pub use types::{
 };
 
 /// Version of everything on disk: the marker, the tables and the entries. The ones before it were never released.
-pub const FORMAT_VERSION: u32 = 4;
+pub const FORMAT_VERSION: u32 = 5;

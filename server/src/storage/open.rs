@@ -2,32 +2,27 @@
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, Read as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use redb::backends::{FileBackend, InMemoryBackend};
-use redb::{Builder, DatabaseError, StorageError};
-
-use super::backend::redb::{DatabaseFile, Redb, guarded};
-use super::backend::{self, Backend};
+use super::backend::{Backend, Engine, METADATA_FILE, WITNESS_FILE};
+use super::directory::{Directory, Files, Memory};
 use super::founder::{FOUNDER_FILE, FOUNDER_TEMPORARY};
-use super::keys::{FORMAT_KEY, OCCUPIED_KEY, Table};
-use super::marker::{MARKER_FILE, MARKER_TEMPORARY, check_format, private, read_marker};
-use super::reserve::{RESERVE_FILE, Reserve, free_bytes};
+use super::marker::{MARKER_FILE, MARKER_TEMPORARY, private, read_marker, remove};
+use super::reserve::{RESERVE_FILE, Reserve, disk_bytes, free_bytes};
 use super::token::{TOKEN_FILE, TOKEN_TEMPORARY};
 use super::types::{Config, Status};
-use super::{Error, FORMAT_VERSION, OpenError};
+use super::{Error, OpenError};
 
-/// The database.
-const DATABASE_FILE: &str = "kelda.redb";
-/// The database until it is complete, so that a crash while it is made leaves nothing half-made behind.
-const DATABASE_TEMPORARY: &str = "kelda.redb.new";
+/// The metadata database until it is complete, so that a crash while it is made leaves nothing half-made behind.
+const METADATA_TEMPORARY: &str = "kelda.redb.new";
 /// Locked by the process that works here. redb locks its file too, but only once there is one.
 const LOCK_FILE: &str = "kelda.lock";
 /// What a data directory may hold before it is ours: file systems put the last one there.
-const OWN_FILES: [&str; 11] = [
-    DATABASE_FILE,
-    DATABASE_TEMPORARY,
+const OWN_FILES: [&str; 12] = [
+    METADATA_FILE,
+    METADATA_TEMPORARY,
+    WITNESS_FILE,
     LOCK_FILE,
     MARKER_FILE,
     MARKER_TEMPORARY,
@@ -42,19 +37,22 @@ const OWN_FILES: [&str; 11] = [
 const DIRECTORY_MODE: u32 = 0o700;
 /// First bytes of every redb file.
 const MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
-/// Bytes of a block as counted by the operating system.
-const STAT_BLOCK_BYTES: u64 = 512;
+/// The part of its disk that a volume takes at most: it may be dead, and is copied before its space is freed.
+const DISK_PART: u64 = 64;
+/// The same in memory, where redb doubles a file whenever it is full.
+const MEMORY_VOLUME_BYTES_MAX: u64 = 12 << 20;
 
 pub(super) struct Opened {
-    pub(super) backend: Redb,
+    pub(super) engine: Engine,
     pub(super) lock: Option<File>,
 }
 
-/// Opens or creates the database of `config`.
+/// Opens or creates the storage of `config`.
 pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
     let Some(dir) = &config.data_dir else {
+        let config = with_volumes_of(config, MEMORY_VOLUME_BYTES_MAX);
         return Ok(Opened {
-            backend: open_on(InMemoryBackend::new(), config)?,
+            engine: open_on(Box::new(Memory::default()), &config)?,
             lock: None,
         });
     };
@@ -64,7 +62,7 @@ pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
     };
     make_dir(dir).map_err(io)?;
     let marker = read_marker(dir)?;
-    let path = dir.join(DATABASE_FILE);
+    let path = dir.join(METADATA_FILE);
     let exists = path.try_exists().map_err(io)?;
     if marker.is_none() && !exists && holds_foreign_files(dir).map_err(io)? {
         return Err(OpenError::ForeignDirectory { path: dir.clone() });
@@ -77,35 +75,54 @@ pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
         // Opening writes too.
         reserve.has_room_for(0);
     }
+    // Some file systems say 0.
+    let disk = disk_bytes(dir).ok().filter(|bytes| *bytes > 0);
+    let config = with_volumes_of(config, disk.unwrap_or(u64::MAX) / DISK_PART);
+    let files = Box::new(Files::new(dir).map_err(io)?);
     // Asked again, now that nobody else can make one.
-    let backend = if path.try_exists().map_err(io)? {
-        open_existing(&path, config)?
+    let engine = if path.try_exists().map_err(io)? {
+        check_magic(&path)?;
+        open_on(files, &config)?
     } else if marker.is_some() {
         return Err(OpenError::Corrupt {
             path,
             detail: "the marker exists, but the database is missing".to_owned(),
         });
     } else {
-        create(dir, &path, config)?
+        create(dir, files, &config)?
     };
     Ok(Opened {
-        backend,
+        engine,
         lock: Some(lock),
     })
 }
 
-/// Opens or creates the database in a file of the caller's making.
-pub(super) fn open_on(file: impl redb::StorageBackend, config: &Config) -> Result<Redb, OpenError> {
+fn with_volumes_of(config: &Config, bytes_max: u64) -> Config {
+    Config {
+        volume_bytes: config.volume_bytes.min(bytes_max),
+        ..config.clone()
+    }
+}
+
+/// Opens the storage in these files, or creates it if there are none.
+pub(super) fn open_on(directory: Box<dyn Directory>, config: &Config) -> Result<Engine, OpenError> {
     let path = shown_path(config);
-    let backend = open_database(&path, file, config)?;
-    prepare(&path, &backend)?;
-    Ok(backend)
+    let metadata = directory
+        .open(METADATA_FILE)
+        .or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => directory.create(METADATA_FILE),
+            _ => Err(error),
+        });
+    match metadata {
+        Ok(metadata) => Engine::start(directory, metadata, config, &path),
+        Err(source) => Err(OpenError::Io { path, source }),
+    }
 }
 
 /// Path of the database for messages.
 pub(super) fn shown_path(config: &Config) -> PathBuf {
     match &config.data_dir {
-        Some(dir) => dir.join(DATABASE_FILE),
+        Some(dir) => dir.join(METADATA_FILE),
         None => PathBuf::from("memory"),
     }
 }
@@ -118,8 +135,8 @@ pub(super) fn corrupt(path: &Path, error: &Error) -> OpenError {
     }
 }
 
-/// Room on the disk of the data directory, where the rows occupy at most so many bytes.
-pub(super) fn status(config: &Config, occupied_bytes: u64) -> io::Result<Status> {
+/// Room on the disk of the data directory.
+pub(super) fn status(config: &Config, backend: &Backend) -> io::Result<Status> {
     let floor_bytes = config.free_floor_bytes;
     let Some(dir) = &config.data_dir else {
         return Ok(Status {
@@ -130,21 +147,10 @@ pub(super) fn status(config: &Config, occupied_bytes: u64) -> io::Result<Status>
         });
     };
     let free_bytes = free_bytes(dir)?;
-    let mut blocks = 0;
-    // The reserve is not for rows.
-    for name in OWN_FILES.iter().filter(|name| **name != RESERVE_FILE) {
-        match fs::metadata(dir.join(name)) {
-            Ok(file) if file.is_file() => blocks += file.blocks(),
-            Ok(_) => {}
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
-    }
-    let used_bytes = blocks * STAT_BLOCK_BYTES;
+    let (used_bytes, reusable_bytes) = backend.used_and_dead_bytes();
     Ok(Status {
         used_bytes,
-        // What was allocated counts, not how long the file is: redb leaves holes at its end.
-        reusable_bytes: used_bytes.saturating_sub(occupied_bytes),
+        reusable_bytes,
         free_bytes,
         floor_bytes,
     })
@@ -200,7 +206,7 @@ fn lock(dir: &Path) -> Result<File, OpenError> {
     }
 }
 
-fn open_existing(path: &Path, config: &Config) -> Result<Redb, OpenError> {
+fn check_magic(path: &Path) -> Result<(), OpenError> {
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| {
         let length = MAGIC.len() as u64;
@@ -221,115 +227,19 @@ fn open_existing(path: &Path, config: &Config) -> Result<Redb, OpenError> {
             path: path.to_owned(),
         });
     }
-    let backend = open_file(path, false, config)?;
-    prepare(path, &backend)?;
-    Ok(backend)
+    Ok(())
 }
 
-fn create(dir: &Path, path: &Path, config: &Config) -> Result<Redb, OpenError> {
-    let temporary = dir.join(DATABASE_TEMPORARY);
+fn create(dir: &Path, files: Box<Files>, config: &Config) -> Result<Engine, OpenError> {
+    let (temporary, path) = (dir.join(METADATA_TEMPORARY), dir.join(METADATA_FILE));
     let io = |source| OpenError::Io {
         path: temporary.clone(),
         source,
     };
-    match fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
-        _ => {}
-    }
-    let backend = open_file(&temporary, true, config)?;
-    prepare(path, &backend)?;
+    remove(&temporary)?;
+    let metadata = files.create(METADATA_TEMPORARY).map_err(io)?;
+    let engine = Engine::start(files, metadata, config, &path)?;
     fs::rename(&temporary, path).map_err(io)?;
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(io)?;
-    Ok(backend)
-}
-
-fn open_file(path: &Path, create: bool, config: &Config) -> Result<Redb, OpenError> {
-    let file = private().read(true).create(create).open(path);
-    let file = file.map_err(|source| OpenError::Io {
-        path: path.to_owned(),
-        source,
-    })?;
-    match FileBackend::new(file) {
-        Ok(file) => open_database(path, file, config),
-        Err(error) => Err(corrupt(path, &Error::damaged(&error))),
-    }
-}
-
-/// Runs redb's own opening, which can panic on a damaged file.
-fn open_database(
-    path: &Path,
-    file: impl redb::StorageBackend,
-    config: &Config,
-) -> Result<Redb, OpenError> {
-    let cache_bytes = config.cache_bytes;
-    let open = Box::new(move |file| {
-        let mut builder = Builder::new();
-        builder.set_cache_size(cache_bytes);
-        builder.create_with_backend(file)
-    });
-    let opened = guarded(|| Ok(Redb::open(DatabaseFile::new(file), open)));
-    let opened = opened.map_err(|error| corrupt(path, &error))?;
-    let path = path.to_owned();
-    opened.map_err(|error| match error {
-        DatabaseError::DatabaseAlreadyOpen => OpenError::InUse { path },
-        DatabaseError::Storage(StorageError::Io(source)) => match source.kind() {
-            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => OpenError::Corrupt {
-                path,
-                detail: source.to_string(),
-            },
-            _ => OpenError::Io { path, source },
-        },
-        other => OpenError::Corrupt {
-            path,
-            detail: other.to_string(),
-        },
-    })
-}
-
-/// Makes the tables of a new database, checks the version of an old one.
-fn prepare(path: &Path, backend: &Redb) -> Result<(), OpenError> {
-    let failed = |error: Error| match error {
-        Error::Read(source) | Error::Failed(source) => OpenError::Io {
-            path: path.to_owned(),
-            source: io::Error::new(source.kind(), source.to_string()),
-        },
-        other => corrupt(path, &other),
-    };
-    if backend.is_new().map_err(failed)? {
-        return make_tables(backend).map_err(failed);
-    }
-    if !backend.has_table(Table::Format).map_err(failed)? {
-        return Err(OpenError::NotADatabase {
-            path: path.to_owned(),
-        });
-    }
-    let (mut found, mut occupied) = (None, None);
-    let read = backend.read(&mut |view| {
-        found = backend::get(view, Table::Format, FORMAT_KEY)?;
-        occupied = backend::get(view, Table::Format, OCCUPIED_KEY)?;
-        Ok(())
-    });
-    read.map_err(failed)?;
-    let version = found.and_then(|value| value.try_into().ok());
-    let version = version.ok_or_else(|| OpenError::Corrupt {
-        path: path.to_owned(),
-        detail: "its format version is missing".to_owned(),
-    })?;
-    // Before anything whose meaning depends on it.
-    check_format(u32::from_be_bytes(version), path)?;
-    backend.resume_account(occupied);
-    backend.resume_age().map_err(failed)?;
-    backend.resume_census().map_err(failed)
-}
-
-/// Makes every table and notes the version.
-pub(super) fn make_tables(backend: &dyn Backend) -> Result<(), Error> {
-    backend.write(&mut |write| {
-        for table in Table::ALL {
-            // Looking a row up makes the table.
-            write.get(table, &[], &mut |_| {})?;
-        }
-        let version = FORMAT_VERSION.to_be_bytes();
-        write.put(Table::Format, FORMAT_KEY, &[&version])
-    })
+    Ok(engine)
 }

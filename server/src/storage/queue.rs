@@ -133,6 +133,8 @@ struct Waiting {
     /// When the oldest lazy operation came.
     lazy_since: Option<Instant>,
     writer: Writer,
+    /// The writer is to come back without operations, too.
+    nudged: bool,
     /// Why nothing more is taken.
     closed: Option<Error>,
 }
@@ -225,8 +227,16 @@ impl Queue {
         Ok(())
     }
 
-    /// Moves what waits into `batch`, up to about `bytes_max`. Sleeps until something urgent waits, unless `hurry`.
-    pub(super) fn take(&self, batch: &mut Vec<Operation>, bytes_max: usize, hurry: bool) -> Taken {
+    /// Moves what waits into `batch`, up to about `bytes_max`. Sleeps until something urgent waits, but at most for
+    /// `patience`.
+    pub(super) fn take(
+        &self,
+        batch: &mut Vec<Operation>,
+        bytes_max: usize,
+        patience: Option<Duration>,
+    ) -> Taken {
+        let deadline = patience.map(|patience| Instant::now() + patience);
+        let left = || deadline.map(|at| at.saturating_duration_since(Instant::now()));
         let mut waiting = self.lock();
         // What was just written is about to be applied: doze once, so that the lazy operation need not wake the thread.
         let mut doze = Some(LAZY_WAIT);
@@ -234,13 +244,14 @@ impl Queue {
             if waiting.closed.is_some() && waiting.operations.is_empty() {
                 return Taken::End;
             }
-            if hurry {
+            if left() == Some(Duration::ZERO) || std::mem::take(&mut waiting.nudged) {
                 break;
             }
             let until = match waiting.lazy_since {
                 Some(since) => Some(LAZY_WAIT.saturating_sub(since.elapsed())),
                 None => doze.take(),
             };
+            let until = until.into_iter().chain(left()).min();
             waiting.writer = match until {
                 Some(_) => Writer::Dozing,
                 None => Writer::Sleeping,
@@ -255,7 +266,7 @@ impl Queue {
             waiting.writer = Writer::Busy;
         }
         let lingers_until = Instant::now() + LINGER;
-        while !waiting.full() && !hurry {
+        while !waiting.full() && left() != Some(Duration::ZERO) {
             let left = lingers_until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
@@ -272,6 +283,12 @@ impl Queue {
     #[cfg(feature = "simulation")]
     pub(super) fn is_ready(&self) -> bool {
         self.lock().ready()
+    }
+
+    /// Lets [`Queue::take`] return, also if nothing waits.
+    pub(super) fn nudge(&self) {
+        self.lock().nudged = true;
+        self.wake.notify_one();
     }
 
     /// Takes no more operations; those that wait are still to be written.
@@ -373,7 +390,7 @@ mod tests {
     fn take(queue: &Queue) -> (usize, Duration) {
         let mut batch = Vec::new();
         let started = Instant::now();
-        assert_eq!(queue.take(&mut batch, usize::MAX, false), Taken::Some);
+        assert_eq!(queue.take(&mut batch, usize::MAX, None), Taken::Some);
         (batch.len(), started.elapsed())
     }
 
@@ -429,7 +446,7 @@ mod tests {
         push(&queue, true).await;
         queue.close(Error::Closed);
         assert_eq!(take(&queue).0, 1);
-        let taken = queue.take(&mut Vec::new(), usize::MAX, false);
+        let taken = queue.take(&mut Vec::new(), usize::MAX, None);
         assert_eq!(taken, Taken::End);
         assert!(matches!(queue.reserve(1).await, Err(Error::Closed)));
     }

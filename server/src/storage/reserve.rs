@@ -43,8 +43,7 @@ impl Reserve {
     }
 
     /// Whether there is room to write so many bytes, if need be in place of the reserve.
-    pub(super) fn has_room_for(&mut self, bytes: usize) -> bool {
-        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+    pub(super) fn has_room_for(&mut self, bytes: u64) -> bool {
         let needed = bytes
             .saturating_mul(COPIES)
             .saturating_add(self.bytes / MARGIN_PART);
@@ -81,6 +80,12 @@ impl Reserve {
     fn file(&self) -> PathBuf {
         self.dir.join(RESERVE_FILE)
     }
+}
+
+/// Bytes of the disk of a directory.
+pub(super) fn disk_bytes(dir: &Path) -> io::Result<u64> {
+    let disk = statvfs(dir)?;
+    Ok(disk.f_blocks.saturating_mul(disk.f_frsize))
 }
 
 /// Bytes free on the disk of a directory.

@@ -79,8 +79,8 @@ fn log(short: bool, status: &Status) {
 }
 
 impl Storage {
-    /// The file and the cache of the database, while it is open.
-    pub fn statistics(&self) -> Option<Statistics> {
+    /// The files and their caches.
+    pub fn statistics(&self) -> Statistics {
         self.handle.shared.backend.statistics()
     }
 
@@ -91,7 +91,8 @@ impl Storage {
 
     /// Room on the disk once `bytes` more are written, which are counted as taken until the next look. Blocks for a moment.
     pub fn room_after(&self, bytes: u64) -> Result<Status, Error> {
-        let room = &self.handle.shared.room;
+        let shared = &self.handle.shared;
+        let room = &shared.room;
         let mut last = room.last.locked();
         let known = last.filter(|(when, _)| when.elapsed() < MAX_AGE);
         let (when, status) = match known {
@@ -99,6 +100,11 @@ impl Storage {
             None => (Instant::now(), self.status()?),
         };
         let status = status.without(bytes);
+        if known.is_none() && status.free_bytes < status.floor_bytes && status.reusable_bytes > 0 {
+            // Others fill the disk, or make room for a rewrite, also while nothing is written.
+            shared.backend.set_reclaims(true);
+            shared.queue.nudge();
+        }
         *last = Some((when, status));
         room.note(&status);
         Ok(status)

@@ -3,7 +3,7 @@
 //! A sealed value is `crc32c u32, body`; the checksum covers table, key and body, so that a row that turns up under
 //! another key is not taken for the right one.
 
-use crc_fast::{CrcAlgorithm, Digest};
+use crc_fast::CrcAlgorithm;
 
 use super::codec::{put_varint, take_varint};
 use super::keys::Table;
@@ -19,7 +19,7 @@ pub(super) const BLOCK_ROWS_MAX: usize = 256;
 
 /// Checksum that seals `body` under `key`.
 pub(super) fn seal(table: Table, key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {
-    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    let mut digest = crc_fast::Digest::new(CrcAlgorithm::Crc32Iscsi);
     digest.update(&[table as u8]);
     digest.update(&(key.len() as u64).to_be_bytes());
     digest.update(key);
@@ -31,6 +31,29 @@ pub(super) fn seal(table: Table, key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {
 pub(super) fn unseal<'a>(table: Table, key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (crc, body) = value.split_first_chunk::<SEAL_BYTES>()?;
     (*crc == seal(table, key, body)).then_some(body)
+}
+
+/// Seals a few numbers, each as a varint.
+pub(super) fn seal_numbers<const N: usize>(table: Table, key: &[u8], numbers: [u64; N]) -> Vec<u8> {
+    let mut body = Vec::new();
+    for number in numbers {
+        put_varint(&mut body, number);
+    }
+    [&seal(table, key, &body)[..], &body].concat()
+}
+
+/// What [`seal_numbers`] sealed, if the checksum holds.
+pub(super) fn unseal_numbers<const N: usize>(
+    table: Table,
+    key: &[u8],
+    value: &[u8],
+) -> Option<[u64; N]> {
+    let mut body = unseal(table, key, value)?;
+    let mut numbers = [0; N];
+    for number in &mut numbers {
+        *number = take_varint(&mut body)?;
+    }
+    body.is_empty().then_some(numbers)
 }
 
 /// Encodes an entry's id.
@@ -57,14 +80,14 @@ pub(super) fn decode_id(body: &[u8]) -> Option<EntryId> {
     })
 }
 
-/// Number and combined checksum of a group's state rows: tells that one of them is missing.
+/// Number and combined checksum of some rows: tells that one of them is missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct StateDigest {
+pub(super) struct Digest {
     pub(super) rows: u64,
     pub(super) combined: u32,
 }
 
-impl StateDigest {
+impl Digest {
     pub(super) fn add(&mut self, sealed: &[u8]) {
         self.rows = self.rows.wrapping_add(1);
         self.combined ^= first_u32(sealed);
@@ -82,10 +105,10 @@ impl StateDigest {
         body
     }
 
-    pub(super) fn decode(body: &[u8]) -> Option<StateDigest> {
+    pub(super) fn decode(body: &[u8]) -> Option<Digest> {
         let (rows, rest) = body.split_first_chunk()?;
         let combined: &[u8; 4] = rest.try_into().ok()?;
-        Some(StateDigest {
+        Some(Digest {
             rows: u64::from_be_bytes(*rows),
             combined: u32::from_be_bytes(*combined),
         })
@@ -126,6 +149,11 @@ pub(super) fn encode_block(block: &[OffsetRow]) -> Vec<u8> {
         last = next;
     }
     body
+}
+
+/// Index of the entry that encoded offset rows belong to.
+pub(super) fn block_index(body: &[u8]) -> Option<u64> {
+    take_varint(&mut body.strip_prefix(&[OFFSETS_VERSION])?)
 }
 
 /// Decodes the offset rows whose first begins at `base`. `None` if the bytes are no such rows.

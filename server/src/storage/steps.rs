@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::backend::redb::guarded;
+use super::backend::guarded;
 use super::queue::{Change, Operation};
 use super::store::Shared;
 use super::types::{Config, Hooks};
 use super::writer::Writer;
-use super::{OpenError, Storage, open};
+use super::{Directory, OpenError, Storage, open};
 
 /// A mistake that the writer makes on purpose: whoever simulates must find it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,14 +35,14 @@ pub struct Steps {
 impl Storage {
     /// As [`Storage::open_on`], but nothing is written until [`Steps::step`] is called.
     pub fn open_stepped(
-        file: impl redb::StorageBackend,
+        directory: impl Directory,
         config: Config,
         hooks: Hooks,
         mistake: Mistake,
     ) -> Result<(Storage, Steps), OpenError> {
-        let backend = open::open_on(file, &config)?;
-        let (writer, places) = Storage::writer(Box::new(backend), config, hooks, true)?;
-        let storage = Storage::on(writer.shared().clone(), places, None, None);
+        let engine = open::open_on(Box::new(directory), &config)?;
+        let writer = Storage::writer(engine, config, hooks, true)?;
+        let storage = Storage::on(writer.shared().clone(), None, None);
         let steps = Steps {
             writer: Some(writer),
             mistake,

@@ -1,6 +1,6 @@
 //! The room's front door: one storage a node.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -9,8 +9,7 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use super::backend::redb::guarded;
-use super::backend::{self, Backend};
+use super::backend::{self, Backend, Engine, guarded};
 use super::group::GroupStore;
 use super::keys::{NOTES_KEY, Place, Table};
 use super::queue::{Change, Operation, Queue};
@@ -18,7 +17,7 @@ use super::room::Room;
 use super::tail::{Group, Tail};
 use super::types::{Config, Done, Hooks, Status};
 use super::writer::Writer;
-use super::{Error, OpenError, open, reader, rows, sweep};
+use super::{Directory, Error, OpenError, open, reader, rows};
 use crate::types::{GroupId, lock::Locked as _};
 
 /// The logs and states of all groups of a node. Cheap to clone; everything ends with [`Storage::close`], or when the
@@ -30,10 +29,11 @@ pub struct Storage {
 
 /// What handles and the writer thread share.
 pub(super) struct Shared {
-    pub(super) backend: Box<dyn Backend>,
+    pub(super) backend: Arc<Backend>,
     pub(super) queue: Queue,
     pub(super) config: Config,
     pub(super) hooks: Hooks,
+    groups: Mutex<Groups>,
     /// Memory of the tails of all groups.
     pub(super) tail_used: Arc<AtomicUsize>,
     /// See [`Storage::damages`].
@@ -49,6 +49,35 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    /// See [`Storage::group`].
+    pub(super) fn group(&self, id: GroupId) -> Arc<Group> {
+        let mut groups = self.groups.locked();
+        let Groups { open, places } = &mut *groups;
+        let known = open.get(&id).filter(|group| !group.is_over());
+        known.cloned().unwrap_or_else(|| {
+            let before = open.get(&id);
+            let place = before.map(|group| group.place_now());
+            let place = place.or_else(|| places.get(&id).copied());
+            let place = place.or_else(|| Place::first(id));
+            let group = Group::new(
+                id,
+                place.unwrap_or(Place::NONE),
+                self.tail_used.clone(),
+                self.damages.clone(),
+            );
+            if place.is_none() {
+                // No catalog gives this number out.
+                group.with(Tail::delete);
+            }
+            if let Some(damage) = before.and_then(|group| group.damage_now()) {
+                group.note(damage);
+            }
+            let group = Arc::new(group);
+            open.insert(id, group.clone());
+            group
+        })
+    }
+
     /// Ends storage after an error of the disk: tells the process, once, then everybody who waits in the queue. Gives
     /// back what they were told.
     pub(super) fn fail(&self, error: Error) -> Error {
@@ -68,7 +97,6 @@ impl Shared {
 /// What every handle holds; when the last one goes, the writer ends.
 pub(super) struct Handle {
     pub(super) shared: Arc<Shared>,
-    groups: Mutex<Groups>,
     writer: Mutex<Option<JoinHandle<Result<(), Error>>>>,
     closed: AtomicBool,
     /// Held as long as the database is open, see `open.rs`.
@@ -191,83 +219,73 @@ impl Storage {
     /// Opens the storage in `config.data_dir`, creating it if the directory is empty. Blocks.
     pub fn open(config: Config, hooks: Hooks) -> Result<Storage, OpenError> {
         let opened = open::open(&config)?;
-        Storage::start(Box::new(opened.backend), opened.lock, config, hooks)
+        Storage::start(opened.engine, opened.lock, config, hooks)
     }
 
-    /// Opens the storage on a custom file, for simulations. `config.data_dir` is not touched. Blocks.
+    /// Opens the storage on custom files, for simulations. `config.data_dir` is not touched. Blocks.
     pub fn open_on(
-        file: impl redb::StorageBackend,
+        directory: impl Directory,
         config: Config,
         hooks: Hooks,
     ) -> Result<Storage, OpenError> {
-        let backend = open::open_on(file, &config)?;
-        Storage::start(Box::new(backend), None, config, hooks)
+        let engine = open::open_on(Box::new(directory), &config)?;
+        Storage::start(engine, None, config, hooks)
     }
 
-    pub(super) fn start(
-        backend: Box<dyn Backend>,
+    fn start(
+        engine: Engine,
         lock: Option<File>,
         config: Config,
         hooks: Hooks,
     ) -> Result<Storage, OpenError> {
         let path = open::shown_path(&config);
-        let (writer, places) = Storage::writer(backend, config, hooks, false)?;
+        let writer = Storage::writer(engine, config, hooks, false)?;
         let shared = writer.shared().clone();
         let thread = std::thread::Builder::new()
             .name("kelda-writer".to_owned())
             .spawn(move || writer.run_guarded())
             .map_err(|source| OpenError::Io { path, source })?;
-        Ok(Storage::on(shared, places, Some(thread), lock))
+        Ok(Storage::on(shared, Some(thread), lock))
     }
 
-    /// A writer that goes on with what a restart has interrupted, and where groups are that had other places before.
     pub(super) fn writer(
-        backend: Box<dyn Backend>,
+        engine: Engine,
         config: Config,
         hooks: Hooks,
         stepped: bool,
-    ) -> Result<(Writer, HashMap<GroupId, Place>), OpenError> {
+    ) -> Result<Writer, OpenError> {
         let path = open::shown_path(&config);
-        let (mut taken, mut unfinished) = (Vec::new(), BTreeMap::new());
-        backend
-            .read(&mut |view| {
-                taken = reader::places(view)?;
-                unfinished = sweep::unfinished(view, &taken)?;
-                Ok(())
-            })
-            .map_err(|error| open::corrupt(&path, &error))?;
-        let left = unfinished.iter().filter(|(_, sweep)| sweep.all);
-        // In this order: whoever has come back is behind what it has left.
-        let places = left.map(|(place, _)| place.next()).chain(taken);
-        let places = places.map(|place| (place.group(), place)).collect();
+        let backend = engine.backend().clone();
+        let places = backend.read(reader::places);
+        let places = places.map_err(|error| open::corrupt(&path, &error))?;
+        let places = places.into_iter().map(|it| (it.group(), it)).collect();
         let shared = Arc::new(Shared {
             age_at_start: backend.age(),
             backend,
             queue: Queue::new(),
             config,
             hooks,
+            groups: Mutex::new(Groups {
+                open: HashMap::new(),
+                places,
+            }),
             tail_used: Arc::default(),
             damages: watch::Sender::default(),
             room: Room::new(),
             failure: OnceLock::new(),
             stepped,
         });
-        Ok((Writer::new(shared, unfinished), places))
+        Ok(Writer::new(engine, shared))
     }
 
     pub(super) fn on(
         shared: Arc<Shared>,
-        places: HashMap<GroupId, Place>,
         writer: Option<JoinHandle<Result<(), Error>>>,
         lock: Option<File>,
     ) -> Storage {
         Storage {
             handle: Arc::new(Handle {
                 shared,
-                groups: Mutex::new(Groups {
-                    open: HashMap::new(),
-                    places,
-                }),
                 writer: Mutex::new(writer),
                 closed: AtomicBool::new(false),
                 lock,
@@ -278,11 +296,7 @@ impl Storage {
     /// Every group that has any row, ascending. Blocks.
     pub fn groups(&self) -> Result<Vec<GroupId>, Error> {
         self.handle.check_open()?;
-        let mut places = Vec::new();
-        self.handle.shared.backend.read(&mut |view| {
-            places = reader::places(view)?;
-            Ok(())
-        })?;
+        let places = self.handle.shared.backend.read(reader::places)?;
         let mut groups: Vec<_> = places.into_iter().map(Place::group).collect();
         groups.sort_unstable();
         Ok(groups)
@@ -297,14 +311,10 @@ impl Storage {
     /// The notes that were written last, see [`Hooks::notes`]; empty if there are none, or they cannot be read: a node
     /// serves without them, too. Blocks.
     pub fn notes(&self) -> Vec<u8> {
-        let mut row = None;
-        let read = self.handle.shared.backend.read(&mut |view| {
-            row = backend::get(view, Table::Format, NOTES_KEY)?;
-            Ok(())
-        });
-        let notes = row
-            .as_deref()
-            .map(|row| rows::unseal(Table::Format, NOTES_KEY, row));
+        let backend = &self.handle.shared.backend;
+        let read = backend.read(|view| backend::get(view, Table::Format, NOTES_KEY));
+        let row = read.as_ref().ok().and_then(Option::as_deref);
+        let notes = row.map(|row| rows::unseal(Table::Format, NOTES_KEY, row));
         if read.is_err() || notes == Some(None) {
             tracing::warn!(
                 "the stored notes about other nodes are damaged: this node collects them again"
@@ -316,34 +326,7 @@ impl Storage {
     /// A handle of one group, which need not exist yet. All handles of one group share what is in memory, unless it takes
     /// no more writes: then new ones begin with what is on the disk.
     pub fn group(&self, id: GroupId) -> GroupStore {
-        let groups = &self.handle.groups;
-        let mut groups = groups.locked();
-        let shared = &self.handle.shared;
-        let Groups { open, places } = &mut *groups;
-        let known = open.get(&id).filter(|group| !group.is_over());
-        let group = known.cloned().unwrap_or_else(|| {
-            let before = open.get(&id);
-            let place = before.map(|group| group.place_now());
-            let place = place.or_else(|| places.get(&id).copied());
-            let place = place.or_else(|| Place::first(id));
-            let group = Group::new(
-                id,
-                place.unwrap_or(Place::NONE),
-                shared.tail_used.clone(),
-                shared.damages.clone(),
-            );
-            if place.is_none() {
-                // No catalog gives this number out.
-                group.with(Tail::delete);
-            }
-            if let Some(damage) = before.and_then(|group| group.damage_now()) {
-                group.note(damage);
-            }
-            let group = Arc::new(group);
-            open.insert(id, group.clone());
-            group
-        });
-        GroupStore::new(self.handle.clone(), group)
+        GroupStore::new(self.handle.clone(), self.handle.shared.group(id))
     }
 
     /// Changes when something of a group is found damaged that was not known to be: see [`GroupStore::damage`].
@@ -365,14 +348,14 @@ impl Storage {
     async fn delete(&self, id: GroupId, vote: Option<Bytes>) -> Result<(), Error> {
         self.handle.check_open()?;
         let group = {
-            let groups = &self.handle.groups;
+            let groups = &self.handle.shared.groups;
             let groups = groups.locked();
             // Also one that takes no more writes: whoever reads it is to hear that it is deleted.
             let open = groups.open.get(&id);
             open.filter(|group| group.with(|tail| tail.check(id)).is_ok())
                 .cloned()
         };
-        let group = group.unwrap_or_else(|| self.group(id).into_group());
+        let group = group.unwrap_or_else(|| self.handle.shared.group(id));
         let place = group.place;
         let target = Some((group, Change::Delete { vote }));
         let deleted = self.handle.submit_durable(target, 0, |tail, _, _| {
@@ -381,7 +364,7 @@ impl Storage {
         });
         deleted.await?;
         // Whoever does not wait for this is not missed: the group itself knows that it is over.
-        let groups = &self.handle.groups;
+        let groups = &self.handle.shared.groups;
         let mut groups = groups.locked();
         if groups.open.get(&id).is_some_and(|open| open.place == place) {
             groups.open.remove(&id);
@@ -400,11 +383,11 @@ impl Storage {
     pub(super) fn status(&self) -> Result<Status, Error> {
         self.handle.check_open()?;
         let config = &self.handle.shared.config;
-        let occupied = self.handle.shared.backend.occupied_bytes();
-        open::status(config, occupied).map_err(|error| Error::Read(Arc::new(error)))
+        open::status(config, &self.handle.shared.backend)
+            .map_err(|error| Error::Read(Arc::new(error)))
     }
 
-    /// Writes what waits, ends the writer thread and closes the database. Everything after gives [`Error::Closed`].
+    /// Writes what waits, ends the writer thread and closes the files. Everything after gives [`Error::Closed`].
     pub async fn close(&self) -> Result<(), Error> {
         if self.handle.closed.swap(true, Ordering::AcqRel) {
             return Err(Error::Closed);
@@ -418,37 +401,12 @@ impl Storage {
 
 #[cfg(test)]
 impl Storage {
-    /// Waits until no purged or deleted row is on disk.
-    pub(super) async fn swept(&self) {
-        let mut left = true;
-        while left {
-            self.flush().await.unwrap();
-            let mut visit = |view: &dyn backend::Read| {
-                left = !sweep::unfinished(view, &[])?.is_empty();
-                Ok(())
-            };
-            self.handle.shared.backend.read(&mut visit).unwrap();
+    /// Waits until the writer has freed all the space that it would, or has failed.
+    pub(super) async fn reclaimed(&self) {
+        // The second comes after what follows the first.
+        let _ = self.flush().await;
+        while self.flush().await.is_ok() && self.handle.shared.backend.reclaims() {
+            tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
-    }
-
-    /// Rows of all lives of a group in the tables of its log and state.
-    pub(super) fn rows_of(&self, group: GroupId) -> usize {
-        use super::keys::KEYS_END;
-        let mut rows = 0;
-        let mut count = |view: &dyn backend::Read| {
-            for table in [Table::Heads, Table::Chunks, Table::Offsets, Table::State] {
-                let order = backend::Order::Ascending;
-                let counted = view.scan(table, &[], &KEYS_END, order, &mut |key, _| {
-                    let place = Place::of_key(key).unwrap();
-                    rows += usize::from(place.group() == group);
-                    std::ops::ControlFlow::Continue(())
-                });
-                // A test may have made some unreadable.
-                assert!(counted.is_ok() || counted.is_err_and(|error| error.is_corrupt()));
-            }
-            Ok(())
-        };
-        self.handle.shared.backend.read(&mut count).unwrap();
-        rows
     }
 }

@@ -152,8 +152,6 @@ pub(super) enum Batches {
     Disk,
 }
 
-/// Entries that are truncated at once, without a look at how long they are: mostly, they have 1 MiB at most.
-const TRUNCATED_MAX: u64 = 32;
 /// Most rows that one read hands to the disk.
 const ROWS_MAX: usize = 1024;
 
@@ -234,12 +232,6 @@ impl Tail {
                 item: *row,
             });
         }
-    }
-
-    /// Index from which on so many entries are left as one step may truncate, but not below `from`.
-    pub(super) fn last_entries(&self, from: LogIndex) -> LogIndex {
-        let end = self.end.map_or(0, |end| end.0);
-        from.max(LogIndex(end.saturating_sub(TRUNCATED_MAX)))
     }
 
     pub(super) fn truncate(&mut self, from: LogIndex) {

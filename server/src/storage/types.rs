@@ -106,6 +106,8 @@ pub struct Config {
     pub tail_bytes: usize,
     /// Memory for pages that redb keeps.
     pub cache_bytes: usize,
+    /// Bytes of entries after which a volume is sealed. It is less on a small disk, and in memory.
+    pub volume_bytes: u64,
 }
 
 #[cfg(test)]
@@ -117,6 +119,7 @@ impl Config {
             free_floor_bytes: 0,
             tail_bytes: 1 << 20,
             cache_bytes: 1 << 20,
+            volume_bytes: 16 << 20,
         }
     }
 }
@@ -194,12 +197,14 @@ impl Search {
 /// Called once when an operation is durable, or failed. Runs on the writer thread: it must not block.
 pub type Done = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
-/// The database, for the metrics.
+/// The files, for the metrics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Statistics {
-    /// Length of its file, with the holes in it.
-    pub file_bytes: u64,
-    /// Reads of pages that were in its cache, since it was opened.
+    /// Number of volumes.
+    pub volumes: u64,
+    /// Bytes of the disk that the metadata database takes.
+    pub metadata_bytes: u64,
+    /// Reads of pages that were in a cache, since the start.
     pub cache_hits: u64,
     /// Reads of pages that were not.
     pub cache_misses: u64,
@@ -265,7 +270,7 @@ pub struct Status {
     pub used_bytes: u64,
     /// Bytes free on its disk.
     pub free_bytes: u64,
-    /// Bytes of `used_bytes` that deleted rows left and new ones take, an estimate.
+    /// Bytes of `used_bytes` that deleted rows take, an estimate. They are freed when the disk is short of room.
     pub reusable_bytes: u64,
     /// See [`Config::free_floor_bytes`].
     pub floor_bytes: u64,
@@ -277,12 +282,10 @@ impl Status {
         i64::try_from(self.free_bytes).ok()
     }
 
-    /// What is left once so many bytes are written: first where old rows were.
+    /// What is left once so many bytes are written.
     pub(super) fn without(self, bytes: u64) -> Self {
-        let reused = bytes.min(self.reusable_bytes);
         Self {
-            reusable_bytes: self.reusable_bytes - reused,
-            free_bytes: self.free_bytes.saturating_sub(bytes - reused),
+            free_bytes: self.free_bytes.saturating_sub(bytes),
             ..self
         }
     }
@@ -298,8 +301,8 @@ impl Status {
         self.has_room(self.floor_bytes / 4 * 3)
     }
 
-    /// Half of the floor must be free on the disk itself: not every new row fits where old ones were, and a full disk stops
-    /// all writing.
+    /// Half of the floor must be free on the disk itself: a volume is copied before its space is freed, and a full
+    /// disk stops all writing.
     fn has_room(&self, bytes: u64) -> bool {
         self.free_bytes >= self.floor_bytes / 2
             && self.free_bytes.saturating_add(self.reusable_bytes) >= bytes

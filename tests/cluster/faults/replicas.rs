@@ -44,6 +44,7 @@ async fn node(directory: &Path) -> Vec<Dump> {
         free_floor_bytes: 0,
         tail_bytes: 0,
         cache_bytes: 16 << 20,
+        volume_bytes: 16 << 20,
     };
     let storage = Storage::open(config, Hooks::default()).expect("the node has stopped");
     let name = directory.file_name().unwrap_or_default();

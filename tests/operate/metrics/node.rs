@@ -1,5 +1,7 @@
 //! Metrics of a node without others.
 
+use std::os::unix::fs::MetadataExt as _;
+
 use kelda_proto::{
     payload,
     v1::{ProduceRequest, ProducerSession},
@@ -88,13 +90,11 @@ async fn a_produce_shows_in_network_queue_sessions_and_storage() {
     within(at, "kelda_append_queue_duration_seconds_sum", SOME_SECONDS).await;
     // The catalog and the partition.
     shows(at, "kelda_leader_changes_total", 2.0).await;
-    eventually("the length of the file is shown", async || {
-        let file = directory
-            .path()
-            .join("kelda.redb")
-            .metadata()
-            .expect("it is there");
-        (node.metric("kelda_storage_file_bytes").await? == file.len() as f64).then_some(())
+    shows(at, "kelda_storage_volumes", 1.0).await;
+    eventually("the size of the metadata is shown", async || {
+        let file = directory.path().join("kelda.redb").metadata();
+        let bytes = file.expect("it is there").blocks() * 512;
+        (node.metric("kelda_storage_metadata_bytes").await? == bytes as f64).then_some(())
     })
     .await;
 }

@@ -37,6 +37,7 @@ mod world;
 
 use std::process::ExitCode;
 
+use kelda_server::storage::{Directory, File};
 use options::{Command, Options};
 
 fn main() -> ExitCode {

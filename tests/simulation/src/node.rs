@@ -19,7 +19,7 @@ use kelda_server::{
 use tokio::{task::AbortHandle, time::sleep};
 
 use crate::{
-    disk::{Disk, Fault, Random},
+    disk::{Disk, Fault, Image, Random},
     healing, keeper, watching,
     world::{World, locked},
 };
@@ -189,13 +189,15 @@ impl Life {
     }
 }
 
-fn config() -> Config {
+pub(crate) fn config() -> Config {
     Config {
         data_dir: None,
         free_floor_bytes: 0,
         // Small enough that entries leave memory, and are read from the disk.
         tail_bytes: 40_000,
         cache_bytes: 4 << 20,
+        // Small enough that volumes are sealed, rewritten and deleted in every life.
+        volume_bytes: 100_000,
     }
 }
 
@@ -289,7 +291,7 @@ pub(crate) enum End {
 
 impl Life {
     /// Ends it now, and gives what is found on the disk.
-    pub(crate) fn end(&self, end: End, random: &mut Random) -> Vec<u8> {
+    pub(crate) fn end(&self, end: End, random: &mut Random) -> Image {
         self.pulse.stop();
         let image = match end {
             End::PowerCut => self.disk.after_power_loss(random),

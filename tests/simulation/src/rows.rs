@@ -2,23 +2,32 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kelda_server::types::{GroupId, NodeId};
-use redb::{Builder, ReadableTable, Table, TableDefinition, WriteTransaction};
+use kelda_server::{
+    storage::{Hooks, Mistake, Storage},
+    types::{GroupId, NodeId},
+};
+use redb::{Builder, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use tokio::time::sleep;
 
 use crate::{
-    disk::{Disk, Random},
-    node::End,
+    disk::{Disk, Image, Random},
+    node::{End, config},
     run::eventually,
     world::World,
 };
 
 /// Tables with rows of groups: see `docs/storage-format.md`.
-const TABLES: [&str; 5] = ["heads", "chunks", "offsets", "state", "meta"];
+const TABLES: [&str; 6] = ["heads", "chunks", "offsets", "state", "meta", "extents"];
+const METADATA: &str = "kelda.redb";
 /// Why nothing fails here.
 const WELL: &str = "the disk is well and the database is whole";
 
-type Rows<'t> = Table<'t, &'static [u8], &'static [u8]>;
+/// A row, and its file.
+struct Row {
+    file: String,
+    key: Vec<u8>,
+    value: Vec<u8>,
+}
 
 /// Damages a row while its node, the first of three, is down. It comes back while the second is away: then the other groups
 /// have a majority only if it goes on with them.
@@ -65,53 +74,89 @@ pub(crate) async fn strike(world: &Arc<World>, nodes: &[NodeId], random: &mut Ra
     }
 }
 
-/// Flips a bit in a row of a group, in a database that is closed. Returns which row.
-pub(crate) fn damage(image: &mut Vec<u8>, group: GroupId, random: &mut Random) -> String {
+/// Flips a bit in a row of a group, in files that are closed. Returns which row.
+pub(crate) fn damage(image: &mut Image, group: GroupId, random: &mut Random) -> String {
     let disk = Disk::new(std::mem::take(image), None);
-    let database = Builder::new().create_with_backend(disk.clone());
-    let database = database.expect(WELL);
-    let mut transaction = database.begin_write().expect(WELL);
-    transaction.set_quick_repair(true);
-    let place = place(&open(&transaction, "meta"), group);
+    // A start moves the rows of the journal to their tables.
+    drop(
+        Storage::open_stepped(disk.clone(), config(), Hooks::default(), Mistake::None).expect(WELL),
+    );
+    // The upper 16 bits count how often the group has come back after it was emptied.
+    let places = rows(&disk, METADATA, "meta", &[]).into_iter();
+    let places = places.map(|row| row.key[..8].to_vec());
+    let places = places.filter(|place| place[2..] == group.0.to_be_bytes()[2..]);
+    let place = places.max().expect("an open group has stored its vote");
     let first = random.below(TABLES.len() as u64) as usize;
     // Not each of them has rows of the group.
     let mut tables = TABLES.iter().cycle().skip(first).take(TABLES.len());
-    let row = tables.find_map(|table| flip(&transaction, table, place, random));
-    transaction.commit().expect(WELL);
-    drop(database);
+    let row = tables.find_map(|table| flip(&disk, table, &place, random));
     *image = disk.after_kill();
     row.expect("the group has its place from one of them")
 }
 
-fn open<'t>(transaction: &'t WriteTransaction, table: &str) -> Rows<'t> {
-    let definition = TableDefinition::<&[u8], &[u8]>::new(table);
-    transaction.open_table(definition).expect(WELL)
+fn definition(table: &str) -> TableDefinition<'_, &'static [u8], &'static [u8]> {
+    TableDefinition::new(table)
 }
 
-/// What the keys of a group begin with: the upper 16 bits count how often it has come back after it was emptied.
-fn place(meta: &Rows<'_>, group: GroupId) -> u64 {
-    let places = meta.iter().expect(WELL).map(|row| {
-        let (key, _) = row.expect(WELL);
-        u64::from_be_bytes(*key.value().first_chunk().expect("a key has a place"))
+/// The rows of a table of a file whose keys begin with `prefix`.
+fn rows(disk: &Disk, file: &str, table: &str, prefix: &[u8]) -> Vec<Row> {
+    let database = Builder::new().open_read_only_with_backend(disk.file(file));
+    let database = database.expect(WELL);
+    let transaction = database.begin_read().expect(WELL);
+    let table = transaction.open_table(definition(table)).expect(WELL);
+    let rows = table.iter().expect(WELL).map(|row| {
+        let (key, value) = row.expect(WELL);
+        Row {
+            file: file.to_owned(),
+            key: key.value().to_vec(),
+            value: value.value().to_vec(),
+        }
     });
-    let places = places.filter(|place| place << 16 == group.0 << 16);
-    places.max().expect("an open group has stored its vote")
+    rows.filter(|row| row.key.starts_with(prefix)).collect()
+}
+
+/// The varints after the seal of a value.
+fn numbers(value: &[u8]) -> Vec<u64> {
+    let varints = value[4..].split_inclusive(|byte| byte & 0x80 == 0);
+    let number = |bytes: &[u8]| {
+        let high_first = bytes.iter().rev();
+        high_first.fold(0, |sum, byte| sum << 7 | u64::from(byte & 0x7f))
+    };
+    varints.map(number).collect()
+}
+
+/// The rows of a log that are not dead: an extent covers them, and they are not purged.
+fn live_rows(disk: &Disk, table: &str, place: &[u8]) -> Vec<Row> {
+    let is_offsets = table == "offsets";
+    let prefix = [place, &[if is_offsets { 2 } else { 0 }]].concat();
+    let number = |bytes: &[u8]| u64::from_be_bytes(*bytes.first_chunk().expect(WELL));
+    let mut found = Vec::new();
+    for extent in rows(disk, METADATA, "extents", &prefix) {
+        let [volume, last, first_index, ..] = numbers(&extent.value)[..] else {
+            panic!("an extent has five numbers");
+        };
+        let is_live = |row: &Row| {
+            let at = number(&row.key[8..]);
+            let index = if is_offsets {
+                numbers(&row.value)[1]
+            } else {
+                at
+            };
+            (number(&extent.key[9..])..=last).contains(&at) && index >= first_index
+        };
+        let rows = rows(disk, &format!("volume-{volume:08}.redb"), table, place);
+        found.extend(rows.into_iter().filter(is_live));
+    }
+    found
 }
 
 /// Flips a bit in a row at this place, if the table has one there.
-fn flip(
-    transaction: &WriteTransaction,
-    table: &str,
-    place: u64,
-    random: &mut Random,
-) -> Option<String> {
-    let mut rows = open(transaction, table);
-    let (low, high) = (place.to_be_bytes(), (place + 1).to_be_bytes());
-    let found = rows.range(&low[..]..&high[..]).expect(WELL).map(|row| {
-        let (key, value) = row.expect(WELL);
-        (key.value().to_vec(), value.value().to_vec())
-    });
-    let mut found: Vec<(Vec<u8>, Vec<u8>)> = found.collect();
+fn flip(disk: &Disk, table: &str, place: &[u8], random: &mut Random) -> Option<String> {
+    let mut found = match table {
+        "state" | "meta" => rows(disk, METADATA, table, place),
+        "extents" => rows(disk, METADATA, table, &[place, &[0]].concat()),
+        _ => live_rows(disk, table, place),
+    };
     let count = match table {
         "state" | "meta" => found.len(),
         // The next leader may replace the end of a log before anybody has read it.
@@ -120,10 +165,17 @@ fn flip(
     if count == 0 {
         return None;
     }
-    let (key, mut value) = found.swap_remove(random.below(count as u64) as usize);
-    let bit = random.below(value.len() as u64 * 8) as usize;
-    value[bit / 8] ^= 1 << (bit % 8);
-    let written = rows.insert(key.as_slice(), value.as_slice());
-    written.expect(WELL);
-    Some(format!("row {key:?} of {table}"))
+    let mut row = found.swap_remove(random.below(count as u64) as usize);
+    let bit = random.below(row.value.len() as u64 * 8) as usize;
+    row.value[bit / 8] ^= 1 << (bit % 8);
+    let database = Builder::new().create_with_backend(disk.file(&row.file));
+    let database = database.expect(WELL);
+    let transaction = database.begin_write().expect(WELL);
+    {
+        let mut rows = transaction.open_table(definition(table)).expect(WELL);
+        let written = rows.insert(row.key.as_slice(), row.value.as_slice());
+        written.expect(WELL);
+    }
+    transaction.commit().expect(WELL);
+    Some(format!("row {:?} of {table}", row.key))
 }

@@ -13,7 +13,7 @@ use kelda_server::{
 
 use crate::{
     checker::Recorder,
-    disk::{Disk, Fault, Random},
+    disk::{Disk, Fault, Image, Random},
     invariants::Invariants,
     network::Network,
     node::{End, Life},
@@ -54,7 +54,7 @@ pub(crate) struct Counts {
 struct Machine {
     life: Option<Arc<Life>>,
     lives: u64,
-    disk: Vec<u8>,
+    disk: Image,
     /// Whether a database was ever made: a file gets its name only then, so half a one is never opened.
     has_database: bool,
 }
@@ -207,7 +207,7 @@ impl World {
             return;
         };
         machine.disk = life.end(end, &mut locked(&self.luck));
-        let bytes = machine.disk.len();
+        let bytes: usize = machine.disk.values().map(Vec::len).sum();
         drop(machines);
         self.trace
             .note(format_args!("{node} {end:?}, {bytes} bytes are left"));

@@ -1,11 +1,16 @@
 //! Damage to what a node has stored, as a bad disk does it.
 
-use std::fs;
+use std::path::Path;
 
-use redb::{Database, ReadableDatabase as _, ReadableTable, TableDefinition};
+use kelda_server::storage::{Config, Hooks, Storage};
+use redb::{
+    Database, ReadOnlyDatabase, ReadableDatabase as _, ReadableTable as _, TableDefinition,
+};
 
 use super::Node;
-use crate::support::calls;
+use crate::support::{calls, files};
+
+type Row = (Vec<u8>, Vec<u8>);
 
 /// What is damaged of a group.
 #[derive(Clone, Copy, Debug)]
@@ -18,74 +23,91 @@ pub(crate) enum Damage {
 
 /// Number of the row with the end of the log.
 const LAST: u8 = 2;
+const METADATA: &str = "kelda.redb";
 
 impl Node {
     /// Lets the disk give errors, from the next start on, where some entries of a group are; the node must not run.
     pub(crate) fn make_unreadable(&mut self, group: u64) {
-        let file = self.directory().join("kelda.redb");
-        let entry = {
-            let database = Database::open(&file).expect("it is closed");
-            let read = database.begin_read().expect("a transaction");
-            let definition: TableDefinition<&[u8], &[u8]> = TableDefinition::new("heads");
-            let table = read.open_table(definition).expect("a table");
-            let place = place(&table, group);
-            let (low, high) = (place.to_be_bytes(), (place + 1).to_be_bytes());
-            let rows = table.range(&low[..]..&high[..]).expect("rows");
-            let rows: Vec<_> = rows.map(|row| row.expect("read")).collect();
-            // At the ends others may have rows in the same block.
-            rows[rows.len() / 2].1.value().to_vec()
-        };
+        let place = self.place(group);
+        let volumes = files::volumes(&self.directory());
+        let entries = volumes.iter().flat_map(|it| rows(it, "heads", &place));
+        let entries: Vec<_> = entries.collect();
+        // At the ends others may have rows in the same block.
+        let (_, entry) = &entries[entries.len() / 2];
         // Also where it was before the database has moved it.
-        let bytes = fs::read(&file).expect("read");
-        let places = bytes.windows(entry.len()).enumerate();
-        let places = places.filter(|(_, found)| found[0] == entry[0] && **found == *entry);
-        let places: Vec<String> = places.map(|(place, _)| place.to_string()).collect();
+        let (volume, places) = files::find(&self.directory(), entry);
+        let places: Vec<String> = places.iter().map(usize::to_string).collect();
         let library = calls::library(self.directory().parent().expect("it is of a cluster"));
         self.options.environment = vec![
             ("LD_PRELOAD".to_owned(), library.display().to_string()),
+            ("UNREADABLE_FILE".to_owned(), volume.display().to_string()),
             ("UNREADABLE".to_owned(), places.join(",")),
         ];
     }
 
     /// Flips one bit of a group; the node must not run.
     pub(crate) fn damage(&self, group: u64, damage: Damage) {
-        let database = Database::open(self.directory().join("kelda.redb")).expect("it is closed");
-        let name = match damage {
-            Damage::End => "meta",
-            Damage::Entry => "chunks",
-        };
-        let definition: TableDefinition<&[u8], &[u8]> = TableDefinition::new(name);
-        let mut write = database.begin_write().expect("a transaction");
-        write.set_quick_repair(true);
-        {
-            let mut table = write.open_table(definition).expect("a table");
-            let place = place(&table, group);
-            let mut low = place.to_be_bytes().to_vec();
-            let high = (place + 1).to_be_bytes();
-            if let Damage::End = damage {
-                low.push(LAST);
+        let mut prefix = self.place(group);
+        let (files, table) = match damage {
+            Damage::End => {
+                prefix.push(LAST);
+                (vec![self.directory().join(METADATA)], "meta")
             }
-            let (key, mut value) = {
-                let mut rows = table.range(low.as_slice()..high.as_slice()).expect("rows");
-                let (key, value) = rows.next().expect("one is there").expect("read");
-                (key.value().to_vec(), value.value().to_vec())
-            };
-            let middle = value.len() / 2;
-            value[middle] ^= 1;
+            Damage::Entry => (files::volumes(&self.directory()), "chunks"),
+        };
+        let mut found = files.iter().filter_map(|file| {
+            let row = rows(file, table, &prefix).into_iter().next()?;
+            Some((file, row))
+        });
+        let (file, (key, mut value)) = found.next().expect("one is there");
+        let middle = value.len() / 2;
+        value[middle] ^= 1;
+        let database = Database::open(file).expect("it is closed");
+        let write = database.begin_write().expect("a transaction");
+        {
+            let mut table = write.open_table(definition(table)).expect("a table");
             let written = table.insert(key.as_slice(), value.as_slice());
             written.expect("written");
         }
         write.commit().expect("committed");
     }
+
+    /// What the keys of a group begin with: the upper 16 bits count how often it has come back after a deletion. Afterwards
+    /// all rows are in their tables, also those that a kill had left in the journal.
+    fn place(&self, group: u64) -> Vec<u8> {
+        let config = Config {
+            data_dir: Some(self.directory().to_path_buf()),
+            free_floor_bytes: 0,
+            tail_bytes: 0,
+            cache_bytes: 1 << 20,
+            volume_bytes: 256 << 20,
+        };
+        // On a runtime of its own, since the caller may be on one.
+        let close = |storage: Storage| {
+            let runtime = tokio::runtime::Builder::new_current_thread().build();
+            runtime.expect("a runtime").block_on(storage.close())
+        };
+        let storage = Storage::open(config, Hooks::default()).expect("it opens");
+        let closed = std::thread::spawn(move || close(storage)).join();
+        closed.expect("no panic").expect("it closes");
+        let rows = rows(&self.directory().join(METADATA), "meta", &[]);
+        let places = rows.iter().map(|(key, _)| &key[..8]);
+        let places = places.filter(|place| place[2..] == group.to_be_bytes()[2..]);
+        places.max().expect("it is stored").to_vec()
+    }
 }
 
-/// What the keys of a group begin with: the upper 16 bits count how often it has come back after a deletion.
-fn place(table: &impl ReadableTable<&'static [u8], &'static [u8]>, group: u64) -> u64 {
-    let rows = table.iter().expect("rows");
-    let places = rows.map(|row| {
-        let (key, _) = row.expect("read");
-        u64::from_be_bytes(*key.value().first_chunk().expect("a key"))
-    });
-    let places = places.filter(|place| place << 16 == group << 16);
-    places.max().expect("it is stored")
+fn definition(table: &str) -> TableDefinition<'_, &'static [u8], &'static [u8]> {
+    TableDefinition::new(table)
+}
+
+/// The rows of a table of a closed file whose keys begin with `prefix`.
+fn rows(file: &Path, table: &str, prefix: &[u8]) -> Vec<Row> {
+    let database = ReadOnlyDatabase::open(file).expect("it is closed");
+    let read = database.begin_read().expect("a transaction");
+    let table = read.open_table(definition(table)).expect("a table");
+    let rows = table.iter().expect("rows").map(|row| row.expect("read"));
+    let rows = rows.filter(|(key, _)| key.value().starts_with(prefix));
+    rows.map(|(key, value)| (key.value().to_vec(), value.value().to_vec()))
+        .collect()
 }

@@ -150,6 +150,7 @@ impl Node {
             free_floor_bytes: 0,
             tail_bytes: 1 << 20,
             cache_bytes: 1 << 20,
+            volume_bytes: 16 << 20,
         };
         let storage = Storage::open(config, Hooks::default()).expect("it opens");
         let mut held = Vec::new();

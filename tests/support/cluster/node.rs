@@ -81,6 +81,9 @@ impl Options {
                 command.env_remove(name);
             }
         }
+        // `make chaos` sets it, so that its faults meet volumes that are sealed, rewritten and deleted.
+        let volume_bytes = std::env::var_os("KELDA_TEST_VOLUME_BYTES");
+        command.envs(volume_bytes.map(|bytes| ("KELDA_VOLUME_BYTES", bytes)));
         command.envs(self.environment.iter().cloned());
         command
     }

@@ -118,7 +118,7 @@ fn storage(broker: &Broker) {
     );
     register(
         "kelda.storage.reusable_bytes",
-        "Estimated space inside the data files that new records can reuse, in bytes.",
+        "Estimated space that deleted records still take in the data files, in bytes.",
         |broker| Some(broker.room().ok()?.reusable_bytes.cast_signed()),
     );
     register(
@@ -139,18 +139,32 @@ fn storage(broker: &Broker) {
 fn database(broker: &Broker) {
     gauge(
         broker,
-        "kelda.storage.file_bytes",
-        "Length of the database file, including holes, in bytes.",
-        |broker| Some(broker.shared.storage.statistics()?.file_bytes.cast_signed()),
+        "kelda.storage.volumes",
+        "Number of files that hold records.",
+        |broker| Some(broker.shared.storage.statistics().volumes.cast_signed()),
+    );
+    gauge(
+        broker,
+        "kelda.storage.metadata_bytes",
+        "Disk space that the metadata database uses, in bytes.",
+        |broker| {
+            Some(
+                broker
+                    .shared
+                    .storage
+                    .statistics()
+                    .metadata_bytes
+                    .cast_signed(),
+            )
+        },
     );
     broker.shared.metrics.instruments().observe_counters(
         "kelda.storage.cache_reads",
         "Number of database pages read, by whether its cache had them.",
         reader(broker, |broker, series| {
-            if let Some(database) = broker.shared.storage.statistics() {
-                series.show(database.cache_hits as f64, &[("result", "hit")]);
-                series.show(database.cache_misses as f64, &[("result", "miss")]);
-            }
+            let caches = broker.shared.storage.statistics();
+            series.show(caches.cache_hits as f64, &[("result", "hit")]);
+            series.show(caches.cache_misses as f64, &[("result", "miss")]);
         }),
     );
 }

@@ -11,7 +11,10 @@ use crate::storage::Error;
 use crate::storage::keys::{KEYS_END, Table};
 use crate::storage::rows;
 
-/// Number and combined checksum of the keys of [`Table::Meta`], which tells what groups there are.
+/// The tables that tell which groups there are, and which of them a lost journal would cost.
+const COUNTED: [Table; 2] = [Table::Meta, Table::Dirty];
+
+/// Number and combined checksum of the keys of [`COUNTED`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Census {
     rows: u64,
@@ -41,21 +44,17 @@ impl Census {
     /// If a row is not where its key says.
     pub(super) fn take(view: &dyn Read) -> Result<Self, Error> {
         let mut census = Self::default();
-        let mut found = Vec::new();
-        view.scan(
-            Table::Meta,
-            &[],
-            &KEYS_END,
-            Order::Ascending,
-            &mut |key, _| {
-                census.add(Table::Meta, key);
+        for table in COUNTED {
+            let mut found = Vec::new();
+            view.scan(table, &[], &KEYS_END, Order::Ascending, &mut |key, _| {
+                census.add(table, key);
                 found.push(key.to_vec());
                 ControlFlow::Continue(())
-            },
-        )?;
-        for key in found {
-            if get(view, Table::Meta, &key)?.is_none() {
-                return Err(Error::damaged("a row is not where its key says"));
+            })?;
+            for key in found {
+                if get(view, table, &key)?.is_none() {
+                    return Err(Error::damaged("a row is not where its key says"));
+                }
             }
         }
         Ok(census)
@@ -76,7 +75,7 @@ impl Census {
     }
 
     pub(super) fn encode(self) -> [u8; 12] {
-        rows::StateDigest {
+        rows::Digest {
             rows: self.rows,
             combined: self.combined,
         }
@@ -86,5 +85,7 @@ impl Census {
 
 /// What a row counts for. Its value has a checksum of its own, and changes with every commit.
 fn mark(table: Table, key: &[u8]) -> Option<u32> {
-    (table == Table::Meta).then(|| u32::from_be_bytes(rows::seal(table, key, &[])))
+    COUNTED
+        .contains(&table)
+        .then(|| u32::from_be_bytes(rows::seal(table, key, &[])))
 }

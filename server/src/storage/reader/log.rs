@@ -61,34 +61,6 @@ pub(in crate::storage) fn head(
         .transpose()
 }
 
-/// Index from which on the last entries have about `bytes_max`, but not below `from`.
-pub(in crate::storage) fn last_entries(
-    view: &dyn Read,
-    place: Place,
-    from: LogIndex,
-    bytes_max: usize,
-) -> Result<LogIndex, Error> {
-    let (low, high) = (keys::head(place, from), keys::place_end(place));
-    let mut bytes = 0usize;
-    let mut at = None;
-    view.scan(
-        Table::Heads,
-        &low,
-        &high,
-        Order::Descending,
-        &mut |key, value| {
-            let total = Fixed::decode(value).map_or(value.len(), Fixed::total_bytes);
-            bytes = bytes.saturating_add(total);
-            if at.is_some() && bytes > bytes_max {
-                return ControlFlow::Break(());
-            }
-            at = keys::second(key).map(LogIndex);
-            ControlFlow::Continue(())
-        },
-    )?;
-    Ok(at.unwrap_or(from))
-}
-
 /// Fronts of consecutive entries from `from` on.
 fn fronts(
     view: &dyn Read,

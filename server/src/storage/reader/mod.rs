@@ -5,9 +5,9 @@ mod log;
 mod offsets;
 mod state;
 
-pub(super) use log::{entries, head, heads, last_entries};
-pub(super) use offsets::{batches, batches_of, find, first_base_at};
-pub(super) use state::{Bounds, bounds, places, state, state_digest};
+pub(super) use log::{entries, head, heads};
+pub(super) use offsets::{batches, batches_of, find};
+pub(super) use state::{Bounds, bounds, digest, meta, places, state};
 
 use super::Error;
 use super::keys::Place;

@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::{corrupt, corrupt_row, head};
 use crate::storage::Error;
-use crate::storage::backend::{Order, Read};
+use crate::storage::backend::{Order, Read, check_extents};
 use crate::storage::keys::{self, KEYS_END, Meta, Place, Table};
-use crate::storage::rows::{self, StateDigest};
+use crate::storage::rows::{self, Digest};
 use crate::storage::types::{EntryId, GroupState};
 use crate::types::LogIndex;
 
@@ -69,6 +69,10 @@ pub(in crate::storage) fn bounds(
 
 /// Everything that a group needs to start.
 pub(in crate::storage) fn state(view: &dyn Read, place: Place) -> Result<GroupState, Error> {
+    if meta(view, place, Meta::Lost)?.is_some() {
+        return Err(Error::Lost(place.group()));
+    }
+    check_extents(view, place)?;
     let bounds = bounds(view, place)?;
     if let Some(last) = bounds.last.filter(|last| bounds.holds(last.index)) {
         let found = head(view, place, last.index)?;
@@ -86,20 +90,21 @@ pub(in crate::storage) fn state(view: &dyn Read, place: Place) -> Result<GroupSt
     })
 }
 
-/// Number and checksum of the state rows that there have to be.
-pub(in crate::storage) fn state_digest(
+/// Number and checksum of the rows that there have to be.
+pub(in crate::storage) fn digest(
     view: &(impl Read + ?Sized),
     place: Place,
-) -> Result<StateDigest, Error> {
-    let Some(body) = meta(view, place, Meta::StateDigest)? else {
-        return Ok(StateDigest::default());
+    kind: Meta,
+) -> Result<Digest, Error> {
+    let Some(body) = meta(view, place, kind)? else {
+        return Ok(Digest::default());
     };
-    StateDigest::decode(&body).ok_or_else(|| corrupt_row(place, Meta::StateDigest.name()))
+    Digest::decode(&body).ok_or_else(|| corrupt_row(place, kind.name()))
 }
 
 fn state_rows(view: &dyn Read, place: Place) -> Result<Vec<(Bytes, Bytes)>, Error> {
     let mut found = Vec::new();
-    let mut digest = StateDigest::default();
+    let mut counted = Digest::default();
     let mut intact = true;
     let (from, to) = (keys::place(place), keys::place_end(place));
     view.scan(
@@ -112,7 +117,7 @@ fn state_rows(view: &dyn Read, place: Place) -> Result<Vec<(Bytes, Bytes)>, Erro
             rows::unseal(Table::State, key, value),
         ) {
             (Some(name), Some(body)) => {
-                digest.add(value);
+                counted.add(value);
                 found.push((Bytes::copy_from_slice(name), Bytes::copy_from_slice(body)));
                 ControlFlow::Continue(())
             }
@@ -122,7 +127,7 @@ fn state_rows(view: &dyn Read, place: Place) -> Result<Vec<(Bytes, Bytes)>, Erro
             }
         },
     )?;
-    if !intact || digest != state_digest(view, place)? {
+    if !intact || counted != digest(view, place, Meta::StateDigest)? {
         return Err(corrupt_row(place, "a row of the state machine"));
     }
     Ok(found)

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use super::disk::{Disk, Fault, Random};
+use super::disk::{Disk, Fault, Image, Random};
 use super::model::{Act, GROUPS, Model, observe_all};
 use super::support::*;
 use crate::storage::{Error, GroupStore, Hooks, Storage};
@@ -111,6 +111,8 @@ async fn live(
     let mut config = config(None);
     // Small enough that entries leave memory.
     config.tail_bytes = 50_000;
+    // From a checkpoint now and then, to a new volume and a rewrite every few transactions.
+    config.volume_bytes = [30_000, 100_000, 400_000][random.below(3) as usize];
     let opened = Storage::open_on(disk.clone(), config, hooks);
     let storage = match opened {
         Ok(storage) => storage,
@@ -120,8 +122,8 @@ async fn live(
         }
     };
     let Ok(found) = observe_all(&storage).await else {
-        // A deletion that went on after the restart met the fault.
-        assert!(told.failed.load(Ordering::SeqCst));
+        // Reclaiming space went on after the restart, and met the fault.
+        assert!(disk.failed());
         return None;
     };
     assert!(
@@ -150,6 +152,9 @@ async fn live(
         if random.chance(10) && storage.flush().await.is_ok() {
             told.acknowledge(number);
         }
+        if random.chance(3) {
+            storage.reclaimed().await;
+        }
         if told.failed.load(Ordering::SeqCst) {
             break;
         }
@@ -174,11 +179,11 @@ async fn live(
 async fn several_lives(seed: u64, fault: fn(u64) -> Fault) {
     let mut random = Random::new(seed);
     let mut serial = 0;
-    let mut image = Vec::new();
+    let mut image = Image::new();
     let mut possible = vec![vec![Model::default(); GROUPS as usize]];
     let mut made = false;
     for _ in 0..4 {
-        let range = [20, 100, 400][random.below(3) as usize];
+        let range = [20, 100, 400, 1500][random.below(4) as usize];
         let at = 1 + random.below(range);
         let disk = Disk::new(image, Some(fault(at)));
         if let Some(mut life) = live(&disk, &mut random, &possible, &mut serial).await {
@@ -188,7 +193,7 @@ async fn several_lives(seed: u64, fault: fn(u64) -> Fault) {
         // A database gets its name only once it is made, so half a one is never opened.
         image = match made {
             true => disk.after_power_loss(&mut random),
-            false => Vec::new(),
+            false => Image::new(),
         };
     }
     let disk = Disk::new(image, None);
@@ -229,12 +234,15 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     };
     let mut config = config(None);
     config.cache_bytes = 0;
-    let disk = Disk::new(Vec::new(), None);
+    let disk = Disk::default();
     let storage = Storage::open_on(disk.clone(), config, hooks).unwrap();
     let group = storage.group(GROUP);
     append(&group, entries(1, 0..3, &[100_000])).await.unwrap();
     group.forget();
-    disk.spoil(0..u64::MAX);
+    storage.reclaimed().await;
+    for name in disk.after_kill().keys() {
+        disk.spoil(name, 0..u64::MAX);
+    }
     let read = group.read(index(0), END, 1).await;
     assert!(matches!(read, Err(Error::Read(_))), "{read:?}");
     assert_eq!(told.load(Ordering::SeqCst), 0, "a read ends nothing");

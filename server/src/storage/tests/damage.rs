@@ -1,11 +1,8 @@
 //! Files that were cut or changed behind storage's back: it must refuse, or answer rightly, or say that it cannot.
 
-use std::fs;
-use std::path::Path;
-
 use bytes::Bytes;
 
-use super::disk::Random;
+use super::disk::{Disk, Image, Random};
 use super::model::observe;
 use super::support::*;
 use crate::storage::{Error, GroupStore, Hooks, Search, Storage};
@@ -32,9 +29,10 @@ fn written() -> Vec<crate::storage::Entry> {
     entries.collect()
 }
 
-/// A database with two groups, not closed in order, as after a crash.
-async fn make(dir: &Path) {
-    let storage = Storage::open(config(Some(dir)), hooks()).unwrap();
+/// Files with two groups, as after a crash: sealed volumes, and an active one with a journal.
+async fn make() -> Image {
+    let disk = Disk::default();
+    let storage = open_on(&disk, 200_000);
     for id in [1, 2] {
         let group = storage.group(GroupId(id));
         let written = written();
@@ -47,16 +45,20 @@ async fn make(dir: &Path) {
             all.state_rows.push((Bytes::from(vec![key]), value));
         }
         group.apply(all).await.unwrap();
-        group.save_vote(Bytes::from_static(b"vote")).await.unwrap();
+        let vote = if id == 1 { "older" } else { "vote" };
+        group.save_vote(Bytes::from(vote)).await.unwrap();
         group
             .purge(self::id(1, 4), Bytes::from_static(b"snapshot"))
             .await
             .unwrap();
     }
-    storage.swept().await;
-    fs::copy(dir.join("kelda.redb"), dir.join("copy")).unwrap();
+    storage.reclaimed().await;
+    let vote = Bytes::from_static(b"vote");
+    storage.group(GroupId(1)).save_vote(vote).await.unwrap();
+    let image = disk.after_kill();
+    assert!(disk.volumes().len() >= 3);
     storage.close().await.unwrap();
-    fs::rename(dir.join("copy"), dir.join("kelda.redb")).unwrap();
+    image
 }
 
 /// An answer that is not the right one must be an error.
@@ -95,7 +97,10 @@ async fn check(group: &GroupStore) -> usize {
         Some(Bytes::from_static(b"state")),
         40,
     );
-    errors += usize::from(!right(loaded, &expected));
+    if !right(loaded, &expected) {
+        // Nobody reads a group that cannot be loaded.
+        return 1;
+    }
     for entry in &written[5..] {
         let at = entry.id.index;
         let read = group.read(at, index(at.0 + 1), usize::MAX).await;
@@ -117,9 +122,9 @@ async fn check(group: &GroupStore) -> usize {
     errors
 }
 
-/// Opens what is in `dir` and checks everything that can be read. Returns whether the damage was noticed.
-async fn noticed(dir: &Path) -> bool {
-    let storage = match Storage::open(config(Some(dir)), quiet()) {
+/// Opens the files and checks everything that can be read. Returns whether the damage was noticed.
+async fn noticed(image: Image) -> bool {
+    let storage = match Storage::open_on(Disk::new(image, None), config(None), quiet()) {
         Ok(storage) => storage,
         Err(error) => {
             assert!(!error.to_string().is_empty());
@@ -142,30 +147,26 @@ async fn noticed(dir: &Path) -> bool {
 
 #[tokio::test]
 async fn an_intact_copy_passes_the_check() {
-    let dir = tempfile::tempdir().unwrap();
-    make(dir.path()).await;
-    assert!(!noticed(dir.path()).await);
-    let storage = Storage::open(config(Some(dir.path())), hooks()).unwrap();
+    let image = make().await;
+    assert!(!noticed(image.clone()).await);
+    let storage = open_on(&Disk::new(image, None), 200_000);
     observe(&storage.group(GroupId(1))).await.unwrap();
 }
 
 /// Without the census such a group looked as if it had never been there, and its log began anew.
 #[tokio::test]
 async fn rows_that_turn_up_under_another_group_are_noticed() {
-    let dir = tempfile::tempdir().unwrap();
-    make(dir.path()).await;
-    let path = dir.path().join("kelda.redb");
-    let image = fs::read(&path).unwrap();
+    let image = make().await;
     let mut moved = 0;
-    for kind in 1..=6 {
+    // Also the front of the keys of its extents.
+    for kind in [0, 1, 2, 3, 4, 5, 6, 8] {
         let key = [0, 0, 0, 0, 0, 0, 0, 2, kind];
-        let places = image.windows(key.len()).enumerate();
+        let places = image["kelda.redb"].windows(key.len()).enumerate();
         for (at, _) in places.filter(|(_, bytes)| *bytes == key) {
             let mut image = image.clone();
             // Group 514.
-            image[at + 6] = 2;
-            fs::write(&path, &image).unwrap();
-            moved += usize::from(noticed(dir.path()).await);
+            image.get_mut("kelda.redb").unwrap()[at + 6] = 2;
+            moved += usize::from(noticed(image).await);
         }
     }
     assert!(moved >= 6, "only {moved} rows");
@@ -173,40 +174,40 @@ async fn rows_that_turn_up_under_another_group_are_noticed() {
 
 #[tokio::test]
 async fn cut_files_are_refused_or_give_errors() {
-    let dir = tempfile::tempdir().unwrap();
-    make(dir.path()).await;
-    let path = dir.path().join("kelda.redb");
-    let image = fs::read(&path).unwrap();
+    let image = make().await;
     let mut random = Random::new(1);
-    for _ in 0..15 {
-        let length = random.below(image.len() as u64) as usize;
-        fs::write(&path, &image[..length]).unwrap();
-        noticed(dir.path()).await;
+    for name in image.keys() {
+        for round in 0..8 {
+            let mut image = image.clone();
+            let file = image.get_mut(name).unwrap();
+            file.truncate(random.below(file.len() as u64) as usize * round.min(1));
+            // `open_on` would take it for a new one; a data directory is refused.
+            if name != "kelda.redb" || round > 0 {
+                noticed(image).await;
+            }
+        }
     }
 }
 
 #[tokio::test]
-async fn flipped_bits_are_refused_or_give_errors_or_do_not_matter() {
-    let dir = tempfile::tempdir().unwrap();
-    make(dir.path()).await;
-    let path = dir.path().join("kelda.redb");
-    let image = fs::read(&path).unwrap();
-    let used: Vec<usize> = (0..image.len()).filter(|at| image[*at] != 0).collect();
-    let flips = 40;
+async fn flipped_bits_in_any_file_are_refused_or_give_errors_or_do_not_matter() {
+    let image = make().await;
     let mut random = Random::new(2);
     let mut count = 0;
-    for _ in 0..flips {
-        let mut image = image.clone();
-        for _ in 0..=random.below(3) {
-            let mut at = used[random.below(used.len() as u64) as usize];
-            if random.chance(50) {
-                // The front of a page, where the tree keeps its own numbers.
-                at = at / 4096 * 4096 + random.below(64) as usize;
+    for (name, file) in image.iter().filter(|(name, _)| name.ends_with(".redb")) {
+        let used: Vec<usize> = (0..file.len()).filter(|at| file[*at] != 0).collect();
+        for _ in 0..40 {
+            let mut image = image.clone();
+            for _ in 0..=random.below(3) {
+                let mut at = used[random.below(used.len() as u64) as usize];
+                if random.chance(50) {
+                    // The front of a page, where the tree keeps its own numbers.
+                    at = at / 4096 * 4096 + random.below(64) as usize;
+                }
+                image.get_mut(name).unwrap()[at] ^= 1 << random.below(8);
             }
-            image[at] ^= 1 << random.below(8);
+            count += usize::from(noticed(image).await);
         }
-        fs::write(&path, &image).unwrap();
-        count += usize::from(noticed(dir.path()).await);
     }
-    assert!(count > 10, "only {count} of {flips} noticed");
+    assert!(count > 40, "only {count} noticed");
 }

@@ -1,16 +1,20 @@
 //! A disk that can fail and lose power.
 //!
-//! Writes go to a live image; a sync makes them durable. When the power fails, any subset of the unsynced writes
-//! survives, in part or whole, in units of a sector.
+//! Writes go to the live image of a file; a sync of that file makes them durable. When the power fails, any subset of the
+//! unsynced writes survives, in part or whole, in units of a sector. A name that was being made or deleted may be there or
+//! not.
 //!
-//! `tests/simulation` includes this file: it needs the standard library and redb alone.
+//! `tests/simulation` includes this file: it needs the standard library, redb and two names from its parent alone.
 #![allow(dead_code, reason = "the simulation uses more of it")]
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use redb::StorageBackend;
+
+use super::{Directory, File};
 
 const SECTOR: usize = 512;
 
@@ -55,33 +59,85 @@ enum Change {
     Bytes { offset: u64, bytes: Vec<u8> },
 }
 
+/// The bytes of each file, by name.
+pub(super) type Image = BTreeMap<String, Vec<u8>>;
+
 #[derive(Debug, Default)]
-struct Platter {
+struct Stored {
     live: Vec<u8>,
     durable: Vec<u8>,
     unsynced: Vec<Change>,
-    calls: u64,
-    fault: Option<Fault>,
+    /// Its name is being made or deleted.
+    is_uncertain: bool,
     unreadable: Range<u64>,
 }
 
-/// A handle of the disk; the database gets a clone.
+#[derive(Debug, Default)]
+struct Platter {
+    files: BTreeMap<String, Stored>,
+    calls: u64,
+    fault: Option<Fault>,
+    counts: Counts,
+}
+
+/// What was done to a disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) syncs: u64,
+    pub(super) written_bytes: u64,
+    pub(super) read_bytes: u64,
+}
+
+/// A handle of the disk; storage gets a clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk(Arc<Mutex<Platter>>);
 
+/// An open file of a disk.
+#[derive(Debug)]
+pub(super) struct DiskFile {
+    disk: Disk,
+    name: String,
+}
+
 impl Disk {
-    pub(super) fn new(image: Vec<u8>, fault: Option<Fault>) -> Disk {
+    pub(super) fn new(image: Image, fault: Option<Fault>) -> Disk {
+        let stored = |bytes: Vec<u8>| Stored {
+            live: bytes.clone(),
+            durable: bytes,
+            ..Stored::default()
+        };
+        let files = image.into_iter().map(|(name, bytes)| (name, stored(bytes)));
         Disk(Arc::new(Mutex::new(Platter {
-            live: image.clone(),
-            durable: image,
+            files: files.collect(),
             fault,
             ..Platter::default()
         })))
     }
 
-    /// Makes every read fail from now on that touches these bytes.
-    pub(super) fn spoil(&self, bytes: Range<u64>) {
-        self.with(|platter| platter.unreadable = bytes);
+    pub(super) fn file(&self, name: &str) -> DiskFile {
+        DiskFile {
+            disk: self.clone(),
+            name: name.to_owned(),
+        }
+    }
+
+    /// Names of the volumes, oldest first.
+    pub(super) fn volumes(&self) -> Vec<String> {
+        let names = self.with(|platter| platter.files.keys().cloned().collect::<Vec<_>>());
+        names
+            .into_iter()
+            .filter(|name| name.starts_with("volume-"))
+            .collect()
+    }
+
+    /// Makes every read fail from now on that touches these bytes of a file.
+    pub(super) fn spoil(&self, name: &str, bytes: Range<u64>) {
+        let spoiled = self.with(|platter| platter.file(name).map(|it| it.unreadable = bytes));
+        spoiled.expect("the file is there");
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        self.with(|platter| platter.counts)
     }
 
     /// Whether the fault came.
@@ -108,32 +164,23 @@ impl Disk {
     }
 
     /// What the operating system has after its process was killed.
-    pub(super) fn after_kill(&self) -> Vec<u8> {
-        self.with(|platter| platter.live.clone())
+    pub(super) fn after_kill(&self) -> Image {
+        self.with(|platter| {
+            let files = platter.files.iter();
+            files
+                .map(|(name, it)| (name.clone(), it.live.clone()))
+                .collect()
+        })
     }
 
     /// What is found after the power comes back.
-    pub(super) fn after_power_loss(&self, random: &mut Random) -> Vec<u8> {
+    pub(super) fn after_power_loss(&self, random: &mut Random) -> Image {
         self.with(|platter| {
-            let mut image = platter.durable.clone();
-            let keep = [0, 50, 90, 100][random.below(4) as usize];
-            for change in &platter.unsynced {
-                if !random.chance(keep) {
-                    continue;
-                }
-                match change {
-                    Change::Length(length) => image.resize(*length as usize, 0),
-                    Change::Bytes { offset, bytes } => {
-                        let torn = random.chance(30);
-                        for (at, sector) in bytes.chunks(SECTOR).enumerate() {
-                            if !torn || random.chance(50) {
-                                put(&mut image, *offset as usize + at * SECTOR, sector);
-                            }
-                        }
-                    }
-                }
-            }
-            image
+            let files = platter.files.iter().filter_map(|(name, file)| {
+                let is_there = !file.is_uncertain || random.chance(50);
+                is_there.then(|| (name.clone(), file.after_power_loss(random)))
+            });
+            files.collect()
         })
     }
 
@@ -142,7 +189,7 @@ impl Disk {
     }
 
     /// Counts a call and says whether it works.
-    fn call<T>(&self, work: impl FnOnce(&mut Platter) -> T) -> io::Result<T> {
+    fn call<T>(&self, work: impl FnOnce(&mut Platter) -> io::Result<T>) -> io::Result<T> {
         self.with(|platter| {
             platter.calls += 1;
             let fails = match platter.fault {
@@ -153,8 +200,38 @@ impl Disk {
             if fails {
                 return Err(io::Error::other("injected"));
             }
-            Ok(work(platter))
+            work(platter)
         })
+    }
+}
+
+impl Platter {
+    fn file(&mut self, name: &str) -> io::Result<&mut Stored> {
+        Ok(self.files.get_mut(name).ok_or(io::ErrorKind::NotFound)?)
+    }
+}
+
+impl Stored {
+    fn after_power_loss(&self, random: &mut Random) -> Vec<u8> {
+        let mut image = self.durable.clone();
+        let keep = [0, 50, 90, 100][random.below(4) as usize];
+        for change in &self.unsynced {
+            if !random.chance(keep) {
+                continue;
+            }
+            match change {
+                Change::Length(length) => image.resize(*length as usize, 0),
+                Change::Bytes { offset, bytes } => {
+                    let torn = random.chance(30);
+                    for (at, sector) in bytes.chunks(SECTOR).enumerate() {
+                        if !torn || random.chance(50) {
+                            put(&mut image, *offset as usize + at * SECTOR, sector);
+                        }
+                    }
+                }
+            }
+        }
+        image
     }
 }
 
@@ -166,51 +243,98 @@ fn put(image: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     image[offset..end].copy_from_slice(bytes);
 }
 
-impl StorageBackend for Disk {
+impl Directory for Disk {
+    fn create(&self, name: &str) -> io::Result<File> {
+        self.call(|platter| {
+            let file = Stored {
+                is_uncertain: true,
+                ..Stored::default()
+            };
+            let old = platter.files.insert(name.to_owned(), file);
+            assert!(old.is_none(), "{name} is overwritten");
+            Ok(())
+        })?;
+        self.call(|platter| platter.file(name).map(|it| it.is_uncertain = false))?;
+        self.open(name)
+    }
+
+    fn open(&self, name: &str) -> io::Result<File> {
+        self.with(|platter| platter.file(name).map(drop))?;
+        Ok(Box::new(self.file(name)))
+    }
+
+    fn remove(&self, names: &[String]) -> io::Result<()> {
+        for name in names {
+            self.call(|platter| {
+                let file = platter.files.get_mut(name);
+                file.into_iter().for_each(|it| it.is_uncertain = true);
+                Ok(())
+            })?;
+        }
+        self.call(|platter| {
+            platter.files.retain(|name, _| !names.contains(name));
+            Ok(())
+        })
+    }
+
+    fn size(&self, name: &str) -> io::Result<u64> {
+        self.file(name).len()
+    }
+}
+
+impl StorageBackend for DiskFile {
     fn len(&self) -> io::Result<u64> {
-        self.with(|platter| Ok(platter.live.len() as u64))
+        self.disk
+            .with(|platter| Ok(platter.file(&self.name)?.live.len() as u64))
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.with(|platter| {
+        self.disk.with(|platter| {
+            platter.counts.read_bytes += out.len() as u64;
+            let file = platter.file(&self.name)?;
             let end = offset + out.len() as u64;
-            if offset < platter.unreadable.end && platter.unreadable.start < end {
+            if offset < file.unreadable.end && file.unreadable.start < end {
                 return Err(io::Error::other("injected"));
             }
-            let offset = offset as usize;
-            let range = offset..offset + out.len();
-            let bytes = platter.live.get(range);
+            let bytes = file.live.get(offset as usize..end as usize);
             out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
             Ok(())
         })
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.call(|platter| {
-            platter.live.resize(length as usize, 0);
-            platter.unsynced.push(Change::Length(length));
+        self.disk.call(|platter| {
+            let file = platter.file(&self.name)?;
+            file.live.resize(length as usize, 0);
+            file.unsynced.push(Change::Length(length));
+            Ok(())
         })
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.call(|platter| {
-            let Platter {
+        self.disk.call(|platter| {
+            platter.counts.syncs += 1;
+            let Stored {
                 durable, unsynced, ..
-            } = platter;
+            } = platter.file(&self.name)?;
             for change in unsynced.drain(..) {
                 match change {
                     Change::Length(length) => durable.resize(length as usize, 0),
                     Change::Bytes { offset, bytes } => put(durable, offset as usize, &bytes),
                 }
             }
+            Ok(())
         })
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.call(|platter| {
-            put(&mut platter.live, offset as usize, bytes);
+        self.disk.call(|platter| {
+            platter.counts.written_bytes += bytes.len() as u64;
+            let file = platter.file(&self.name)?;
+            put(&mut file.live, offset as usize, bytes);
             let bytes = bytes.to_vec();
-            platter.unsynced.push(Change::Bytes { offset, bytes });
+            file.unsynced.push(Change::Bytes { offset, bytes });
+            Ok(())
         })
     }
 }

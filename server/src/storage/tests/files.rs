@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::model::observe;
 use super::support::*;
-use crate::storage::{FORMAT_VERSION, Hooks, Marker, OpenError, Storage, write_marker};
+use crate::storage::{Config, FORMAT_VERSION, Hooks, Marker, OpenError, Storage, write_marker};
 use crate::types::{GroupId, NodeId};
 
 fn open(dir: &Path) -> Result<Storage, OpenError> {
@@ -66,6 +66,9 @@ async fn nobody_else_can_read_what_is_stored() {
     for dir in [made, dir.path().join("new")] {
         let storage = open(&dir).unwrap();
         marker(&dir);
+        append(&storage.group(GROUP), entries(1, 0..1, &[10]))
+            .await
+            .unwrap();
         assert_eq!(mode(&dir), 0o700);
         for file in fs::read_dir(&dir).unwrap() {
             let file = file.unwrap().path();
@@ -247,13 +250,9 @@ async fn bytes_on_disk(entries_count: u64, lengths: &[usize]) -> f64 {
             .unwrap();
         batches += lengths.len() as u64;
     }
-    let empty = {
-        let dir = tempfile::tempdir().unwrap();
-        let storage = open(dir.path()).unwrap();
-        storage.status().unwrap().used_bytes
-    };
-    let used = storage.status().unwrap().used_bytes - empty;
     storage.close().await.unwrap();
+    let used = |dir: &Path| open(dir).unwrap().status().unwrap().used_bytes;
+    let used = used(dir.path()) - used(tempfile::tempdir().unwrap().path());
     let payload = lengths.iter().sum::<usize>() as u64 * entries_count;
     used as f64 / payload as f64
 }
@@ -287,10 +286,14 @@ async fn small_records_take_at_most_three_bytes_on_disk_a_byte() {
 }
 
 #[tokio::test]
-async fn purged_room_is_used_again() {
+async fn purged_room_is_given_back() {
     const KEPT: u64 = 64;
     let dir = tempfile::tempdir().unwrap();
-    let storage = open(dir.path()).unwrap();
+    let config = Config {
+        volume_bytes: 1 << 20,
+        ..config(Some(dir.path()))
+    };
+    let storage = Storage::open(config, hooks()).unwrap();
     let group = storage.group(GROUP);
     let mut peak = 0;
     for round in 0..12 {
@@ -308,7 +311,7 @@ async fn purged_room_is_used_again() {
                     .unwrap();
             }
         }
-        storage.swept().await;
+        storage.reclaimed().await;
         peak = peak.max(storage.status().unwrap().used_bytes);
     }
     let kept = KEPT * 65_536;

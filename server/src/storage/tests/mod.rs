@@ -5,7 +5,10 @@ mod damage;
 mod disk;
 mod files;
 mod model;
-mod occupied;
 mod one_group;
 mod suite;
 mod support;
+mod volumes;
+mod volumes_damaged;
+
+use super::{Directory, File};

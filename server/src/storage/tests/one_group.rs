@@ -1,14 +1,11 @@
 //! What one group has stored is damaged: the others read and write on, and so does it, as far as it can.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use bytes::Bytes;
-use redb::{Builder, Durability, ReadableTable, TableDefinition};
+use redb::{Builder, ReadableTable, TableDefinition};
 
 use super::disk::Disk;
 use super::support::*;
-use crate::storage::{Damage, Entry, Error, GroupStore, Hooks, Storage};
+use crate::storage::{Damage, Entry, Error, Search, Storage};
 use crate::types::{GroupId, Offset};
 
 const BAD: GroupId = GroupId(1);
@@ -17,34 +14,29 @@ const GOOD: GroupId = GroupId(2);
 type Rows<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 
 fn open(disk: &Disk) -> Storage {
-    let mut config = config(None);
-    // Reads come from the disk.
-    config.cache_bytes = 0;
-    Storage::open_on(disk.clone(), config, hooks()).unwrap()
+    open_on(disk, 256 << 20)
 }
 
-/// What the disk holds, with other rows in a table.
+/// What a closed storage has left, with other rows in a table of its metadata or its first volume.
 fn changed(disk: &Disk, table: &'static str, change: impl FnOnce(&mut Rows<'_>)) -> Disk {
     let disk = Disk::new(disk.after_kill(), None);
-    let database = Builder::new().create_with_backend(disk.clone()).unwrap();
-    let mut transaction = database.begin_write().unwrap();
-    transaction.set_durability(Durability::Immediate).unwrap();
-    transaction.set_quick_repair(true);
+    let file = match table {
+        "heads" | "offsets" => disk.file(&disk.volumes()[0]),
+        _ => disk.file("kelda.redb"),
+    };
+    let database = Builder::new().create_with_backend(file).unwrap();
+    let transaction = database.begin_write().unwrap();
     let definition = TableDefinition::<&[u8], &[u8]>::new(table);
     change(&mut transaction.open_table(definition).unwrap());
     transaction.commit().unwrap();
-    drop(database);
-    Disk::new(disk.after_kill(), None)
+    database.close().unwrap();
+    disk
 }
 
 /// Makes the middle of an entry's first part unreadable.
 fn spoil(disk: &Disk, entry: &Entry) {
-    let bytes = &entry.parts[0].bytes;
-    let block = &bytes[bytes.len() / 2..][..64];
-    let image = disk.after_kill();
-    let at = image.windows(block.len()).position(|bytes| bytes == block);
-    let at = at.unwrap() as u64;
-    disk.spoil(at..at + 1);
+    let (name, at) = &find(&disk.after_kill(), entry)[0];
+    disk.spoil(name, *at as u64..*at as u64 + 1);
 }
 
 /// Flips a bit of the value under a key.
@@ -69,15 +61,9 @@ async fn append_to_both(storage: &Storage, index: u64) -> [Result<(), Error>; 2]
     [on_bad.await.unwrap(), on_good.await.unwrap()]
 }
 
-async fn fill(group: &GroupStore, written: &[Entry]) {
-    append(group, written.to_vec()).await.unwrap();
-    let applied = applied("state", rows(0, written));
-    group.apply(applied).await.unwrap();
-}
-
 #[tokio::test]
 async fn a_block_that_cannot_be_read_costs_its_entry_alone() {
-    let disk = Disk::new(Vec::new(), None);
+    let disk = Disk::default();
     let storage = open(&disk);
     let (bad, good) = (storage.group(BAD), storage.group(GOOD));
     let written = entries(1, 0..5, &[100_000]);
@@ -106,16 +92,16 @@ async fn a_block_that_cannot_be_read_costs_its_entry_alone() {
         written.unwrap();
     }
 
-    // The block is in the way of a deletion, which goes around it.
+    // The block is in the way of no deletion.
     bad.purge(id(1, 3), Bytes::new()).await.unwrap();
-    storage.swept().await;
+    storage.reclaimed().await;
     assert_eq!(bad.read(index(4), END, usize::MAX).await.unwrap().len(), 2);
-    // And of one of the whole group, which comes back elsewhere.
+    // Nor of one of the whole group, which comes back elsewhere.
     storage.delete_group(BAD).await.unwrap();
     let again = storage.group(BAD);
     assert!(again.load().await.unwrap().last.is_none() && again.damage().is_none());
     fill(&again, &written).await;
-    storage.swept().await;
+    storage.reclaimed().await;
     again.forget();
     assert_eq!(
         again.read(index(0), END, usize::MAX).await.unwrap(),
@@ -125,34 +111,51 @@ async fn a_block_that_cannot_be_read_costs_its_entry_alone() {
 }
 
 #[tokio::test]
-async fn a_bad_row_with_a_pending_deletion_keeps_no_other_group_from_writing() {
-    let disk = Disk::new(Vec::new(), None);
+async fn a_damaged_extent_costs_its_group_alone_which_can_be_deleted() {
+    let disk = Disk::default();
     let storage = open(&disk);
-    fill(&storage.group(BAD), &entries(1, 0..60, &[700_000])).await;
-    fill(&storage.group(GOOD), &entries(1, 0..2, &[100])).await;
-    let bad = storage.group(BAD);
-    bad.purge(id(1, 58), Bytes::new()).await.unwrap();
-    // As the power fails now.
-    let disk = changed(&disk, "pending", |rows| {
-        assert!(rows.first().unwrap().is_some());
-    });
-    let disk = changed(&disk, "meta", |rows| flip(rows, &key(BAD, &[3])));
-    drop(storage);
+    let written = entries(1, 0..4, &[100]);
+    for group in [BAD, GOOD] {
+        fill(&storage.group(group), &written).await;
+    }
+    storage.close().await.unwrap();
+    let disk = changed(&disk, "extents", |rows| flip(rows, &key(BAD, &[0; 9])));
 
     let storage = open(&disk);
-    append(&storage.group(GOOD), entries(1, 2..3, &[100]))
-        .await
-        .unwrap();
     let loaded = storage.group(BAD).load().await;
     assert!(
         matches!(loaded, Err(Error::CorruptRow { group: BAD, .. })),
         "{loaded:?}"
     );
     assert_eq!(*storage.damages().borrow(), 1);
+    storage
+        .group(BAD)
+        .purge(id(1, 1), Bytes::new())
+        .await
+        .unwrap();
     storage.delete_group(BAD).await.unwrap();
-    assert!(storage.group(BAD).load().await.unwrap().last.is_none());
-    storage.swept().await;
-    assert_eq!(storage.rows_of(BAD), 0);
+    storage.reclaimed().await;
+    assert_holds(&storage.group(BAD), &[]).await;
+    assert_holds(&storage.group(GOOD), &written).await;
+    storage.close().await.unwrap();
+}
+
+/// Nobody knows how many extents it has.
+#[tokio::test]
+async fn a_volume_whose_row_is_damaged_is_read_and_kept() {
+    let disk = Disk::default();
+    let storage = open(&disk);
+    let written = entries(1, 0..4, &[100]);
+    for group in [BAD, GOOD] {
+        fill(&storage.group(group), &written).await;
+    }
+    storage.close().await.unwrap();
+    let disk = changed(&disk, "volumes", |rows| flip(rows, &1u64.to_be_bytes()));
+
+    let storage = open(&disk);
+    storage.delete_group(BAD).await.unwrap();
+    storage.reclaimed().await;
+    assert_holds(&storage.group(GOOD), &written).await;
     storage.close().await.unwrap();
 }
 
@@ -160,7 +163,7 @@ async fn a_bad_row_with_a_pending_deletion_keeps_no_other_group_from_writing() {
 #[tokio::test]
 async fn a_write_that_comes_upon_damage_fails_for_its_group_alone() {
     for kind in 1..=6 {
-        let disk = Disk::new(Vec::new(), None);
+        let disk = Disk::default();
         let storage = open(&disk);
         for group in [BAD, GOOD] {
             let group = storage.group(group);
@@ -171,9 +174,8 @@ async fn a_write_that_comes_upon_damage_fails_for_its_group_alone() {
             group.save_vote(Bytes::from_static(b"vote")).await.unwrap();
             group.purge(id(1, 0), Bytes::new()).await.unwrap();
         }
-        storage.swept().await;
+        storage.close().await.unwrap();
         let disk = changed(&disk, "meta", |rows| flip(rows, &key(BAD, &[kind])));
-        drop(storage);
 
         let storage = open(&disk);
         for group in [BAD, GOOD] {
@@ -202,7 +204,7 @@ async fn a_write_that_comes_upon_damage_fails_for_its_group_alone() {
 
 #[tokio::test]
 async fn what_lies_before_and_behind_damage_is_served() {
-    let disk = Disk::new(Vec::new(), None);
+    let disk = Disk::default();
     let storage = open(&disk);
     let written = entries(1, 0..30, &[300, 5_000]);
     fill(&storage.group(BAD), &written).await;
@@ -240,57 +242,44 @@ async fn what_lies_before_and_behind_damage_is_served() {
     }
 }
 
-/// They may be many, or never go.
+/// Retention would take a search that finds nothing for the end of the log.
 #[tokio::test]
-async fn a_group_that_comes_back_does_not_wait_for_its_old_rows_to_go() {
-    let disk = Disk::new(Vec::new(), None);
+async fn the_loss_of_the_first_or_the_last_offset_row_is_noticed() {
+    let disk = Disk::default();
     let storage = open(&disk);
-    let old = entries(1, 0..20, &[100_000]);
-    fill(&storage.group(BAD), &old).await;
-    let vote = Bytes::from_static(b"vote");
-    // Otherwise the writer could delete all old rows before the kill.
-    spoil(&disk, &old[19]);
-    storage.empty_group(BAD, vote.clone()).await.unwrap();
-    let disk = Disk::new(disk.after_kill(), None);
-    drop(storage);
-    spoil(&disk, &old[19]);
-
-    let storage = open(&disk);
-    let group = storage.group(BAD);
-    let state = group.load().await.unwrap();
-    assert_eq!((state.vote, state.last), (Some(vote), None));
-    let written = entries(2, 0..2, &[100]);
-    append(&group, written.clone()).await.unwrap();
-    assert!(storage.rows_of(BAD) > 2, "the old rows are gone");
-    group.forget();
-    assert_eq!(
-        group.read(index(0), END, usize::MAX).await.unwrap(),
-        written
-    );
+    fill(&storage.group(BAD), &entries(1, 0..5, &[100])).await;
     storage.close().await.unwrap();
+    for (base, search) in [
+        (0u64, Search::EndBytesAbove(0)),
+        (40, Search::EndBytesAbove(400)),
+    ] {
+        let disk = changed(&disk, "offsets", |rows| {
+            assert!(
+                rows.remove(&key(BAD, &base.to_be_bytes())[..])
+                    .unwrap()
+                    .is_some()
+            );
+        });
+        let found = open(&disk).group(BAD).find(search).await;
+        assert!(found.unwrap_err().is_corrupt());
+    }
 }
 
 #[tokio::test]
-async fn much_is_truncated_in_steps() {
-    let commits = Arc::new(AtomicUsize::new(0));
-    let counted = commits.clone();
-    let hooks = Hooks {
-        on_commit: Arc::new(move |_| {
-            counted.fetch_add(1, Ordering::SeqCst);
-        }),
-        ..hooks()
-    };
-    let storage = Storage::open(config(None), hooks).unwrap();
-    let group = storage.group(GOOD);
-    let written = entries(1, 0..80, &[700_000]);
-    append(&group, written.clone()).await.unwrap();
-    let before = commits.load(Ordering::SeqCst);
-    group.truncate(index(2)).await.unwrap();
-    assert!(commits.load(Ordering::SeqCst) >= before + 5);
-    group.forget();
-    assert_eq!(group.load().await.unwrap().last, Some(id(1, 1)));
-    assert_eq!(
-        group.read(index(0), END, usize::MAX).await.unwrap(),
-        written[..2]
-    );
+async fn a_group_that_comes_back_sees_none_of_its_old_rows() {
+    let disk = Disk::default();
+    // A checkpoint follows each transaction, in one volume.
+    let storage = open_on(&disk, 64_000);
+    fill(&storage.group(GOOD), &entries(1, 0..10, &[4000])).await;
+    fill(&storage.group(BAD), &entries(1, 0..3, &[1000; 4])).await;
+    let vote = Bytes::from_static(b"vote");
+    storage.empty_group(BAD, vote.clone()).await.unwrap();
+    let written = entries(2, 0..2, &[2000; 2]);
+    fill(&storage.group(BAD), &written).await;
+    assert_holds(&storage.group(BAD), &written).await;
+
+    let storage = open(&Disk::new(disk.after_kill(), None));
+    assert_eq!(storage.group(BAD).load().await.unwrap().vote, Some(vote));
+    assert_holds(&storage.group(BAD), &written).await;
+    storage.close().await.unwrap();
 }

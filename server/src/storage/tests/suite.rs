@@ -1,12 +1,14 @@
-//! One suite for both backends: what the rooms above rely on.
+//! What the rooms above rely on, with rows in the memtable and with rows in volumes.
 
 use bytes::Bytes;
 
 use super::support::*;
+use crate::storage::backend::Order;
+use crate::storage::keys::{self, Place, Table};
 use crate::storage::{Applied, Error, GroupStore, Search, Storage};
 use crate::types::{GroupId, LogIndex, Offset};
 
-/// Runs a test on every backend.
+/// Runs a test on both.
 macro_rules! suite {
     ($($name:ident)*) => {
         $(#[tokio::test]
@@ -25,7 +27,7 @@ suite! {
     entries_that_left_memory_are_read_from_the_tables
     heads_tell_the_same_in_memory_and_in_the_tables
     truncation_takes_effect_at_once_and_for_good
-    a_purge_hides_and_then_deletes_the_front
+    a_purge_hides_the_front
     a_purge_beyond_the_end_moves_the_end
     votes_snapshots_and_states_are_loaded_again
     batches_are_found_by_offset
@@ -39,7 +41,23 @@ suite! {
     everything_after_close_is_refused
 }
 
-/// A second storage on the same tables cannot be had on every backend: this empties the memory instead.
+/// Asserts that no row is left of the group that was deleted, and nothing of its megabytes.
+async fn assert_first_life_is_gone(storage: &Storage) {
+    storage.reclaimed().await;
+    let backend = &storage.handle.shared.backend;
+    let place = Place::first(GROUP).unwrap();
+    let (low, high) = (keys::place(place), keys::place_end(place));
+    for table in Table::OF_PLACES {
+        let mut none = |key: &[u8], _: &[u8]| panic!("{key:?} is left in {table:?}");
+        let scanned =
+            backend.read(|view| view.scan(table, &low, &high, Order::Ascending, &mut none));
+        scanned.unwrap();
+    }
+    let (used, _) = backend.used_and_dead_bytes();
+    assert!(used < 8 << 20, "{used}");
+}
+
+/// A second storage on the same files cannot be had: this empties the memory instead.
 async fn forget_tail(storage: &Storage, group: &GroupStore) {
     storage.flush().await.unwrap();
     group.forget();
@@ -152,7 +170,7 @@ mod cases {
         assert!(group.load().await.unwrap().last.is_none());
     }
 
-    pub(super) async fn a_purge_hides_and_then_deletes_the_front(storage: &Storage) {
+    pub(super) async fn a_purge_hides_the_front(storage: &Storage) {
         let group = storage.group(GROUP);
         let written = entries(1, 0..20, &[10, 10]);
         append(&group, written.clone()).await.unwrap();
@@ -185,8 +203,8 @@ mod cases {
             .await
             .unwrap();
         assert_eq!(group.load().await.unwrap().purged, Some(id(1, 12)));
-        storage.swept().await;
-        assert_eq!(storage.rows_of(GROUP), 7 + 7);
+        storage.reclaimed().await;
+        assert_holds(&group, &written[13..]).await;
     }
 
     pub(super) async fn a_purge_beyond_the_end_moves_the_end(storage: &Storage) {
@@ -372,8 +390,7 @@ mod cases {
         group.save_vote(Bytes::from_static(b"vote")).await.unwrap();
         storage.delete_group(GROUP).await.unwrap();
         assert!(matches!(group.load().await, Err(Error::Deleted(GROUP))));
-        storage.swept().await;
-        assert_eq!(storage.rows_of(GROUP), 0);
+        assert_first_life_is_gone(storage).await;
         let again = storage.group(GROUP);
         assert!(again.load().await.unwrap().vote.is_none());
         append(&again, entries(9, 0..2, &[10])).await.unwrap();
@@ -392,8 +409,7 @@ mod cases {
         let vote = Bytes::from_static(b"new");
         storage.empty_group(GROUP, vote.clone()).await.unwrap();
         assert!(matches!(group.load().await, Err(Error::Deleted(GROUP))));
-        storage.swept().await;
-        assert_eq!(storage.rows_of(GROUP), 0);
+        assert_first_life_is_gone(storage).await;
         assert_eq!(storage.groups().unwrap(), [GROUP]);
         let again = storage.group(GROUP);
         let state = again.load().await.unwrap();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::storage::backend::memory::Memory;
+use super::disk::{Disk, Image};
 use crate::storage::codec::crc32c;
 use crate::storage::{
     Applied, Config, Done, Entry, EntryId, EntryKind, Error, GroupStore, Hooks, Part, Storage,
@@ -21,6 +21,7 @@ pub(super) fn config(data_dir: Option<&Path>) -> Config {
         free_floor_bytes: 1 << 20,
         tail_bytes: 1 << 20,
         cache_bytes: 8 << 20,
+        volume_bytes: 256 << 20,
     }
 }
 
@@ -32,14 +33,60 @@ pub(super) fn hooks() -> Hooks {
     }
 }
 
-/// A storage on each backend.
+/// A storage whose rows stay in the memtable, and one that seals a volume after nearly every transaction.
 pub(super) fn both() -> [Storage; 2] {
-    let config = config(None);
-    let memory = Box::new(Memory::new());
-    [
-        Storage::open(config.clone(), hooks()).unwrap(),
-        Storage::start(memory, None, config, hooks()).unwrap(),
-    ]
+    [256 << 20, 2000].map(|volume_bytes| {
+        let config = Config {
+            volume_bytes,
+            ..config(None)
+        };
+        Storage::open(config, hooks()).unwrap()
+    })
+}
+
+/// A storage with volumes of this size, which reads from the disk.
+pub(super) fn open_on(disk: &Disk, volume_bytes: u64) -> Storage {
+    let config = Config {
+        volume_bytes,
+        cache_bytes: 0,
+        ..config(None)
+    };
+    Storage::open_on(disk.clone(), config, hooks()).unwrap()
+}
+
+/// The files that have the middle of an entry's first part, and where.
+pub(super) fn find(image: &Image, entry: &Entry) -> Vec<(String, usize)> {
+    let bytes = &entry.parts[0].bytes;
+    let block = &bytes[bytes.len() / 2..][..32];
+    let found = image.iter().filter_map(|(name, file)| {
+        let mut blocks = file.windows(block.len());
+        let at = blocks.position(|it| it[0] == block[0] && it == block)?;
+        Some((name.clone(), at))
+    });
+    found.collect()
+}
+
+/// Appends entries of one part each, one transaction for each, and applies them.
+pub(super) async fn fill(group: &GroupStore, written: &[Entry]) {
+    for entry in written.chunks(1) {
+        append(group, entry.to_vec()).await.unwrap();
+        let first = entry[0].id.index.0 * entry[0].parts.len() as u64;
+        let applied = applied("state", rows(first, entry));
+        group.apply(applied).await.unwrap();
+    }
+}
+
+/// Asserts that a group has these entries and no others, by index and by offset, on the disk.
+pub(super) async fn assert_holds(group: &GroupStore, written: &[Entry]) {
+    let start = group.load().await.unwrap().purged;
+    let start = start.map_or(0, |purged| purged.index.0 + 1);
+    group.forget();
+    let read = group.read(index(start), END, usize::MAX).await.unwrap();
+    assert!(read == written, "{} of {}", read.len(), written.len());
+    let batches = group.read_batches(Offset(0), Offset(u64::MAX), usize::MAX);
+    let batches = batches.await.unwrap();
+    let parts = written.iter().flat_map(|entry| &entry.parts);
+    assert!(batches.iter().map(|batch| &batch.part).eq(parts));
 }
 
 pub(super) fn id(term: u64, index: u64) -> EntryId {

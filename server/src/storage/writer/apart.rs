@@ -6,7 +6,6 @@ use super::Writer;
 use crate::storage::Error;
 use crate::storage::keys::Place;
 use crate::storage::queue::Operation;
-use crate::storage::sweep::Step;
 
 /// What is written together. A deletion needs nothing of what is damaged, so it is not held up by what came before it.
 type Share = (Place, bool);
@@ -20,37 +19,16 @@ pub(super) fn share(operation: &Operation) -> Option<Share> {
 }
 
 impl Writer {
-    /// Writes what failed together: the step, and then the operations of each group, in transactions of their own. Groups
-    /// whose transaction fails take no more writes.
-    ///
-    /// # Errors
-    /// If it is the database that is damaged, and not what some groups have in it.
-    pub(super) fn write_apart(
-        &mut self,
-        step: Option<&Step>,
-        batch: &[Operation],
-    ) -> Result<Failed, Error> {
-        if let Some(step) = step {
-            match self.write(Some(step), &[], |_| true) {
-                Err(error) if error.is_corrupt() => {
-                    let sweep = self.sweeps.get_mut(&step.place);
-                    if !sweep.is_some_and(|sweep| sweep.failed(step)) {
-                        self.give_up(step.place, &error);
-                    }
-                }
-                written => {
-                    written?;
-                    self.stepped(Some(step));
-                }
-            }
-        }
+    /// Writes what failed together: the operations of each group in a transaction of their own. Groups whose transaction
+    /// fails take no more writes.
+    pub(super) fn write_apart(&mut self, batch: &[Operation]) -> Result<Failed, Error> {
         let mut failed = Failed::new();
         let shares: BTreeSet<Share> = batch.iter().filter_map(share).collect();
         for of in shares {
             let is_meant = |operation: &Operation| share(operation) == Some(of);
-            match self.write(None, batch, is_meant) {
-                Err(error) if error.is_corrupt() => {
-                    tracing::error!(raft_group = %of.0.group(), %error, "a replica takes no more writes: its stored rows are damaged");
+            match self.write(batch, is_meant) {
+                Err(error) if error.spares_others() => {
+                    tracing::error!(raft_group = %of.0.group(), %error, "a replica takes no more writes: its stored rows cannot be read");
                     let refused = batch.iter().filter(|it| is_meant(it));
                     for (group, _) in refused.filter_map(|it| it.change.as_ref()) {
                         group.refuse(&error);
@@ -60,8 +38,8 @@ impl Writer {
                 written => written?,
             }
         }
-        // Whether anything can be written at all.
-        self.write(None, &[], |_| true)?;
+        // The notes, in case that no group has carried them.
+        self.write(&[], |_| true)?;
         Ok(failed)
     }
 }

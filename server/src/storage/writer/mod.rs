@@ -6,46 +6,44 @@
 mod apart;
 mod changes;
 mod evict;
+mod pace;
 mod patience;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::Error;
-use super::backend::redb::guarded;
-use super::keys::{NOTES_KEY, Place, Table};
+use super::backend::{Engine, Pressure, guarded};
+use super::keys::{NOTES_KEY, Table};
 use super::queue::{Change, Operation, Taken};
-use super::reserve::Reserve;
+use super::reserve::{Reserve, free_bytes};
 use super::rows;
 use super::store::Shared;
-use super::sweep::{self, STEP_BYTES_MAX, Step, Sweep};
 use super::types::CommitReport;
 use apart::{Failed, share};
 use evict::Recency;
+use pace::Pace;
 
 /// Bytes of operations in one transaction, about.
 const TRANSACTION_BYTES: usize = 8 << 20;
-/// Bytes that one step of a deletion takes out, about: twice what is written beside it, so that deletions keep up with
-/// appends, but not less than this. The most, if nothing is written.
-const STEP_BYTES_MIN: usize = 1 << 20;
 
 /// State of the writer thread.
 pub(super) struct Writer {
+    engine: Engine,
     shared: Arc<Shared>,
     recency: Recency,
-    /// Deletions under way.
-    sweeps: BTreeMap<Place, Sweep>,
+    pace: Pace,
     /// What is to be written beside the next transaction, see [`Hooks::notes`](super::Hooks).
     notes: Option<Vec<u8>>,
     reserve: Option<Reserve>,
 }
 
 impl Writer {
-    pub(super) fn new(shared: Arc<Shared>, unfinished: BTreeMap<Place, Sweep>) -> Writer {
+    pub(super) fn new(engine: Engine, shared: Arc<Shared>) -> Writer {
         Writer {
-            sweeps: unfinished,
+            engine,
             recency: Recency::default(),
+            pace: Pace::default(),
             notes: None,
             reserve: Reserve::of(&shared.config),
             shared,
@@ -71,63 +69,73 @@ impl Writer {
         result
     }
 
-    /// Works until the queue is closed and empty, then closes the database.
+    /// Works until the queue is closed and empty, then closes the files.
     fn run(mut self) -> Result<(), Error> {
         let mut batch = Vec::new();
         loop {
-            let hurry = !self.sweeps.is_empty();
-            let taken = self.shared.queue.take(&mut batch, TRANSACTION_BYTES, hurry);
-            let has_room = patience::wait_for_room(&mut self.reserve, &self.shared, &batch);
-            if taken == Taken::End || !has_room {
-                let rest = self.shared.queue.fail(Error::Closed);
-                let left = batch.into_iter().chain(rest);
-                left.for_each(|operation| operation.finish(Err(Error::Closed)));
-                // Deletions go on at the next start.
-                return self.shared.backend.close();
-            }
-            if let Err(error) = self.commit(&mut batch) {
-                self.fail(batch, error.clone());
-                return Err(error);
+            let patience = self.reclaims_in();
+            let taken = self
+                .shared
+                .queue
+                .take(&mut batch, TRANSACTION_BYTES, patience);
+            let bytes = batch
+                .iter()
+                .map(|operation| operation.bytes as u64)
+                .sum::<u64>();
+            let bytes = bytes + self.engine.checkpoint_bytes();
+            let committed =
+                match patience::wait_for_room(&self.engine, &mut self.reserve, &self.shared, bytes)
+                {
+                    Ok(()) if taken == Taken::End => return self.engine.close(),
+                    Ok(()) => self.commit(&mut batch),
+                    closed => closed,
+                };
+            match committed {
+                Ok(()) => {}
+                // Closed while it waited for the system. The next start finds what a crash would have left.
+                Err(Error::Closed) => {
+                    let rest = self.shared.queue.fail(Error::Closed);
+                    let left = batch.into_iter().chain(rest);
+                    left.for_each(|operation| operation.finish(Err(Error::Closed)));
+                    return Ok(());
+                }
+                Err(error) => {
+                    self.fail(batch, error.clone());
+                    return Err(error);
+                }
             }
         }
+    }
+
+    /// Time until the next step of reclaiming space, if one is needed.
+    fn reclaims_in(&self) -> Option<Duration> {
+        self.shared.backend.reclaims().then(|| self.pace.wait())
     }
 
     /// Whether there is something to write now.
     #[cfg(feature = "simulation")]
     pub(super) fn is_due(&self) -> bool {
-        !self.sweeps.is_empty() || self.shared.queue.is_ready()
+        self.reclaims_in() == Some(Duration::ZERO) || self.shared.queue.is_ready()
     }
 
     /// Takes what the next transaction is made of, without waiting.
     #[cfg(feature = "simulation")]
     pub(super) fn take(&self, batch: &mut Vec<Operation>) {
-        self.shared.queue.take(batch, TRANSACTION_BYTES, true);
+        let queue = &self.shared.queue;
+        queue.take(batch, TRANSACTION_BYTES, Some(Duration::ZERO));
     }
 
-    /// Writes the operations of `batch`, and a step of a deletion if one is pending, and tells who waited.
+    /// Writes the operations of `batch` and tells who waited. After that it does what nobody waits for.
     pub(super) fn commit(&mut self, batch: &mut Vec<Operation>) -> Result<(), Error> {
-        let bytes: usize = batch.iter().map(|operation| operation.bytes).sum();
-        let step = self.plan(match bytes {
-            0 => STEP_BYTES_MAX,
-            bytes => bytes
-                .saturating_mul(2)
-                .clamp(STEP_BYTES_MIN, STEP_BYTES_MAX),
-        })?;
         let mut failed = Failed::new();
-        let writes = step.is_some() || batch.iter().any(|operation| operation.change.is_some());
-        if writes || !batch.is_empty() {
+        if !batch.is_empty() {
             self.notes = (self.shared.hooks.notes)().or(self.notes.take());
         }
         // Notes also for who only waits until all is durable.
-        if writes || self.notes.is_some() {
-            match self.write(step.as_ref(), batch, |_| true) {
-                Err(error) if error.is_corrupt() => {
-                    failed = self.write_apart(step.as_ref(), batch)?;
-                }
-                written => {
-                    written?;
-                    self.stepped(step.as_ref());
-                }
+        if self.notes.is_some() || batch.iter().any(|operation| operation.change.is_some()) {
+            match self.write(batch, |_| true) {
+                Err(error) if error.spares_others() => failed = self.write_apart(batch)?,
+                written => written?,
             }
             self.notes = None;
         }
@@ -139,77 +147,64 @@ impl Writer {
             }
         }
         self.recency.evict(&self.shared);
+        self.engine.tidy()?;
+        if self.reclaims_in() == Some(Duration::ZERO) {
+            self.engine
+                .reclaim(self.pace.step_bytes(), self.pressure())?;
+            self.pace.stepped();
+        }
+        for (place, damage) in self.engine.take_suspects() {
+            // A follower might not read these rows for a long time, and would count as a copy meanwhile.
+            let group = self.shared.group(place.group());
+            if group.place == place {
+                group.note(&damage);
+            }
+        }
         Ok(())
+    }
+
+    fn pressure(&self) -> Pressure {
+        let config = &self.shared.config;
+        let free = config.data_dir.as_deref().map(free_bytes);
+        // Nothing is copied on a disk that does not say.
+        let free = free.map_or(u64::MAX, Result::unwrap_or_default);
+        Pressure {
+            // Small rows take twice their bytes, and others write meanwhile.
+            spare_bytes: free / 3,
+            is_short: free < config.free_floor_bytes,
+        }
     }
 
     /// Makes one transaction of the operations that are `meant`.
     fn write(
-        &self,
-        step: Option<&Step>,
+        &mut self,
         operations: &[Operation],
         meant: impl Fn(&Operation) -> bool,
     ) -> Result<(), Error> {
         let mut report = CommitReport::default();
-        // Opening the database syncs too.
-        self.shared.backend.take_sync_time();
+        // What nobody waited for syncs too.
+        self.engine.take_sync_time();
         let started = Instant::now();
-        self.shared.backend.write(&mut |write| {
+        patience::write(&mut self.engine, &self.shared, &mut |write| {
             report = CommitReport::default();
-            if let Some(step) = step {
-                sweep::run(write, step)?;
-            }
             for operation in operations.iter().filter(|it| meant(it)) {
                 report.operations += 1;
                 if operation.refusal().is_none() {
                     changes::write(write, operation, &mut report)?;
                 }
             }
-            let Some(notes) = &self.notes else {
-                return Ok(());
-            };
-            let seal = rows::seal(Table::Format, NOTES_KEY, notes);
-            write.put(Table::Format, NOTES_KEY, &[&seal, notes])
+            if let Some(notes) = &self.notes {
+                let seal = rows::seal(Table::Format, NOTES_KEY, notes);
+                write.put(Table::Format, NOTES_KEY, &[&seal, notes]);
+            }
+            Ok(())
         })?;
         report.duration = started.elapsed();
-        report.sync_duration = self.shared.backend.take_sync_time();
+        report.sync_duration = self.engine.take_sync_time();
         report.age = self.shared.backend.age();
+        self.pace.wrote(report.bytes);
         (self.shared.hooks.on_commit)(report);
         Ok(())
-    }
-
-    /// The next step of a deletion. One that cannot be planned costs room on the disk, and nothing else.
-    fn plan(&mut self, bytes_max: usize) -> Result<Option<Step>, Error> {
-        while let Some((place, sweep)) = self.sweeps.first_key_value() {
-            let (place, mut step) = (*place, None);
-            let planned = self.shared.backend.read(&mut |view| {
-                step = Some(sweep::plan(view, place, sweep, bytes_max)?);
-                Ok(())
-            });
-            match planned {
-                Err(error) if error.is_corrupt() => self.give_up(place, &error),
-                planned => {
-                    planned?;
-                    return Ok(step);
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Leaves the rest of a deletion to the next start.
-    fn give_up(&mut self, place: Place, error: &Error) {
-        self.sweeps.remove(&place);
-        let group = place.group();
-        tracing::error!(raft_group = %group, %error, "cannot free the disk space of deleted data: its rows are damaged");
-    }
-
-    fn stepped(&mut self, step: Option<&Step>) {
-        let Some(step) = step else { return };
-        if step.last {
-            self.sweeps.remove(&step.place);
-        } else if let Some(sweep) = self.sweeps.get_mut(&step.place) {
-            sweep.stepped();
-        }
     }
 
     /// Notes that an operation is on disk and tells who waited.
@@ -218,15 +213,14 @@ impl Writer {
             group.with(|tail| tail.durable(operation.sequence));
             match change {
                 Change::Append(_) | Change::Apply(_) => self.recency.touch(group),
-                Change::Purge { .. } | Change::Install { .. } => {
-                    self.sweeps.entry(group.place).or_default();
-                }
                 Change::Delete { .. } => {
                     self.recency.forget(group.id);
                     group.go();
-                    self.sweeps.entry(group.place).or_default().all = true;
                 }
-                Change::Vote(_) | Change::Truncate(_) => {}
+                Change::Vote(_)
+                | Change::Truncate(_)
+                | Change::Purge { .. }
+                | Change::Install { .. } => {}
             }
         }
         operation.finish(Ok(()));

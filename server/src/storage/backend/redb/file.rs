@@ -16,7 +16,9 @@ use std::time::{Duration, Instant};
 
 use redb::{BackendError, StorageBackend};
 
-use crate::{storage::Error, types::lock::Locked as _};
+use crate::storage::Error;
+use crate::storage::directory::File;
+use crate::types::lock::Locked as _;
 
 thread_local! {
     /// Whether the transaction that this thread works on only reads.
@@ -36,7 +38,7 @@ pub(super) fn reading<T>(read: impl FnOnce() -> Result<T, Error>) -> Result<T, E
 
 /// Runs `work` and turns a panic within redb, which a damaged file can cause, into an error.
 pub(in crate::storage) fn guarded<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    // Whoever called opens the database again before anything else is written.
+    // Whoever wrote to a database does not write to it again before it is opened anew.
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(caught(panic)))
 }
 
@@ -52,48 +54,34 @@ fn caught(panic: Box<dyn Any + Send>) -> Error {
     Error::damaged(text.unwrap_or("redb panicked"))
 }
 
-/// A file that one database after the other uses. Clones share it.
+/// The file of a database. Clones share it.
 #[derive(Clone, Debug)]
-pub(in crate::storage) struct DatabaseFile(Arc<Shared>);
+pub(super) struct DatabaseFile(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    file: Box<dyn StorageBackend>,
-    /// A read failed while redb was writing.
-    refused: AtomicBool,
+    file: File,
     /// A write or a sync failed.
     failed: AtomicBool,
-    sync_time: Mutex<Duration>,
+    /// Shared with other files.
+    sync_time: Arc<Mutex<Duration>>,
 }
 
 impl DatabaseFile {
-    pub(in crate::storage) fn new(file: impl StorageBackend) -> Self {
+    pub(super) fn new(file: File, sync_time: Arc<Mutex<Duration>>) -> Self {
         Self(Arc::new(Shared {
-            file: Box::new(file),
-            refused: AtomicBool::new(false),
+            file,
             failed: AtomicBool::new(false),
-            sync_time: Mutex::default(),
+            sync_time,
         }))
     }
 
-    /// Whether redb refuses everything because of a read, until it is opened again.
-    pub(super) fn is_refused(&self) -> bool {
-        self.0.refused.load(Ordering::Acquire)
-    }
-
-    /// Whether what is on the disk is not known any more.
-    pub(super) fn has_failed(&self) -> bool {
-        self.0.failed.load(Ordering::Acquire)
-    }
-
-    /// Notes that what redb has in memory is of no use.
-    pub(super) fn refuse(&self) {
-        self.0.refused.store(true, Ordering::Release);
-    }
-
-    /// Notes that another database begins with the file.
-    pub(super) fn begin(&self) {
-        self.0.refused.store(false, Ordering::Release);
+    /// Makes an error of redb final if a write or a sync has failed: what is on the disk is not known any more.
+    pub(super) fn judge(&self, error: Error) -> Error {
+        match self.0.failed.load(Ordering::Acquire) {
+            true => error.into_failed(),
+            false => error,
+        }
     }
 
     fn written<T>(&self, result: io::Result<T>) -> io::Result<T> {
@@ -101,11 +89,6 @@ impl DatabaseFile {
             self.0.failed.store(true, Ordering::Release);
         }
         result
-    }
-
-    /// Time spent in fsync since this was last asked.
-    pub(super) fn take_sync_time(&self) -> Duration {
-        std::mem::take(&mut *self.0.sync_time.locked())
     }
 }
 
@@ -120,7 +103,6 @@ impl StorageBackend for DatabaseFile {
                 // Not a panic: nothing is said about it, and no lock is held here.
                 resume_unwind(Box::new(Unreadable(error)));
             }
-            self.refuse();
             error
         })
     }

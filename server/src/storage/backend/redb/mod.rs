@@ -1,28 +1,24 @@
-//! The tables in redb. Nothing outside of this module and `storage/open.rs` names the library.
+//! One redb file. Nothing outside of this module and `storage/directory` names the library.
 
 mod file;
 mod transactions;
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, RwLock};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::time::Duration;
 
 use redb::{
-    CommitError, Database, DatabaseError, Durability, ReadableDatabase, StorageBackend as _,
-    StorageError, TableDefinition, TableError, TableHandle, TransactionError,
+    Builder, CommitError, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageError,
+    TableDefinition, TableError, TransactionError,
 };
 
-use super::census::Census;
-use super::{Backend, Read, Write};
-use crate::storage::keys::{AGE_KEY, CENSUS_KEY, OCCUPIED_KEY, Table};
-use crate::{
-    storage::{Error, Statistics},
-    types::lock::{Locked as _, Shared as _},
-};
-use file::reading;
-pub(in crate::storage) use file::{DatabaseFile, guarded};
-use transactions::{Changes, Snapshot};
+use crate::storage::Error;
+use crate::storage::directory::{Directory, File};
+use crate::storage::keys::Table;
+use crate::types::lock::{Locked as _, Shared as _};
+pub(in crate::storage) use file::guarded;
+use file::{DatabaseFile, reading};
+pub(super) use transactions::{Changes, Snapshot};
 
 type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
 
@@ -30,224 +26,217 @@ const fn definition(table: Table) -> Definition {
     TableDefinition::new(table.name())
 }
 
-/// Opens the database in a file.
-type Open = Box<dyn Fn(DatabaseFile) -> Result<Database, DatabaseError> + Send + Sync>;
-
-/// A redb database.
-pub(in crate::storage) struct Redb {
-    /// `None` once closed.
-    database: RwLock<Option<Database>>,
-    file: DatabaseFile,
-    open: Open,
-    /// See [`Backend::occupied_bytes`]. A row of its own keeps it, too.
-    occupied: AtomicU64,
-    /// As the row of its own has it.
-    census: Mutex<Census>,
-    /// See [`Backend::age`]. A row of its own keeps it, too.
-    age: AtomicU64,
+/// How to commit, and with that what a start after a crash has to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Commit {
+    /// One sync at any size. The start verifies the whole file; if this commit is damaged, it goes back to the one before.
+    OnePhase,
+    /// Two syncs. The start verifies the whole file, and fails if this commit is damaged.
+    TwoPhase,
+    /// Two syncs, and some 140 KB for each GiB of the file. The start has nothing to do.
+    QuickRepair,
 }
 
-impl Redb {
-    /// Opens the database in `file`, now and whenever what redb has in memory of it is of no use any more.
-    pub(in crate::storage) fn open(file: DatabaseFile, open: Open) -> Result<Redb, DatabaseError> {
-        Ok(Redb {
-            database: RwLock::new(Some(open(file.clone())?)),
+enum Handle {
+    Writable(redb::Database),
+    ReadOnly(ReadOnlyDatabase),
+}
+
+impl Handle {
+    fn readable(&self) -> &dyn ReadableDatabase {
+        match self {
+            Handle::Writable(database) => database,
+            Handle::ReadOnly(database) => database,
+        }
+    }
+}
+
+/// `None` once closed.
+type Slot = RwLock<Option<Handle>>;
+
+/// Opens the databases of a directory, and counts over all of them.
+pub(super) struct Databases {
+    pub(super) directory: Box<dyn Directory>,
+    sync_time: Arc<Mutex<Duration>>,
+    caches: Arc<Mutex<Caches>>,
+}
+
+#[derive(Default)]
+struct Caches {
+    open: Vec<Weak<Slot>>,
+    /// Hits and misses of those that are closed.
+    closed: (u64, u64),
+}
+
+fn add_reads((hits, misses): (u64, u64), handle: &Handle) -> (u64, u64) {
+    let cache = handle.readable().cache_stats();
+    (hits + cache.read_hits(), misses + cache.read_misses())
+}
+
+impl Databases {
+    pub(super) fn new(directory: Box<dyn Directory>) -> Self {
+        Self {
+            directory,
+            sync_time: Arc::default(),
+            caches: Arc::default(),
+        }
+    }
+
+    /// Opens the database in a file, repairing it if need be, or makes one in an empty file.
+    pub(super) fn open(&self, file: File, cache_bytes: usize) -> Result<Database, Error> {
+        self.open_with(file, |file| {
+            let opened = Builder::new()
+                .set_cache_size(cache_bytes)
+                .create_with_backend(file);
+            opened.map(Handle::Writable).map_err(database_error)
+        })
+    }
+
+    /// Opens a database that was closed in order.
+    pub(super) fn open_read_only(&self, name: &str, cache_bytes: usize) -> Result<Database, Error> {
+        let file = self.directory.open_read_only(name);
+        self.open_with(
+            file.map_err(|error| Error::unopened(name, &error))?,
+            |file| {
+                let opened = Builder::new()
+                    .set_cache_size(cache_bytes)
+                    .open_read_only_with_backend(file);
+                opened.map(Handle::ReadOnly).map_err(database_error)
+            },
+        )
+    }
+
+    fn open_with(
+        &self,
+        file: File,
+        open: impl FnOnce(DatabaseFile) -> Result<Handle, Error>,
+    ) -> Result<Database, Error> {
+        let file = DatabaseFile::new(file, self.sync_time.clone());
+        let handle = guarded(|| open(file.clone())).map_err(|error| file.judge(error))?;
+        let slot = Arc::new(RwLock::new(Some(handle)));
+        let mut caches = self.caches.locked();
+        caches.open.retain(|slot| slot.strong_count() > 0);
+        caches.open.push(Arc::downgrade(&slot));
+        Ok(Database {
+            snapshot: Mutex::default(),
+            slot,
             file,
-            open,
-            occupied: AtomicU64::new(0),
-            census: Mutex::default(),
-            age: AtomicU64::new(0),
+            caches: self.caches.clone(),
         })
     }
 
-    /// Begins anew with what was committed last, if redb refuses everything because of a read.
-    fn reopen(&self) -> Result<(), Error> {
-        // Waits for the reads under way, all of which are short.
-        let mut database = self.database.writing();
-        if !self.file.is_refused() {
-            // Somebody else was faster.
-            return Ok(());
+    /// Bytes of the disk that a file takes; 0 if the disk does not say.
+    pub(super) fn size(&self, name: &str) -> u64 {
+        self.directory.size(name).unwrap_or_default()
+    }
+
+    /// Time spent in fsync since this was last asked.
+    pub(super) fn take_sync_time(&self) -> Duration {
+        std::mem::take(&mut *self.sync_time.locked())
+    }
+
+    /// Reads of pages that were in a cache, and of those that were not.
+    pub(super) fn cache_reads(&self) -> (u64, u64) {
+        let caches = self.caches.locked();
+        let open = caches.open.iter().filter_map(Weak::upgrade);
+        open.fold(caches.closed, |sum, slot| {
+            slot.reading().iter().fold(sum, add_reads)
+        })
+    }
+}
+
+/// A redb database. Dropping it closes it, whatever comes of that.
+pub(super) struct Database {
+    /// As of the last commit, once somebody has asked. Beginning a snapshot reads the file, and so may fail.
+    snapshot: Mutex<Option<Arc<Snapshot>>>,
+    slot: Arc<Slot>,
+    file: DatabaseFile,
+    caches: Arc<Mutex<Caches>>,
+}
+
+impl Database {
+    /// What is committed now.
+    pub(super) fn snapshot(&self) -> Result<Arc<Snapshot>, Error> {
+        let mut snapshot = self.snapshot.locked();
+        if let Some(snapshot) = &*snapshot {
+            return Ok(snapshot.clone());
         }
-        let old = database.take().ok_or(Error::Closed)?;
-        // Whatever it says: nothing of it is needed, and its lock of the file is gone.
-        let _ = guarded(|| {
-            drop(old);
-            Ok(())
-        });
-        self.file.begin();
-        let opened =
-            guarded(|| (self.open)(self.file.clone()).map_err(|error| Error::damaged(&error)));
-        *database = Some(opened.map_err(Error::into_failed)?);
-        Ok(())
-    }
-
-    /// Goes on counting transactions where the row that counts them stands.
-    pub(in crate::storage) fn resume_age(&self) -> Result<(), Error> {
-        self.read(&mut |view| {
-            let row = super::get(view, Table::Format, AGE_KEY)?;
-            let age = row.and_then(|row| row.try_into().ok());
-            let age =
-                age.ok_or_else(|| Error::damaged("the number of its transactions is missing"))?;
-            self.age.store(u64::from_be_bytes(age), Ordering::Release);
-            Ok(())
-        })
-    }
-
-    /// Checks the rows that say which groups there are against the row that counts them.
-    pub(in crate::storage) fn resume_census(&self) -> Result<(), Error> {
-        self.read(&mut |view| {
-            let found = Census::take(view)?;
-            let row = super::get(view, Table::Format, CENSUS_KEY)?;
-            found.check(row.as_deref())?;
-            *self.census.locked() = found;
-            Ok(())
-        })
-    }
-
-    /// Takes up the account of an existing database from the row that kept it. Without one nothing counts as free.
-    pub(in crate::storage) fn resume_account(&self, row: Option<Vec<u8>>) {
-        let bytes = row.and_then(|row| row.try_into().ok());
-        let occupied = bytes.map_or(u64::MAX, u64::from_be_bytes);
-        self.occupied.store(occupied, Ordering::Relaxed);
-    }
-
-    /// Whether nothing was ever written.
-    pub(in crate::storage) fn is_new(&self) -> Result<bool, Error> {
-        self.tables().map(|tables| tables.is_empty())
-    }
-
-    /// Whether `table` was made.
-    pub(in crate::storage) fn has_table(&self, table: Table) -> Result<bool, Error> {
-        let tables = self.tables()?;
-        Ok(tables.iter().any(|name| name == table.name()))
-    }
-
-    fn tables(&self) -> Result<Vec<String>, Error> {
-        reading(|| {
-            let guard = self.database.reading();
-            let database = guard.as_ref().ok_or(Error::Closed)?;
-            let transaction = database.begin_read().map_err(transaction_error)?;
-            let tables = transaction.list_tables().map_err(storage_error)?;
-            Ok(tables.map(|table| table.name().to_owned()).collect())
-        })
-    }
-}
-
-#[cfg(test)]
-impl Redb {
-    /// Bytes of the pages that redb has in use. Walks every tree.
-    pub(in crate::storage) fn allocated_bytes(&self) -> u64 {
-        let guard = self.database.read().unwrap();
-        let transaction = guard.as_ref().unwrap().begin_write().unwrap();
-        let stats = transaction.stats().unwrap();
-        transaction.abort().unwrap();
-        stats.allocated_pages() * stats.page_size() as u64
-    }
-}
-
-impl Redb {
-    /// Makes a transaction. `begun` says whether its commit was.
-    fn transact(
-        &self,
-        work: &mut dyn FnMut(&mut dyn Write) -> Result<(), Error>,
-        begun: &mut bool,
-    ) -> Result<(), Error> {
-        let guard = self.database.reading();
-        let database = guard.as_ref().ok_or(Error::Closed)?;
-        let mut transaction = database.begin_write().map_err(transaction_error)?;
-        transaction
-            .set_durability(Durability::Immediate)
-            .map_err(|error| Error::damaged(&error))?;
-        // Opens in milliseconds after a crash, instead of walking the whole file.
-        transaction.set_quick_repair(true);
-        let census = *self.census.locked();
-        let mut changes = Changes::new(&transaction, census);
-        work(&mut changes)?;
-        let before = self.occupied.load(Ordering::Relaxed);
-        let occupied = changes.account.after(before);
-        changes.put(Table::Format, OCCUPIED_KEY, &[&occupied.to_be_bytes()])?;
-        let census = changes.census;
-        changes.put(Table::Format, CENSUS_KEY, &[&census.encode()])?;
-        let age = self.age.load(Ordering::Acquire).saturating_add(1);
-        changes.put(Table::Format, AGE_KEY, &[&age.to_be_bytes()])?;
-        drop(changes);
-        *begun = true;
-        transaction.commit().map_err(|error| match error {
-            CommitError::Storage(error) => storage_error(error),
-            other => Error::damaged(&other),
+        let transaction = reading(|| {
+            let slot = self.slot.reading();
+            let handle = slot.as_ref().ok_or(Error::Closed)?;
+            handle.readable().begin_read().map_err(transaction_error)
         })?;
-        self.occupied.store(occupied, Ordering::Relaxed);
-        *self.census.locked() = census;
-        self.age.store(age, Ordering::Release);
-        Ok(())
+        Ok(snapshot
+            .insert(Arc::new(Snapshot::new(transaction)))
+            .clone())
+    }
+
+    /// Runs `work` in a transaction and makes it durable.
+    ///
+    /// # Errors
+    /// After [`Error::Failed`] nothing may be assumed about what is on the disk. Any error in the commit itself is that. After
+    /// another error nothing of the transaction is there, and the database has to be opened again.
+    pub(super) fn write(
+        &self,
+        commit: Commit,
+        work: impl FnOnce(&mut Changes<'_>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let slot = self.slot.reading();
+        let Some(Handle::Writable(database)) = slot.as_ref() else {
+            return Err(Error::Closed);
+        };
+        let prepared = guarded(|| {
+            let mut transaction = database.begin_write().map_err(transaction_error)?;
+            transaction.set_two_phase_commit(commit != Commit::OnePhase);
+            transaction.set_quick_repair(commit == Commit::QuickRepair);
+            work(&mut Changes::new(&transaction))?;
+            Ok(transaction)
+        });
+        let transaction = prepared.map_err(|error| self.file.judge(error))?;
+        self.snapshot.locked().take();
+        let committed = guarded(|| {
+            transaction.commit().map_err(|error| match error {
+                CommitError::Storage(error) => storage_error(error),
+                other => Error::damaged(&other),
+            })
+        });
+        committed.map_err(Error::into_failed)
+    }
+
+    /// Closes it, so that it opens at once the next time. Snapshots of it fail from here on.
+    pub(super) fn close(&self) -> Result<(), Error> {
+        self.snapshot.locked().take();
+        let handle = {
+            let mut caches = self.caches.locked();
+            let handle = self.slot.writing().take().ok_or(Error::Closed)?;
+            caches.closed = add_reads(caches.closed, &handle);
+            handle
+        };
+        let closed = guarded(|| {
+            let closed = match handle {
+                Handle::Writable(database) => database.close(),
+                Handle::ReadOnly(database) => database.close(),
+            };
+            closed.map_err(database_error)
+        });
+        closed.map_err(|error| self.file.judge(error))
     }
 }
 
-impl Backend for Redb {
-    fn read(&self, work: &mut dyn FnMut(&dyn Read) -> Result<(), Error>) -> Result<(), Error> {
-        loop {
-            let result = reading(|| {
-                let guard = self.database.reading();
-                let database = guard.as_ref().ok_or(Error::Closed)?;
-                let transaction = database.begin_read().map_err(transaction_error)?;
-                work(&Snapshot { transaction })
-            });
-            match result {
-                Err(error) if self.file.has_failed() => return Err(error.into_failed()),
-                // The writer came upon a block that cannot be read: this read may have nothing to do with it.
-                Err(_) if self.file.is_refused() => self.reopen()?,
-                result => return result,
-            }
-        }
+impl Drop for Database {
+    fn drop(&mut self) {
+        let _ = self.close();
     }
+}
 
-    fn write(
-        &self,
-        work: &mut dyn FnMut(&mut dyn Write) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let mut begun = false;
-        let Err(error) = guarded(|| self.transact(work, &mut begun)) else {
-            return Ok(());
-        };
-        if begun || self.file.has_failed() {
-            return Err(error.into_failed());
-        }
-        if matches!(error, Error::Damaged(_)) {
-            // Perhaps a panic, which leaves a transaction half done.
-            self.file.refuse();
-        }
-        self.reopen()?;
-        Err(error)
-    }
-
-    fn age(&self) -> u64 {
-        self.age.load(Ordering::Acquire)
-    }
-
-    fn occupied_bytes(&self) -> u64 {
-        self.occupied.load(Ordering::Relaxed)
-    }
-
-    fn take_sync_time(&self) -> Duration {
-        self.file.take_sync_time()
-    }
-
-    fn statistics(&self) -> Option<Statistics> {
-        // A scrape does not wait while the database is opened again.
-        let cache = self.database.try_read().ok()?.as_ref()?.cache_stats();
-        Some(Statistics {
-            file_bytes: self.file.len().ok()?,
-            cache_hits: cache.read_hits(),
-            cache_misses: cache.read_misses(),
-        })
-    }
-
-    fn close(&self) -> Result<(), Error> {
-        guarded(|| {
-            let mut guard = self.database.writing();
-            let database = guard.take().ok_or(Error::Closed)?;
-            database.close().map_err(|error| Error::damaged(&error))
-        })
+fn database_error(error: DatabaseError) -> Error {
+    match error {
+        DatabaseError::Storage(error) => storage_error(error),
+        error @ DatabaseError::DatabaseAlreadyOpen => Error::Unavailable(Arc::new(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            error.to_string(),
+        ))),
+        other => Error::damaged(&other),
     }
 }
 

@@ -1,0 +1,53 @@
+//! When the next step of reclaiming space is due, and how much it may copy.
+//!
+//! Steps are small and leave pauses, so that a commit seldom waits for one, and never for long. Under load they grow with
+//! what is written, so that reclaiming keeps up.
+
+use std::time::Duration;
+
+// Stands still where a simulation stops it.
+use tokio::time::Instant;
+
+/// Between two steps, unless much is written.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Bytes of a step at least: a few milliseconds of the writer.
+const STEP_BYTES_MIN: u64 = 1 << 20;
+/// Credit with which a step does not wait for the end of the pause.
+const CREDIT_DUE: u64 = 8 << 20;
+const STEP_BYTES_MAX: u64 = 24 << 20;
+/// Bytes that may be copied for each byte written. When a rewrite is due, the emptiest volume is about three quarters live
+/// at most.
+const COPIES_PER_BYTE: u64 = 3;
+
+#[derive(Default)]
+pub(super) struct Pace {
+    stepped: Option<Instant>,
+    /// Bytes that the next step may copy for what was written since the last.
+    credit: u64,
+}
+
+impl Pace {
+    pub(super) fn wrote(&mut self, bytes: u64) {
+        let credit = bytes.saturating_mul(COPIES_PER_BYTE);
+        self.credit = self.credit.saturating_add(credit);
+    }
+
+    /// Time until the next step.
+    pub(super) fn wait(&self) -> Duration {
+        match self.stepped {
+            Some(at) if self.credit < CREDIT_DUE => PAUSE.saturating_sub(at.elapsed()),
+            _ => Duration::ZERO,
+        }
+    }
+
+    pub(super) fn step_bytes(&self) -> u64 {
+        self.credit.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX)
+    }
+
+    pub(super) fn stepped(&mut self) {
+        *self = Self {
+            stepped: Some(Instant::now()),
+            credit: 0,
+        };
+    }
+}

@@ -1,0 +1,28 @@
+//! The files of a data directory.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// The volumes, oldest first.
+pub(crate) fn volumes(directory: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(directory).expect("listed");
+    let files = files.map(|file| file.expect("a file"));
+    let volumes = files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"volume-"));
+    let mut volumes: Vec<_> = volumes.map(|file| file.path()).collect();
+    volumes.sort();
+    volumes
+}
+
+/// The first volume that has these bytes, and all their places in it.
+pub(crate) fn find(directory: &Path, bytes: &[u8]) -> (PathBuf, Vec<usize>) {
+    let found = volumes(directory).into_iter().find_map(|volume| {
+        let file = fs::read(&volume).expect("read");
+        let places = file.windows(bytes.len()).enumerate();
+        let places = places.filter(|(_, found)| found[0] == bytes[0] && *found == bytes);
+        let places: Vec<_> = places.map(|(place, _)| place).collect();
+        (!places.is_empty()).then_some((volume, places))
+    });
+    found.expect("they are stored")
+}
