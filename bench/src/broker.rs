@@ -114,6 +114,11 @@ impl Broker {
         process::cpu(self.child.id()).with_context(|| self.last_words())
     }
 
+    /// Bytes that the process has written to disks.
+    pub(crate) fn written(&self) -> Result<u64> {
+        process::written(self.child.id()).with_context(|| self.last_words())
+    }
+
     /// Ends it as kill -9 does.
     pub(crate) fn kill(mut self) -> Result<()> {
         self.child.kill()?;

@@ -53,6 +53,8 @@ pub(crate) struct Partition {
     pub(crate) leader_id: Option<u64>,
     /// How many records were ever written, if a node says so.
     pub(crate) end_offset: Option<i64>,
+    /// Bytes of the records that it keeps, if a node says so.
+    size_bytes: Option<u64>,
 }
 
 /// What `kelda cluster nodes` says of a node.
@@ -157,6 +159,24 @@ impl<'a> Client<'a> {
     /// Creates a topic of one partition.
     pub(crate) fn create_topic(&self, topic: &str) -> Result<()> {
         self.run(&["topic", "create", topic]).map(drop)
+    }
+
+    /// Creates a topic of one partition that keeps about so many bytes.
+    pub(crate) fn create_retained(&self, topic: &str, bytes: &str) -> Result<()> {
+        self.run(&["topic", "create", topic, "--retention-bytes", bytes])
+            .map(drop)
+    }
+
+    /// Deletes a topic.
+    pub(crate) fn delete_topic(&self, topic: &str) -> Result<()> {
+        self.run(&["topic", "delete", topic, "--yes"]).map(drop)
+    }
+
+    /// Bytes of the records that a topic keeps.
+    pub(crate) fn size_bytes(&self, topic: &str) -> Result<u64> {
+        let partitions = self.partitions(topic)?;
+        let sizes = partitions.iter().map(|it| it.size_bytes);
+        sizes.sum::<Option<u64>>().context("a size is not known")
     }
 
     /// Appends one small record, and returns when it is acknowledged.

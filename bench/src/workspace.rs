@@ -1,7 +1,7 @@
 //! Where a benchmark runs: the binary, and directories on the disk that is measured.
 
 use std::{
-    fs,
+    fs, io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -54,7 +54,11 @@ pub(crate) fn occupied_bytes(directory: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        let metadata = entry.metadata()?;
+        let metadata = match entry.metadata() {
+            // A running broker deletes files.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            metadata => metadata?,
+        };
         // `blocks` counts units of 512 bytes whatever the file system's block is.
         bytes += if metadata.is_dir() {
             occupied_bytes(&entry.path())?
@@ -63,6 +67,19 @@ pub(crate) fn occupied_bytes(directory: &Path) -> Result<u64> {
         };
     }
     Ok(bytes)
+}
+
+/// The volumes of a data directory, oldest first.
+pub(crate) fn volumes(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut volumes = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_name().as_encoded_bytes().starts_with(b"volume-") {
+            volumes.push(entry.path());
+        }
+    }
+    volumes.sort();
+    Ok(volumes)
 }
 
 #[cfg(test)]

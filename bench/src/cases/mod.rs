@@ -12,11 +12,13 @@ mod overload;
 mod raw;
 mod replicas;
 mod restart;
+mod size;
 mod space;
 mod start;
 mod storm;
 mod telemetry;
 mod unary;
+mod volumes;
 
 use std::collections::BTreeMap;
 
@@ -53,6 +55,10 @@ pub(crate) enum Case {
     Restart,
     /// Bytes on the disk for each byte of payload.
     Space,
+    /// Commits, batches and a restart as more is stored: see --stored-gib.
+    Size,
+    /// Reading many volumes cold, deleting 10 GiB, and the space of mixed retention.
+    Volumes,
     /// CPU and memory of three nodes with 1,000 partitions that have nothing to do.
     ClusterIdle,
     /// From kill -9 of a node with a third of 1,000 leaders until all are writable.
@@ -85,6 +91,8 @@ impl Case {
             Self::Start => "start",
             Self::Restart => "restart",
             Self::Space => "space",
+            Self::Size => "size",
+            Self::Volumes => "volumes",
             Self::ClusterIdle => "cluster-idle",
             Self::Failover => "failover",
             Self::Replicas => "replicas",
@@ -124,6 +132,8 @@ impl Case {
             Self::Start => start::measure(plan),
             Self::Restart => restart::measure(plan),
             Self::Space => space::measure(plan),
+            Self::Size => size::measure(plan),
+            Self::Volumes => volumes::measure(plan),
             Self::ClusterIdle => cluster_idle::measure(plan),
             Self::Failover => failover::measure(plan),
             Self::Replicas => replicas::measure(plan),
