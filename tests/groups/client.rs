@@ -266,6 +266,7 @@ async fn a_receive_with_an_unknown_outcome_is_not_repeated() {
         ..Default::default()
     };
     // Repeats would go on for minutes.
-    let error = soon("it fails", groups.receive(request)).await.unwrap_err();
+    let receiving = Box::pin(groups.receive(request));
+    let error = soon("it fails", receiving).await.unwrap_err();
     assert!(error.retryable(), "{error}");
 }
