@@ -251,11 +251,13 @@ async fn a_node_that_lost_its_active_volume_in_a_crash_serves_and_gets_its_repli
     let mut cluster = Cluster::start(3).await;
     cluster.create_topic(TOPIC, 1, 3).await;
     settled(&cluster, 0, 3).await;
+    // Then it has written to the partition.
+    lead(&cluster, cluster.ids().await[2]).await;
     lead(&cluster, 1).await;
     let produced = ask::produce(cluster.addresses()[0], "a").await;
     produced.expect("produced");
     cluster[2].kill();
-    let active = files::volumes(&cluster[2].directory()).pop();
+    let active = files::volumes(cluster[2].directory()).pop();
     fs::write(active.expect("it has one"), [7; 10_000]).expect("written");
     cluster[2].start();
     cluster.ready().await;

@@ -29,13 +29,13 @@ impl Node {
     /// Lets the disk give errors, from the next start on, where some entries of a group are; the node must not run.
     pub(crate) fn make_unreadable(&mut self, group: u64) {
         let place = self.place(group);
-        let volumes = files::volumes(&self.directory());
+        let volumes = files::volumes(self.directory());
         let entries = volumes.iter().flat_map(|it| rows(it, "heads", &place));
         let entries: Vec<_> = entries.collect();
         // At the ends others may have rows in the same block.
         let (_, entry) = &entries[entries.len() / 2];
         // Also where it was before the database has moved it.
-        let (volume, places) = files::find(&self.directory(), entry);
+        let (volume, places) = files::find(self.directory(), entry);
         let places: Vec<String> = places.iter().map(usize::to_string).collect();
         let library = calls::library(self.directory().parent().expect("it is of a cluster"));
         self.options.environment = vec![
@@ -53,7 +53,7 @@ impl Node {
                 prefix.push(LAST);
                 (vec![self.directory().join(METADATA)], "meta")
             }
-            Damage::Entry => (files::volumes(&self.directory()), "chunks"),
+            Damage::Entry => (files::volumes(self.directory()), "chunks"),
         };
         let mut found = files.iter().filter_map(|file| {
             let row = rows(file, table, &prefix).into_iter().next()?;
@@ -76,7 +76,7 @@ impl Node {
     /// all rows are in their tables, also those that a kill had left in the journal.
     fn place(&self, group: u64) -> Vec<u8> {
         let config = Config {
-            data_dir: Some(self.directory().to_path_buf()),
+            data_dir: Some(self.directory().to_owned()),
             free_floor_bytes: 0,
             tail_bytes: 0,
             cache_bytes: 1 << 20,

@@ -15,6 +15,9 @@ const ROW_OVERHEAD: usize = 32;
 pub(super) struct VolumeId(pub(super) u64);
 
 impl VolumeId {
+    /// Where rows are that could not be written: reading them fails.
+    pub(super) const NONE: Self = Self(0);
+
     /// Name of its file.
     pub(super) fn file(self) -> String {
         format!("volume-{:08}.redb", self.0)

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use super::disk::{Disk, Fault, Image, Random};
 use super::model::{Act, GROUPS, Model, observe_all};
 use super::support::*;
-use crate::storage::{Error, GroupStore, Hooks, Storage};
+use crate::storage::{Config, Error, GroupStore, Hooks, Storage};
 use crate::types::GroupId;
 
 type Waiting = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
@@ -92,6 +92,16 @@ async fn submit(
     }
 }
 
+fn small(random: &mut Random) -> Config {
+    Config {
+        // Entries leave memory.
+        tail_bytes: 50_000,
+        // From a checkpoint now and then, to a new volume and a rewrite every few transactions.
+        volume_bytes: [30_000, 100_000, 400_000][random.below(3) as usize],
+        ..config(None)
+    }
+}
+
 /// Opens the disk, works until the fault, and comes back with what must be found.
 async fn live(
     disk: &Disk,
@@ -108,12 +118,7 @@ async fn live(
         }),
         ..Hooks::default()
     };
-    let mut config = config(None);
-    // Small enough that entries leave memory.
-    config.tail_bytes = 50_000;
-    // From a checkpoint now and then, to a new volume and a rewrite every few transactions.
-    config.volume_bytes = [30_000, 100_000, 400_000][random.below(3) as usize];
-    let opened = Storage::open_on(disk.clone(), config, hooks);
+    let opened = Storage::open_on(disk.clone(), small(random), hooks);
     let storage = match opened {
         Ok(storage) => storage,
         Err(error) => {

@@ -51,8 +51,9 @@ async fn make() -> Image {
             .purge(self::id(1, 4), Bytes::from_static(b"snapshot"))
             .await
             .unwrap();
+        // So that the files are the same in every run.
+        storage.reclaimed().await;
     }
-    storage.reclaimed().await;
     let vote = Bytes::from_static(b"vote");
     storage.group(GroupId(1)).save_vote(vote).await.unwrap();
     let image = disk.after_kill();

@@ -68,7 +68,8 @@ async fn a_block_that_cannot_be_read_costs_its_entry_alone() {
     let (bad, good) = (storage.group(BAD), storage.group(GOOD));
     let written = entries(1, 0..5, &[100_000]);
     fill(&bad, &written).await;
-    fill(&good, &written).await;
+    let good_ones = entries(2, 0..5, &[100_000]);
+    fill(&good, &good_ones).await;
     storage.flush().await.unwrap();
     bad.forget();
     spoil(&disk, &written[2]);
@@ -87,7 +88,7 @@ async fn a_block_that_cannot_be_read_costs_its_entry_alone() {
     let behind = bad.read(index(3), END, usize::MAX).await.unwrap();
     assert_eq!(behind, written[3..]);
     let others = good.read(index(0), END, usize::MAX).await.unwrap();
-    assert_eq!(others, written);
+    assert_eq!(others, good_ones);
     for written in append_to_both(&storage, 5).await {
         written.unwrap();
     }

@@ -173,9 +173,7 @@ async fn writes_go_to_a_new_volume_when_the_active_one_cannot_be_read() {
     let catalog = storage.group(CATALOG_GROUP);
     assert_holds(&catalog, &written(CATALOG_GROUP)).await;
     // Before anybody has read it.
-    assert!(
-        storage.group(BAD).damage().is_some() && storage.group(CATALOG_GROUP).damage().is_none()
-    );
+    assert!(storage.group(BAD).damage().is_some() && storage.group(GOOD).damage().is_none());
     storage.group(BAD).forget();
     let read = storage.group(BAD).read(index(0), END, 1).await;
     assert_eq!(read.unwrap_err().damage(), Some(Damage::Unreadable));

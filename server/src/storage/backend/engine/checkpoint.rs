@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::{Engine, Open, Pending, Role};
 use crate::storage::Error;
 use crate::storage::backend::extents::{self, Extent};
-use crate::storage::backend::journal::{self, Change};
+use crate::storage::backend::journal::Change;
 use crate::storage::backend::redb::Commit;
 use crate::storage::backend::view::View;
 use crate::storage::backend::volumes::{VolumeId, weight};
@@ -112,40 +112,27 @@ impl Engine {
             tracing::error!(volume = %id, error = %damage, "a volume is damaged: writes go to a new one");
             // redb refuses everything after an error, until it has repaired the file.
             drop(open);
-            let open = engine.reopen(role, id)?;
-            if role == Role::Active {
-                engine.read_journal(&open, engine.view.version)?;
-            }
-            engine.finish(&open)
+            engine.finish(&engine.reopen(role, id)?)
         })
     }
 
-    /// The transactions since the last checkpoint, which must reach this age: a repair may have taken the last one back.
-    pub(super) fn read_journal(&self, open: &Open, age: u64) -> Result<Vec<Vec<Change>>, Error> {
-        let after = self.metadata.ledger.age;
-        let transactions = journal::read(&*open.database.snapshot()?, after)?;
-        match after + transactions.len() as u64 >= age {
-            true => Ok(transactions),
-            false => Err(Error::damaged("its last transactions are missing")),
-        }
-    }
-
-    /// Goes on if damage kept a volume from being closed in order. Its rows cannot be read then, but all else is known.
+    /// Goes on if damage kept a volume from being closed in order. Returns where the rows of the memtable are: if they
+    /// were not written, the volume may have truncated ones under their keys.
     pub(super) fn survive(
         &mut self,
         role: Role,
         id: VolumeId,
         closed: Result<(), Error>,
-    ) -> Result<(), Error> {
+    ) -> Result<VolumeId, Error> {
         match closed {
             Err(error) if error.is_corrupt() => {
                 tracing::error!(volume = %id, %error, "a damaged volume cannot be repaired: its records cannot be read");
                 // Who has rows in a cold volume is found out when they are read.
                 let places = self.dirty.iter().filter(|_| role == Role::Active);
                 self.suspects.extend(places.map(|it| (*it, error.clone())));
-                Ok(())
+                Ok(VolumeId::NONE)
             }
-            closed => closed.map_err(Error::into_failed),
+            closed => closed.map(|()| id).map_err(Error::into_failed),
         }
     }
 
@@ -163,8 +150,8 @@ impl Engine {
         backend.view.locked().take();
         (self.view.active, self.view.cold) = (None, None);
         let closed = close(self, open);
-        self.survive(role, id, closed)?;
-        self.note_sealed(role, id, |_| Ok(()))
+        let flushed_to = self.survive(role, id, closed)?;
+        self.note_sealed(role, id, flushed_to, |_| Ok(()))
     }
 
     /// Ends the checkpoint that seals a closed volume.
@@ -172,12 +159,13 @@ impl Engine {
         &mut self,
         role: Role,
         id: VolumeId,
+        flushed_to: VolumeId,
         change: impl FnOnce(&mut Transaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let size = self.backend.databases.size(&id.file());
         *self.metadata.ledger.open(role) = None;
         let (flushed_to, clean) = match role {
-            Role::Active => (Some(id), std::mem::take(&mut self.dirty)),
+            Role::Active => (Some(flushed_to), std::mem::take(&mut self.dirty)),
             Role::Cold => Default::default(),
         };
         self.write_metadata(flushed_to, |transaction| {

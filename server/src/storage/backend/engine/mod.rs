@@ -98,8 +98,8 @@ enum Role {
 /// What became of an attempt to commit.
 enum Attempt {
     Committed,
-    /// The active volume is damaged where the transaction had to go.
-    Refused(Error),
+    /// The active volume is damaged where the transaction had to go. These places had nothing in it.
+    Refused(Error, BTreeSet<Place>),
 }
 
 impl Engine {
@@ -112,9 +112,10 @@ impl Engine {
         &mut self,
         work: &mut dyn FnMut(&mut Transaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        if let Attempt::Refused(error) = self.attempt(work)? {
+        if let Attempt::Refused(error, new) = self.attempt(work)? {
             self.give_up(Role::Active, &error)?;
-            if let Attempt::Refused(error) = self.attempt(work)? {
+            self.suspects.retain(|(place, _)| !new.contains(place));
+            if let Attempt::Refused(error, _) = self.attempt(work)? {
                 return Err(error.into_failed());
             }
         }
@@ -136,14 +137,14 @@ impl Engine {
             .filter_map(|(_, key, _)| Place::of_key(key));
         let (catalog, others): (BTreeSet<_>, _) =
             places.partition(|it| it.group() == CATALOG_GROUP);
-        self.mark_dirty(others)?;
+        let new = self.mark_dirty(others)?;
         let active = self.active.as_ref().ok_or(Error::Closed)?;
         let is_first = self.view.version == self.metadata.ledger.age;
         let committed = active.database.write(Commit::OnePhase, |volume| {
             write_transaction(volume, &transaction, &changes, is_first)
         });
         match committed {
-            Err(error) if error.spares_others() => return Ok(Attempt::Refused(error)),
+            Err(error) if error.spares_others() => return Ok(Attempt::Refused(error, new)),
             committed => committed?,
         }
         self.view.version = transaction.view.version;
@@ -162,13 +163,14 @@ impl Engine {
     }
 
     /// Notes in the metadata database who is about to depend on the active volume: if it is lost, nothing else would say.
-    fn mark_dirty(&mut self, mut places: BTreeSet<Place>) -> Result<(), Error> {
+    /// Returns those that did not before.
+    fn mark_dirty(&mut self, mut places: BTreeSet<Place>) -> Result<BTreeSet<Place>, Error> {
         places.retain(|place| !self.dirty.contains(place));
         if !places.is_empty() {
             self.metadata.set_dirty(&places)?;
-            self.dirty.extend(places);
+            self.dirty.extend(&places);
         }
-        Ok(())
+        Ok(places)
     }
 
     /// Makes a volume for the role, unless there is one.

@@ -10,8 +10,8 @@ use super::{Engine, METADATA_FILE, Pending, Role, WITNESS_FILE, Witness};
 use crate::storage::backend::redb::{Database, Databases};
 use crate::storage::backend::sealed::{OPEN_MAX, Sealed};
 use crate::storage::backend::view::View;
-use crate::storage::backend::volumes::VolumeId;
-use crate::storage::backend::{Backend, Transaction, get};
+use crate::storage::backend::volumes::{Usage, VolumeId};
+use crate::storage::backend::{Backend, Transaction, get, journal};
 use crate::storage::directory::{Directory, File};
 use crate::storage::keys::{FORMAT_KEY, Place, Table};
 use crate::storage::marker::check_format;
@@ -80,26 +80,31 @@ impl Engine {
     /// `witnessed`: the age that the directory has reached at least.
     fn recover(&mut self, witnessed: u64) -> Result<(), Error> {
         if let Some(id) = *self.metadata.ledger.open(Role::Active) {
-            let mut lost = BTreeSet::new();
-            match self.replay(id, witnessed) {
-                Err(error) if error.is_corrupt() => lost = self.lose(id, witnessed, &error),
-                replayed => replayed?,
-            }
-            self.note_sealed(Role::Active, id, |it| mark_lost(it, id, &lost))?;
+            let (flushed_to, lost) = match self.replay(id, witnessed) {
+                Err(error) if error.is_corrupt() => (id, self.lose(id, witnessed, &error)),
+                replayed => (replayed?, BTreeSet::new()),
+            };
+            self.note_sealed(Role::Active, id, flushed_to, |it| mark_lost(it, id, &lost))?;
         }
         if let Some(id) = *self.metadata.ledger.open(Role::Cold) {
-            let repaired = self.reopen(Role::Cold, id);
-            self.survive(Role::Cold, id, repaired.and_then(|it| it.database.close()))?;
-            self.note_sealed(Role::Cold, id, |_| Ok(()))?;
+            // Without extents it may be half made, and is deleted anyway.
+            if Usage::of(&self.view, id)?.is_none_or(|usage| usage.extents > 0) {
+                let repaired = self.reopen(Role::Cold, id);
+                self.survive(Role::Cold, id, repaired.and_then(|it| it.database.close()))?;
+            }
+            self.note_sealed(Role::Cold, id, id, |_| Ok(()))?;
         }
         self.publish()?;
         self.survey().map(drop)
     }
 
-    /// Reads the journal into the memtable, and closes its volume with all its rows.
-    fn replay(&mut self, id: VolumeId, witnessed: u64) -> Result<(), Error> {
+    /// Reads the journal into the memtable, and closes its volume with all its rows. Returns as [`Engine::survive`].
+    fn replay(&mut self, id: VolumeId, witnessed: u64) -> Result<VolumeId, Error> {
         let open = self.reopen(Role::Active, id)?;
-        let transactions = self.read_journal(&open, witnessed)?;
+        let transactions = journal::read(&*open.database.snapshot()?, self.view.version)?;
+        if self.view.version + (transactions.len() as u64) < witnessed {
+            return Err(Error::damaged("its last transactions are missing"));
+        }
         for changes in transactions {
             self.pending.count(&changes);
             let mut transaction = Transaction::after(&self.view);
