@@ -204,9 +204,14 @@ async fn a_node_that_has_agreed_to_a_founder_waits_for_it_and_says_what_to_do() 
     })
     .await;
     assert!(!cluster[0].directory().join("kelda.marker").exists());
-    cluster[0].kill();
+    // Otherwise node3 could tell node2 that node1 lives, and node2 would agree to that founder.
+    for at in [0, 2] {
+        cluster[at].kill();
+    }
     std::fs::remove_dir(&obstacle).expect("removed");
-    cluster[1].start();
+    for at in [1, 2] {
+        cluster[at].start();
+    }
     for at in [1, 2] {
         cluster[at].ready(2).await;
     }

@@ -21,13 +21,15 @@ use crate::support::{
         operator::{places, settled, transfer},
     },
     connect, files, pages, record,
-    wait::eventually,
+    wait::{eventually, eventually_after},
 };
 
 /// The group of the only partition.
 const GROUP: u64 = 1;
 /// Less than a node looks for a leader.
 const AT_ONCE: Duration = Duration::from_secs(5);
+/// How long a silent node still counts as there.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Lets a node lead the partition.
 async fn lead(cluster: &Cluster, node: u64) {
@@ -142,7 +144,7 @@ async fn a_damaged_replica_that_is_wanted_no_more_is_deleted_and_may_come_back()
         .await
         .expect("produced");
     cluster[2].terminate().await;
-    eventually("it is known to be gone", async || {
+    eventually_after(SILENCE_MAX, "it is known to be gone", async || {
         let topic = cluster.topic(0, TOPIC).await;
         let mut states = topic.partitions[0].replicas.iter();
         states

@@ -16,19 +16,29 @@ pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
 }
 
 /// Looks until there is something to see.
-pub(crate) async fn eventually<T, F>(what: &str, mut look: impl FnMut() -> F) -> T
+pub(crate) async fn eventually<T, F>(what: &str, look: impl FnMut() -> F) -> T
 where
     F: Future<Output = Option<T>>,
 {
+    eventually_after(Duration::ZERO, what, look).await
+}
+
+/// The same for something that takes `time` by design.
+pub(crate) async fn eventually_after<T, F>(
+    time: Duration,
+    what: &str,
+    mut look: impl FnMut() -> F,
+) -> T
+where
+    F: Future<Output = Option<T>>,
+{
+    let limit = time + PATIENCE;
     let started = Instant::now();
     loop {
         if let Some(seen) = look().await {
             return seen;
         }
-        assert!(
-            started.elapsed() < PATIENCE,
-            "not within {PATIENCE:?}: {what}"
-        );
+        assert!(started.elapsed() < limit, "not within {limit:?}: {what}");
         tokio::time::sleep(LOOK_AGAIN).await;
     }
 }
