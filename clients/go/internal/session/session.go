@@ -195,7 +195,10 @@ func (s *Session) welcome(welcome *keldav1.SubscribeWelcome) {
 		s.partitions, s.leases, s.unconfirmed = newPartitions(), newLeases(), nil
 		s.hello.LastLeaseId = 0
 	}
-	s.partitions.rewind(&s.backlog)
+	// A queue does not send its leases again.
+	if s.isLog() {
+		s.partitions.rewind(&s.backlog)
+	}
 	s.leases.leaseMs = int64(welcome.GetConfig().GetLeaseMs())
 	s.credits, s.sentCount = credits{}, 0
 	s.hello.ResumeToken = welcome.GetResumeToken()
