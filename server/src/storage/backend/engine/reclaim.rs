@@ -62,7 +62,7 @@ impl Engine {
             self.checkpoint()?;
         }
         let volumes = self.survey()?;
-        let empty = self.empty(&volumes);
+        let empty: Vec<_> = self.empty(&volumes).take(REMOVED_MAX).collect();
         if !empty.is_empty() {
             return self.remove(&empty);
         }
@@ -81,19 +81,20 @@ impl Engine {
         }
     }
 
-    /// Some of the sealed volumes without extents.
-    fn empty(&self, volumes: &[(VolumeId, Usage)]) -> Vec<VolumeId> {
+    /// The sealed volumes without extents.
+    fn empty(&self, volumes: &[(VolumeId, Usage)]) -> impl Iterator<Item = VolumeId> {
         let sealed = volumes.iter().filter(|(id, _)| self.role_of(*id).is_none());
         let empty = sealed.filter(|(_, usage)| usage.extents == 0);
-        empty.map(|(id, _)| *id).take(REMOVED_MAX).collect()
+        empty.map(|(id, _)| *id)
     }
 
     /// Frees what can be freed on a full disk, without any write. The rows of these volumes go later.
     pub(in crate::storage) fn remove_empty_files(&self) -> Result<(), Error> {
         // As of the last checkpoint.
         let volumes = Usage::of_all(&*self.view.metadata).map_err(Error::into_failed)?;
-        for some in volumes.chunks(REMOVED_MAX) {
-            self.remove_files(&self.empty(some));
+        let empty: Vec<_> = self.empty(&volumes).collect();
+        for some in empty.chunks(REMOVED_MAX) {
+            self.remove_files(some);
         }
         Ok(())
     }

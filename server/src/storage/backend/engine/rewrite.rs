@@ -210,7 +210,7 @@ impl Engine {
         }
         self.begin_volume(Role::Cold)?;
         let cold = self.cold.as_mut().ok_or(Error::Closed)?;
-        let copied = cold.database.write(Commit::QuickRepair, |volume| {
+        cold.database.write(Commit::QuickRepair, |volume| {
             for piece in pieces {
                 let rows = piece.rows.iter().map(|row| (piece.old.table, row));
                 let chunks = piece.chunks.iter().map(|row| (Table::Chunks, row));
@@ -219,8 +219,7 @@ impl Engine {
                 }
             }
             Ok(())
-        });
-        copied?;
+        })?;
         let written: u64 = pieces.iter().map(Piece::bytes).sum();
         cold.written += written;
         let (volume, is_full) = (cold.id, cold.written >= self.volume_bytes);
