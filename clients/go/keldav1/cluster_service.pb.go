@@ -281,7 +281,7 @@ type StorageStatus struct {
 	FloorBytes int64 `protobuf:"varint,3,opt,name=floor_bytes,json=floorBytes,proto3" json:"floor_bytes,omitempty"`
 	// Whether it takes records now.
 	Writable bool `protobuf:"varint,4,opt,name=writable,proto3" json:"writable,omitempty"`
-	// Part of used_bytes that deleted records left and new records will take, as the node estimates. The files seldom shrink.
+	// Part of used_bytes that deleted records still take, as the node estimates. It frees most of that when the disk is short.
 	ReusableBytes int64 `protobuf:"varint,5,opt,name=reusable_bytes,json=reusableBytes,proto3" json:"reusable_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

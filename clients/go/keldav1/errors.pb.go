@@ -387,7 +387,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xe3-\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xd4-\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -467,9 +467,9 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x17ERROR_REASON_OVERLOADED\x10\"\x1a;\xa2\xbb\x187\n" +
 	"\x12RESOURCE_EXHAUSTED\x10\x01\x1a\x18wait and repeat the call\"\x05limit\x12d\n" +
 	"\x1bERROR_REASON_QUOTA_EXCEEDED\x10+\x1aC\xa2\xbb\x18?\n" +
-	"\x12RESOURCE_EXHAUSTED\x10\x01\x1a\x18wait and repeat the call\"\asubject\"\x04kind\x12\xb4\x01\n" +
-	"\x16ERROR_REASON_DISK_FULL\x10#\x1a\x97\x01\xa2\xbb\x18\x92\x01\n" +
-	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aQdelete records, unless free_bytes is below half of floor_bytes; see StorageStatus\"\n" +
+	"\x12RESOURCE_EXHAUSTED\x10\x01\x1a\x18wait and repeat the call\"\asubject\"\x04kind\x12\xa5\x01\n" +
+	"\x16ERROR_REASON_DISK_FULL\x10#\x1a\x88\x01\xa2\xbb\x18\x83\x01\n" +
+	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aBdelete records, or free other space on the disk; see StorageStatus\"\n" +
 	"free_bytes\"\x0ereusable_bytes\"\vfloor_bytes\x12V\n" +
 	"\x1aERROR_REASON_REPLICAS_FULL\x10$\x1a6\xa2\xbb\x182\n" +
 	"\x12RESOURCE_EXHAUSTED\x10\x01\x1a\x10free space there\"\bnode_ids\x12~\n" +

@@ -141,7 +141,8 @@ pub struct Config {
     pub free_floor_bytes: u64,
     /// Size of the files that hold the records
     ///
-    /// After a crash the node reads and verifies the one that it wrote last. A file takes at most 1/64 of the disk.
+    /// The node begins a new file after this many bytes of records, or after 1/64 of the disk if that is less. A file takes
+    /// more than its records. After a crash the node reads and verifies the file that it wrote last.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "256MiB", help_heading = LIMITS)]
     pub volume_bytes: u64,
     /// Memory for recently appended records, which are then read without the disk

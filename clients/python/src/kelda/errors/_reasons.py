@@ -590,7 +590,7 @@ class DiskFullError(KeldaError):
 
     Free disk space is below the node's floor: it takes no records, but serves reads and deletes.
 
-    Advice: delete records, unless free_bytes is below half of floor_bytes; see StorageStatus.
+    Advice: delete records, or free other space on the disk; see StorageStatus.
 
     Metadata: `free_bytes`, `reusable_bytes`, `floor_bytes`.
     """

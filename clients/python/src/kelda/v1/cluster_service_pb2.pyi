@@ -185,7 +185,7 @@ class StorageStatus(_message.Message):
     writable: _builtins.bool
     """Whether it takes records now."""
     reusable_bytes: _builtins.int
-    """Part of used_bytes that deleted records left and new records will take, as the node estimates. The files seldom shrink."""
+    """Part of used_bytes that deleted records still take, as the node estimates. It frees most of that when the disk is short."""
     def __init__(
         self,
         *,

@@ -163,7 +163,7 @@ export type StorageStatus = Message<"kelda.v1.StorageStatus"> & {
   writable: boolean;
 
   /**
-   * Part of used_bytes that deleted records left and new records will take, as the node estimates. The files seldom shrink.
+   * Part of used_bytes that deleted records still take, as the node estimates. It frees most of that when the disk is short.
    *
    * @generated from field: int64 reusable_bytes = 5;
    */
