@@ -86,6 +86,14 @@ def test_a_resumed_member_repeats_its_commit_but_no_record() -> None:
     assert (job.offset, started(session)) == (1, [])
 
 
+def test_a_resumed_queue_keeps_its_waiting_records_despite_an_assignment() -> None:
+    session = joined(group.GROUP_MODE_QUEUE)
+    take(session, assign={"partitions": [PARTITION]})
+    deliver(session, [0])
+    welcome(session, resumed=True)
+    assert [job.offset for job in started(session)] == [0]
+
+
 def test_a_job_of_a_lost_epoch_commits_nothing_but_holds_its_partition() -> None:
     session = joined(group.GROUP_MODE_LOG)
     deliver(session, range(5, 7))

@@ -45,7 +45,7 @@ _OPTIONS = (
     # A connection takes 256 streams. Further streams, and all calls, would wait for one of them to end.
     ("grpc.service_config", '{"connectionScaling": {"maxConnectionsPerSubchannel": 10}}'),
 )
-# gRPC reports a reset stream or a failed write with these codes. The broker's own errors have details.
+# gRPC reports a reset stream with these codes. The broker's own errors have details.
 _BROKEN = (StatusCode.CANCELLED, StatusCode.INTERNAL, StatusCode.UNKNOWN)
 # A node that is cut off from the others knows of no leader while they have one.
 _BLAME = (

@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 
 from kelda._net.credentials import Metadata
 from kelda._net.nodes import Node
+from kelda._net.status_guard import guard_status
 from kelda._net.wakeup import Wakeup
 from kelda.errors import ClosedError, KeldaError, TimedOutError, UnavailableError
 
@@ -28,6 +29,7 @@ class Stream(Generic[Request, Response]):
         self._outgoing: asyncio.Queue[Request | None] = asyncio.Queue()
         self._writing = None
         if isinstance(call, grpc.aio.StreamStreamCall):
+            guard_status(call)
             self._writing = asyncio.create_task(self._write(call))
         self._reading = self._read_ahead()
 
