@@ -267,6 +267,14 @@ test("queue: a record whose lease may have ended does not start", () => {
   assert.deepEqual(play.verdicts(), ["ACK 0..1", "RELEASE 1..2"]);
 });
 
+test("queue: a resumed session keeps its waiting records despite an assignment", () => {
+  const play = new Play({ mode: "queue" });
+  play.assign(1n);
+  play.records([0]);
+  play.welcome(true);
+  play.start(0);
+});
+
 test("queue: a resumed session ignores a lease that it holds, and a lost one forgets all", () => {
   const play = new Play({ mode: "queue" });
   play.records([0], { leaseId: 5n });

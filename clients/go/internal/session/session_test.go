@@ -287,6 +287,15 @@ func TestALeaseThatIsSentAgainRunsOnce(t *testing.T) {
 	r.starts(-1)
 }
 
+func TestAResumedQueueKeepsItsWaitingRecordsDespiteAnAssignment(t *testing.T) {
+	r := queueRig(t, 1, "a", "b")
+	r.assign(1)
+	job := r.starts(0)
+	r.welcome(true)
+	r.Finish(job, ack)
+	r.starts(1)
+}
+
 func TestASessionThatIsNotResumedForgetsEverything(t *testing.T) {
 	r := queueRig(t, 1, "a", "b", "c")
 	r.Finish(r.starts(0), ack)

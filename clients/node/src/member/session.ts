@@ -2,6 +2,7 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { atLeast, invalid, KeldaError, messageOf, protocolError, RejectError } from "../errors.js";
 import { GroupMode, type GroupRecords, SettleAction } from "../gen/kelda/v1/group_pb.js";
 import {
+  type SubscribeAssign,
   SubscribeCommitSchema,
   type SubscribeConfirm,
   type SubscribeHello,
@@ -101,7 +102,7 @@ export class Session {
   take({ event }: SubscribeResponse, now: number): void {
     if (event.case === "welcome") this.#welcome(event.value);
     else if (event.case === "records") this.#records(event.value, now);
-    else if (event.case === "assign") this.#partitions.assign(event.value.partitions);
+    else if (event.case === "assign") this.#assign(event.value);
     else if (event.case === "revoke") this.#partitions.revoke(event.value.partitions);
     else if (event.case === "confirm") this.#confirm(event.value, now);
     else if (event.case === "heartbeat") this.#heartbeat();
@@ -179,6 +180,11 @@ export class Session {
     }
     const settlements = this.#leases.takeSettlements();
     return { case: "settle", value: create(SubscribeSettleSchema, { correlationId, settlements }) };
+  }
+
+  #assign({ partitions }: SubscribeAssign): void {
+    // A resume drops the waiting records of owned partitions, and a queue does not send them again.
+    if (this.#mode === "log") this.#partitions.assign(partitions);
   }
 
   #welcome({ memberId, resumed, resumeToken, config }: SubscribeWelcome): void {

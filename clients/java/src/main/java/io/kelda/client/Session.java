@@ -77,7 +77,12 @@ final class Session {
     switch (event.getEventCase()) {
       case WELCOME -> welcome(event.getWelcome());
       case RECORDS -> records(event.getRecords(), now);
-      case ASSIGN -> partitions.assign(event.getAssign().getPartitionsList());
+      case ASSIGN -> {
+        // A resume drops the waiting records of owned partitions. A queue does not send them again.
+        if (isLog()) {
+          partitions.assign(event.getAssign().getPartitionsList());
+        }
+      }
       case REVOKE -> partitions.revoke(event.getRevoke().getPartitionsList());
       case CONFIRM -> confirm(event.getConfirm(), now);
       case GAP -> partitions.skip(event.getGap());

@@ -201,6 +201,15 @@ class SessionTest {
   }
 
   @Test
+  void aResumedQueueKeepsItsWaitingRecordsDespiteAnAssignment() {
+    welcome(GROUP_MODE_QUEUE, false);
+    take(event -> event.getAssignBuilder().addPartitions(partition(1)), 0);
+    records(0, 0, "a");
+    welcome(GROUP_MODE_QUEUE, true);
+    assertNotNull(session.start());
+  }
+
+  @Test
   void aSessionThatIsNotResumedForgetsEverything() {
     welcome(GROUP_MODE_QUEUE, false);
     records(0, 0, "a", "b", "c");
