@@ -103,7 +103,7 @@ async fn serve_one<S>(
             .insert(Arc::clone(&connection.client));
         service.clone().call(request)
     });
-    let io = TokioIo::new(traffic.count(Socket::new(stream)));
+    let io = TokioIo::new(traffic.count(Socket::new(stream, stopping.clone())));
     let mut serving = pin!(protocol.serve_connection(io, answer));
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {

@@ -12,6 +12,7 @@ use tokio::{
     net::TcpStream,
     time::{Sleep, sleep},
 };
+use tokio_util::sync::CancellationToken;
 
 /// Bytes by which a client has shown that it speaks HTTP: the preface of HTTP/2.
 const GREETING_BYTES: usize = 24;
@@ -19,10 +20,15 @@ const GREETING_BYTES: usize = 24;
 const GREETING_WAIT: Duration = Duration::from_secs(10);
 /// How long a client may take no bytes that are there for it.
 const WRITE_WAIT: Duration = Duration::from_secs(60);
+/// How long a node that stops waits for a client to close its side.
+const LINGER: Duration = Duration::from_secs(1);
 
 /// See the module.
 pub(super) struct Socket {
     stream: TcpStream,
+    stopping: CancellationToken,
+    /// Set once this side is closed.
+    lingering: Option<Pin<Box<Sleep>>>,
     greeting: Option<Greeting>,
     /// How long the client may go on to take nothing, if it does not.
     writing: Option<Pin<Box<Sleep>>>,
@@ -35,15 +41,34 @@ struct Greeting {
 
 impl Socket {
     /// Must be called on the runtime that will serve it.
-    pub(super) fn new(stream: TcpStream) -> Self {
+    pub(super) fn new(stream: TcpStream, stopping: CancellationToken) -> Self {
         Self {
             stream,
+            stopping,
+            lingering: None,
             greeting: Some(Greeting {
                 bytes_read: 0,
                 patience: Box::pin(sleep(GREETING_WAIT)),
             }),
             writing: None,
         }
+    }
+
+    /// Discards what the client still sends. Bytes that reach a closed socket reset the connection, and the client would
+    /// lose the last acks, which it has not read yet (RFC 9112, section 9.6).
+    fn linger(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let patience = self
+            .lingering
+            .get_or_insert_with(|| Box::pin(sleep(LINGER)));
+        let mut discarded = [0; 16 << 10];
+        while patience.as_mut().poll(cx).is_pending() {
+            let mut buffer = ReadBuf::new(&mut discarded);
+            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer));
+            if read.is_err() || buffer.filled().is_empty() {
+                break;
+            }
+        }
+        Poll::Ready(())
     }
 
     /// Passes on what a write came to, unless it has been waiting for too long.
@@ -104,7 +129,13 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        if self.lingering.is_none() {
+            ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+            if !self.stopping.is_cancelled() {
+                return Poll::Ready(Ok(()));
+            }
+        }
+        self.linger(cx).map(Ok)
     }
 
     fn poll_write_vectored(
@@ -134,7 +165,35 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let (client, accepted) = tokio::join!(client, listener.accept());
-        (client.unwrap(), Socket::new(accepted.unwrap().0))
+        let socket = Socket::new(accepted.unwrap().0, CancellationToken::new());
+        (client.unwrap(), socket)
+    }
+
+    #[tokio::test]
+    async fn a_node_that_stops_does_not_reset_a_client_that_still_sends() {
+        let (mut client, mut socket) = pair().await;
+        socket.stopping.cancel();
+        // So that a slow machine does not end the wait.
+        socket.stream.shutdown().await.unwrap();
+        socket.lingering = Some(Box::pin(sleep(WRITE_WAIT)));
+        let closing = tokio::spawn(async move { socket.shutdown().await });
+        tokio::task::yield_now().await;
+        client.write_all(&vec![0; 16 << 20]).await.unwrap();
+        drop(client);
+        closing.await.unwrap().unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_node_that_stops_waits_for_a_client_to_close_and_not_for_long() {
+        for (stops, expected) in [(false, Duration::ZERO), (true, LINGER)] {
+            let (_client, mut socket) = pair().await;
+            if stops {
+                socket.stopping.cancel();
+            }
+            let began = tokio::time::Instant::now();
+            socket.shutdown().await.unwrap();
+            assert_eq!(began.elapsed().as_secs(), expected.as_secs());
+        }
     }
 
     #[tokio::test(start_paused = true)]
