@@ -87,9 +87,15 @@ async fn stored() -> Stored {
     }
     node.node.shutdown().await;
     let read = |file| (file, fs::read(directory.path().join(file)).expect("read"));
-    let files = ["kelda.marker", "kelda.age", DATABASE, VOLUME]
-        .map(read)
-        .into();
+    let files = [
+        "kelda.marker",
+        "kelda.writer",
+        "kelda.age",
+        DATABASE,
+        VOLUME,
+    ]
+    .map(read)
+    .into();
     Stored { files, topics }
 }
 

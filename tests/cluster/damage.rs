@@ -272,3 +272,36 @@ async fn a_node_that_lost_its_active_volume_in_a_crash_serves_and_gets_its_repli
     lead(&cluster, cluster.ids().await[2]).await;
     assert_eq!(ask::all_values(cluster.addresses()[2], 2).await, ["a", "b"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_lost_many_replicas_at_once_does_not_pause_between_them() {
+    const PARTITIONS: usize = 24;
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, PARTITIONS as i32, 3).await;
+    settled(&cluster, 0, 3).await;
+    let is_sound = |it: &kelda_proto::v1::Replica| it.state() == ReplicaState::InSync;
+    let all_are_sound = async |cluster: &Cluster| {
+        let partitions = cluster.topic(2, TOPIC).await.partitions;
+        let replicas = partitions.iter().flat_map(|it| &it.replicas);
+        (replicas.filter(|it| is_sound(it)).count() == 3 * PARTITIONS).then_some(())
+    };
+    eventually("all are sound", async || all_are_sound(&cluster).await).await;
+    cluster[2].kill();
+    for volume in files::volumes(cluster[2].directory()) {
+        fs::write(volume, [7; 10_000]).expect("written");
+    }
+    cluster[2].start();
+    cluster.ready().await;
+    let log = cluster[2].log();
+    let lost = log.matches("partition cannot be opened").count();
+    assert!(lost > PARTITIONS / 2, "{log}");
+    eventually("all are replaced", async || {
+        let log = cluster[2].log();
+        (log.matches("damaged replica was emptied").count() >= lost).then_some(())
+    })
+    .await;
+    eventually("all are sound again", async || {
+        all_are_sound(&cluster).await
+    })
+    .await;
+}

@@ -1,13 +1,18 @@
 //! Each fault of the list a few times under load: what was acknowledged stays, once and in order. The long run is
 //! `make chaos`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use kelda_proto::v1::{GetTopicRequest, topic_service_client::TopicServiceClient};
+use kelda_proto::v1::{
+    DeleteTopicRequest, GetTopicRequest, topic_service_client::TopicServiceClient,
+};
 use tokio::net::TcpStream;
 use tonic::{Code, Request};
 
-use super::faults::{Kind, Stage};
+use super::{
+    ask::{self, TOPIC},
+    faults::{Kind, Stage},
+};
 use crate::support::{cluster::Cluster, connect, wait::eventually};
 
 /// Injects a fault some times, and asserts that nothing was lost.
@@ -138,4 +143,34 @@ async fn a_node_that_comes_back_to_nobody_does_not_deny_a_topic_that_it_missed()
         })
         .await;
     found.expect("it has heard of the topic by now");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_comes_back_takes_no_records_for_a_topic_that_was_deleted_meanwhile() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    let owner = cluster.leader(TOPIC, 0, None).await;
+    cluster[owner].kill();
+    let other = cluster[(owner + 1) % 3].address();
+    eventually("the topic is deleted", async || {
+        let mut topics = TopicServiceClient::new(connect(other).await);
+        let request = DeleteTopicRequest {
+            name: TOPIC.to_owned(),
+            topic_id: None,
+        };
+        let deleted = topics.delete_topic(request).await.err();
+        deleted.filter(|status| status.code() == Code::NotFound)
+    })
+    .await;
+    cluster[owner].start();
+    let address = cluster[owner].address();
+    eventually("it takes connections", async || {
+        TcpStream::connect(address).await.ok()
+    })
+    .await;
+    let asked = Instant::now();
+    let produced = ask::produce(address, "lost").await;
+    // On a machine so slow that the node has not found the others in time, it serves what it has.
+    let has_waited = asked.elapsed() > Duration::from_secs(2);
+    assert!(produced.is_err() || has_waited, "{produced:?}");
 }

@@ -1,6 +1,6 @@
 //! A node in a process of its own that is killed while clients write and read loses nothing.
 
-use crate::support::cluster::{Cluster, Settings, Workload};
+use crate::support::cluster::{Cluster, Node, Settings, Workload};
 
 /// Records between two faults.
 const BETWEEN: u64 = 300;
@@ -20,6 +20,27 @@ async fn a_node_that_is_killed_three_times_under_load_loses_nothing() {
     let verdict = workload.finish().await;
     println!("{:#}", verdict.json());
     verdict.assert_valid();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_with_three_writers_on_two_disks_that_are_killed_together_lose_nothing() {
+    let disks = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
+    let flags = disks.each_ref().map(|disk| {
+        let disk = disk.path().to_str().expect("text");
+        ["--storage-writers", "3", "--data-dir", disk]
+    });
+    let mut cluster = Cluster::start_with(&flags).await;
+    cluster.create_topic("orders", 6, 3).await;
+    let workload = Workload::start(Settings::new("orders", 6), cluster.addresses());
+    workload.progress(BETWEEN).await;
+    cluster.nodes().iter_mut().for_each(Node::kill);
+    cluster.nodes().iter_mut().for_each(Node::start);
+    cluster.ready().await;
+    workload.progress(BETWEEN).await;
+    workload.finish().await.assert_valid();
+    let threads = cluster[0].threads();
+    assert_eq!(threads.iter().filter(|it| *it == "kelda-writer").count(), 3);
+    assert!(disks[0].path().join("writer-1/kelda.redb").exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

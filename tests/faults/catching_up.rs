@@ -1,5 +1,5 @@
 //! A member that copies a log over a slow network: while it lacks much it neither votes nor leads, since all that is
-//! committed would wait for it.
+//! committed would wait for it. And it is sent entries without waiting for its answers.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use kelda_proto::internal::v1::{
     partition_command::{Append, Command as Kind},
 };
 use kelda_server::{
-    consensus::{Command, Groups, Members, PartitionGroup, Reply},
+    consensus::{Command, Groups, Members, PartitionGroup, Proposal, Reply},
     machine::protocol::PROTOCOL,
     middleware::{Keys, PeerIdentity, PeerRates},
     peers::{AddressBook, Peers},
@@ -95,7 +95,7 @@ pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
         messages: u64::MAX,
         bytes: u64::MAX,
     };
-    let server = rpc::Server::start_peers(listener, api, identity, unlimited, metrics);
+    let server = rpc::Server::start_peers(listener, api, identity, (unlimited, 1), metrics);
     Node {
         groups,
         address,
@@ -104,6 +104,12 @@ pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
 }
 
 async fn append(partition: &PartitionGroup) {
+    let proposal = propose(partition).await;
+    let applied = soon("it is committed", proposal.wait()).await;
+    applied.expect("applied");
+}
+
+async fn propose(partition: &PartitionGroup) -> Proposal {
     let append = Append {
         append_time_ms: 1,
         batches: vec![BatchHeader {
@@ -121,9 +127,49 @@ async fn append(partition: &PartitionGroup) {
         bytes: bytes.into(),
     };
     let proposal = partition.propose(&command, vec![part]).await;
-    soon("it is committed", proposal.expect("it leads").wait())
-        .await
-        .expect("applied");
+    proposal.expect("it leads")
+}
+
+#[tokio::test]
+async fn a_follower_gets_further_entries_before_it_has_answered_the_first() {
+    let (book, addresses) = watch::channel(AddressBook::default());
+    let (old, new) = (node(LEADER, addresses.clone()), node(NEW, addresses));
+    let link = Proxy::start(new.address).await;
+    let entry = |id, address: SocketAddr| (id, String::new(), address.to_string());
+    book.send_replace(AddressBook::new([
+        entry(LEADER, old.address),
+        entry(NEW, link.address()),
+    ]));
+    let partition = old.groups.open_partition(GROUP, &[LEADER]).await;
+    let (partition, copy) = (
+        partition.expect("opened"),
+        new.groups.open_partition(GROUP, &[]),
+    );
+    let copy = copy.await.expect("opened");
+    keep_pulse(&old.groups, &[LEADER, NEW]).await;
+    // A learner, so that the leader commits without its answers.
+    let wanted = Members {
+        voters: [LEADER].into(),
+        learners: [NEW].into(),
+        ..Members::default()
+    };
+    let leader = partition.group();
+    let end = eventually("it has the log", async || {
+        let _ = leader.approach(&wanted).await;
+        let (end, matched) = leader.replication()?;
+        (matched.get(&NEW) == Some(&Some(end))).then_some(end)
+    });
+    let end = end.await;
+    link.set(Direction::default(), Direction::CUT);
+    // Together they fit the window of HTTP/2, which opens no more.
+    for count in 1..=3 {
+        append(&partition).await;
+        eventually("it has the entry", async || {
+            let last = copy.store().load().await.expect("loaded").last?;
+            (last.index.0 == end.0 + count).then_some(())
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

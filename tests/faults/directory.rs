@@ -98,6 +98,7 @@ async fn a_database_that_was_put_into_another_clusters_directory_is_refused() {
         fs::copy(from.join(file), mixed.path().join(file)).expect("copied");
     };
     copy(mine.path(), "kelda.marker");
+    copy(other.path(), "kelda.writer");
     copy(other.path(), "kelda.redb");
     for volume in files::volumes(other.path()) {
         copy(
@@ -203,13 +204,13 @@ async fn a_marker_that_cannot_be_understood_is_refused() {
     let marker = fs::read_to_string(&path).expect("read");
     let of = |version| {
         let version = format!("\"format_version\": {version}");
-        let other = marker.replace("\"format_version\": 5", &version);
+        let other = marker.replace("\"format_version\": 6", &version);
         assert_ne!(other, marker);
         other
     };
     for (content, advice) in [
-        (&*of(6), "use a newer kelda"),
-        (&*of(4), "choose an empty --data-dir"),
+        (&*of(7), "use a newer kelda"),
+        (&*of(5), "choose an empty --data-dir"),
         (&marker[..20], "restore the data directory from a copy"),
     ] {
         fs::write(&path, content).expect("written");

@@ -51,7 +51,7 @@ pub(crate) fn config(directory: Option<&Path>) -> Config {
     Config {
         port: 0,
         workers: 2,
-        data_dir: directory.map(Path::to_owned).unwrap_or_default(),
+        data_dir: directory.map(Path::to_owned).into_iter().collect(),
         ephemeral: directory.is_none(),
         free_floor_bytes: 1 << 20,
         ..Config::default()

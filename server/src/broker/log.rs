@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use kelda_proto::internal::v1::{PartitionCommand, partition_command};
-use tokio::{runtime::Handle, sync::watch, time::timeout};
+use tokio::{sync::watch, time::timeout};
 
 use super::{
     Bounds, Error,
@@ -24,7 +24,6 @@ pub(super) struct Log {
     pub(super) number: PartitionNumber,
     pub(super) group: PartitionGroup,
     pub(super) accumulator: Accumulator,
-    runtime: Handle,
     stopped: watch::Sender<Stopped>,
 }
 
@@ -45,15 +44,13 @@ impl Log {
     pub(super) fn new(
         key: Key,
         group: PartitionGroup,
-        runtime: Handle,
         stopped: watch::Sender<Stopped>,
     ) -> Arc<Self> {
         Arc::new(Self {
             topic: key.topic.clone(),
             number: key.number,
-            accumulator: Accumulator::new(group.clone(), key, runtime.clone()),
+            accumulator: Accumulator::new(group.clone(), key),
             group,
-            runtime,
             stopped,
         })
     }
@@ -169,7 +166,8 @@ impl Log {
     /// group.
     pub(super) fn purge_soon(self: &Arc<Self>) {
         let log = Arc::clone(self);
-        self.runtime.spawn(async move { log.purge().await });
+        let runtime = self.group.group().runtime();
+        runtime.spawn(async move { log.purge().await });
     }
 }
 

@@ -153,6 +153,7 @@ struct Shared {
     consumer_groups: consumer_groups::ConsumerGroups,
     reports: cluster::placement::Reports,
     overview: cluster::placement::Lately,
+    placer: Mutex<Option<cluster::placement::RecentPlacer>>,
     told: cluster::placement::LastTold,
     last_look: cluster::status::LastLook,
     /// Replicas of partitions led here that lack records, as of the last look.
@@ -162,6 +163,7 @@ struct Shared {
     ready: watch::Sender<bool>,
     /// Whether the catalog here is one that a leader of now has vouched for; before, it may lack the newest topics.
     has_catalog: AtomicBool,
+    started: tokio::time::Instant,
     /// Whether it has stopped taking calls.
     is_stopping: AtomicBool,
     start_time_ms: i64,
@@ -202,7 +204,7 @@ fn keep_groups(
 }
 
 impl Broker {
-    /// Starts a broker on the current runtime, which from then on carries its groups, and waits until every partition
+    /// Starts a broker on the current runtime, which from then on carries its coordinators, and waits until every partition
     /// of the catalog is open or known to be broken. Its background tasks come with it.
     pub async fn start(parts: Parts) -> (Self, JoinSet<()>) {
         let Parts {
@@ -253,12 +255,14 @@ impl Broker {
                 consumer_groups: Default::default(),
                 reports,
                 overview: cluster::placement::Lately::default(),
+                placer: Mutex::default(),
                 told: cluster::placement::LastTold::default(),
                 last_look: cluster::status::LastLook::default(),
                 lagging_replicas: Mutex::default(),
                 runtime: Handle::current(),
                 ready: watch::channel(leads).0,
                 has_catalog: AtomicBool::new(leads),
+                started: tokio::time::Instant::now(),
                 is_stopping: AtomicBool::new(false),
                 start_time_ms,
                 tells_cluster_id: config.tells_cluster_id,

@@ -50,7 +50,7 @@ impl Partition {
         let (group, machine) = match MachineKind::try_from(topic.machine) {
             Ok(MachineKind::Log | MachineKind::Unspecified) => {
                 let opened = groups.open_partition(id, founders).await?;
-                let log = Log::new(Key::new(topic, number), opened, runtime, stopped.clone());
+                let log = Log::new(Key::new(topic, number), opened, stopped.clone());
                 any((log.group.group().clone(), log))
             }
             Ok(MachineKind::Table) => {

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 use super::{Config, Error, RAFT_PORT_OFFSET, peer_address};
 use crate::{
     machine::catalog::{validate_node_name, validate_rack},
+    storage::WRITERS_MAX,
     telemetry::logging,
     types::Address,
 };
@@ -56,6 +57,22 @@ impl Config {
         );
         self.check_bootstrap(require);
         self.check_gossip(require);
+    }
+
+    fn check_writers(&self, require: &mut impl FnMut(bool, &str)) {
+        let dirs = self.data_dir.len();
+        require(
+            self.ephemeral || (1..=WRITERS_MAX).contains(&dirs),
+            "--data-dir must name 1 to 32 directories",
+        );
+        require(
+            self.data_dir.iter().collect::<BTreeSet<_>>().len() == dirs,
+            "--data-dir names a directory twice",
+        );
+        require(
+            self.storage_writers == 0 || (dirs..=WRITERS_MAX).contains(&self.storage_writers),
+            "--storage-writers must be at least the number of --data-dir, and at most 32",
+        );
     }
 
     fn check_bootstrap(&self, require: &mut impl FnMut(bool, &str)) {
@@ -186,6 +203,7 @@ impl Config {
         );
         self.check_browsers(&mut require);
         self.check_memory(&mut require);
+        self.check_writers(&mut require);
         require(
             !self.retention_interval.is_zero(),
             "--retention-interval must not be 0",

@@ -7,7 +7,11 @@ pub mod quota;
 pub mod size;
 mod sources;
 
-use std::{net::IpAddr, path::PathBuf, time::Duration};
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::{Arg, ArgAction, Args, ValueEnum, builder::BoolishValueParser};
 
@@ -61,9 +65,17 @@ pub struct Config {
         hide_default_value = true
     )]
     pub rack: String,
-    /// Data directory
-    #[arg(long, value_name = "DIRECTORY", default_value = "kelda-data")]
-    pub data_dir: PathBuf,
+    /// Data directory; repeat the flag, or separate by commas, to use several disks
+    ///
+    /// The directories and their order cannot change after the first start. The node takes no records while any of the disks
+    /// is below --free-floor-bytes.
+    #[arg(
+        long,
+        value_name = "DIRECTORY",
+        value_delimiter = ',',
+        default_value = "kelda-data"
+    )]
+    pub data_dir: Vec<PathBuf>,
     /// Keep all data in memory; it is lost when the process ends
     #[arg(long)]
     pub ephemeral: bool,
@@ -117,7 +129,7 @@ pub struct Config {
     /// Maximum rate of the bytes of those messages
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "4GiB", help_heading = LIMITS)]
     pub peer_bytes_per_second: u64,
-    /// Threads that serve connections; 0: one per core
+    /// Threads that serve connections, and as many that run partitions; 0: one per core
     #[arg(long, value_name = "N", default_value = "0", help_heading = LIMITS)]
     pub workers: usize,
     /// Maximum number of open connections
@@ -145,6 +157,12 @@ pub struct Config {
     /// more than its records. After a crash the node reads and verifies the file that it wrote last.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "256MiB", help_heading = LIMITS)]
     pub volume_bytes: u64,
+    /// Threads that write to the disks, each to files of its own; 0: one for each --data-dir
+    ///
+    /// The number cannot change after the first start; from then on 0 stands for that number. A partition always has the same
+    /// writer.
+    #[arg(long, value_name = "N", default_value = "0", help_heading = LIMITS)]
+    pub storage_writers: usize,
     /// Memory for recently appended records, which are then read without the disk
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "32MiB", help_heading = MEMORY)]
     pub tail_bytes: usize,
@@ -271,9 +289,23 @@ impl Config {
         }
     }
 
+    /// The first data directory, which says to whom all of them belong.
+    pub fn first_dir(&self) -> &Path {
+        self.data_dir
+            .first()
+            .map_or(Path::new(""), PathBuf::as_path)
+    }
+
+    pub(crate) fn writers(&self) -> storage::Writers {
+        storage::Writers {
+            count: (self.storage_writers > 0).then_some(self.storage_writers),
+            more_dirs: self.data_dir.iter().skip(1).cloned().collect(),
+        }
+    }
+
     pub(crate) fn storage(&self) -> storage::Config {
         storage::Config {
-            data_dir: (!self.ephemeral).then(|| self.data_dir.clone()),
+            data_dir: (!self.ephemeral).then(|| self.first_dir().to_owned()),
             free_floor_bytes: self.free_floor_bytes,
             tail_bytes: self.tail_bytes,
             cache_bytes: self.cache_bytes,
@@ -344,7 +376,7 @@ impl Config {
         (self.cluster_port != 0).then(|| self.cluster_port.saturating_add_signed(RAFT_PORT_OFFSET))
     }
 
-    /// Threads that serve connections.
+    /// Threads that serve connections, and as many that run partitions.
     pub fn worker_count(&self) -> usize {
         match self.workers {
             0 => std::thread::available_parallelism().map_or(1, usize::from),

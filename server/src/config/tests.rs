@@ -26,6 +26,28 @@ fn load(file: &str, variables: &[(&str, &str)], flags: &[&str]) -> Result<Config
 }
 
 #[test]
+fn several_data_directories_keep_their_order_and_each_needs_a_writer() {
+    let repeated = load("", &[], &["--data-dir", "b", "--data-dir", "a"]).expect("valid");
+    assert_eq!(repeated.first_dir(), Path::new("b"));
+    assert_eq!(repeated.writers().more_dirs, [Path::new("a")]);
+    assert_eq!(
+        load(r#"data_dir = ["b", "a"]"#, &[], &[]).expect("valid"),
+        repeated
+    );
+    for (flags, mistake) in [
+        (
+            ["--data-dir=a,b", "--storage-writers=1"],
+            "at least the number",
+        ),
+        (["--data-dir=a", "--storage-writers=33"], "at most 32"),
+        (["--data-dir=a", "--data-dir=a"], "twice"),
+    ] {
+        let error = load("", &[], &flags).expect_err(mistake).to_string();
+        assert!(error.contains(mistake), "{error}");
+    }
+}
+
+#[test]
 fn a_setting_has_one_name_and_one_value_wherever_it_is_written() {
     let flags = Config::augment_args(Command::new("kelda"));
     for flag in flags.get_arguments() {

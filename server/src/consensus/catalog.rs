@@ -8,7 +8,8 @@ use tokio::sync::watch;
 use super::{CatalogView, Group, OpenError, home::Home, machines::CatalogMachine};
 use crate::{peers::Peers, storage::GroupStore, types::NodeId};
 
-/// Entries of the catalog's log that are worth a purge. A snapshot holds the whole catalog, so not for each entry.
+/// Entries of the catalog's log that are worth a purge. A snapshot holds the whole catalog, so a large one waits for
+/// as many entries as it has topics.
 const PURGE_ENTRIES: u64 = 1024;
 
 /// The catalog's group.
@@ -40,7 +41,7 @@ impl CatalogGroup {
             return Ok(false);
         };
         let first = self.group.purged().map_or(0, |purged| purged.0 + 1);
-        if applied.index + 1 - first < PURGE_ENTRIES {
+        if applied.index + 1 - first < PURGE_ENTRIES.max(self.view().topic_count() as u64) {
             return Ok(false);
         }
         self.group.purge(applied).await?;
@@ -70,13 +71,13 @@ impl CatalogGroup {
 
 #[cfg(test)]
 mod tests {
-    use kelda_proto::internal::v1::{CatalogCommand, catalog_command as command};
+    use kelda_proto::internal::v1::{CatalogCommand, ReplicaSet, catalog_command as command};
     use prost::Message as _;
 
     use super::*;
     use crate::{
-        consensus::{Command, Groups, ProposeError},
-        storage::{Config, Hooks, Storage},
+        consensus::{Command, Groups, ProposeError, encode, machines::Machine as _},
+        storage::{Applied, Config, Hooks, Storage},
     };
 
     async fn register(catalog: &CatalogGroup, id: u64, version: u64) {
@@ -87,9 +88,21 @@ mod tests {
             version: version.to_string(),
             ..command::RegisterNode::default()
         };
+        commit(catalog, command::Command::RegisterNode(register)).await;
+    }
+
+    fn create(name: &str) -> command::Command {
+        command::Command::CreateTopic(command::CreateTopic {
+            name: name.to_owned(),
+            partitions: vec![ReplicaSet { nodes: vec![1] }],
+            ..Default::default()
+        })
+    }
+
+    async fn commit(catalog: &CatalogGroup, command: command::Command) {
         let command = CatalogCommand {
             time_ms: 0,
-            command: Some(command::Command::RegisterNode(register)),
+            command: Some(command),
         };
         let proposal = catalog.group().propose(Command::catalog(&command)).await;
         proposal.expect("proposed").wait().await.expect("applied");
@@ -123,6 +136,46 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn each_topic_is_a_row_and_a_snapshot_replaces_only_those_that_differ() {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
+        let groups = Groups::new(storage.clone(), Peers::alone());
+        let catalog = groups.open_catalog(false).await.expect("opened");
+        register(&catalog, 0, 0).await;
+        for name in ["gone", "kept"] {
+            commit(&catalog, create(name)).await;
+        }
+        let old = catalog.view();
+        commit(&catalog, create("new")).await;
+        let delete = command::DeleteTopic {
+            name: "gone".to_owned(),
+            topic_id: 1,
+            only_unopened: false,
+        };
+        commit(&catalog, command::Command::DeleteTopic(delete)).await;
+        let new = catalog.view();
+        catalog.group().stop().await;
+
+        let stored = catalog.group().store().load().await.expect("loaded");
+        let rows = stored.state_rows.iter().map(|(name, _)| name.clone());
+        assert_eq!(rows.collect::<Vec<_>>(), ["kept", "new"]);
+        let applied = encode::decode_applied(stored.applied.as_ref().expect("saved"));
+        let applied = applied.expect("decoded");
+        assert_eq!(applied.machine, new.state_without_topics().encode_to_vec());
+        let restored = CatalogMachine::restore(&groups.home, &stored, &applied);
+        assert_eq!(*restored.expect("restored").watch().borrow(), new);
+
+        let (mut machine, mut changed) = (CatalogMachine::new((*old).clone()), Applied::default());
+        let snapshot = new.state().encode_to_vec().into();
+        let installed = machine.install(None, &applied.membership, &snapshot, &mut changed);
+        assert_eq!(installed.expect("installed"), applied.machine);
+        let (name, row) = stored.state_rows[1].clone();
+        assert_eq!(
+            changed.state_rows,
+            [("gone".into(), None), (name, Some(row))]
+        );
+    }
+
+    #[tokio::test]
     async fn the_log_is_purged_as_it_grows_and_the_catalog_comes_back_without_it() {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
         let groups = Groups::new(storage.clone(), Peers::alone());
@@ -134,7 +187,6 @@ mod tests {
                 register(&catalog, 1, round * PURGE_ENTRIES + change).await;
             }
             assert!(catalog.purge().await.expect("purged"), "round {round}");
-            // Changes behind the purge that are not saved yet are applied again.
             register(&catalog, 1, round).await;
             let before = catalog.view();
             catalog.group().stop().await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, watch};
 
-use super::{inbox::Inbox, session_memory::SessionMemory};
+use super::{inbox::Inbox, network::InFlight, session_memory::SessionMemory};
 use crate::peers::Peers;
 
 /// See the module.
@@ -16,6 +16,9 @@ pub(super) struct Home {
     pub(super) ends: watch::Sender<u64>,
     /// Counts the members that were left out though they are to be there.
     pub(super) missing: watch::Sender<u64>,
+    /// Tells that the leader or the members of a group may have changed.
+    pub(super) changes: watch::Sender<()>,
+    pub(super) in_flight: InFlight,
     pub(super) sessions: Arc<SessionMemory>,
     /// Permits for groups that this node founds.
     pub(super) founding: Arc<Semaphore>,

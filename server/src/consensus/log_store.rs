@@ -4,7 +4,7 @@
 use std::{
     fmt::Debug,
     io,
-    ops::{Bound, RangeBounds},
+    ops::{Bound, RangeBounds, RangeInclusive},
     sync::{Arc, Mutex, MutexGuard},
 };
 
@@ -13,6 +13,7 @@ use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
+use tokio::sync::Notify;
 
 use super::{LogId, RaftEntry, TypeConfig, Vote, encode, observer::Observer};
 use crate::{
@@ -49,6 +50,7 @@ struct Ends {
 pub(super) struct LogStore {
     store: GroupStore,
     ends: Arc<Mutex<Ends>>,
+    grown: Arc<Notify>,
     snapshot: SnapshotSlot,
     observer: Observer,
 }
@@ -71,6 +73,7 @@ impl LogStore {
         Ok(Self {
             store,
             ends: Arc::new(Mutex::new(ends)),
+            grown: Arc::default(),
             snapshot,
             observer,
         })
@@ -85,6 +88,17 @@ impl LogStore {
     /// The entry that once left this node out of the group.
     pub(super) fn left(&self) -> Option<LogIndex> {
         self.ends().left
+    }
+
+    /// Waits until the log has an entry after this one.
+    pub(super) async fn grown_beyond(&self, entry: Option<LogId>) {
+        loop {
+            let grown = self.grown.notified();
+            if self.ends().last > entry {
+                return;
+            }
+            grown.await;
+        }
     }
 
     fn first_index(&self) -> u64 {
@@ -146,6 +160,18 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(from, to, STEP_BYTES).await
     }
 
+    /// The last entry of each leader. openraft would search for them, at each start and in many volumes.
+    async fn get_key_log_ids(
+        &mut self,
+        range: RangeInclusive<LogId>,
+    ) -> Result<Vec<LogId>, io::Error> {
+        let (first, last) = range.into_inner();
+        let ends = self.store.leader_ends().await?.into_iter();
+        let ends = ends.filter(|end| (first.index..last.index).contains(&end.index.0));
+        let ends = ends.map(encode::log_id).chain([Ok(last)]);
+        Ok(ends.collect::<Result<_, _>>()?)
+    }
+
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
         Ok(self.ends().vote)
     }
@@ -202,6 +228,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             ends.begin = first;
         }
         ends.last = last.or(ends.last);
+        self.grown.notify_waiters();
         Ok(())
     }
 

@@ -21,6 +21,7 @@ mod observer;
 mod purge;
 mod quiet;
 mod room;
+mod runtime;
 mod session_memory;
 mod state_machine;
 #[cfg(test)]
@@ -57,7 +58,7 @@ use crate::{
 
 /// Where openraft's tasks run, and where its random numbers come from.
 #[cfg(not(feature = "simulation"))]
-type Runtime = openraft::impls::TokioRuntime;
+type Runtime = runtime::Lean;
 #[cfg(feature = "simulation")]
 type Runtime = observe::Seeded;
 
@@ -115,11 +116,15 @@ impl Command {
             trace: Trace::current(),
         }
     }
+
+    fn part_bytes(&self) -> usize {
+        self.parts.iter().map(|part| part.bytes.len()).sum()
+    }
 }
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bytes: usize = self.parts.iter().map(|part| part.bytes.len()).sum();
+        let bytes = self.part_bytes();
         write!(f, "command of {} parts, {bytes} bytes", self.parts.len())
     }
 }

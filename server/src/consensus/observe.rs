@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, future::Future};
 
 use openraft::{
     RaftMetrics, ServerState, alias::WatchReceiverOf, async_runtime::WatchReceiver,
-    impls::TokioRuntime, rt::deterministic_rng::DeterministicRng,
+    rt::deterministic_rng::DeterministicRng,
 };
 
-use super::{Group, TypeConfig, encode::entry_id, leadership::elections};
+use super::{Group, TypeConfig, encode::entry_id, leadership::elections, runtime::Lean};
 use crate::{
     storage::{EntryId, GroupStore},
     types::{LogIndex, NodeId},
@@ -17,7 +17,7 @@ use crate::{
 pub const ELECTIONS_AT_ONCE: usize = elections::AT_ONCE;
 
 /// Tokio, with random numbers that follow from a seed and from who spawned whom.
-pub(super) type Seeded = DeterministicRng<TokioRuntime>;
+pub(super) type Seeded = DeterministicRng<Lean>;
 
 /// Runs a future; the groups that it opens draw their random numbers from `seed`.
 pub fn seeded<F: Future>(seed: u64, future: F) -> impl Future<Output = F::Output> {

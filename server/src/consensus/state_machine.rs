@@ -61,8 +61,8 @@ impl StateMachine {
         *self.snapshot.locked() = Some(snapshot);
     }
 
-    async fn save(&mut self, mut applied: Applied, changes: u64) -> Result<(), io::Error> {
-        if let Some(machine) = self.machine.state_to_save(changes) {
+    async fn save(&mut self, mut applied: Applied) -> Result<(), io::Error> {
+        if let Some(machine) = self.machine.state_to_save() {
             applied.state = self.encoded(machine);
             self.store.apply(applied).await?;
         }
@@ -82,7 +82,6 @@ impl StateMachine {
         &mut self,
         entries: Vec<Result<EntryResponder<TypeConfig>, io::Error>>,
     ) -> Result<(), io::Error> {
-        let changes = entries.len() as u64;
         let mut applied = Applied::default();
         let mut replies = Vec::with_capacity(entries.len());
         let mut spans = Vec::new();
@@ -109,7 +108,7 @@ impl StateMachine {
             replies.push((responder, reply));
         }
         // Readers find the rows before anybody hears of them.
-        self.save(applied, changes).await?;
+        self.save(applied).await?;
         self.machine.publish();
         drop(spans);
         for (responder, reply) in replies {

@@ -46,10 +46,12 @@ pub fn claim(config: &Config) -> Result<Option<Marker>, StartError> {
     if config.ephemeral {
         return Ok(None);
     }
-    let Some(marker) = storage::read_marker(&config.data_dir)? else {
+    let marker = storage::read_marker(config.first_dir())?;
+    config.writers().check(config.first_dir())?;
+    let Some(marker) = marker else {
         return Ok(None);
     };
-    let path = || config.data_dir.display().to_string();
+    let path = || config.first_dir().display().to_string();
     if marker.node_name != config.node_id {
         return Err(StartError::OtherNode {
             path: path(),
@@ -82,7 +84,7 @@ pub(super) async fn check_unclaimed(config: &Config, storage: &Storage) -> Resul
         .map_err(|error| failed(&error))?
         .contains(&CATALOG_GROUP)
     {
-        let path = config.data_dir.display().to_string();
+        let path = config.first_dir().display().to_string();
         return Err(StartError::NoMarker { path });
     }
     Ok(())
@@ -102,8 +104,8 @@ pub(super) async fn find(
 ) -> Result<Identity, StartError> {
     if let Some(marker) = marker {
         // One that died before it could, or its token would stand for the id longer than the data.
-        storage::delete_token(&config.data_dir)?;
-        storage::delete_founder(&config.data_dir)?;
+        storage::delete_token(config.first_dir())?;
+        storage::delete_founder(config.first_dir())?;
         return Ok(Identity {
             cluster_id: marker.cluster_id,
             node: marker.node_id,
@@ -120,7 +122,7 @@ pub(super) async fn find(
                 announcement: announcement.clone(),
                 request: join_request(config, this)?,
                 keys: gossip.keys(),
-                data_dir: (!config.ephemeral).then_some(&config.data_dir),
+                data_dir: (!config.ephemeral).then_some(config.first_dir()),
             };
             match bootstrap.run().await? {
                 Some(joined) => joined,
@@ -139,9 +141,9 @@ pub(super) async fn find(
             node_name: config.node_id.clone(),
             retired: None,
         };
-        storage::write_marker(&config.data_dir, &marker)?;
-        storage::delete_token(&config.data_dir)?;
-        storage::delete_founder(&config.data_dir)?;
+        storage::write_marker(config.first_dir(), &marker)?;
+        storage::delete_token(config.first_dir())?;
+        storage::delete_founder(config.first_dir())?;
     }
     Ok(identity)
 }
@@ -168,14 +170,14 @@ fn join_request(config: &Config, this: &RegisterNode) -> Result<JoinRequest, Sta
     let written = if config.ephemeral {
         None
     } else {
-        storage::read_token(&config.data_dir)?
+        storage::read_token(config.first_dir())?
     };
     let token = match written {
         Some(token) => token,
         None => random_id()?,
     };
     if !config.ephemeral {
-        storage::write_token(&config.data_dir, &token)?;
+        storage::write_token(config.first_dir(), &token)?;
     }
     Ok(JoinRequest {
         cluster_id: config.cluster_id.clone().unwrap_or_default(),

@@ -57,7 +57,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node on the current runtime, which from then on carries its groups, and answers once it serves.
+    /// Starts a node on the current runtime, which from then on carries its catalog and its calls to others, and answers once it serves.
     pub async fn start(config: Config) -> Result<Self, StartError> {
         Self::start_with(config, Heap::default()).await
     }
@@ -231,8 +231,10 @@ struct Start {
     threads: Threads,
 }
 
-/// Threads of a node beside those of its groups, its connections, its storage and gossip.
+/// Threads of a node beside those of its connections, its storage and gossip.
 struct Threads {
+    /// Each partition stays on one of them.
+    raft: Vec<Thread>,
     metadata: Thread,
     background: Thread,
     pulse: Thread,
@@ -243,7 +245,9 @@ impl Threads {
     fn start(config: &Config) -> Result<Self, StartError> {
         let export = |settings| Export::start(&settings, &config.node_id, VERSION);
         let start = |name| Thread::start(name).map_err(StartError::Thread);
+        let raft = (0..config.worker_count()).map(|_| start("kelda-raft"));
         Ok(Self {
+            raft: raft.collect::<Result<_, _>>()?,
             metadata: start("metadata")?,
             background: start("background")?,
             pulse: start("pulse")?,
@@ -286,7 +290,9 @@ impl Start {
             Arc::clone(&self.metrics),
         )
         .with_roll(self.roll.clone());
+        let runtimes = self.threads.raft.iter().map(|it| it.handle().clone());
         let groups = Groups::new(self.storage.clone(), peers.clone())
+            .with_runtimes(runtimes.collect())
             .with_session_bytes(self.config.session_bytes)
             .look_while_asleep(self.config.look_while_asleep);
         let api = rpc::PeerApi::new(groups.clone());
@@ -304,7 +310,7 @@ impl Start {
         let following = following::begin(&identity, following, &self.gossip, &self.threads, book);
         let mut following = following.await;
         let mut standing = Standing::new(peers, self.storage.clone(), &self.config, others);
-        let path = self.config.data_dir.display().to_string();
+        let path = self.config.first_dir().display().to_string();
         let entered = async {
             // Before the catalog hears where this node is: it may not be the one that is meant.
             standing.first().await?;
@@ -341,7 +347,7 @@ impl Start {
             listener,
             api,
             identity,
-            self.config.peer_rates(),
+            (self.config.peer_rates(), self.config.worker_count()),
             metrics,
         )?)
     }
@@ -447,9 +453,9 @@ async fn open_storage(
         }),
         ..Hooks::default()
     };
-    let config = config.storage();
+    let (config, writers) = (config.storage(), config.writers());
     let open = move || {
-        let storage = Storage::open(config, hooks)?;
+        let storage = Storage::open_with(config, &writers, hooks)?;
         roll.resume(storage.age_at_start(), &storage.notes());
         Ok::<_, storage::OpenError>(storage)
     };

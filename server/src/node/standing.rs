@@ -111,7 +111,7 @@ impl Standing {
             news: peers.roll().news(),
             peers,
             storage,
-            directory: (!config.ephemeral).then(|| config.data_dir.clone()),
+            directory: (!config.ephemeral).then(|| config.first_dir().to_owned()),
         }
     }
 

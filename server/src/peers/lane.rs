@@ -1,11 +1,17 @@
 //! One lane to one node: a stream that is opened when there is something to say, and again after it was lost.
 
-use std::{collections::HashMap, ops::ControlFlow, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::HashMap,
+    ops::ControlFlow,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use kelda_proto::internal::v1::{RaftRequest, RaftResponse, raft_response};
+use kelda_proto::internal::v1::{RaftRequest, RaftResponse, raft_request::Message, raft_response};
+use prost::Message as _;
 use tokio::{
     runtime::Handle,
-    sync::{mpsc, oneshot, watch},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch},
     time::{Instant, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,12 +24,15 @@ use super::{
 };
 use crate::{middleware::REMOVED, types::NodeId};
 
-/// Messages that may wait for the stream. Groups have one append and few votes under way each.
-const QUEUE: usize = 1024;
+/// Messages that may wait for the stream. Most groups have one append and few votes under way, and a produce may write to
+/// 10,000 at once.
+const QUEUE: usize = 16 << 10;
+/// Their bytes. Groups repeat what a slow node does not answer, while the first copy still waits here.
+const QUEUE_BYTES: usize = 256 << 20;
 /// Messages on the stream that HTTP/2 has not taken yet.
 const STREAM_QUEUE: usize = 16;
 /// Answers to wait for, some of which nobody waits for any more.
-const PENDING_MAX: usize = 4096;
+const PENDING_MAX: usize = 2 * QUEUE;
 /// Pause after a failed connection; what comes meanwhile is refused at once.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
@@ -34,6 +43,7 @@ pub type Answer = Result<raft_response::Message, PeerError>;
 struct Outgoing {
     request: RaftRequest,
     answer: oneshot::Sender<Answer>,
+    _bytes: OwnedSemaphorePermit,
 }
 
 /// Sends to the lane. The lane ends with the last of its senders.
@@ -41,6 +51,7 @@ struct Outgoing {
 pub(super) struct LaneSender {
     to: NodeId,
     queue: mpsc::Sender<Outgoing>,
+    bytes: Arc<Semaphore>,
 }
 
 impl LaneSender {
@@ -65,7 +76,8 @@ impl LaneSender {
             pending: HashMap::new(),
         };
         runtime.spawn(lane.run());
-        Self { to, queue }
+        let bytes = Arc::new(Semaphore::new(QUEUE_BYTES));
+        Self { to, queue, bytes }
     }
 
     pub(super) fn send(
@@ -73,9 +85,15 @@ impl LaneSender {
         request: RaftRequest,
     ) -> Result<oneshot::Receiver<Answer>, PeerError> {
         let (answer, receiver) = oneshot::channel();
-        self.queue
-            .try_send(Outgoing { request, answer })
-            .map_err(|_| PeerError::Busy(self.to))?;
+        let busy = PeerError::Busy(self.to);
+        let bytes = u32::try_from(request.encoded_len()).unwrap_or(u32::MAX);
+        let bytes = Arc::clone(&self.bytes).try_acquire_many_owned(bytes);
+        let outgoing = Outgoing {
+            request,
+            answer,
+            _bytes: bytes.map_err(|_| busy.clone())?,
+        };
+        self.queue.try_send(outgoing).map_err(|_| busy)?;
         Ok(receiver)
     }
 }
@@ -213,8 +231,13 @@ impl Stream {
         Outgoing {
             mut request,
             answer,
+            ..
         }: Outgoing,
     ) -> Option<RaftRequest> {
+        // Its group has sent another, which must not wait behind it.
+        if answer.is_closed() && matches!(request.message, Some(Message::Append(_))) {
+            return None;
+        }
         if self.pending.len() >= PENDING_MAX {
             self.pending.retain(|_, answer| !answer.is_closed());
         }
@@ -257,5 +280,33 @@ impl Stream {
                 Ok(()) = self.book.changed() => return ControlFlow::Continue(()),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_proto::internal::v1::{ReplicatedEntry, raft_request::AppendRequest};
+
+    use super::*;
+    use crate::peers::Peers;
+
+    #[tokio::test]
+    async fn a_lane_that_does_not_move_takes_no_more_than_its_bytes() {
+        let entry = ReplicatedEntry {
+            header: vec![0; 1 << 20].into(),
+            ..Default::default()
+        };
+        let append = AppendRequest {
+            entries: vec![entry],
+            ..Default::default()
+        };
+        let request = RaftRequest {
+            message: Some(Message::Append(append)),
+            ..Default::default()
+        };
+        // Its task does not run, since nothing is awaited.
+        let lane = Peers::alone().lane(NodeId(2), Lane::Append);
+        let taken = (0..1000).take_while(|_| lane.send(request.clone()).is_ok());
+        assert_eq!(taken.count(), (QUEUE_BYTES >> 20) - 1);
     }
 }

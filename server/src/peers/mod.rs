@@ -20,7 +20,7 @@ use std::{
 };
 
 use kelda_proto::{
-    internal::v1::{RaftRequest, peer_service_client::PeerServiceClient, raft_response},
+    internal::v1::{RaftRequest, peer_service_client::PeerServiceClient},
     limits::REQUEST_BYTES_MAX,
 };
 use tokio::{
@@ -222,25 +222,28 @@ impl Peers {
         self.shared.node
     }
 
-    /// Sends a message to a group on another node and waits for the answer, at most for `timeout`.
+    /// Sends a message to a group on another node at once. The result waits for the answer, at most for `timeout` from when
+    /// it is first polled.
     ///
     /// # Errors
     /// Says why there is no answer; the message may have arrived all the same.
-    pub async fn raft(
+    pub fn raft(
         &self,
         to: NodeId,
         lane: Lane,
         request: RaftRequest,
         timeout: Duration,
-    ) -> Result<raft_response::Message, PeerError> {
-        let answer = self.send(to, lane, request)?;
-        match tokio::time::timeout(timeout, answer).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(PeerError::Unreachable {
-                node: to,
-                detail: "the connection was lost".to_owned(),
-            }),
-            Err(_) => Err(PeerError::Timeout(to)),
+    ) -> impl Future<Output = Answer> + use<> {
+        let answer = self.send(to, lane, request);
+        async move {
+            match tokio::time::timeout(timeout, answer?).await {
+                Ok(Ok(answer)) => answer,
+                Ok(Err(_)) => Err(PeerError::Unreachable {
+                    node: to,
+                    detail: "the connection was lost".to_owned(),
+                }),
+                Err(_) => Err(PeerError::Timeout(to)),
+            }
         }
     }
 

@@ -326,8 +326,8 @@ impl PeerService for PeerApi {
     }
 }
 
-/// Carries out the messages of a lane as they come. A group has at most one append of each node under way, so they
-/// need no order among each other. Ends when another start of the node takes the place of the one that sends.
+/// Carries out the messages of a lane as they come. Their tasks start in order, so the appends of a group seldom change
+/// places; the leader repeats those that do. Ends when another start of the node takes the place of the one that sends.
 async fn carry_out(
     (from, met): (NodeId, Option<Presence>),
     caps: Arc<Caps>,

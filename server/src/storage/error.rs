@@ -81,8 +81,8 @@ pub enum Error {
         /// Which kind of row.
         row: &'static str,
     },
-    /// The database itself is damaged.
-    #[error("the database is damaged ({0}): {recovery}", recovery = RECOVERY)]
+    /// A volume or the metadata database itself is damaged.
+    #[error("a storage file is damaged ({0})")]
     Damaged(Arc<str>),
     /// An append of an entry that cannot be stored: a mistake of the caller.
     #[error("an entry for Raft group {group} is longer than {bytes_max} bytes")]
@@ -232,6 +232,44 @@ pub enum OpenError {
         found: u32,
         /// The newest version that this program knows.
         supported: u32,
+    },
+    /// The number of writers cannot change, since it decides where each group is.
+    #[error(
+        "{} belongs to a node whose number of storage writers is {found}: give the same --data-dir and --storage-writers as at its first start, or replace this node by a new one",
+        path.display()
+    )]
+    WriterCount {
+        /// The first data directory.
+        path: PathBuf,
+        /// Its number of writers.
+        found: usize,
+    },
+    /// The files of a writer are not where they were.
+    #[error(
+        "a storage writer's data is missing in {}: mount its disk, and give each --data-dir in the same order as before. If the data is lost, replace this node by a new one",
+        path.display()
+    )]
+    WriterMissing {
+        /// The writer's directory.
+        path: PathBuf,
+    },
+    /// They are older than those of the other writers.
+    #[error(
+        "{} is an old copy: the node's other directories are newer. Restore all of them from the same moment, or replace this node by a new one",
+        path.display()
+    )]
+    WriterBehind {
+        /// The writer's directory.
+        path: PathBuf,
+    },
+    /// They are another writer's.
+    #[error(
+        "{} holds the data of another node or writer: give the same --data-dir as before, or empty ones for a new node",
+        path.display()
+    )]
+    ForeignWriter {
+        /// The writer's directory.
+        path: PathBuf,
     },
     /// The operating system refused.
     #[error("cannot open {}, which --data-dir sets: {source}", path.display())]

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::backend::Read;
 use super::codec::{self, ENTRY_BYTES_MAX};
+use super::handle::Handle;
 use super::queue::Change;
-use super::store::Handle;
 use super::tail::{Batches, Group, Source, weight};
 use super::types::{Applied, BatchRead, Done, Entry, EntryHead, EntryId, GroupState, Search};
 use super::{Error, reader};
@@ -43,6 +43,16 @@ impl GroupStore {
         let purged = state.purged.map(|purged| purged.index);
         self.group.with(|tail| tail.loaded(purged, LogIndex(end)));
         Ok(state)
+    }
+
+    /// The last entry of each leader but the newest, ascending; the first may be the one that was purged last. Everything
+    /// submitted before is included. Reads no entry.
+    pub async fn leader_ends(&self) -> Result<Vec<EntryId>, Error> {
+        self.check()?;
+        self.handle.flush().await?;
+        let place = self.group.place;
+        self.view(move |view| reader::leader_ends(view, place))
+            .await
     }
 
     /// Appends consecutive entries. They are readable when this returns; `done` is told when they are durable, or, if

@@ -141,6 +141,8 @@ pub(super) enum Meta {
     Lost = 7,
     /// Number and combined checksum of the keys of the group's rows in [`Table::Extents`].
     ExtentDigest = 8,
+    /// Ids of the entries after which another leader's follow, ascending.
+    LeaderEnds = 9,
 }
 
 impl Meta {
@@ -154,6 +156,7 @@ impl Meta {
             Meta::Applied => "the applied state",
             Meta::StateDigest => "the digest of the state rows",
             Meta::ExtentDigest => "the digest of the extents",
+            Meta::LeaderEnds => "the changes of leaders",
             Meta::Lost => "the mark of a lost volume",
         }
     }
@@ -161,6 +164,8 @@ impl Meta {
 
 /// Key of the format version in [`Table::Format`].
 pub(super) const FORMAT_KEY: &[u8] = b"version";
+/// Key of the ages of all writers of the node in [`Table::Format`], if there are several.
+pub(super) const AGES_KEY: &[u8] = b"ages";
 /// Key of the census of [`Table::Meta`] in [`Table::Format`].
 pub(super) const CENSUS_KEY: &[u8] = b"census";
 /// Key of the last checkpoint and the open volumes in [`Table::Format`].

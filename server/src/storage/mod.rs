@@ -1,15 +1,17 @@
-//! Storage: the logs and states of all groups of a node, in redb files that one writer thread owns.
+//! Storage: the logs and states of all groups of a node, in redb files that a writer thread owns.
 //!
-//! Everything that writes goes through one bounded, ordered queue; the thread takes what is waiting, makes one
+//! Everything that a group writes goes through its writer's bounded, ordered queue; the thread takes what is waiting, makes one
 //! transaction, commits it (fsync), then fires every callback. Rooms above never see redb. Start reading at
 //! [`Storage`], then `writer/` and `backend/`. The byte layout is drawn in `docs/storage-format.md`.
 
 mod backend;
 pub mod codec;
+mod common;
 mod directory;
 mod error;
 mod founder;
 mod group;
+mod handle;
 mod keys;
 mod layout;
 mod marker;
@@ -26,6 +28,7 @@ mod tail;
 mod token;
 mod types;
 mod writer;
+mod writers;
 
 #[cfg(test)]
 mod tests;
@@ -43,6 +46,7 @@ pub use types::{
     Applied, BatchRead, CommitReport, Config, Done, Entry, EntryHead, EntryId, EntryKind,
     GroupState, Hooks, Part, Search, Statistics, Status,
 };
+pub use writers::{WRITERS_MAX, Writers};
 
 /// Version of everything on disk: the marker, the tables and the entries. The ones before it were never released.
-pub const FORMAT_VERSION: u32 = 5;
+pub const FORMAT_VERSION: u32 = 6;

@@ -12,6 +12,7 @@ use super::marker::{MARKER_FILE, MARKER_TEMPORARY, private, read_marker, remove}
 use super::reserve::{RESERVE_FILE, Reserve, disk_bytes, free_bytes};
 use super::token::{TOKEN_FILE, TOKEN_TEMPORARY};
 use super::types::{Config, Status};
+use super::writers::{LABEL_FILE, LABEL_TEMPORARY};
 use super::{Error, OpenError};
 
 /// The metadata database until it is complete, so that a crash while it is made leaves nothing half-made behind.
@@ -19,7 +20,7 @@ const METADATA_TEMPORARY: &str = "kelda.redb.new";
 /// Locked by the process that works here. redb locks its file too, but only once there is one.
 const LOCK_FILE: &str = "kelda.lock";
 /// What a data directory may hold before it is ours: file systems put the last one there.
-const OWN_FILES: [&str; 12] = [
+const OWN_FILES: [&str; 14] = [
     METADATA_FILE,
     METADATA_TEMPORARY,
     WITNESS_FILE,
@@ -31,6 +32,8 @@ const OWN_FILES: [&str; 12] = [
     FOUNDER_FILE,
     FOUNDER_TEMPORARY,
     RESERVE_FILE,
+    LABEL_FILE,
+    LABEL_TEMPORARY,
     "lost+found",
 ];
 /// Records are for nobody but the node.

@@ -1,13 +1,15 @@
 //! Room on the disk: looked at when somebody asks, and told when it crosses the floor.
 
 use std::{
+    io,
+    path::Path,
     sync::Mutex,
     time::{Duration, Instant},
 };
 
 use tokio::sync::watch;
 
-use super::{Error, Statistics, Status, Storage};
+use super::{Config, Error, Statistics, Status, Storage, open};
 
 use crate::types::lock::Locked as _;
 
@@ -81,7 +83,53 @@ fn log(short: bool, status: &Status) {
 impl Storage {
     /// The files and their caches.
     pub fn statistics(&self) -> Statistics {
-        self.handle.shared.backend.statistics()
+        let each = self.handles.iter();
+        let each = each.map(|handle| handle.shared.backend.statistics());
+        each.fold(Statistics::default(), |sum, more| Statistics {
+            volumes: sum.volumes + more.volumes,
+            metadata_bytes: sum.metadata_bytes + more.metadata_bytes,
+            cache_hits: sum.cache_hits + more.cache_hits,
+            cache_misses: sum.cache_misses + more.cache_misses,
+        })
+    }
+
+    /// Room now, on the disk that has least, and the bytes used on all. Blocks for a moment.
+    pub(super) fn status(&self) -> Result<Status, Error> {
+        let (mut least, mut used_bytes) = (None::<Status>, 0);
+        for handle in self.handles.iter() {
+            handle.check_open()?;
+            let config = &handle.shared.config;
+            let status = open::status(config, &handle.shared.backend);
+            let status = status.unwrap_or_else(|error| self.unknown(config, &error));
+            if status.free_bytes < status.floor_bytes && status.reusable_bytes > 0 {
+                // Others fill the disk, or make room for a rewrite, also while nothing is written.
+                handle.shared.backend.set_reclaims(true);
+                handle.shared.queue.nudge();
+            }
+            used_bytes += status.used_bytes;
+            let both = least.into_iter().chain([status]);
+            least = both.min_by_key(|it| (it.replicable(), it.writable(), it.free_bytes));
+        }
+        let least = least.ok_or(Error::Closed)?;
+        Ok(Status {
+            used_bytes,
+            ..least
+        })
+    }
+
+    /// A disk that cannot be looked at has no room: so the node takes no records, and says so to everybody.
+    fn unknown(&self, config: &Config, error: &io::Error) -> Status {
+        if self.takes_records() {
+            let directory = config.data_dir.as_deref().map(Path::display);
+            let directory = directory.map(tracing::field::display);
+            tracing::error!(directory, %error, "a data directory cannot be reached: check its disk");
+        }
+        Status {
+            used_bytes: 0,
+            free_bytes: 0,
+            reusable_bytes: 0,
+            floor_bytes: config.free_floor_bytes.max(1),
+        }
     }
 
     /// Room on the disk, a moment ago.
@@ -91,8 +139,7 @@ impl Storage {
 
     /// Room on the disk once `bytes` more are written, which are counted as taken until the next look. Blocks for a moment.
     pub fn room_after(&self, bytes: u64) -> Result<Status, Error> {
-        let shared = &self.handle.shared;
-        let room = &shared.room;
+        let room = &self.room;
         let mut last = room.last.locked();
         let known = last.filter(|(when, _)| when.elapsed() < MAX_AGE);
         let (when, status) = match known {
@@ -100,11 +147,6 @@ impl Storage {
             None => (Instant::now(), self.status()?),
         };
         let status = status.without(bytes);
-        if known.is_none() && status.free_bytes < status.floor_bytes && status.reusable_bytes > 0 {
-            // Others fill the disk, or make room for a rewrite, also while nothing is written.
-            shared.backend.set_reclaims(true);
-            shared.queue.nudge();
-        }
         *last = Some((when, status));
         room.note(&status);
         Ok(status)
@@ -112,12 +154,12 @@ impl Storage {
 
     /// Whether there is room for records that clients send, as of the last look.
     pub fn takes_records(&self) -> bool {
-        !*self.handle.shared.room.short.borrow()
+        !*self.room.short.borrow()
     }
 
     /// Whether the disk is below its floor, as of the last look.
     pub fn is_short(&self) -> watch::Receiver<bool> {
-        self.handle.shared.room.short.subscribe()
+        self.room.short.subscribe()
     }
 }
 

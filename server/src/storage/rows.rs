@@ -56,9 +56,12 @@ pub(super) fn unseal_numbers<const N: usize>(
     body.is_empty().then_some(numbers)
 }
 
+/// Bytes of an encoded id.
+pub(super) const ID_BYTES: usize = 24;
+
 /// Encodes an entry's id.
-pub(super) fn encode_id(id: EntryId) -> [u8; 24] {
-    let mut body = [0; 24];
+pub(super) fn encode_id(id: EntryId) -> [u8; ID_BYTES] {
+    let mut body = [0; ID_BYTES];
     body[..8].copy_from_slice(&id.term.to_be_bytes());
     body[8..16].copy_from_slice(&id.leader.0.to_be_bytes());
     body[16..].copy_from_slice(&id.index.0.to_be_bytes());
@@ -73,7 +76,7 @@ pub(super) fn decode_id(body: &[u8]) -> Option<EntryId> {
         u64::from_be_bytes(number)
     });
     let (term, leader, index) = (numbers.next()?, numbers.next()?, numbers.next()?);
-    (body.len() == 24).then_some(EntryId {
+    (body.len() == ID_BYTES).then_some(EntryId {
         term,
         leader: NodeId(leader),
         index: LogIndex(index),

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::backend::guarded;
+use super::common::Common;
+use super::handle::{Handle, Shared};
 use super::queue::{Change, Operation};
-use super::store::Shared;
 use super::types::{Config, Hooks};
 use super::writer::Writer;
 use super::{Directory, OpenError, Storage, open};
@@ -41,8 +42,10 @@ impl Storage {
         mistake: Mistake,
     ) -> Result<(Storage, Steps), OpenError> {
         let engine = open::open_on(Box::new(directory), &config)?;
-        let writer = Storage::writer(engine, config, hooks, true)?;
-        let storage = Storage::on(writer.shared().clone(), None, None);
+        let common = Common::new(hooks, &[engine.backend()]);
+        let writer = Shared::writer(engine, config, (Arc::clone(&common), 0), true)?;
+        let handle = Handle::new(writer.shared().clone(), None, None);
+        let storage = Storage::of(Arc::new([handle]), common);
         let steps = Steps {
             writer: Some(writer),
             mistake,

@@ -8,9 +8,9 @@ use tokio::{
     sync::oneshot,
 };
 
-/// Calls that block, such as the look-up of a name, are made on other threads of the same name. They stay: with one that
+/// Calls that block, such as reads of the disk, are made on other threads of the same name. They stay: with one that
 /// ends, what it has cost would be forgotten.
-const BLOCKING_MAX: usize = 2;
+const BLOCKING_MAX: usize = 4;
 const BLOCKING_KEEP: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A thread with a runtime. Dropped, it ends with all its tasks, as soon as those let it.

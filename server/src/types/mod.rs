@@ -86,6 +86,16 @@ pub const COUNTER_MAX: u64 = 1 << 62;
 /// years for as many, so that whoever was away, however long, still follows.
 pub const AHEAD_MAX: u64 = 1 << 32;
 
+impl GroupId {
+    /// Which of `count` writers or threads has the group; the first has the catalog. Stored data depends on it.
+    ///
+    /// Fibonacci hashing: a node often has every second or third group, which a remainder would not spread.
+    pub fn among(self, count: usize) -> usize {
+        let fraction = self.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        ((u128::from(fraction) * count as u128) >> 64) as usize
+    }
+}
+
 /// The catalog's group.
 pub const CATALOG_GROUP: GroupId = GroupId(0);
 

@@ -80,7 +80,7 @@ impl Report {
         self.outcomes.iter().map(count).sum()
     }
 
-    fn numbers(&self) -> [(&'static str, u64); 18] {
+    fn numbers(&self) -> [(&'static str, u64); 19] {
         [
             ("seeds", self.outcomes.len() as u64),
             ("steps", self.sum(|it| it.steps)),
@@ -94,6 +94,7 @@ impl Report {
             ("purges", self.sum(|it| it.counts.purges)),
             ("installs_cut", self.sum(|it| it.installs_cut)),
             ("damaged_rows", self.sum(|it| it.counts.damaged_rows)),
+            ("ruined_replicas", self.sum(|it| it.counts.ruined_replicas)),
             ("disk_transactions", self.sum(|it| it.counts.commits)),
             ("messages", self.sum(|it| it.messages)),
             ("committed_entries", self.sum(|it| it.committed)),

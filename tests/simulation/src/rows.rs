@@ -1,6 +1,7 @@
-//! A row of one group is damaged on the disk of one node. That costs this replica and nothing else, and it is replaced.
+//! A row of one group is damaged on the disk of one node, or all its volumes are. That costs those replicas and nothing else,
+//! and they are replaced.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kelda_server::{
     storage::{Hooks, Mistake, Storage},
@@ -61,26 +62,68 @@ pub(crate) async fn strike(world: &Arc<World>, nodes: &[NodeId], random: &mut Ra
         world.violation(format!("damage in {row} of {node} holds up other groups"));
     }
     world.start(away, None);
-    let is_replaced = async || {
-        let leader = world.leader(damaged).and_then(|leader| world.life(leader));
-        let partition = leader.and_then(|leader| leader.partition(damaged));
-        let voters = partition.map(|it| it.group().members().voters);
-        !world.is_damaged(node, group) && voters.is_some_and(|voters| voters.contains(&node))
-    };
-    if !eventually(is_replaced).await {
+    if !eventually(async || is_healed(world, node, damaged)).await {
         world.violation(format!(
             "damage in {row} of {node} is not found or not healed"
         ));
     }
 }
 
+/// Kills a node, and ruins its volumes. That costs its replicas of partitions, and not the node.
+pub(crate) async fn ruin(world: &Arc<World>, node: NodeId, random: &mut Random) {
+    world.end(node, End::Kill);
+    world.ruin_volumes(node, random);
+    sleep(Duration::from_millis(100 + random.below(2000))).await;
+    world.start(node, None);
+    let partitions = 0..world.plan.faults.partitions();
+    let all_are_healed = async || partitions.clone().all(|it| is_healed(world, node, it));
+    if !eventually(all_are_healed).await {
+        world.violation(format!("the ruined volumes of {node} are not healed"));
+    }
+}
+
+fn is_healed(world: &World, node: NodeId, partition: i32) -> bool {
+    let leader = world.leader(partition).and_then(|it| world.life(it));
+    let partition = leader.and_then(|leader| leader.partition(partition));
+    partition.is_some_and(|partition| {
+        let group = partition.group();
+        !world.is_damaged(node, group.id()) && group.members().voters.contains(&node)
+    })
+}
+
+/// Cuts each volume short, or deletes it. Returns the groups that had entries in any.
+pub(crate) fn ruin_volumes(image: &mut Image, random: &mut Random) -> BTreeSet<GroupId> {
+    /// Kind of the row of `meta` that marks a lost group.
+    const LOST: u8 = 7;
+    image.retain(|name, bytes| {
+        if !name.starts_with("volume-") {
+            return true;
+        }
+        bytes.truncate(random.below(4096) as usize);
+        random.chance(70)
+    });
+    let disk = restarted(image);
+    let lost = rows(&disk, METADATA, "meta", &[]).into_iter();
+    let lost = lost.filter(|row| row.key[8] == LOST);
+    let with_entries = rows(&disk, METADATA, "extents", &[]).into_iter();
+    let with_entries = with_entries.filter(|row| row.key[8] == 0);
+    *image = disk.after_kill();
+    let place = |row: Row| u64::from_be_bytes(*row.key.first_chunk().expect(WELL));
+    let groups = lost.chain(with_entries).map(place);
+    groups.map(|place| GroupId(place << 16 >> 16)).collect()
+}
+
+/// The files after a start, which moves the rows of the journal to their tables.
+fn restarted(image: &mut Image) -> Disk {
+    let disk = Disk::new(std::mem::take(image), None);
+    let opened = Storage::open_stepped(disk.clone(), config(), Hooks::default(), Mistake::None);
+    drop(opened.expect(WELL));
+    disk
+}
+
 /// Flips a bit in a row of a group, in files that are closed. Returns which row.
 pub(crate) fn damage(image: &mut Image, group: GroupId, random: &mut Random) -> String {
-    let disk = Disk::new(std::mem::take(image), None);
-    // A start moves the rows of the journal to their tables.
-    drop(
-        Storage::open_stepped(disk.clone(), config(), Hooks::default(), Mistake::None).expect(WELL),
-    );
+    let disk = restarted(image);
     // The upper 16 bits count how often the group has come back after it was emptied.
     let places = rows(&disk, METADATA, "meta", &[]).into_iter();
     let places = places.map(|row| row.key[..8].to_vec());

@@ -24,7 +24,7 @@ pub(crate) enum Faults {
     Busy,
     /// Nodes that are far from each other, or one from all others, and nothing else.
     Far,
-    /// Damage to single rows of what is stored.
+    /// Damage to single rows of what is stored, and to all volumes of a node.
     Rows,
     /// Hundreds of groups on nodes that get a tenth of their time, then the death of the node that leads most.
     Storm,
@@ -82,7 +82,10 @@ impl Schedule {
                 }
                 Faults::Rows => {
                     let nodes = self.shuffled();
-                    rows::strike(&self.world, &nodes, &mut self.random).await;
+                    match self.random.chance(70) {
+                        true => rows::strike(&self.world, &nodes, &mut self.random).await,
+                        false => rows::ruin(&self.world, nodes[0], &mut self.random).await,
+                    }
                 }
                 Faults::Storm => {
                     self.starve().await;

@@ -47,6 +47,8 @@ pub(crate) struct Counts {
     pub(crate) purges: u64,
     /// Rows that were damaged.
     pub(crate) damaged_rows: u64,
+    /// Replicas whose volumes were ruined.
+    pub(crate) ruined_replicas: u64,
 }
 
 /// A node and its machine.
@@ -93,8 +95,8 @@ pub(crate) struct World {
     counts: Mutex<Counts>,
     /// Offset behind everything that was acknowledged to a client, by partition.
     acknowledged_ends: Mutex<BTreeMap<i32, u64>>,
-    /// The one replica that has a damaged row, until it is replaced.
-    damaged: Mutex<Option<(NodeId, GroupId)>>,
+    /// The replicas that are damaged, until they are replaced. All are on one node.
+    damaged: Mutex<BTreeSet<(NodeId, GroupId)>>,
     /// Clients begin nothing new.
     pub(crate) is_over: AtomicBool,
     /// Draws what is lost with the power.
@@ -228,20 +230,32 @@ impl World {
         self.trace
             .note(format_args!("{node} has damage in {row} of group {group}"));
         self.count(|counts| counts.damaged_rows += 1);
-        *locked(&self.damaged) = Some((node, group));
+        locked(&self.damaged).insert((node, group));
         row
     }
 
-    /// Whether a replica has a damaged row: whoever reads it may be told so.
+    /// Ruins all volumes of a node, while it is down.
+    pub(crate) fn ruin_volumes(&self, node: NodeId, random: &mut Random) {
+        let groups = {
+            let mut machines = locked(&self.machines);
+            rows::ruin_volumes(&mut machines.entry(node).or_default().disk, random)
+        };
+        self.trace
+            .note(format_args!("{node} has lost the volumes of {groups:?}"));
+        self.count(|counts| counts.ruined_replicas += groups.len() as u64);
+        locked(&self.damaged).extend(groups.into_iter().map(|group| (node, group)));
+    }
+
+    /// Whether a replica is damaged: whoever reads it may be told so.
     pub(crate) fn is_damaged(&self, node: NodeId, group: GroupId) -> bool {
-        *locked(&self.damaged) == Some((node, group))
+        locked(&self.damaged).contains(&(node, group))
     }
 
     /// The damaged replica was emptied.
     pub(crate) fn has_emptied(&self, node: NodeId, group: GroupId) {
         self.trace
             .note(format_args!("{node} has emptied group {group}"));
-        *locked(&self.damaged) = None;
+        locked(&self.damaged).remove(&(node, group));
         self.invariants().forget_vote(node, group);
     }
 

@@ -83,7 +83,7 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
             cluster_port,
             seeds: seeds.clone(),
             bootstrap_expect: usize::from(count),
-            data_dir: config.data_dir.join(&name),
+            data_dir: config.data_dir.iter().map(|dir| dir.join(&name)).collect(),
             node_id: name,
             ..config.clone()
         };
@@ -97,7 +97,8 @@ fn data(config: &Config) -> String {
     if config.ephemeral {
         return "in memory, lost when this process ends".to_owned();
     }
-    config.data_dir.display().to_string()
+    let dirs = config.data_dir.iter().map(|dir| dir.display().to_string());
+    dirs.collect::<Vec<_>>().join(", ")
 }
 
 fn greeting(addresses: &[SocketAddr], cluster: &str, data: &str) -> String {
@@ -165,7 +166,7 @@ mod tests {
         let base = Config::of_cluster();
         let nodes = cluster(&base, 3).expect("a cluster");
         let of = |node: &Config| {
-            let directory = node.data_dir.display().to_string();
+            let directory = node.first_dir().display().to_string();
             (node.port, node.cluster_port, directory)
         };
         let nodes: Vec<_> = nodes.iter().map(of).collect();

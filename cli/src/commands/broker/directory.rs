@@ -21,7 +21,7 @@ pub(super) fn check_alone(config: &Config) -> Result<(), Failure> {
     match nodes_in(config)? {
         0 => Ok(()),
         count => Err(refused(
-            &config.data_dir,
+            config.first_dir(),
             &format!("holds a development cluster: start it with kelda dev --nodes {count}"),
         )),
     }
@@ -29,13 +29,13 @@ pub(super) fn check_alone(config: &Config) -> Result<(), Failure> {
 
 /// Checks that so many nodes can have directories of their own in it, and that none is left out.
 pub(super) fn check_cluster(config: &Config, count: u16) -> Result<(), Failure> {
-    if let Some(marker) = owner(config, &config.data_dir)? {
+    if let Some(marker) = owner(config, config.first_dir())? {
         let whose = format!("belongs to node {}: leave out --nodes", marker.node_name);
-        return Err(refused(&config.data_dir, &whose));
+        return Err(refused(config.first_dir(), &whose));
     }
     match nodes_in(config)? {
         there if there > count => Err(refused(
-            &config.data_dir,
+            config.first_dir(),
             &format!("holds {there} nodes: use --nodes {there}"),
         )),
         _ => Ok(()),
@@ -45,7 +45,7 @@ pub(super) fn check_cluster(config: &Config, count: u16) -> Result<(), Failure> 
 fn nodes_in(config: &Config) -> Result<u16, Failure> {
     let mut last = 0;
     for number in 1..=NODES_MAX {
-        if owner(config, &config.data_dir.join(name(number)))?.is_some() {
+        if owner(config, &config.first_dir().join(name(number)))?.is_some() {
             last = number;
         }
     }

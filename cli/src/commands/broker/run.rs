@@ -37,10 +37,10 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
     let _lines =
         logging::init(&config.log, format).map_err(|error| Failure::failed(error.to_string()))?;
     allow_all_files();
-    // The groups run here; connections have the threads that the server starts.
+    // The catalog, coordinators and calls to other nodes run here; partitions and connections have threads of their own.
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(config.worker_count())
-        .thread_name("kelda-raft")
+        .worker_threads(config.worker_count().div_ceil(2))
+        .thread_name("kelda-raft-main")
         .enable_all()
         .build()?;
     runtime.block_on(async {

@@ -27,26 +27,33 @@ pub(super) fn check(config: &Config) -> Vec<Finding> {
     if config.ephemeral {
         return vec![DIRECTORY.skipped("--ephemeral keeps all data in memory")];
     }
-    examine(config).unwrap_or_else(|error| {
-        vec![DIRECTORY.failed(
-            format!("cannot write to {}: {error}", config.data_dir.display()),
-            "let this user write there, or choose another --data-dir",
-        )]
-    })
+    let findings = config.data_dir.iter().flat_map(|directory| {
+        examine(config, directory).unwrap_or_else(|error| {
+            vec![DIRECTORY.failed(
+                format!("cannot write to {}: {error}", directory.display()),
+                "let this user write there, or choose another --data-dir",
+            )]
+        })
+    });
+    findings.collect()
 }
 
 /// Whether a node has joined a cluster with this directory.
 pub(super) fn has_data(config: &Config) -> bool {
-    !config.ephemeral && matches!(read_marker(&config.data_dir), Ok(Some(_)))
+    !config.ephemeral && matches!(read_marker(config.first_dir()), Ok(Some(_)))
 }
 
-fn examine(config: &Config) -> io::Result<Vec<Finding>> {
-    let place = nearest_existing(&config.data_dir)?;
+fn examine(config: &Config, directory: &Path) -> io::Result<Vec<Finding>> {
+    let place = nearest_existing(directory)?;
     let file = nameless_file(&place)?;
     let disk = rustix::fs::fstatvfs(&file)?;
     let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
     let mut findings = vec![
-        owner(config),
+        if directory == config.first_dir() {
+            owner(config)
+        } else {
+            DIRECTORY.ok(format!("{} can be written", directory.display()))
+        },
         space(free_bytes, config, has_data(config)),
         mount::check(&place),
     ];
@@ -72,7 +79,7 @@ fn nameless_file(directory: &Path) -> io::Result<File> {
 
 fn owner(config: &Config) -> Finding {
     const REPLACE: &str = "do as the message says, or choose another --data-dir";
-    let path = config.data_dir.display();
+    let path = config.first_dir().display();
     match claim(config) {
         Ok(Some(marker)) => DIRECTORY.ok(format!("{path} belongs to node {}", marker.node_name)),
         Ok(None) => DIRECTORY.ok(format!("{path} can be written and belongs to no node yet")),

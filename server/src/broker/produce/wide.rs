@@ -16,6 +16,8 @@ const NARROW_MAX: usize = 256;
 const TURNS: usize = 32;
 /// A task that takes longer waits for a leader or a slow link. It goes on, and the next one gets its turn.
 const TURN_MAX: Duration = Duration::from_millis(20);
+/// The same for a partition with one replica. It waits only for this node, which more tasks would make slower still.
+const LONE_TURN_MAX: Duration = Duration::from_millis(500);
 /// After this long a task starts without a turn, so that it has time left to find a leader.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -28,7 +30,8 @@ pub(in crate::broker) struct Turns(Arc<Semaphore>);
 #[derive(Clone, Copy)]
 pub(in crate::broker) enum Pace<'a> {
     AtOnce,
-    InTurn(&'a Turns),
+    /// With the longest time of a turn.
+    InTurn(&'a Turns, Duration),
 }
 
 impl Default for Turns {
@@ -46,7 +49,7 @@ impl Turns {
     /// The pace of a produce with records for so many partitions.
     pub(super) fn pace(&self, partitions: usize) -> Pace<'_> {
         if partitions > NARROW_MAX {
-            Pace::InTurn(self)
+            Pace::InTurn(self, TURN_MAX)
         } else {
             Pace::AtOnce
         }
@@ -54,12 +57,20 @@ impl Turns {
 }
 
 impl Pace<'_> {
+    /// The pace of a partition that is led here. `is_lone` says whether it has no other replica.
+    pub(super) fn here(self, is_lone: impl FnOnce() -> bool) -> Self {
+        match self {
+            Self::InTurn(turns, _) if is_lone() => Self::InTurn(turns, LONE_TURN_MAX),
+            pace => pace,
+        }
+    }
+
     /// Runs the task that `make` returns to its end. It takes its memory only when it starts.
     pub(super) fn spawn<F>(self, runtime: &Handle, make: impl FnOnce() -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Self::InTurn(Turns(turns)) = self else {
+        let Self::InTurn(Turns(turns), turn_max) = self else {
             runtime.spawn(make());
             return;
         };
@@ -67,7 +78,7 @@ impl Pace<'_> {
         runtime.spawn(async move {
             let turn = timeout(WAIT_MAX, turns.acquire()).await;
             let mut task = Box::pin(make());
-            if timeout(TURN_MAX, &mut task).await.is_err() {
+            if timeout(turn_max, &mut task).await.is_err() {
                 drop(turn);
                 task.await;
             }
@@ -87,6 +98,10 @@ mod tests {
 
     /// When each task of a produce started, after all have ended.
     async fn starts(turns: &Turns, partitions: usize, each: Duration) -> Vec<Duration> {
+        starts_at(turns.pace(partitions), partitions, each).await
+    }
+
+    async fn starts_at(pace: Pace<'_>, partitions: usize, each: Duration) -> Vec<Duration> {
         let begun = Instant::now();
         let ends = (0..partitions).map(|_| {
             let (end, ended) = oneshot::channel();
@@ -95,7 +110,7 @@ mod tests {
                 sleep(each).await;
                 end.send(start).unwrap();
             };
-            turns.pace(partitions).spawn(&Handle::current(), task);
+            pace.spawn(&Handle::current(), task);
             ended
         });
         try_join_all(ends).await.unwrap()
@@ -109,6 +124,14 @@ mod tests {
         assert_eq!(wide.iter().filter(|it| it.is_zero()).count(), TURNS);
         assert_eq!(wide.into_iter().max(), Some(commit * 99));
         assert!(narrow.iter().all(Duration::is_zero));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_node_starts_no_more_partitions_with_one_replica_than_a_fast_one() {
+        let (turns, commit) = (Turns::default(), TURN_MAX * 3);
+        let pace = turns.pace(10 * TURNS).here(|| true);
+        let starts = starts_at(pace, 10 * TURNS, commit).await;
+        assert_eq!(starts.into_iter().max(), Some(commit * 9));
     }
 
     #[tokio::test(start_paused = true)]

@@ -10,9 +10,9 @@ use kelda_proto::{
     },
     v1::StartPosition,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::directory::{Directory, TopicHandle};
+use super::directory::{self, Directory, TopicHandle};
 use crate::{
     broker::{Broker, Error, partition::Partition, route::LOOK_AGAIN},
     machine::catalog::Topic,
@@ -115,7 +115,7 @@ impl Broker {
         loop {
             let (before, begun) = (waiting.len(), Instant::now());
             waiting.retain(|(_, it)| it.group.leader_in_touch().is_none());
-            let Some((first, _)) = waiting.first() else {
+            let Some((first, partition)) = waiting.first() else {
                 return Ok(());
             };
             if waiting.len() < before {
@@ -128,7 +128,14 @@ impl Broker {
                 });
             }
             // Thousands take a while to look at.
-            sleep(LOOK_AGAIN.max(begun.elapsed() * 10)).await;
+            let soonest = Instant::now() + begun.elapsed() * 10;
+            let group = &partition.group;
+            // One that has a leader already waits for signs of life.
+            match group.leader() {
+                None => drop(timeout(LOOK_AGAIN, group.leader_changed(None)).await),
+                Some(_) => sleep(LOOK_AGAIN).await,
+            }
+            sleep_until(soonest).await;
         }
     }
 
@@ -155,7 +162,9 @@ impl Broker {
                     Err(error) => return Err(error),
                 }
             }
-            sleep(LOOK_AGAIN).await;
+            if !waiting.is_empty() {
+                sleep(LOOK_AGAIN).await;
+            }
         }
         Ok(())
     }
@@ -166,11 +175,15 @@ impl Broker {
 pub(in crate::broker) async fn finish(broker: Broker) {
     let mut directory = broker.shared.directory.clone();
     loop {
-        let found = directory.wait_for(|it| unopened(it).next().is_some()).await;
-        let Ok(found) = found.map(|it| Arc::clone(&it)) else {
-            return;
-        };
+        let found = directory.borrow_and_update().clone();
         let before: HashSet<TopicId> = unopened(&found).map(|it| it.topic.id).collect();
+        drop(found);
+        if before.is_empty() {
+            if directory::changed(&mut directory).await {
+                continue;
+            }
+            return;
+        }
         sleep(FINISH_AFTER).await;
         if !broker.shared.catalog.group().may_lead() {
             continue;

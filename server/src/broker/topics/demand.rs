@@ -1,10 +1,13 @@
 //! Topics that are meant by their id. Once a topic was deleted and created again, offsets and sequences of the old one mean
 //! nothing: whoever goes on with them must not reach the new one.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::directory::TopicHandle;
 use crate::{
@@ -14,6 +17,8 @@ use crate::{
 
 /// How long this node may take to hear of a topic that a client knows already.
 pub(in crate::broker) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long after its start a node holds calls for records until it has the newest catalog: others find it within a second.
+const START_PATIENCE: Duration = Duration::from_secs(3);
 /// How long a topic may take to be opened that was just created.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -34,6 +39,13 @@ impl Broker {
     }
 
     async fn find(&self, name: &str, id: Option<TopicId>) -> Result<Arc<TopicHandle>, Error> {
+        if !self.shared.has_catalog.load(Ordering::Relaxed) {
+            // The topic may have been deleted while this node was down. If nobody can say, it serves what it has.
+            let until = self.shared.started + START_PATIENCE;
+            if Instant::now() < until {
+                let _ = timeout_at(until, Box::pin(self.catch_up())).await;
+            }
+        }
         let found = self.directory().topic_of(name, id).cloned();
         match (&found, id) {
             // Another node may have told the client of a topic that this one has not heard of yet.

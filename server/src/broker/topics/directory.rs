@@ -4,13 +4,16 @@
 //! new directory, so whoever finds a partition can use it.
 
 use std::{
-    collections::HashMap,
     ops::Deref,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
     },
+    time::Duration,
 };
+
+use rpds::HashTrieMapSync;
+use tokio::{sync::watch, time::sleep};
 
 use super::check_name;
 use crate::{
@@ -20,11 +23,16 @@ use crate::{
     types::{GroupId, NodeId, PartitionNumber, TopicId},
 };
 
-/// Topics and their partitions as of one version of the catalog.
+/// Between two looks at all partitions, for each of them: some twenty times what a look takes.
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(50);
+
+/// Topics and their partitions as of one version of the catalog. A clone shares them with the original.
 #[derive(Clone, Default)]
 pub(in crate::broker) struct Directory {
     pub(in crate::broker) version: u64,
-    pub(in crate::broker) topics: HashMap<String, Arc<TopicHandle>>,
+    pub(in crate::broker) topics: HashTrieMapSync<String, Arc<TopicHandle>>,
+    /// Of all topics, here or not.
+    pub(in crate::broker) partition_count: usize,
 }
 
 /// A topic on this node.
@@ -54,7 +62,22 @@ pub(in crate::broker) enum NotOpen {
     Elsewhere,
 }
 
+/// Waits for another directory and then for its [`Directory::pause`], for who looks at all of it. Returns whether there may be
+/// more. If this is dropped, the caller has to look anyway.
+pub(in crate::broker) async fn changed(directory: &mut watch::Receiver<Arc<Directory>>) -> bool {
+    let goes_on = directory.changed().await.is_ok();
+    let pause = directory.borrow().pause();
+    sleep(pause).await;
+    goes_on
+}
+
 impl Directory {
+    /// How long a look at all partitions is good for. With one for each change, the time to create topics would grow with
+    /// the square of their number.
+    pub(in crate::broker) fn pause(&self) -> Duration {
+        PAUSE_PER_PARTITION * u32::try_from(self.partition_count).unwrap_or(u32::MAX)
+    }
+
     pub(in crate::broker) fn topic(&self, name: &str) -> Result<&Arc<TopicHandle>, Error> {
         self.topics
             .get(name)

@@ -18,7 +18,10 @@ use tokio::{
 };
 
 use crate::{
-    broker::{cluster::readiness::is_removed, topics::directory::Directory},
+    broker::{
+        cluster::readiness::is_removed,
+        topics::directory::{self, Directory},
+    },
     consensus::{CatalogGroup, CatalogView, Group, Groups, Members},
     machine::catalog::Node,
     telemetry::clock,
@@ -144,7 +147,7 @@ impl Keeper {
             };
             // All only watch, or hand out what has ended.
             tokio::select! {
-                changed = self.directory.changed() => if changed.is_err() { return },
+                goes_on = directory::changed(&mut self.directory) => if !goes_on { return },
                 Ok(()) = missing.changed() => {}
                 Some(ended) = self.steps.join_next() => match ended {
                     Ok(group) => {

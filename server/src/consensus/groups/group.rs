@@ -11,7 +11,10 @@ use openraft::{
     raft::{ClientWriteResult, responder::ProgressResponder},
     vote::leader_id_adv::CommittedLeaderId,
 };
-use tokio::sync::{oneshot, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{oneshot, watch},
+};
 
 use super::life::Life;
 use crate::{
@@ -124,6 +127,7 @@ pub struct Group {
     /// See [`Home`].
     pub(in crate::consensus) missing: watch::Sender<u64>,
     pub(in crate::consensus) peers: Peers,
+    runtime: Handle,
 }
 
 impl Group {
@@ -143,7 +147,7 @@ impl Group {
             return Err(ProposeError::NotLeader { leader: None });
         }
         let (responder, receiver) = ProgressResponder::complete_only();
-        // openraft calls back: `log_store.rs` stores, `network.rs` replicates, `state_machine.rs` applies and answers.
+        // openraft calls back: `log_store.rs` stores, `network/` replicates, `state_machine.rs` applies and answers.
         let mut write = self.raft.write(command).responder(responder);
         if let Some(term) = term {
             let node_id = *self.raft.node_id();
@@ -172,6 +176,11 @@ impl Group {
     /// The metrics of its node.
     pub fn metrics(&self) -> &Metrics {
         self.peers.metrics()
+    }
+
+    /// Where its tasks run. One that proposes from there wakes no other thread.
+    pub fn runtime(&self) -> &Handle {
+        &self.runtime
     }
 
     /// Its storage.
@@ -249,6 +258,8 @@ impl Group {
             peers: home.peers.clone(),
             group: id,
             observer,
+            log: log.clone(),
+            in_flight: home.in_flight.clone(),
             stir: Arc::clone(home.inbox.stir()),
         };
         let me = home.peers.node();
@@ -272,6 +283,7 @@ impl Group {
             life: Arc::default(),
             missing: home.missing.clone(),
             peers: home.peers.clone(),
+            runtime: Handle::current(),
         };
         if let Err(error) = group.take_part(home, founders, left).await {
             group.stop().await;
@@ -306,6 +318,8 @@ fn config() -> Config {
         state_machine_channel_size: Some(128),
         log_stage_capacity: Some(8),
         api_batch_capacity: 256,
+        // Whoever sees that the log has grown gets the entries, see `network/pipeline.rs`.
+        broadcast_submitted_on_append: Some(true),
         max_payload_entries: 300,
         max_append_entries: Some(256),
         ..Config::default()

@@ -57,8 +57,11 @@ impl Group {
         let (mut server, all) = (self.raft.server_metrics(), self.raft.metrics());
         tokio::spawn(async move {
             // The sender goes with the core of the group, however that ends.
-            while server.changed().await.is_ok() {}
-            let last = all.borrow_watched().clone();
+            while server.changed().await.is_ok() {
+                home.changes.send_replace(());
+            }
+            // The boxes keep the task small while it waits.
+            let last = Box::new(all.borrow_watched().clone());
             // Nobody has it any more, or somebody has stopped it.
             let is_over = matches!(last.running_state, Err(Fatal::Stopped));
             if is_over || life.stopped.load(Ordering::Acquire) {
@@ -70,7 +73,7 @@ impl Group {
             let reason = reason.unwrap_or_else(|| "it panicked".to_owned());
             tracing::error!(raft_group = %id, reason, "a Raft group ended unexpectedly");
             home.ends.send_modify(|ends| *ends += 1);
-            release(&home, id, &last).await;
+            Box::pin(release(&home, id, &last)).await;
         });
     }
 }

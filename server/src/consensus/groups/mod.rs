@@ -35,8 +35,8 @@ use crate::{
 pub struct Groups {
     pub(super) storage: Storage,
     pub(super) home: Home,
-    /// Carries the groups, whoever opens them.
-    runtime: Handle,
+    /// Carry the groups of partitions, whoever opens them. At least one.
+    runtimes: Arc<[Handle]>,
     beat: Beat,
     /// Whether those who look after the groups do so also while all of them sleep.
     look_while_asleep: bool,
@@ -53,10 +53,12 @@ impl Groups {
                 inbox: Inbox::default(),
                 ends: watch::Sender::default(),
                 missing: watch::Sender::default(),
+                changes: watch::Sender::default(),
+                in_flight: Default::default(),
                 sessions: Arc::default(),
                 founding: Arc::new(Semaphore::new(FOUNDED_AT_ONCE)),
             },
-            runtime: Handle::current(),
+            runtimes: Arc::new([Handle::current()]),
             beat: Beat::begin(),
             look_while_asleep: false,
         }
@@ -69,7 +71,16 @@ impl Groups {
         self
     }
 
-    /// Memory that there is for them.
+    /// The same, with the groups of partitions spread over these runtimes. To be called before any is opened.
+    #[must_use]
+    pub fn with_runtimes(mut self, runtimes: Vec<Handle>) -> Self {
+        if !runtimes.is_empty() {
+            self.runtimes = runtimes.into();
+        }
+        self
+    }
+
+    /// Memory that there is for producer sessions.
     pub fn session_bytes_max(&self) -> u64 {
         self.home.sessions.bytes_max()
     }
@@ -148,7 +159,7 @@ impl Groups {
         let mut opening = JoinSet::new();
         opening.spawn_on(
             async move { Group::open(&home, store, &founders, reader).await },
-            &self.runtime,
+            &self.runtimes[id.among(self.runtimes.len())],
         );
         match opening.join_next().await {
             Some(Ok(opened)) => opened,
@@ -203,6 +214,11 @@ impl Groups {
         // Some may have ended before anybody looked.
         ends.mark_changed();
         ends
+    }
+
+    /// Tells whenever the leader or the members of any group may have changed.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.home.changes.subscribe()
     }
 
     /// Changes when stored bytes of a group are found damaged: see [`GroupStore::damage`](storage::GroupStore::damage).

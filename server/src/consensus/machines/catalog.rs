@@ -1,6 +1,6 @@
-//! The catalog's machine.
+//! The catalog's machine. Each topic is a row under its name, so that a change writes no other topic.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use kelda_proto::internal::v1 as stored;
@@ -13,13 +13,13 @@ use crate::{
         Command, LogId, Reply, StoredMembership,
         encode::{AppliedState, Invalid, whole},
     },
-    machine::{catalog::Catalog, protocol::PROTOCOL},
+    machine::{
+        catalog::{Catalog, TopicRange},
+        protocol::PROTOCOL,
+    },
     storage::{Applied, GroupState},
     types::LogIndex,
 };
-
-/// The catalog is written whole, so not with every change: after a crash at most this many are applied again.
-const CHANGES_PER_SAVE: u64 = 64;
 
 /// The catalog as of some applied entry.
 pub type CatalogView = Arc<Catalog>;
@@ -28,22 +28,27 @@ pub type CatalogView = Arc<Catalog>;
 #[derive(Debug)]
 pub(in crate::consensus) struct CatalogMachine {
     catalog: Catalog,
-    changes_since_save: u64,
     view: watch::Sender<CatalogView>,
 }
 
 impl CatalogMachine {
     pub(in crate::consensus) fn new(catalog: Catalog) -> Self {
         let (view, _) = watch::channel(Arc::new(catalog.clone()));
-        Self {
-            catalog,
-            changes_since_save: 0,
-            view,
-        }
+        Self { catalog, view }
     }
 
     pub(in crate::consensus) fn watch(&self) -> watch::Receiver<CatalogView> {
         self.view.subscribe()
+    }
+
+    fn without_topics(&self) -> Bytes {
+        self.catalog.state_without_topics().encode_to_vec().into()
+    }
+
+    fn row(&self, name: &str) -> (Bytes, Option<Bytes>) {
+        let topic = self.catalog.topic(name);
+        let topic = topic.map(|topic| topic.state().encode_to_vec().into());
+        (Bytes::copy_from_slice(name.as_bytes()), topic)
     }
 }
 
@@ -52,25 +57,33 @@ impl Machine for CatalogMachine {
         if state.applied.is_none() {
             return Ok(Self::new(Catalog::default()));
         }
-        decode_catalog(&applied.machine).map(Self::new)
+        let mut catalog: stored::CatalogState = whole(&applied.machine, "catalog")?;
+        for (_, topic) in &state.state_rows {
+            catalog.topics.push(whole(topic, "topic")?);
+        }
+        restore(catalog).map(Self::new)
     }
 
-    fn apply(&mut self, _: LogIndex, command: &Command, _: &mut Applied) -> Result<Reply, Invalid> {
+    fn apply(
+        &mut self,
+        _: LogIndex,
+        command: &Command,
+        applied: &mut Applied,
+    ) -> Result<Reply, Invalid> {
         let command: stored::CatalogCommand = whole(&command.header, "command")?;
+        let before = self.catalog.version();
         let reply = self.catalog.apply(&command);
         if self.catalog.protocol() > PROTOCOL {
             return Err(Invalid::Newer("command"));
         }
+        let changed = self.catalog.topics_changed_since(before).into_iter();
+        let rows = changed.flatten().map(|name| self.row(name));
+        applied.state_rows.extend(rows);
         Ok(Reply::Catalog(reply))
     }
 
-    fn state_to_save(&mut self, changes: u64) -> Option<Bytes> {
-        self.changes_since_save += changes;
-        if self.changes_since_save < CHANGES_PER_SAVE {
-            return None;
-        }
-        self.changes_since_save = 0;
-        Some(self.catalog.state().encode_to_vec().into())
+    fn state_to_save(&mut self) -> Option<Bytes> {
+        Some(self.without_topics())
     }
 
     fn publish(&self) {
@@ -96,16 +109,20 @@ impl Machine for CatalogMachine {
         _: Option<&LogId>,
         _: &StoredMembership,
         state: &Bytes,
-        _: &mut Applied,
+        applied: &mut Applied,
     ) -> Result<Bytes, Invalid> {
-        self.catalog = decode_catalog(state)?;
-        self.changes_since_save = 0;
-        Ok(state.clone())
+        let old = std::mem::replace(&mut self.catalog, restore(whole(state, "catalog")?)?);
+        let both = [&old, &self.catalog].into_iter();
+        let topics = both.flat_map(|catalog| catalog.topics_from(TopicRange::default()));
+        let names: BTreeSet<&str> = topics.map(|topic| topic.name.as_str()).collect();
+        let differs = |name: &&str| old.topic(name) != self.catalog.topic(name);
+        let rows = names.into_iter().filter(differs).map(|name| self.row(name));
+        applied.state_rows.extend(rows);
+        Ok(self.without_topics())
     }
 }
 
-fn decode_catalog(state: &Bytes) -> Result<Catalog, Invalid> {
-    let state: stored::CatalogState = whole(state, "catalog")?;
+fn restore(state: stored::CatalogState) -> Result<Catalog, Invalid> {
     if state.protocol > PROTOCOL {
         return Err(Invalid::Newer("catalog"));
     }

@@ -45,9 +45,9 @@ pub(super) trait Machine: Debug + Send + Sync + 'static {
         applied: &mut Applied,
     ) -> Result<Reply, Invalid>;
 
-    /// State to store now, after `changes` more entries were applied; `None`: later. A machine with rows always returns
+    /// State to store now that entries were applied; `None`: later. A machine with rows always returns
     /// some, since they are stored with it.
-    fn state_to_save(&mut self, changes: u64) -> Option<Bytes>;
+    fn state_to_save(&mut self) -> Option<Bytes>;
 
     /// Lets readers see what was applied.
     fn publish(&self);

@@ -179,7 +179,7 @@ impl Machine for Arc<PartitionMachine> {
         Ok(Reply::Partition(effects.outcomes))
     }
 
-    fn state_to_save(&mut self, _: u64) -> Option<Bytes> {
+    fn state_to_save(&mut self) -> Option<Bytes> {
         Some(self.partition().state().encode_to_vec().into())
     }
 

@@ -135,7 +135,7 @@ impl Machine for Arc<TableMachine> {
         Ok(Reply::Table(written))
     }
 
-    fn state_to_save(&mut self, _: u64) -> Option<Bytes> {
+    fn state_to_save(&mut self) -> Option<Bytes> {
         None
     }
 

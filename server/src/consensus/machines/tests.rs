@@ -42,7 +42,7 @@ impl Machine for Counter {
         Ok(Reply::Encoded(self.count.encode_to_vec().into()))
     }
 
-    fn state_to_save(&mut self, _: u64) -> Option<Bytes> {
+    fn state_to_save(&mut self) -> Option<Bytes> {
         let is_even = self.count.is_multiple_of(2);
         is_even.then(|| self.count.encode_to_vec().into())
     }

@@ -4,6 +4,7 @@ mod description;
 mod nodes;
 mod quotas;
 mod raising;
+mod recent;
 mod replicas;
 mod stored;
 mod topics;
@@ -14,6 +15,8 @@ use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogCommand, MachineKind, catalog_command::Command};
 use kelda_proto::v1::TopicConfig;
+use recent::Recent;
+use rpds::RedBlackTreeMapSync;
 
 use super::protocol::FIRST;
 use crate::types::{GroupId, NodeId, PartitionNumber, TopicId, quota};
@@ -35,14 +38,15 @@ pub const QUOTAS_MAX: usize = 2_000;
 /// Most replicas of a partition.
 pub const REPLICAS_MAX: usize = 5;
 
-/// Everything that the whole cluster knows. A clone shares its topics with the original.
+/// Everything that the whole cluster knows. A clone shares its topics with the original, and costs nothing for them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Catalog {
     cluster_id: String,
     nodes: BTreeMap<NodeId, Node>,
-    topics: BTreeMap<Arc<str>, Arc<Topic>>,
+    topics: RedBlackTreeMapSync<Arc<str>, Arc<Topic>>,
     /// Topic and number of each partition.
-    groups: BTreeMap<GroupId, (Arc<str>, PartitionNumber)>,
+    groups: RedBlackTreeMapSync<GroupId, (Arc<str>, PartitionNumber)>,
+    recent: Recent,
     /// Rates per second.
     quotas: Arc<BTreeMap<quota::Key, i64>>,
     next_node_id: u64,
@@ -250,8 +254,9 @@ impl Default for Catalog {
         Self {
             cluster_id: String::new(),
             nodes: BTreeMap::new(),
-            topics: BTreeMap::new(),
-            groups: BTreeMap::new(),
+            topics: RedBlackTreeMapSync::default(),
+            groups: RedBlackTreeMapSync::default(),
+            recent: Recent::default(),
             quotas: Arc::default(),
             next_node_id: 1,
             next_topic_id: 1,
@@ -281,7 +286,12 @@ impl Catalog {
 
     /// Returns a topic.
     pub fn topic(&self, name: &str) -> Option<&Topic> {
-        self.topics.get(name).map(Arc::as_ref)
+        self.shared_topic(name).map(Arc::as_ref)
+    }
+
+    /// Returns a topic that can be kept.
+    pub fn shared_topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.topics.get(name)
     }
 
     /// Goes through topics in ascending order of name.
@@ -317,12 +327,12 @@ impl Catalog {
 
     /// Number of topics.
     pub fn topic_count(&self) -> usize {
-        self.topics.len()
+        self.topics.size()
     }
 
     /// Number of partitions of all topics.
     pub fn partition_count(&self) -> usize {
-        self.groups.len()
+        self.groups.size()
     }
 
     /// Topic and number of the partition that a group belongs to.

@@ -35,7 +35,7 @@ impl Catalog {
                 partition.replicas = change.after.iter().copied().map(NodeId).collect();
             }
         }
-        self.topics.insert(name, Arc::new(topic));
+        self.put_topic(name, topic);
         self.give(&given);
         Ok(Change::ReplicasMoved)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogNode, CatalogPartition, CatalogState, CatalogTopic};
 
-use super::{Catalog, Node, Partition, Topic};
+use super::{Catalog, Node, Partition, Recent, Topic};
 use crate::machine::protocol::FIRST;
 use crate::machine::topic_config::validate_name;
 use crate::machine::{Invalid, ensure};
@@ -35,6 +35,7 @@ impl Catalog {
             next_topic_id: state.next_topic_id,
             next_group_id: state.next_group_id,
             version: state.version,
+            recent: Recent::since(state.version),
             protocol: state.protocol.max(FIRST),
             ..Self::default()
         };
@@ -55,9 +56,17 @@ impl Catalog {
     /// Returns the whole state.
     pub fn state(&self) -> CatalogState {
         CatalogState {
+            topics: self.topics.values().map(|it| it.state()).collect(),
+            ..self.state_without_topics()
+        }
+    }
+
+    /// Returns the part of the state that does not grow with the topics.
+    pub fn state_without_topics(&self) -> CatalogState {
+        CatalogState {
             cluster_id: self.cluster_id.clone(),
             nodes: self.nodes.values().map(stored_node).collect(),
-            topics: self.topics.values().map(|it| stored_topic(it)).collect(),
+            topics: Vec::new(),
             next_node_id: self.next_node_id,
             next_topic_id: self.next_topic_id,
             next_group_id: self.next_group_id,
@@ -119,8 +128,9 @@ impl Catalog {
             machine: stored.machine,
             partitions,
         };
-        let before = self.topics.insert(name, Arc::new(topic));
-        ensure(before.is_none(), "two topics with the same name")
+        let is_new = !self.topics.contains_key(&name);
+        self.topics.insert_mut(name, Arc::new(topic));
+        ensure(is_new, "two topics with the same name")
     }
 
     fn restore_partition(
@@ -134,8 +144,9 @@ impl Catalog {
             "Raft group that was never given",
         )?;
         let group = GroupId(stored.group);
-        let before = self.groups.insert(group, (Arc::clone(topic), number));
-        ensure(before.is_none(), "two partitions with the same Raft group")?;
+        let is_new = !self.groups.contains_key(&group);
+        ensure(is_new, "two partitions with the same Raft group")?;
+        self.groups.insert_mut(group, (Arc::clone(topic), number));
         let replicas: Vec<NodeId> = stored.replicas.iter().copied().map(NodeId).collect();
         let founders = match stored.founders.as_slice() {
             [] => replicas.clone(),
@@ -178,24 +189,27 @@ fn replica_count(partition: &Partition) -> u32 {
     u32::try_from(partition.replicas.len()).unwrap_or(u32::MAX)
 }
 
-fn stored_topic(topic: &Topic) -> CatalogTopic {
-    let partition = |partition: &Partition| CatalogPartition {
-        group: partition.group.0,
-        replicas: partition.replicas.iter().map(|node| node.0).collect(),
-        founders: if partition.founders == partition.replicas {
-            Vec::new()
-        } else {
-            partition.founders.iter().map(|node| node.0).collect()
-        },
-    };
-    CatalogTopic {
-        id: topic.id.0,
-        name: topic.name.clone(),
-        config: Some(topic.config),
-        create_time_ms: topic.create_time_ms,
-        partitions: topic.partitions.iter().map(partition).collect(),
-        replication_factor: topic.replication_factor,
-        unopened: topic.unopened,
-        machine: topic.machine,
+impl Topic {
+    /// Returns it as it is stored.
+    pub fn state(&self) -> CatalogTopic {
+        let partition = |partition: &Partition| CatalogPartition {
+            group: partition.group.0,
+            replicas: partition.replicas.iter().map(|node| node.0).collect(),
+            founders: if partition.founders == partition.replicas {
+                Vec::new()
+            } else {
+                partition.founders.iter().map(|node| node.0).collect()
+            },
+        };
+        CatalogTopic {
+            id: self.id.0,
+            name: self.name.clone(),
+            config: Some(self.config),
+            create_time_ms: self.create_time_ms,
+            partitions: self.partitions.iter().map(partition).collect(),
+            replication_factor: self.replication_factor,
+            unopened: self.unopened,
+            machine: self.machine,
+        }
     }
 }

@@ -28,7 +28,7 @@ impl Catalog {
         if self.topics.contains_key(create.name.as_str()) {
             return Err(Rejection::TopicExists);
         }
-        limited(self.topics.len() + 1, TOPICS_MAX)?;
+        limited(self.topics.size() + 1, TOPICS_MAX)?;
         self.check_partitions(0, &create.partitions)?;
         let id = TopicId(self.next_topic_id);
         self.next_topic_id += 1;
@@ -44,7 +44,7 @@ impl Catalog {
         };
         let name: Arc<str> = create.name.as_str().into();
         self.grow(&name, &mut topic, &create.partitions);
-        self.topics.insert(name, Arc::new(topic));
+        self.put_topic(name, topic);
         Ok(Change::TopicCreated { topic: id })
     }
 
@@ -55,7 +55,7 @@ impl Catalog {
         }
         let (name, mut topic) = (Arc::clone(name), topic.as_ref().clone());
         topic.unopened = false;
-        self.topics.insert(name, Arc::new(topic));
+        self.put_topic(name, topic);
         Ok(Change::TopicOpened)
     }
 
@@ -80,7 +80,7 @@ impl Catalog {
         if grows {
             self.grow(&name, &mut topic, &update.partitions);
         }
-        self.topics.insert(name, Arc::new(topic));
+        self.put_topic(name, topic);
         Ok(Change::TopicUpdated)
     }
 
@@ -94,10 +94,10 @@ impl Catalog {
             .iter()
             .map(|partition| partition.group)
             .collect();
-        self.topics.remove(delete.name.as_str());
+        self.remove_topic(&delete.name);
         self.delete_quotas_of(&delete.name);
         for group in &groups {
-            self.groups.remove(group);
+            self.groups.remove_mut(group);
         }
         Ok(Change::TopicDeleted { groups })
     }
@@ -108,7 +108,7 @@ impl Catalog {
         let name = Arc::clone(name);
         let mut topic = topic.as_ref().clone();
         self.grow(&name, &mut topic, &add.partitions);
-        self.topics.insert(name, Arc::new(topic));
+        self.put_topic(name, topic);
         Ok(Change::PartitionsAdded)
     }
 
@@ -141,7 +141,7 @@ impl Catalog {
             return Err(Rejection::Malformed("no partitions"));
         }
         limited(before + added.len(), PARTITIONS_MAX)?;
-        limited(self.groups.len() + added.len(), CLUSTER_PARTITIONS_MAX)?;
+        limited(self.groups.size() + added.len(), CLUSTER_PARTITIONS_MAX)?;
         for set in added {
             self.check_replicas(&set.nodes)?;
         }
@@ -154,7 +154,7 @@ impl Catalog {
             let group = GroupId(self.next_group_id);
             self.next_group_id += 1;
             let number = PartitionNumber(number);
-            self.groups.insert(group, (Arc::clone(name), number));
+            self.groups.insert_mut(group, (Arc::clone(name), number));
             let replicas: Vec<NodeId> = set.nodes.iter().copied().map(NodeId).collect();
             self.give(&replicas);
             topic.partitions.push(Partition {

@@ -130,16 +130,33 @@ pub struct Wanted {
     pub replication_factor: usize,
 }
 
-/// Chooses the replicas of new partitions, the one that is to lead first. Nodes that are silent or drained get something
-/// only where the others are too few. `None` if all nodes together are too few.
-pub fn place(cluster: &Cluster, wanted: Wanted) -> Option<Vec<Vec<NodeId>>> {
-    if wanted.replication_factor > cluster.nodes.len() {
-        return None;
+/// Chooses the replicas of new partitions. It counts those that it has placed, so one look at a cluster serves many topics.
+pub struct Placer(State);
+
+impl Placer {
+    /// Takes time for each partition of the cluster; [`Placer::place`] does not.
+    pub fn new(cluster: &Cluster) -> Self {
+        let mut state = State::new(cluster);
+        state.presume_leaders();
+        Self(state)
     }
-    let mut state = State::new(cluster);
-    state.presume_leaders();
-    let place = (0..wanted.partitions).map(|_| state.place(wanted));
-    Some(place.collect())
+
+    /// The replicas of each partition, the one that is to lead first. Nodes that are silent or drained get something only
+    /// where the others are too few. `None` if all nodes together are too few.
+    pub fn place(&mut self, wanted: Wanted) -> Option<Vec<Vec<NodeId>>> {
+        let state = &mut self.0;
+        if wanted.replication_factor > state.nodes.len() {
+            return None;
+        }
+        let placed = (0..wanted.partitions)
+            .map(|_| state.place(wanted))
+            .collect();
+        for node in state.nodes.values_mut() {
+            // The next new topic is another one.
+            node.topics.remove(&TopicId(0));
+        }
+        Some(placed)
+    }
 }
 
 /// Says what to move, in order: `limit` moves and perhaps one more, since an exchange is not cut in two. Each move

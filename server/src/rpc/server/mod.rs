@@ -42,6 +42,8 @@ const ACCEPTED_MAX: usize = 64;
 const BLOCKING_THREADS_MAX: usize = 4;
 const BLOCKING_THREAD_KEEP: Duration = Duration::from_secs(2);
 
+/// Workers for other nodes. Each lane is a connection, and few of them are busy.
+const PEER_WORKERS_MAX: usize = 4;
 /// Connections of other nodes at a time: some for each node of a large cluster.
 const PEER_CONNECTIONS_MAX: usize = 1000;
 /// Requests of such a connection at a time. Many may wait for records; behind them nothing else may.
@@ -137,19 +139,19 @@ impl Server {
         )
     }
 
-    /// Serves the other nodes of the cluster. Must be called on the runtime that is to accept connections.
+    /// Serves the other nodes of the cluster, with at most `workers` threads. Must be called on the runtime that is to accept connections.
     pub fn start_peers(
         listener: Listener,
         api: PeerApi,
         identity: PeerIdentity,
-        bulk: PeerRates,
+        (bulk, workers): (PeerRates, usize),
         metrics: Arc<Metrics>,
     ) -> Result<Self, StartError> {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
         let stack = PeerStack::new(methods, Arc::clone(&metrics), identity, bulk);
         let options = Options {
-            workers: 1,
+            workers: workers.min(PEER_WORKERS_MAX),
             connections_max: PEER_CONNECTIONS_MAX,
             // They make one request in their life, and to lose one is an election.
             closes_idle: false,

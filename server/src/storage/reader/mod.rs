@@ -7,7 +7,7 @@ mod state;
 
 pub(super) use log::{entries, head, heads};
 pub(super) use offsets::{batches, batches_of, find};
-pub(super) use state::{Bounds, bounds, digest, meta, places, state};
+pub(super) use state::{Bounds, bounds, digest, leader_ends, meta, meta_id, places, state};
 
 use super::Error;
 use super::keys::Place;

@@ -46,7 +46,7 @@ pub(in crate::storage) fn meta(
         .transpose()
 }
 
-fn meta_id(
+pub(in crate::storage) fn meta_id(
     view: &(impl Read + ?Sized),
     place: Place,
     kind: Meta,
@@ -67,12 +67,24 @@ pub(in crate::storage) fn bounds(
     })
 }
 
+/// The last entry of each leader but the newest, ascending.
+pub(in crate::storage) fn leader_ends(
+    view: &(impl Read + ?Sized),
+    place: Place,
+) -> Result<Vec<EntryId>, Error> {
+    let body = meta(view, place, Meta::LeaderEnds)?.unwrap_or_default();
+    let ids = body.chunks(rows::ID_BYTES).map(rows::decode_id);
+    let ids: Option<_> = ids.collect();
+    ids.ok_or_else(|| corrupt_row(place, Meta::LeaderEnds.name()))
+}
+
 /// Everything that a group needs to start.
 pub(in crate::storage) fn state(view: &dyn Read, place: Place) -> Result<GroupState, Error> {
     if meta(view, place, Meta::Lost)?.is_some() {
         return Err(Error::Lost(place.group()));
     }
     check_extents(view, place)?;
+    leader_ends(view, place)?;
     let bounds = bounds(view, place)?;
     if let Some(last) = bounds.last.filter(|last| bounds.holds(last.index)) {
         let found = head(view, place, last.index)?;

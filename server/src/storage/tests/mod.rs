@@ -10,5 +10,6 @@ mod suite;
 mod support;
 mod volumes;
 mod volumes_damaged;
+mod writers;
 
 use super::{Directory, File};

@@ -181,6 +181,10 @@ pub(super) async fn observe(group: &GroupStore) -> Result<Model, Error> {
     let read = group.read(index(from), END, usize::MAX).await?;
     let heads = group.read_heads(index(from), END, usize::MAX).await?;
     assert_eq!(heads.len(), read.len());
+    let changes = read.windows(2).filter(|it| it[0].id.term != it[1].id.term);
+    let mut ends = group.leader_ends().await?;
+    ends.retain(|end| Some(*end) != state.purged);
+    assert_eq!(ends, changes.map(|it| it[0].id).collect::<Vec<_>>());
     let batches = group.read_batches(Offset(0), Offset(u64::MAX), usize::MAX);
     let batches = batches.await?;
     let entries: BTreeMap<u64, Entry> = read

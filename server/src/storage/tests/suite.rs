@@ -44,7 +44,7 @@ suite! {
 /// Asserts that no row is left of the group that was deleted, and nothing of its megabytes.
 async fn assert_first_life_is_gone(storage: &Storage) {
     storage.reclaimed().await;
-    let backend = &storage.handle.shared.backend;
+    let backend = &storage.handles[0].shared.backend;
     let place = Place::first(GROUP).unwrap();
     let (low, high) = (keys::place(place), keys::place_end(place));
     for table in Table::OF_PLACES {

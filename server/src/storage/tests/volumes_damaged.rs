@@ -82,7 +82,7 @@ async fn a_ruined_sealed_volume_costs_its_groups_alone() {
 async fn an_active_volume_that_is_ruined_after_a_crash_costs_its_groups_alone() {
     let disk = Disk::default();
     let storage = running(&disk).await;
-    let age = storage.handle.shared.backend.age();
+    let age = storage.handles[0].shared.backend.age();
     for disk in ruined(&disk.after_kill(), &disk.volumes()[1]) {
         let storage = open_on(&disk, VOLUME_BYTES);
         assert_eq!(storage.age_at_start(), age, "it is no old copy");

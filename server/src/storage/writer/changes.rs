@@ -1,6 +1,7 @@
 //! What each kind of operation writes.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -27,6 +28,7 @@ pub(super) fn write(
     let place = group.place;
     match change {
         Change::Append(entries) => {
+            note_leader_ends(write, place, entries)?;
             for entry in entries {
                 report.bytes += append(write, place, entry) as u64;
                 report.entries += 1;
@@ -53,6 +55,36 @@ pub(super) fn write(
                 write.put_meta(place.next(), Meta::Vote, vote);
             }
         }
+    }
+    Ok(())
+}
+
+fn note_leader_ends(
+    write: &mut Transaction,
+    place: Place,
+    entries: &[Arc<Entry>],
+) -> Result<(), Error> {
+    let mut before = reader::meta_id(write, place, Meta::Last)?;
+    for Entry { id, .. } in entries.iter().map(Arc::as_ref) {
+        let end = before.replace(*id);
+        if let Some(end) = end.filter(|end| (end.term, end.leader) != (id.term, id.leader)) {
+            change_leader_ends(write, place, |ends| ends.push(end))?;
+        }
+    }
+    Ok(())
+}
+
+fn change_leader_ends(
+    write: &mut Transaction,
+    place: Place,
+    change: impl FnOnce(&mut Vec<EntryId>),
+) -> Result<(), Error> {
+    let mut ends = reader::leader_ends(write, place)?;
+    let count = ends.len();
+    change(&mut ends);
+    if ends.len() != count {
+        let body: Vec<u8> = ends.into_iter().flat_map(rows::encode_id).collect();
+        write.put_meta(place, Meta::LeaderEnds, &body);
     }
     Ok(())
 }
@@ -96,6 +128,9 @@ fn truncate(write: &mut Transaction, place: Place, from: LogIndex) -> Result<(),
         return Ok(());
     }
     let before = from.0.checked_sub(1).map(LogIndex);
+    change_leader_ends(write, place, |ends| {
+        ends.retain(|end| Some(end.index) < before);
+    })?;
     let last = match (before, bounds.purged) {
         (Some(before), Some(purged)) if before <= purged.index => Some(purged),
         (Some(before), _) => reader::head(write, place, before)?.map(|head| head.id),
@@ -123,6 +158,9 @@ fn purge(
         return Ok(());
     }
     put_id(write, place, Meta::Purged, upto);
+    change_leader_ends(write, place, |ends| {
+        ends.retain(|end| end.index > upto.index);
+    })?;
     if bounds.end() <= upto.index {
         put_id(write, place, Meta::Last, upto);
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::storage::store::Shared;
+use crate::storage::handle::Shared;
 use crate::storage::tail::Group;
 use crate::types::GroupId;
 

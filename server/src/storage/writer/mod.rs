@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use super::Error;
 use super::backend::{Engine, Pressure, guarded};
-use super::keys::{NOTES_KEY, Table};
+use super::handle::Shared;
+use super::keys::{AGES_KEY, NOTES_KEY, Table};
 use super::queue::{Change, Operation, Taken};
 use super::reserve::{Reserve, free_bytes};
 use super::rows;
-use super::store::Shared;
 use super::types::CommitReport;
 use apart::{Failed, share};
 use evict::Recency;
@@ -36,16 +36,19 @@ pub(super) struct Writer {
     /// What is to be written beside the next transaction, see [`Hooks::notes`](super::Hooks).
     notes: Option<Vec<u8>>,
     reserve: Option<Reserve>,
+    /// Which of the node's writers it is.
+    number: usize,
 }
 
 impl Writer {
-    pub(super) fn new(engine: Engine, shared: Arc<Shared>) -> Writer {
+    pub(super) fn new(engine: Engine, shared: Arc<Shared>, number: usize) -> Writer {
         Writer {
             engine,
             recency: Recency::default(),
             pace: Pace::default(),
             notes: None,
             reserve: Reserve::of(&shared.config),
+            number,
             shared,
         }
     }
@@ -129,7 +132,7 @@ impl Writer {
     pub(super) fn commit(&mut self, batch: &mut Vec<Operation>) -> Result<(), Error> {
         let mut failed = Failed::new();
         if !batch.is_empty() {
-            self.notes = (self.shared.hooks.notes)().or(self.notes.take());
+            self.notes = self.shared.common.take_notes().or(self.notes.take());
         }
         // Notes also for who only waits until all is durable.
         if self.notes.is_some() || batch.iter().any(|operation| operation.change.is_some()) {
@@ -181,7 +184,7 @@ impl Writer {
         operations: &[Operation],
         meant: impl Fn(&Operation) -> bool,
     ) -> Result<(), Error> {
-        let mut report = CommitReport::default();
+        let (common, mut report) = (&self.shared.common, CommitReport::default());
         // What nobody waited for syncs too.
         self.engine.take_sync_time();
         let started = Instant::now();
@@ -193,17 +196,20 @@ impl Writer {
                     changes::write(write, operation, &mut report)?;
                 }
             }
-            if let Some(notes) = &self.notes {
-                let seal = rows::seal(Table::Format, NOTES_KEY, notes);
-                write.put(Table::Format, NOTES_KEY, &[&seal, notes]);
+            for (key, body) in [(NOTES_KEY, &self.notes), (AGES_KEY, &common.ages_row())] {
+                if let Some(body) = body {
+                    let seal = rows::seal(Table::Format, key, body);
+                    write.put(Table::Format, key, &[&seal, body]);
+                }
             }
             Ok(())
         })?;
         report.duration = started.elapsed();
         report.sync_duration = self.engine.take_sync_time();
-        report.age = self.shared.backend.age();
+        common.set_age(self.number, self.shared.backend.age());
+        report.age = common.age();
         self.pace.wrote(report.bytes);
-        (self.shared.hooks.on_commit)(report);
+        (common.hooks.on_commit)(report);
         Ok(())
     }
 

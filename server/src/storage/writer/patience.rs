@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::storage::backend::{Engine, Transaction};
-use crate::storage::{Error, reserve::Reserve, store::Shared};
+use crate::storage::{Error, handle::Shared, reserve::Reserve};
 
 /// Pause before it is tried again.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);

@@ -57,7 +57,8 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
             // The look that was due had been put off, since there was nothing to do.
             due = groups.beat().next(interval);
         }
-        sleep_until(due.min(Instant::now() + GATHER)).await;
+        let pause = GATHER.max(broker.directory().pause());
+        sleep_until(due.min(Instant::now() + pause)).await;
     }
 }
 

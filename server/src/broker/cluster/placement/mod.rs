@@ -17,6 +17,7 @@ mod wire;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Instant,
 };
 
 use kelda_proto::v1;
@@ -27,9 +28,9 @@ use crate::{
     consensus::CatalogView,
     machine::{
         catalog::TopicRange,
-        placement::{self, Change, Move, Reason, Wanted},
+        placement::{self, Change, Move, Placer, Reason, Wanted},
     },
-    types::{GroupId, NodeId, PartitionNumber, TopicId},
+    types::{GroupId, NodeId, PartitionNumber, TopicId, lock::Locked as _},
 };
 
 pub use watch::ClusterChanges;
@@ -42,6 +43,13 @@ pub(in crate::broker) use watch::LastTold;
 /// Most moves of a plan that is shown.
 const PLAN_MOVES_MAX: usize = 1000;
 
+/// What placed the last topic: the next ones need no look at all partitions.
+pub(in crate::broker) struct RecentPlacer {
+    placer: Placer,
+    nodes: Vec<placement::Node>,
+    made: Instant,
+}
+
 /// Partitions whose groups are on their way to other members.
 fn moving(catalog: &CatalogView, overview: &Overview) -> usize {
     let topics = catalog.topics_from(TopicRange::default());
@@ -52,8 +60,8 @@ fn moving(catalog: &CatalogView, overview: &Overview) -> usize {
 }
 
 impl Broker {
-    /// The cluster as placement sees it, from the catalog and what is known of leaders and load.
-    fn cluster(&self, catalog: &CatalogView, overview: &Overview) -> placement::Cluster {
+    /// The nodes as placement sees them.
+    fn placement_nodes(&self, catalog: &CatalogView, overview: &Overview) -> Vec<placement::Node> {
         let nodes = catalog.present_nodes().map(|node| placement::Node {
             id: node.id,
             rack: node.rack.clone(),
@@ -61,6 +69,11 @@ impl Broker {
             alive: overview.alive.contains(&node.id),
             far: self.shared.groups.is_far(node.id),
         });
+        nodes.collect()
+    }
+
+    /// The cluster as placement sees it, from the catalog and what is known of leaders and load.
+    fn cluster(&self, catalog: &CatalogView, overview: &Overview) -> placement::Cluster {
         let mut partitions = Vec::with_capacity(catalog.partition_count());
         for topic in catalog.topics_from(TopicRange::default()) {
             for (number, placed) in (0..).map(PartitionNumber).zip(&topic.partitions) {
@@ -78,7 +91,7 @@ impl Broker {
             }
         }
         placement::Cluster {
-            nodes: nodes.collect(),
+            nodes: self.placement_nodes(catalog, overview),
             partitions,
         }
     }
@@ -94,17 +107,31 @@ impl Broker {
             Arc::new(Overview::of_nodes(nodes.nodes().map(|node| node.id)))
         });
         let broker = self.clone();
-        run_blocking(move || {
-            let mut cluster = broker.cluster(&broker.shared.catalog.view(), &overview);
+        run_blocking(move || broker.place_now(&overview, wanted)).await
+    }
+
+    fn place_now(&self, overview: &Overview, wanted: Wanted) -> Option<Vec<Vec<NodeId>>> {
+        let mut last = self.shared.placer.locked();
+        let catalog = self.shared.catalog.view();
+        let mut nodes = self.placement_nodes(&catalog, overview);
+        for node in &mut nodes {
             // One that fell silent counts as alive for longer, since what it has stays. Nothing new would find a leader
             // there.
-            let groups = &broker.shared.groups;
-            for node in &mut cluster.nodes {
-                node.alive &= !groups.is_lost(node.id);
-            }
-            placement::place(&cluster, wanted)
-        })
-        .await
+            node.alive &= !self.shared.groups.is_lost(node.id);
+        }
+        let is_recent = |last: &RecentPlacer| last.made.elapsed() < self.directory().pause();
+        // It may not know a topic that is there.
+        let serves = |last: &RecentPlacer| wanted.topic == TopicId(0) && last.nodes == nodes;
+        let recent = last.take().filter(|last| is_recent(last) && serves(last));
+        let recent = recent.unwrap_or_else(|| RecentPlacer {
+            placer: Placer::new(&placement::Cluster {
+                nodes: nodes.clone(),
+                ..self.cluster(&catalog, overview)
+            }),
+            nodes,
+            made: Instant::now(),
+        });
+        last.insert(recent).placer.place(wanted)
     }
 
     /// About how many moves a plan may have now.

@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::internal::v1::{ClosedReplica, PartitionReport, ReportRequest};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -58,39 +57,32 @@ struct Measured {
 pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
     let mut reporting = Reporting::default();
     let mut directory = broker.shared.directory.clone();
+    let mut changes = broker.shared.groups.changes();
     let mut due = Instant::now() + interval;
     loop {
-        let running = directory.borrow_and_update().clone();
-        let groups = running.partitions().map(|it| &it.group);
-        let all = groups.chain([broker.shared.catalog.group()]);
-        let mut changes = stream::select_all(all.map(|group| group.changes().boxed()));
-        loop {
-            let measure = Instant::now() >= due;
-            if measure {
-                due = Instant::now() + interval;
-            }
-            let taken = reporting.report(&broker, measure).await;
-            let asleep = broker.shared.groups.asleep();
-            let next = if taken {
-                due
-            } else {
-                due.min(Instant::now() + AGAIN)
-            };
-            // All only tell that something may be different, and all of it is looked at then.
-            tokio::select! {
-                changed = directory.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    break;
-                }
-                Some(()) = changes.next() => {
-                    sleep(GATHER).await;
-                    while changes.next().now_or_never().flatten().is_some() {}
-                }
-                () = sleep_until(next) => {}
-                () = broker.shared.groups.rest(LOOK, asleep) => reporting.look(&broker).await,
-            }
+        let pause = directory.borrow_and_update().pause();
+        changes.mark_unchanged();
+        let measure = Instant::now() >= due;
+        if measure {
+            due = Instant::now() + interval;
+        }
+        let taken = reporting.report(&broker, measure).await;
+        let asleep = broker.shared.groups.asleep();
+        let next = if taken {
+            due
+        } else {
+            due.min(Instant::now() + AGAIN)
+        };
+        // All only tell that something may be different, and all of it is looked at then.
+        tokio::select! {
+            biased;
+            changed = directory.changed() => match changed {
+                Ok(()) => sleep(pause).await,
+                Err(_) => return,
+            },
+            Ok(()) = changes.changed() => sleep(GATHER.max(pause)).await,
+            () = sleep_until(next) => {}
+            () = broker.shared.groups.rest(LOOK, asleep) => reporting.look(&broker).await,
         }
     }
 }

@@ -12,7 +12,7 @@ use std::{
 
 use futures::stream::{FuturesUnordered, StreamExt};
 use kelda_proto::v1::Compression;
-use tokio::{runtime::Handle, sync::Notify};
+use tokio::sync::Notify;
 
 use super::{
     pending::{Key, Pending},
@@ -91,17 +91,18 @@ struct Inner {
 #[must_use]
 pub(in crate::broker) struct Wake {
     is_idle: bool,
+    /// Whether enough waits for an entry that does not wait for the one before.
+    is_eager: bool,
 }
 
 /// Takes batches for one partition, in order.
 pub(in crate::broker) struct Accumulator {
     inner: Arc<Inner>,
-    runtime: Handle,
 }
 
 impl Accumulator {
-    /// In front of `group`, which is that of the partition `key`, with its task on `runtime`.
-    pub(in crate::broker) fn new(group: PartitionGroup, key: Key, runtime: Handle) -> Self {
+    /// In front of `group`, which is that of the partition `key`.
+    pub(in crate::broker) fn new(group: PartitionGroup, key: Key) -> Self {
         Self {
             inner: Arc::new(Inner {
                 group,
@@ -109,7 +110,6 @@ impl Accumulator {
                 queue: Mutex::default(),
                 more: Notify::new(),
             }),
-            runtime,
         }
     }
 
@@ -139,14 +139,18 @@ impl Accumulator {
         }
         Wake {
             is_idle: !std::mem::replace(&mut queue.busy, true),
+            is_eager: queue.bytes >= EAGER_BYTES,
         }
     }
 
-    pub(in crate::broker) fn wake(&self, Wake { is_idle }: Wake, pace: Pace<'_>) {
+    pub(in crate::broker) fn wake(&self, Wake { is_idle, is_eager }: Wake, pace: Pace<'_>) {
         if is_idle {
             let inner = Arc::clone(&self.inner);
-            pace.spawn(&self.runtime, || inner.propose_all());
-        } else {
+            let group = self.inner.group.group();
+            let pace = pace.here(|| group.members().voters.len() == 1);
+            pace.spawn(group.runtime(), || inner.propose_all());
+        } else if is_eager {
+            // Otherwise the task looks when its entry is answered. To wake it takes a system call.
             self.inner.more.notify_one();
         }
     }

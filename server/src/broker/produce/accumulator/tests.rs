@@ -76,7 +76,7 @@ async fn what_came_in_an_earlier_term_is_refused_and_does_not_overtake() {
     let (_storage, group) = partition().await;
     let now = group.group().term();
     let earlier = now - 1;
-    let accumulator = Accumulator::new(group, key(), Handle::current());
+    let accumulator = Accumulator::new(group, key());
     // Between the two, another node may have led and taken later batches.
     let ((before, refused), (after, taken)) = (pending(), pending());
     accumulator.submit(before, earlier);

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use build::Names;
 use futures::{StreamExt, future, stream};
 use retries::Retries;
 use tokio::{
@@ -24,7 +25,7 @@ use crate::{
         topics::directory::{Directory, NotOpen, Slot, TopicHandle},
     },
     consensus::{CatalogView, Groups, OpenError, Standing},
-    machine::catalog::{Topic, TopicRange},
+    machine::catalog::Topic,
     storage::Storage,
     types::{CATALOG_GROUP, GroupId, NodeId, PartitionNumber},
 };
@@ -37,6 +38,7 @@ const DELETE_AT_ONCE: usize = 32;
 const LEAVE_AT_ONCE: usize = 32;
 const LEAVE_AGAIN: Duration = Duration::from_secs(1);
 
+mod build;
 mod retries;
 mod unwell;
 
@@ -58,7 +60,7 @@ pub(in crate::broker) struct Closed {
 }
 
 impl Opener {
-    /// Its partitions run on the current runtime.
+    /// Coordinators run on the current runtime.
     pub(in crate::broker) fn new(groups: Groups) -> Self {
         Self {
             groups,
@@ -116,68 +118,6 @@ impl Opener {
     async fn open_all(&self, closed: Vec<Closed>) -> Vec<(Closed, Slot)> {
         let opening = stream::iter(closed).map(|closed| self.open(closed));
         opening.buffer_unordered(OPEN_AT_ONCE).collect().await
-    }
-
-    /// A directory of `catalog`: takes over what `old` has, and opens the partitions that are new, or new here, but for
-    /// those that are `busy`.
-    async fn build(
-        &self,
-        catalog: &CatalogView,
-        old: &Directory,
-        busy: impl Fn(&GroupId) -> bool,
-    ) -> Directory {
-        let me = self.groups.node();
-        let mut new = Vec::new();
-        for topic in catalog.topics_from(TopicRange::default()) {
-            let known = old
-                .same_topic(topic)
-                .map_or(&[][..], |handle| handle.slots());
-            for (number, partition) in (0..).map(PartitionNumber).zip(&topic.partitions) {
-                match known.get(number.index()) {
-                    Some(Err(NotOpen::Elsewhere))
-                        if partition.replicas.contains(&me) && !busy(&partition.group) => {}
-                    Some(_) => continue,
-                    None => {}
-                }
-                new.push(Closed {
-                    topic: Arc::clone(topic),
-                    number,
-                    group: partition.group,
-                });
-            }
-        }
-        let opened = self.open_all(new).await.into_iter();
-        let mut opened: HashMap<GroupId, Slot> =
-            opened.map(|(closed, slot)| (closed.group, slot)).collect();
-        let topics = catalog.topics_from(TopicRange::default()).map(|topic| {
-            let before = old.same_topic(topic);
-            let opens = |handle: &TopicHandle| {
-                let mut groups = handle.groups();
-                groups.any(|(group, _)| opened.contains_key(&group))
-            };
-            let handle = match before {
-                Some(handle) if Arc::ptr_eq(&handle.topic, topic) && !opens(handle) => {
-                    Arc::clone(handle)
-                }
-                _ => {
-                    let known = before.map_or(&[][..], |handle| handle.slots());
-                    let slots = topic.partitions.iter().enumerate();
-                    let slots = slots.map(|(number, partition)| {
-                        let known = || known.get(number).cloned();
-                        let slot = opened.remove(&partition.group).or_else(known);
-                        slot.unwrap_or(Err(NotOpen::Failed))
-                    });
-                    let slots = slots.collect();
-                    let before = before.map(Arc::as_ref);
-                    Arc::new(TopicHandle::new(Arc::clone(topic), slots, before))
-                }
-            };
-            (topic.name.clone(), handle)
-        });
-        Directory {
-            version: catalog.version(),
-            topics: topics.collect(),
-        }
     }
 
     /// Stops and deletes groups that the catalog no longer has.
@@ -239,6 +179,8 @@ struct Reconciler {
     opener: Opener,
     catalog: watch::Receiver<CatalogView>,
     directory: watch::Sender<Arc<Directory>>,
+    /// Topics with a replica that has left: it may be wanted here again, and was not opened while it was leaving.
+    left: Names,
     /// What nobody waits for: deletions, and leaders that hand over.
     chores: JoinSet<()>,
     /// At most one task, which opens the groups of `reopening`.
@@ -265,7 +207,7 @@ struct Reconciler {
     /// Changes when damage was found.
     damages: watch::Receiver<u64>,
     /// Those of them that copy their log anew.
-    healing: HashSet<GroupId>,
+    healing: HashMap<GroupId, Closed>,
     heal_turns: HashMap<GroupId, Instant>,
     heal_at: Instant,
 }
@@ -282,10 +224,12 @@ pub(in crate::broker) async fn follow(
     let stored = stored(storage).await;
     let leftovers = leftovers(&stored, &view);
     opener.stored = Arc::new(stored.into_iter().collect());
-    let first = opener.build(&view, &Directory::default(), |_| false).await;
+    let empty = Directory::default();
+    let all = build::changed(&view, &empty);
+    let first = opener.build((&view, &all), &empty, |_| false).await;
     let mut reconciler = Reconciler::new(opener, catalog);
     let receiver = reconciler.directory.subscribe();
-    reconciler.publish(first);
+    reconciler.publish(first, &all);
     reconciler.delete(leftovers.into_iter().map(|group| (group, None)).collect());
     tasks.spawn_on(reconciler.run(), thread);
     receiver
@@ -299,6 +243,7 @@ impl Reconciler {
             opener,
             catalog,
             directory: watch::Sender::default(),
+            left: Names::new(),
             chores: JoinSet::new(),
             reopened: JoinSet::new(),
             reopening: HashSet::new(),
@@ -311,7 +256,7 @@ impl Reconciler {
             retries: Retries::default(),
             damaged: Vec::new(),
             condemned: HashSet::new(),
-            healing: HashSet::new(),
+            healing: HashMap::new(),
             heal_turns: HashMap::new(),
             heal_at: Instant::now(),
         }
@@ -330,7 +275,7 @@ impl Reconciler {
                 Some(reopened) = self.reopened.join_next() => {
                     self.take(reopened.unwrap_or_default());
                 }
-                Some(left) = self.leaving.join_next() => self.left(left).await,
+                Some(left) = self.leaving.join_next() => self.left(left),
                 () = sleep_until(self.leave_at), if !self.surplus.is_empty() => {
                     self.leave();
                 }
@@ -341,17 +286,22 @@ impl Reconciler {
                 Ok(()) = self.damages.changed() => self.note_damage(),
                 () = sleep_until(self.heal_at), if !self.damaged.is_empty() => self.heal(),
             }
+            if !self.left.is_empty() {
+                self.catch_up().await;
+            }
         }
     }
 
     async fn catch_up(&mut self) {
         let view = self.catalog.borrow_and_update().clone();
         let old = self.directory.borrow().clone();
+        let mut changed = build::changed(&view, &old);
+        changed.append(&mut self.left);
         let busy =
             |group: &GroupId| self.reopening.contains(group) || self.leaving_groups.contains(group);
-        let new = self.opener.build(&view, &old, busy).await;
+        let new = self.opener.build((&view, &changed), &old, busy).await;
         let mut gone = Vec::new();
-        for handle in old.topics() {
+        for handle in changed.iter().filter_map(|name| old.topics.get(name)) {
             if new.same_topic(&handle.topic).is_none() {
                 let groups = handle.groups();
                 // Those that are being opened, or leave, are deleted by `settle`.
@@ -359,12 +309,12 @@ impl Reconciler {
                 gone.extend(free.map(|(group, slot)| (group, slot.as_ref().ok().cloned())));
             }
         }
-        self.publish(new);
+        self.publish(new, &changed);
         self.delete(gone);
     }
 
-    fn publish(&mut self, directory: Directory) {
-        self.find_unwell(&directory);
+    fn publish(&mut self, directory: Directory, changed: &Names) {
+        self.find_unwell(&directory, changed);
         self.expect_failed();
         self.directory.send_replace(Arc::new(directory));
     }
@@ -419,57 +369,40 @@ impl Reconciler {
         }
     }
 
-    async fn left(&mut self, left: Result<(Closed, Slot), JoinError>) {
+    fn left(&mut self, left: Result<(Closed, Slot), JoinError>) {
         // A task that panicked leaves its group alone until the node starts again.
         let Ok((closed, slot)) = left else { return };
         self.leaving_groups.remove(&closed.group);
-        let is_away = matches!(slot, Err(NotOpen::Elsewhere));
-        if matches!(slot, Err(NotOpen::Corrupt(_))) {
-            self.ask_to_heal_soon();
-        }
         self.settle(vec![(closed, slot)]);
         // It may have ended while it was busy.
         self.close_ended();
         self.expect_failed();
-        if is_away {
-            // It may be wanted here again, and was not opened because it was leaving.
-            self.catch_up().await;
-        }
     }
 
     /// Takes over what was opened again or has left; topics may have changed or gone in the meantime.
     fn settle(&mut self, reopened: Vec<(Closed, Slot)>) {
-        let mut changed = false;
-        let old = self.directory.borrow().clone();
-        let mut topics = old.topics.clone();
-        let mut gone = Vec::new();
-        for (
-            Closed {
-                topic,
-                number,
-                group,
-            },
-            slot,
-        ) in reopened
-        {
-            let handle = topics.get_mut(&topic.name);
-            match handle.filter(|handle| handle.topic.id == topic.id) {
-                Some(handle) => {
-                    if is_same(&handle.slots()[number.index()], &slot) {
-                        continue;
-                    }
-                    changed = true;
-                    let mut slots = handle.slots().to_vec();
-                    slots[number.index()] = slot;
-                    let topic = Arc::clone(&handle.topic);
-                    *handle = Arc::new(TopicHandle::new(topic, slots, Some(handle)));
-                }
-                None => gone.push((group, slot.ok())),
+        let mut directory = Directory::clone(&self.directory.borrow());
+        let (mut changed, mut gone) = (Names::new(), Vec::new());
+        for (closed, slot) in reopened {
+            let Some(handle) = directory.same_topic(&closed.topic) else {
+                gone.push((closed.group, slot.ok()));
+                continue;
+            };
+            let (name, number) = (&closed.topic.name, closed.number.index());
+            if matches!(slot, Err(NotOpen::Elsewhere)) {
+                self.left.insert(name.clone());
             }
+            if is_same(&handle.slots()[number], &slot) {
+                continue;
+            }
+            let mut slots = handle.slots().to_vec();
+            slots[number] = slot;
+            let handle = TopicHandle::new(Arc::clone(&handle.topic), slots, Some(handle));
+            directory.topics.insert_mut(name.clone(), Arc::new(handle));
+            changed.insert(name.clone());
         }
-        let version = old.version;
-        if changed {
-            self.publish(Directory { version, topics });
+        if !changed.is_empty() {
+            self.publish(directory, &changed);
         }
         self.delete(gone);
     }

@@ -6,6 +6,7 @@ use kelda_proto::internal::v1::{
 };
 
 use super::*;
+use crate::machine::catalog::Catalog;
 use crate::{
     consensus::{self, CatalogGroup, Reply},
     peers::Peers,
@@ -78,18 +79,28 @@ impl Fixture {
         }
     }
 
+    async fn build(&self, old: &Directory) -> Directory {
+        let view = self.catalog.view();
+        let changed = build::changed(&view, old);
+        let opener = self.opener();
+        opener.build((&view, &changed), old, |_| false).await
+    }
+
     /// A reconciler of the topic "broken", the only one, whose partition failed to open.
     async fn with_broken(&self) -> Reconciler {
         self.create("broken").await;
         let mut reconciler = Reconciler::new(self.opener(), self.catalog.watch());
         let view = self.catalog.view();
-        let mut topics = view.topics_from(TopicRange::default());
-        let topic = Arc::clone(topics.next().expect("created"));
+        let topic = Arc::clone(view.shared_topic("broken").expect("created"));
         let handle = TopicHandle::new(topic, vec![Err(NotOpen::Failed)], None);
-        reconciler.publish(Directory {
+        let directory = Directory {
             version: view.version(),
-            topics: HashMap::from([("broken".to_owned(), Arc::new(handle))]),
-        });
+            topics: [("broken".to_owned(), Arc::new(handle))]
+                .into_iter()
+                .collect(),
+            partition_count: 1,
+        };
+        reconciler.publish(directory, &["broken".to_owned()].into());
         reconciler
     }
 }
@@ -133,8 +144,7 @@ async fn a_partition_that_failed_to_open_is_tried_again() {
 async fn a_partition_whose_machine_only_a_later_version_has_is_not_opened() {
     let fixture = Fixture::new().await;
     fixture.create_with("later", i32::MAX).await;
-    let (opener, view) = (fixture.opener(), fixture.catalog.view());
-    let directory = opener.build(&view, &Directory::default(), |_| false).await;
+    let directory = fixture.build(&Directory::default()).await;
     let slot = slot(&directory, "later").expect("there");
     assert!(matches!(slot, Err(NotOpen::Failed)));
     let stored = fixture.storage.groups().expect("listed");
@@ -145,8 +155,7 @@ async fn a_partition_whose_machine_only_a_later_version_has_is_not_opened() {
 async fn a_topic_from_before_there_were_machines_is_a_log() {
     let fixture = Fixture::new().await;
     fixture.create_with("old", 0).await;
-    let (opener, view) = (fixture.opener(), fixture.catalog.view());
-    let directory = opener.build(&view, &Directory::default(), |_| false).await;
+    let directory = fixture.build(&Directory::default()).await;
     assert!(slot(&directory, "old").is_some_and(Result::is_ok));
 }
 
@@ -181,4 +190,28 @@ async fn what_a_topic_has_stored_that_is_deleted_while_it_is_being_opened_goes_t
     let deleted = reconciler.chores.join_next().await;
     deleted.expect("one task").expect("no panic");
     assert!(!is_stored());
+}
+
+#[tokio::test]
+async fn only_changed_topics_are_looked_at_unless_the_catalog_came_as_a_snapshot() {
+    let fixture = Fixture::new().await;
+    fixture.create("kept").await;
+    fixture.create("deleted").await;
+    let old = fixture.build(&Directory::default()).await;
+    fixture.create("new").await;
+    fixture
+        .apply(DeleteTopic(command::DeleteTopic {
+            name: "deleted".to_owned(),
+            topic_id: 2,
+            only_unopened: false,
+        }))
+        .await;
+    let view = fixture.catalog.view();
+    let installed = Catalog::restore(view.state()).expect("it is whole");
+    let changed = |catalog| Vec::from_iter(build::changed(catalog, &old));
+    assert_eq!(changed(&view), ["deleted", "new"]);
+    assert_eq!(changed(&installed), ["deleted", "kept", "new"]);
+    let new = fixture.build(&old).await;
+    let names: Names = new.topics.keys().cloned().collect();
+    assert_eq!(Vec::from_iter(names), ["kept", "new"]);
 }

@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{Closed, Opener, Reconciler};
+use super::{Closed, Names, Opener, Reconciler};
 use crate::{
     broker::{
         partition::Partition,
@@ -14,12 +14,12 @@ use crate::{
     types::{GroupId, PartitionNumber},
 };
 
-/// When the next damaged replica gets its turn: each copies a whole log.
-const HEAL_AGAIN: Duration = Duration::from_secs(10);
-/// The same after one was refused: the others may have had no leader.
+/// When the next damaged replica gets its turn: a lost volume may cost thousands.
+const HEAL_NEXT: Duration = Duration::from_millis(50);
+/// When one that was refused gets another: the others may have had no leader.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
-/// Replicas that copy their log anew at a time.
-const HEALING_MAX: usize = 2;
+/// Replicas that copy their log anew at a time, about as many as may move.
+const HEALING_MAX: usize = 8;
 /// How long another replica may take to lead instead of a damaged one.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -56,13 +56,14 @@ impl Opener {
 }
 
 impl Reconciler {
-    /// Finds out which partitions of a directory are not as they are to be here.
-    pub(super) fn find_unwell(&mut self, directory: &Directory) {
-        self.failed.clear();
-        self.damaged.clear();
-        self.surplus.clear();
+    /// Finds out which partitions of the topics that have `changed` are not as they are to be here.
+    pub(super) fn find_unwell(&mut self, directory: &Directory, changed: &Names) {
+        let stays = |closed: &Closed| !changed.contains(&closed.topic.name);
+        self.failed.retain(stays);
+        self.damaged.retain(|(closed, _)| stays(closed));
+        self.surplus.retain(|(closed, _)| stays(closed));
         let me = self.opener.groups.node();
-        for handle in directory.topics() {
+        for handle in changed.iter().filter_map(|name| directory.topics.get(name)) {
             let places = handle.topic.partitions.iter().zip(handle.slots());
             for (number, (placed, slot)) in (0..).map(PartitionNumber).zip(places) {
                 let closed = || Closed {
@@ -92,9 +93,9 @@ impl Reconciler {
     /// Damage was found: everybody is told of it.
     pub(super) fn note_damage(&mut self) {
         let directory = Directory::clone(&self.directory.borrow());
-        self.publish(directory);
+        let all = directory.topics.keys().cloned().collect();
+        self.publish(directory, &all);
         self.hand_over_damaged();
-        self.ask_to_heal_soon();
     }
 
     /// Lets other replicas lead instead of damaged ones that run: they have the records that cannot be read here.
@@ -135,38 +136,40 @@ impl Reconciler {
         }
     }
 
-    pub(super) fn ask_to_heal_soon(&mut self) {
-        self.heal_at = self.heal_at.min(Instant::now() + ASK_AGAIN);
-    }
-
     /// Lets the damaged replica begin anew whose turn it is.
     pub(super) fn heal(&mut self) {
-        self.heal_at = Instant::now() + HEAL_AGAIN;
-        // One may lead again.
-        self.hand_over_damaged();
+        let now = Instant::now();
+        self.heal_at = now + HEAL_NEXT;
         let (me, directory) = (self.opener.groups.node(), self.directory.borrow().clone());
-        let copies = |group| {
-            let mut partitions = directory.partitions();
-            let partition = partitions.find(|it| it.group.id() == group);
+        let copies = |closed: &Closed| {
+            let topic = directory.same_topic(&closed.topic);
+            let partition = topic.and_then(|topic| topic.partition(closed.number).ok());
             partition.is_some_and(|it| !it.group.members().voters.contains(&me))
         };
         let leaving = &self.leaving_groups;
         self.healing
-            .retain(|group| leaving.contains(group) || copies(*group));
-        if self.healing.len() >= HEALING_MAX {
-            return;
-        }
+            .retain(|group, closed| leaving.contains(group) || copies(closed));
         // The one that waits longest; whoever is refused gets in line again.
-        let next = self.damaged.iter().min_by_key(|(closed, _)| {
-            let last = self.heal_turns.get(&closed.group);
-            (last.copied(), closed.group)
-        });
+        let last_turn = |closed: &Closed| self.heal_turns.get(&closed.group).copied();
+        let damaged = self.damaged.iter();
+        let next = damaged.min_by_key(|(closed, _)| (last_turn(closed), closed.group));
         let Some((next, slot)) = next.cloned() else {
             return;
         };
-        self.heal_turns.insert(next.group, Instant::now());
+        if let Some(due) = last_turn(&next).map(|turn| turn + ASK_AGAIN)
+            && now < due
+        {
+            self.heal_at = due;
+            return;
+        }
+        if self.healing.len() >= HEALING_MAX {
+            return;
+        }
+        // One may lead again.
+        self.hand_over_damaged();
+        self.heal_turns.insert(next.group, now);
         if self.leaving_groups.insert(next.group) {
-            self.healing.insert(next.group);
+            self.healing.insert(next.group, next.clone());
             self.leaving.spawn(self.opener.clone().heal(next, slot));
         }
     }

@@ -4,6 +4,7 @@ mod moves;
 mod properties;
 mod quotas;
 mod raising;
+mod recent;
 
 use kelda_proto::internal::v1::{
     CatalogPartition, CatalogState, ReplicaSet,

@@ -354,6 +354,9 @@ proptest! {
             let changed = applied.is_ok_and(|change| change != Change::Unchanged);
             prop_assert_eq!(changed, catalog != before);
             prop_assert_eq!(catalog.version(), before.version() + u64::from(changed));
+            let differing = ["a", "b"].into_iter().filter(|it| catalog.topic(it) != before.topic(it));
+            let named = catalog.topics_changed_since(before.version()).unwrap();
+            prop_assert_eq!(named.collect::<Vec<_>>(), differing.collect::<Vec<_>>());
 
             let stored = CatalogState::decode(&*catalog.state().encode_to_vec()).unwrap();
             let restored = Catalog::restore(stored);

@@ -4,6 +4,33 @@ use super::*;
 
 mod properties;
 
+fn place(cluster: &Cluster, wanted: Wanted) -> Option<Vec<Vec<NodeId>>> {
+    Placer::new(cluster).place(wanted)
+}
+
+#[test]
+fn one_look_at_a_cluster_places_topic_after_topic_as_new_looks_would() {
+    let mut cluster = cluster(&["a", "a", "b", ""], &[&[1, 3], &[1]]);
+    let mut placer = Placer::new(&cluster);
+    for topic in 2..30 {
+        let wanted = Wanted {
+            topic: TopicId(0),
+            partitions: 1 + topic % 3,
+            replication_factor: 1 + topic % 2 * 2,
+        };
+        let placed = placer.place(wanted);
+        assert_eq!(placed, place(&cluster, wanted), "topic {topic}");
+        for replicas in placed.unwrap() {
+            cluster.partitions.push(Partition {
+                topic: TopicId(topic as u64),
+                leader: None,
+                replicas,
+                ..cluster.partitions[0].clone()
+            });
+        }
+    }
+}
+
 /// Nodes 1, 2 and so on, in these racks.
 fn nodes(racks: &[&str]) -> Vec<Node> {
     let nodes = (1..).zip(racks).map(|(id, rack)| Node {

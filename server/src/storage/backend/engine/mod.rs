@@ -19,7 +19,7 @@ use super::redb::{Changes, Commit, Database};
 use super::view::View;
 use super::volumes::{VolumeId, weight};
 use super::{Backend, Transaction, guarded};
-use crate::storage::keys::{Place, Table};
+use crate::storage::keys::{self, Meta, Place, Table};
 use crate::storage::{Error, rows};
 use crate::types::CATALOG_GROUP;
 use crate::types::lock::{Locked as _, Shared as _};
@@ -135,9 +135,7 @@ impl Engine {
             .iter()
             .filter(|(table, ..)| Table::OF_PLACES.contains(table))
             .filter_map(|(_, key, _)| Place::of_key(key));
-        let (catalog, others): (BTreeSet<_>, _) =
-            places.partition(|it| it.group() == CATALOG_GROUP);
-        let new = self.mark_dirty(others)?;
+        let new = self.mark_dirty(places.filter(|it| it.group() != CATALOG_GROUP).collect())?;
         let active = self.active.as_ref().ok_or(Error::Closed)?;
         let is_first = self.view.version == self.metadata.ledger.age;
         let committed = active.database.write(Commit::OnePhase, |volume| {
@@ -155,7 +153,7 @@ impl Engine {
         if self.pending.frees {
             self.backend.set_reclaims(true);
         }
-        if !catalog.is_empty() {
+        if changes.iter().any(is_promise_of_catalog) {
             // The catalog must not depend on the journal.
             self.checkpoint()?;
         }
@@ -295,6 +293,20 @@ impl Engine {
 impl Drop for Engine {
     fn drop(&mut self) {
         self.end_reads();
+    }
+}
+
+/// Whether a row is of the catalog, and not only what applying its log has made: that could be made again.
+fn is_promise_of_catalog((table, key, _): &Change) -> bool {
+    let Some(place) = Place::of_key(key).filter(|it| it.group() == CATALOG_GROUP) else {
+        return false;
+    };
+    match table {
+        Table::State => false,
+        Table::Meta => [Meta::Applied, Meta::StateDigest]
+            .iter()
+            .all(|kind| keys::meta(place, *kind)[..] != key[..]),
+        table => Table::OF_PLACES.contains(table),
     }
 }
 

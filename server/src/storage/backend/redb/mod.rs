@@ -104,6 +104,10 @@ impl Databases {
                 opened.map(Handle::ReadOnly).map_err(database_error)
             },
         )
+        .map_err(|error| match error {
+            Error::Damaged(detail) => Error::damaged(&format!("{name}: {detail}")),
+            error => error,
+        })
     }
 
     fn open_with(

@@ -28,7 +28,7 @@ use crate::{
 
 /// How long a call may wait for what it can do without.
 const SOON: Duration = Duration::from_secs(1);
-/// How long an answer is good for others who ask.
+/// How long an answer is good for others who ask, at least.
 const SHARED_FOR: Duration = Duration::from_millis(100);
 /// How often who is alive is looked at while somebody waits for a change.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -372,8 +372,9 @@ impl Broker {
         let came = Instant::now();
         let asked = async {
             let mut lately = self.shared.overview.lock().await;
+            let shared_for = SHARED_FOR.max(self.directory().pause());
             if let Some((asked, overview)) = &*lately
-                && came.saturating_duration_since(*asked) < SHARED_FOR
+                && came.saturating_duration_since(*asked) < shared_for
             {
                 return Some(Arc::clone(overview));
             }

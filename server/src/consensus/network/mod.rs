@@ -1,8 +1,24 @@
 //! openraft's way to the other members of a group: over the lanes of [`Peers`].
 
-use std::{future::Future, sync::Arc, time::Duration};
+mod pipeline;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
+use futures::{
+    FutureExt as _, Stream, StreamExt as _,
+    future::{BoxFuture, ready},
+    stream::BoxStream,
+};
 use kelda_proto::internal::v1::{RaftRequest, raft_request as request, raft_response as response};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
@@ -18,18 +34,22 @@ use openraft::{
 use tokio::time::sleep;
 
 use super::{
-    Member, TypeConfig, Vote, encode,
+    LogId, Member, TypeConfig, Vote, encode,
+    log_store::LogStore,
     observer::Observer,
     quiet::stir::Stir,
+    timing::HEARTBEAT_TIMEOUT,
     wire::{self, Known},
 };
 use crate::{
-    peers::{Lane, PeerError, Peers},
+    peers::{self, Lane, PeerError, Peers},
     telemetry::{Span, SpanKind},
     types::{GroupId, NodeId},
 };
+pub(super) use pipeline::InFlight;
+use pipeline::{Answer, Link, Outcome};
 
-/// How long a follower may take to store what it was sent; a frozen one is given up, and asked again.
+/// How long a follower may take to store the oldest append; a frozen one is given up, and asked again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause before a follower is sent records again that has no room for them.
@@ -38,6 +58,7 @@ const ROOM_PAUSE: Duration = Duration::from_secs(2);
 const FAR_BEHIND: u64 = 1000;
 
 type RpcError = RPCError<TypeConfig>;
+type Append = AppendEntriesRequest<TypeConfig>;
 
 /// Makes the ways of one group.
 #[derive(Clone)]
@@ -46,6 +67,8 @@ pub(super) struct Network {
     pub(super) group: GroupId,
     pub(super) stir: Arc<Stir>,
     pub(super) observer: Observer,
+    pub(super) log: LogStore,
+    pub(super) in_flight: InFlight,
 }
 
 /// The way to one member.
@@ -54,9 +77,11 @@ pub(super) struct Way {
     group: GroupId,
     stir: Arc<Stir>,
     observer: Observer,
+    log: LogStore,
     to: NodeId,
+    in_flight: Arc<AtomicUsize>,
     /// Entries before this index are not traced again: they have failed, and are retried for as long as the member is away.
-    traced_from: u64,
+    traced_from: AtomicU64,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -68,14 +93,16 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             group: self.group,
             stir: Arc::clone(&self.stir),
             observer: self.observer.clone(),
+            log: self.log.clone(),
             to,
-            traced_from: 0,
+            in_flight: self.in_flight.to(to),
+            traced_from: AtomicU64::new(0),
         }
     }
 }
 
 impl Way {
-    async fn send(
+    async fn ask(
         &self,
         lane: Lane,
         message: request::Message,
@@ -85,9 +112,10 @@ impl Way {
     }
 
     /// A span for each entry that is traced, with its index.
-    fn spans(&self, append: &AppendEntriesRequest<TypeConfig>) -> Vec<(u64, Span)> {
+    fn spans(&self, append: &Append) -> Vec<(u64, Span)> {
+        let traced_from = self.traced_from.load(Ordering::Relaxed);
         let entries = append.entries.iter();
-        let entries = entries.filter(|entry| entry.log_id.index >= self.traced_from);
+        let entries = entries.filter(|entry| entry.log_id.index >= traced_from);
         let spans = entries.filter_map(|entry| {
             let trace = self.observer.trace(&entry.log_id)?;
             let span = trace.span_of(SpanKind::Client, "replicate");
@@ -99,13 +127,14 @@ impl Way {
         spans.collect()
     }
 
-    async fn send_traced(
-        &self,
+    /// Sends at once, as [`Peers::raft`].
+    fn send_traced<'w>(
+        &'w self,
         lane: Lane,
         message: request::Message,
         spans: &[(u64, Span)],
         timeout: Duration,
-    ) -> Result<response::Message, RpcError> {
+    ) -> impl Future<Output = Result<response::Message, RpcError>> + use<'w> {
         let traceparent = |(index, span): &(u64, Span)| Some((*index, span.trace().traceparent()?));
         let request = RaftRequest {
             call: 0,
@@ -114,7 +143,11 @@ impl Way {
             traceparents: spans.iter().filter_map(traceparent).collect(),
             ..RaftRequest::default()
         };
-        let answer = self.peers.raft(self.to, lane, request, timeout).await;
+        let answer = self.peers.raft(self.to, lane, request, timeout);
+        answer.then(|answer| self.judge(answer))
+    }
+
+    async fn judge(&self, answer: peers::Answer) -> Result<response::Message, RpcError> {
         match answer {
             Ok(response::Message::NoRoom(_)) => {
                 // Or the same records would be read and sent over and over.
@@ -140,7 +173,7 @@ fn malformed(error: wire::Malformed) -> RpcError {
     RPCError::Unreachable(Unreachable::new(&error))
 }
 
-fn lane_of(append: &AppendEntriesRequest<TypeConfig>) -> Lane {
+fn lane_of(append: &Append) -> Lane {
     let Some(last) = append.entries.last() else {
         return Lane::Control;
     };
@@ -152,35 +185,58 @@ fn lane_of(append: &AppendEntriesRequest<TypeConfig>) -> Lane {
     }
 }
 
+impl Link for Way {
+    fn send(&self, append: &Append) -> BoxFuture<'_, Answer> {
+        let lane = lane_of(append);
+        let timeout = match lane {
+            Lane::Pulse | Lane::Control => HEARTBEAT_TIMEOUT,
+            Lane::Append | Lane::Bulk => APPEND_TIMEOUT,
+        };
+        let message = request::Message::Append(wire::append_request(append));
+        let (spans, known) = (self.spans(append), Known::of(&append.vote));
+        let answer = self.send_traced(lane, message, &spans, timeout);
+        let answer = answer.map(move |answer| {
+            if let Err(error) = &answer {
+                for (index, span) in spans {
+                    self.traced_from.store(index + 1, Ordering::Relaxed);
+                    span.fail(error);
+                }
+            }
+            let answer = wire::from_append_response(&answer?, known).map_err(malformed)?;
+            if matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                // This node leads no more, and maybe nobody does.
+                self.stir.stir();
+            }
+            Ok(answer)
+        });
+        answer.boxed()
+    }
+
+    fn has_more(&self, sent: Option<LogId>) -> impl Future<Output = ()> + Send {
+        self.log.grown_beyond(sent)
+    }
+
+    fn in_flight(&self) -> &AtomicUsize {
+        &self.in_flight
+    }
+}
+
 impl RaftNetworkV2<TypeConfig> for Way {
     type SnapshotData = Bytes;
 
-    async fn append_entries(
-        &mut self,
-        append: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let lane = lane_of(&append);
-        let timeout = match lane {
-            Lane::Pulse | Lane::Control => option.hard_ttl(),
-            Lane::Append | Lane::Bulk => APPEND_TIMEOUT,
-        };
-        let message = request::Message::Append(wire::append_request(&append));
-        let spans = self.spans(&append);
-        let answer = self.send_traced(lane, message, &spans, timeout).await;
-        if let Err(error) = &answer {
-            for (index, span) in spans {
-                self.traced_from = index + 1;
-                span.fail(error);
-            }
-        }
-        let answer =
-            wire::from_append_response(&answer?, Known::of(&append.vote)).map_err(malformed)?;
-        if matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            // This node leads no more, and maybe nobody does.
-            self.stir.stir();
-        }
-        Ok(answer)
+    async fn append_entries(&mut self, append: Append, _: RPCOption) -> Answer {
+        self.send(&append).await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        _: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Outcome>, RpcError>>
+    where
+        S: Stream<Item = Append> + OptionalSend + Unpin + 'static,
+    {
+        ready(Ok(pipeline::outcomes(&*self, appends).boxed())).boxed()
     }
 
     async fn vote(
@@ -189,7 +245,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = request::Message::Vote(wire::vote_request(&vote));
-        let answer = self.send(Lane::Control, message, option.hard_ttl()).await?;
+        let answer = self.ask(Lane::Control, message, option.hard_ttl()).await?;
         wire::from_vote_response(&answer, Known::of(&vote.vote)).map_err(malformed)
     }
 
@@ -199,7 +255,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let message = request::Message::PreVote(wire::vote_request(&vote));
-        let answer = self.send(Lane::Control, message, option.hard_ttl()).await?;
+        let answer = self.ask(Lane::Control, message, option.hard_ttl()).await?;
         wire::from_vote_response(&answer, Known::of(&vote.vote)).map_err(malformed)
     }
 
@@ -215,7 +271,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
             snapshot: Some(encode::stored_snapshot(&snapshot.meta, &snapshot.snapshot)),
         });
         let answer = tokio::select! {
-            answer = self.send(Lane::Bulk, message, SNAPSHOT_TIMEOUT) => answer,
+            answer = self.ask(Lane::Bulk, message, SNAPSHOT_TIMEOUT) => answer,
             // Dropping the call only stops the waiting.
             closed = closed => return Err(closed.into()),
         };
@@ -235,7 +291,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let message = request::Message::Transfer(wire::transfer_request(&transfer));
-        let answer = self.send(Lane::Control, message, option.hard_ttl()).await?;
+        let answer = self.ask(Lane::Control, message, option.hard_ttl()).await?;
         match answer {
             response::Message::Transfer(answer) if answer.refusal.is_empty() => Ok(Ok(())),
             response::Message::Transfer(answer) => Err(unreachable(&PeerError::Unreachable {

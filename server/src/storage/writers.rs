@@ -1,0 +1,217 @@
+//! Several writers in one node. Each has its own directory, queue and thread, and a group always has the same one (ADR 0029).
+
+use std::fs;
+use std::io::{
+    self,
+    ErrorKind::{NotADirectory, NotFound},
+};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::OpenError;
+use super::backend::METADATA_FILE;
+use super::common::format_row;
+use super::keys::AGES_KEY;
+use super::marker::{read_marker, write_whole};
+use super::open::{self, Opened};
+use super::types::Config;
+
+/// Most writers of a node.
+pub const WRITERS_MAX: usize = 32;
+/// Name of the label in the directory of a writer.
+pub(super) const LABEL_FILE: &str = "kelda.writer";
+/// Its name while it is written.
+pub(super) const LABEL_TEMPORARY: &str = "kelda.writer.new";
+
+/// How many writers a node has, and where.
+#[derive(Clone, Debug, Default)]
+pub struct Writers {
+    /// 1 to [`WRITERS_MAX`]. `None`: as many as the data directory was made with, or one for each directory.
+    pub count: Option<usize>,
+    /// Directories after [`Config::data_dir`]. The writers are dealt out to all of them in turn.
+    pub more_dirs: Vec<PathBuf>,
+}
+
+/// Says whose a directory is. Without it, a disk that is missing or swapped would look like replicas that never voted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Label {
+    /// Random, and the same for all writers of a node.
+    storage: u64,
+    writer: usize,
+    writers: usize,
+}
+
+impl Writers {
+    /// Checks that the labels of all directories fit together, and gives the number of writers. `dir` is the first. Writes
+    /// nothing. Blocks.
+    ///
+    /// # Errors
+    /// Says which directory is missing or foreign.
+    pub fn check(&self, dir: &Path) -> Result<usize, OpenError> {
+        let (first, dirs) = (Label::read(dir)?, 1 + self.more_dirs.len());
+        let count = self.count.or(first.map(|it| it.writers)).unwrap_or(dirs);
+        let path = dir.to_owned();
+        let Some(first) = first else {
+            // The first label is written before all others.
+            for writer in 1..WRITERS_MAX {
+                for dir in [dir.join(name(writer)), self.dir_of(dir, writer)] {
+                    if Label::read(&dir)?.is_some() {
+                        return Err(OpenError::WriterMissing { path });
+                    }
+                }
+            }
+            return Ok(count);
+        };
+        if first.writer != 0 {
+            return Err(OpenError::ForeignWriter { path });
+        }
+        if first.writers != count || dirs > count {
+            let found = first.writers;
+            return Err(OpenError::WriterCount { path, found });
+        }
+        let is_used = read_marker(dir)?.is_some();
+        for writer in 1..count {
+            let path = self.dir_of(dir, writer);
+            match Label::read(&path)? {
+                Some(found) if found != (Label { writer, ..first }) => {
+                    return Err(OpenError::ForeignWriter { path });
+                }
+                None if is_used => return Err(OpenError::WriterMissing { path }),
+                _ => {}
+            }
+        }
+        Ok(count)
+    }
+
+    /// The directory of a writer other than the first.
+    fn dir_of(&self, first: &Path, writer: usize) -> PathBuf {
+        let more = (writer % (1 + self.more_dirs.len())).checked_sub(1);
+        let dir = more.map_or(first, |more| &self.more_dirs[more]);
+        dir.join(name(writer))
+    }
+}
+
+fn name(writer: usize) -> String {
+    format!("writer-{writer}")
+}
+
+/// Opens or creates the files of all writers, and gives each its share of the memory.
+pub(super) fn open(
+    mut config: Config,
+    writers: &Writers,
+) -> Result<Vec<(Config, Opened)>, OpenError> {
+    let (dir, config) = (config.data_dir.take(), &config);
+    let Some(dir) = &dir else {
+        let count = writers.count.unwrap_or(1);
+        return (0..count).map(|_| open_one(config, count, None)).collect();
+    };
+    let first = open_one(config, writers.check(dir)?, Some(dir.clone()))?;
+    // Again, now that nobody else can write a label.
+    let count = writers.check(dir)?;
+    let is_new = first.1.engine.backend().age() == 0 && read_marker(dir)?.is_none();
+    let label = match Label::read(dir)? {
+        Some(label) => label,
+        None if is_new => Label::first(dir, count)?,
+        None => return Err(OpenError::WriterMissing { path: dir.clone() }),
+    };
+    let mut all = vec![first];
+    for writer in 1..count {
+        let dir = writers.dir_of(dir, writer);
+        all.push(open_further(
+            config,
+            Label { writer, ..label },
+            dir,
+            is_new,
+        )?);
+    }
+    check_ages(&all).map(|()| all)
+}
+
+/// Refuses a directory that was put back to an older state while the others were not. The age of the node would not always
+/// show it, since it is their sum.
+fn check_ages(all: &[(Config, Opened)]) -> Result<(), OpenError> {
+    for (_, witness) in all {
+        // A damaged row only costs this check.
+        let ages = format_row(witness.engine.backend(), AGES_KEY).unwrap_or_default();
+        let ages = ages.unwrap_or_default();
+        for ((config, opened), age) in all.iter().zip(ages.as_chunks().0) {
+            if opened.engine.backend().age() < u64::from_be_bytes(*age) {
+                let path = config.data_dir.clone().unwrap_or_default();
+                return Err(OpenError::WriterBehind { path });
+            }
+        }
+    }
+    Ok(())
+}
+
+fn open_further(
+    config: &Config,
+    label: Label,
+    dir: PathBuf,
+    is_new: bool,
+) -> Result<(Config, Opened), OpenError> {
+    if Label::read(&dir)?.is_some() && dir.join(METADATA_FILE).exists() {
+        return open_one(config, label.writers, Some(dir));
+    }
+    if !is_new {
+        return Err(OpenError::WriterMissing { path: dir });
+    }
+    let opened = open_one(config, label.writers, Some(dir.clone()))?;
+    if opened.1.engine.backend().age() > 0 {
+        return Err(OpenError::ForeignWriter { path: dir });
+    }
+    label.write(&dir).map(|()| opened)
+}
+
+fn open_one(
+    config: &Config,
+    count: usize,
+    data_dir: Option<PathBuf>,
+) -> Result<(Config, Opened), OpenError> {
+    let config = Config {
+        data_dir,
+        tail_bytes: config.tail_bytes / count,
+        cache_bytes: config.cache_bytes / count,
+        ..*config
+    };
+    open::open(&config).map(|opened| (config, opened))
+}
+
+impl Label {
+    fn first(dir: &Path, writers: usize) -> Result<Self, OpenError> {
+        let storage = getrandom::u64().map_err(|error| OpenError::Io {
+            path: dir.join(LABEL_FILE),
+            source: io::Error::other(error.to_string()),
+        })?;
+        let label = Self {
+            storage,
+            writer: 0,
+            writers,
+        };
+        label.write(dir).map(|()| label)
+    }
+
+    fn read(dir: &Path) -> Result<Option<Self>, OpenError> {
+        let path = dir.join(LABEL_FILE);
+        let text = match fs::read(&path) {
+            Ok(text) => text,
+            // What is wrong with a directory that is none shows when it is opened.
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
+            Err(source) => return Err(OpenError::Io { path, source }),
+        };
+        let label = serde_json::from_slice::<Self>(&text).ok();
+        let label = label.filter(|label| (1..=WRITERS_MAX).contains(&label.writers));
+        let detail = "it does not name a writer".to_owned();
+        label.map(Some).ok_or(OpenError::Corrupt { path, detail })
+    }
+
+    fn write(self, dir: &Path) -> Result<(), OpenError> {
+        let text = serde_json::to_vec_pretty(&self).map_err(io::Error::from);
+        let written = text.and_then(|text| write_whole(dir, LABEL_FILE, LABEL_TEMPORARY, &text));
+        written.map_err(|source| OpenError::Io {
+            path: dir.join(LABEL_FILE),
+            source,
+        })
+    }
+}
