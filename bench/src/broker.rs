@@ -94,6 +94,11 @@ impl Broker {
         self.address
     }
 
+    /// Its process.
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Forgets the most memory that the process ever had.
     pub(crate) fn forget_peak(&self) -> Result<()> {
         process::forget_peak(self.child.id())
@@ -141,7 +146,7 @@ impl Drop for Broker {
 }
 
 /// A loopback address that nobody used a moment ago.
-fn free_address() -> Result<SocketAddr> {
+pub(crate) fn free_address() -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").context("no free port")?;
     Ok(listener.local_addr()?)
 }

@@ -130,12 +130,19 @@ impl<'a> Client<'a> {
 
     /// A client of the node that leads the first partition of a topic.
     pub(crate) fn of_leader(&self, topic: &str) -> Result<Self> {
-        let partitions = self.partitions(topic)?;
-        let leader = partitions.first().and_then(|it| it.leader_id);
+        let leader = self.leaders(topic)?.first().copied();
+        let leader = leader.context("the topic has no partition")?;
+        Ok(Self::new(self.workspace, leader))
+    }
+
+    /// Where the leader of each partition of a topic is.
+    pub(crate) fn leaders(&self, topic: &str) -> Result<Vec<SocketAddr>> {
         let nodes = self.nodes()?;
-        let node = nodes.iter().find(|it| Some(it.id) == leader);
-        let address = &node.context("the partition has no leader")?.address;
-        Ok(Self::new(self.workspace, address.parse()?))
+        let leader = |partition: &Partition| {
+            let node = nodes.iter().find(|it| Some(it.id) == partition.leader_id);
+            Ok(node.context("a partition has no leader")?.address.parse()?)
+        };
+        self.partitions(topic)?.iter().map(leader).collect()
     }
 
     fn nodes(&self) -> Result<Vec<Node>> {

@@ -41,7 +41,20 @@ pub(crate) struct Node {
 impl Cluster {
     /// Starts a cluster on `directory`, each node with these options too, and waits until all serve.
     pub(crate) fn start(workspace: &Workspace, directory: &Path, options: &[&str]) -> Result<Self> {
+        Self::start_behind(workspace, directory, options, |_| Ok(()))
+    }
+
+    /// The same, but first calls `prepare` with the port on which each node will be called by the others.
+    pub(crate) fn start_behind(
+        workspace: &Workspace,
+        directory: &Path,
+        options: &[&str],
+        prepare: impl Fn(u16) -> Result<()>,
+    ) -> Result<Self> {
         let ports = cluster_ports()?;
+        for (_, port) in &ports {
+            prepare(port + RAFT_PORT_OFFSET)?;
+        }
         let seeds: Vec<String> = ports
             .iter()
             .map(|(_, port)| format!("127.0.0.1:{port}"))

@@ -10,6 +10,7 @@ mod cases;
 mod client;
 mod cluster;
 mod collector;
+mod grpc;
 mod machine;
 mod page;
 mod process;
@@ -85,6 +86,9 @@ pub(crate) struct Plan {
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if arguments.case.each().contains(&Case::Delay) {
+        cases::enter_namespace()?;
+    }
     let kelda = match &arguments.kelda {
         Some(path) => path.clone(),
         None => std::env::current_exe()?.with_file_name("kelda"),

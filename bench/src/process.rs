@@ -1,6 +1,6 @@
 //! What the kernel counts about processes: CPU time and memory, from `/proc`.
 
-use std::{fs, time::Duration};
+use std::{fs, sync::Arc, thread, time::Duration};
 
 use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
@@ -84,8 +84,24 @@ pub(crate) fn pin(pid: u32, core: usize) -> Result<()> {
     Ok(())
 }
 
-/// Lets this thread run on one core only.
-pub(crate) fn pin_this_thread(core: usize) -> Result<()> {
+/// Runs `work` while so many threads spin, on `core` or anywhere.
+pub(crate) fn beside_busy<T>(threads: usize, core: Option<usize>, work: impl FnOnce() -> T) -> T {
+    // Dropped with a panic of `work` too.
+    let working = Arc::new(());
+    for _ in 0..threads {
+        let working = Arc::downgrade(&working);
+        thread::spawn(move || {
+            // Where it cannot be pinned it runs anywhere, which is milder.
+            let _ = core.map(pin_this_thread);
+            while working.strong_count() > 0 {
+                std::hint::spin_loop();
+            }
+        });
+    }
+    work()
+}
+
+fn pin_this_thread(core: usize) -> Result<()> {
     Ok(sched_setaffinity(None, &only(core))?)
 }
 
@@ -157,7 +173,7 @@ mod tests {
         assert!(memory.resident > 0 && memory.resident_peak >= memory.resident);
         cpu(std::process::id()).expect("Linux");
         cpu_of_ended_children().expect("Linux");
-        let name = std::thread::current()
+        let name = thread::current()
             .name()
             .map(|name| name.chars().take(15).collect());
         let name: String = name.unwrap_or_default();

@@ -29,6 +29,35 @@ pub(crate) struct Measure {
     met: Option<bool>,
 }
 
+/// Figures whose runs come one by one. Each is shown at once, so they outlive a case that fails.
+#[derive(Default)]
+pub(crate) struct Figures(Vec<Measure>);
+
+impl Figures {
+    /// Adds a run to the figure of this name and unit.
+    pub(crate) fn note(&mut self, name: &str, unit: &'static str, value: f64) {
+        self.add(Measure::new(name, unit, vec![value]));
+    }
+
+    /// The same for a figure with a goal.
+    pub(crate) fn judge(&mut self, name: &str, unit: &'static str, value: f64, goal: Goal) {
+        self.add(Measure::new(name, unit, vec![value]).goal(goal));
+    }
+
+    fn add(&mut self, run: Measure) {
+        eprint!("{}", run.row());
+        if !self.0.iter_mut().any(|known| known.absorb(&run)) {
+            self.0.push(run);
+        }
+    }
+}
+
+impl From<Figures> for Vec<Measure> {
+    fn from(figures: Figures) -> Self {
+        figures.0
+    }
+}
+
 /// What a median should be.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -80,7 +109,7 @@ impl Measure {
     }
 
     /// Takes the runs of `other` if it is the same figure, and says whether it is.
-    pub(crate) fn absorb(&mut self, other: &Self) -> bool {
+    fn absorb(&mut self, other: &Self) -> bool {
         let is_same = self.name == other.name && self.unit == other.unit;
         if is_same {
             self.runs.extend(&other.runs);

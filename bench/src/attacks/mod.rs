@@ -1,7 +1,7 @@
 //! Clients that take all they can get, or make a node work for nothing. `kelda-bench overload` measures what an honest client
 //! beside them has to bear; `tests/faults` sees that it gets what it asks for.
 
-mod raw;
+pub(crate) mod raw;
 
 use std::{
     future::{pending, poll_fn},

@@ -13,26 +13,32 @@ const CLOSE_WAIT: Duration = Duration::from_millis(50);
 /// Pause between two connections, so that the machine does not run out of ports.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// A connection that opens 100 streams and resets each at once. Frames are those of RFC 9113, section 6.
+/// Types and flags of frames (RFC 9113, section 6), and what a client says before the first.
+pub(crate) const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+pub(crate) const SETTINGS: u8 = 4;
+pub(crate) const END_HEADERS: u8 = 4;
+pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Appends a frame to `bytes`.
+pub(crate) fn frame(bytes: &mut Vec<u8>, (kind, flags): (u8, u8), stream: u32, payload: &[u8]) {
+    bytes.extend(&(payload.len() as u32).to_be_bytes()[1..]);
+    bytes.extend([kind, flags]);
+    bytes.extend(stream.to_be_bytes());
+    bytes.extend(payload);
+}
+
+/// A connection that opens 100 streams and resets each at once.
 pub(super) fn resets() -> Vec<u8> {
-    const HEADERS: u8 = 1;
-    const RST_STREAM: u8 = 3;
-    const SETTINGS: u8 = 4;
-    const END_HEADERS: u8 = 4;
     const CANCEL: u32 = 8;
     /// `POST`, `http` and `/` in the static table of HPACK.
     const POST: [u8; 3] = [0x83, 0x86, 0x84];
 
-    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    let mut frame = |kind, flags, stream: u32, payload: &[u8]| {
-        bytes.extend([0, 0, payload.len() as u8, kind, flags]);
-        bytes.extend(stream.to_be_bytes());
-        bytes.extend(payload);
-    };
-    frame(SETTINGS, 0, 0, &[]);
+    let mut bytes = PREFACE.to_vec();
+    frame(&mut bytes, (SETTINGS, 0), 0, &[]);
     for stream in (1..200).step_by(2) {
-        frame(HEADERS, END_HEADERS, stream, &POST);
-        frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes());
+        frame(&mut bytes, (HEADERS, END_HEADERS), stream, &POST);
+        frame(&mut bytes, (RST_STREAM, 0), stream, &CANCEL.to_be_bytes());
     }
     bytes
 }

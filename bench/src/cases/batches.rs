@@ -6,18 +6,32 @@ use super::{KIB, MIB, batch_options, raw::until, size};
 use crate::{
     Plan,
     broker::Broker,
+    process::beside_busy,
     raw::append_and_sync,
     report::{Goal, Measure},
 };
 
 /// Rates as multiples of what the raw disk did just before.
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
-    let mut measures = measure_size(plan, MIB, Goal::AtLeast(0.6))?;
-    measures.extend(measure_size(plan, 64 * KIB, Goal::AtLeast(1.0))?);
+    measure_both(plan, "", [0.6, 1.0])
+}
+
+/// The same while a thread spins, for the raw disk too.
+pub(super) fn measure_busy(plan: &Plan) -> Result<Vec<Measure>> {
+    beside_busy(1, None, || {
+        measure_both(plan, ", one core busy", [0.8, 1.0])
+    })
+}
+
+fn measure_both(plan: &Plan, remark: &str, goals: [f64; 2]) -> Result<Vec<Measure>> {
+    let mut measures = Vec::new();
+    for (bytes, goal) in [MIB, 64 * KIB].into_iter().zip(goals) {
+        measures.extend(measure_size(plan, bytes, remark, Goal::AtLeast(goal))?);
+    }
     Ok(measures)
 }
 
-fn measure_size(plan: &Plan, bytes: usize, goal: Goal) -> Result<Vec<Measure>> {
+fn measure_size(plan: &Plan, bytes: usize, remark: &str, goal: Goal) -> Result<Vec<Measure>> {
     let directory = plan.workspace.directory()?;
     let broker = Broker::start(&plan.workspace, directory.path())?;
     let client = broker.client(&plan.workspace);
@@ -36,7 +50,7 @@ fn measure_size(plan: &Plan, bytes: usize, goal: Goal) -> Result<Vec<Measure>> {
         p99.push(load.latency()?.p99);
     }
     let peak = broker.memory()?.resident_peak as f64 / 1e6;
-    let name = format!("batches of {}", size(bytes));
+    let name = format!("batches of {}{remark}", size(bytes));
     Ok(vec![
         Measure::new(format!("{name}, rate"), "x raw", ratios).goal(goal),
         Measure::new(format!("{name}, rate"), "MB/s", rates),

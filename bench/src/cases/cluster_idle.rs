@@ -60,11 +60,11 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
 }
 
 /// Raft messages, answers and calls that a node has sent to others; packets of gossip are not among them.
-fn messages(node: &Node) -> Result<f64> {
+pub(super) fn messages(node: &Node) -> Result<f64> {
     let sent = node.metric("kelda_peer_messages_total")?;
     sent.context("the node does not count its messages")
 }
 
-fn each<T>(cluster: &Cluster, look: impl Fn(&Node) -> Result<T>) -> Result<Vec<T>> {
+pub(super) fn each<T>(cluster: &Cluster, look: impl Fn(&Node) -> Result<T>) -> Result<Vec<T>> {
     cluster.nodes().iter().map(look).collect()
 }

@@ -1,14 +1,18 @@
 //! What is measured, one case a file. A case starts its own brokers on empty directories, and says what it aims at.
 
+mod awake;
 mod batches;
 mod cluster_idle;
 mod consume;
 mod cpu_study;
+mod delay;
+mod door;
 mod failover;
 mod groups;
 mod idle;
 mod latency;
 mod overload;
+mod partitions;
 mod raw;
 mod replicas;
 mod restart;
@@ -17,13 +21,16 @@ mod space;
 mod start;
 mod storm;
 mod telemetry;
+mod topics;
 mod unary;
 mod volumes;
+mod writers;
 
 use std::collections::BTreeMap;
 
 use anyhow::Result;
 use clap::ValueEnum;
+pub(crate) use delay::enter_namespace;
 pub(crate) use groups::Part;
 use kelda_proto::partitioner::partition_for_key;
 
@@ -41,10 +48,14 @@ pub(crate) enum Case {
     Raw,
     /// Packed batches of 1 MiB and 64 KiB beside the raw disk.
     Batches,
+    /// The same while one core has other work.
+    Busy,
     /// 200 producers that each send one record of 50 bytes a call.
     Unary,
     /// One producer with one record of 1 KiB in flight.
     Latency,
+    /// Small records beside NATS and Redis: one in flight, and 200 producers with a connection each.
+    Door,
     /// Reading what is stored.
     Consume,
     /// Memory and CPU of a node that has nothing to do.
@@ -59,12 +70,22 @@ pub(crate) enum Case {
     Size,
     /// Reading many volumes cold, deleting 10 GiB, and the space of mixed retention.
     Volumes,
+    /// Two and four storage writers beside one.
+    Writers,
+    /// Rate and memory with 1,000 and 10,000 partitions beside 8.
+    Partitions,
+    /// Creating 10,000 topics.
+    Topics,
     /// CPU and memory of three nodes with 1,000 partitions that have nothing to do.
     ClusterIdle,
+    /// CPU and messages of three nodes with 10,000 partitions, of which 1,000 are written to.
+    Awake,
     /// From kill -9 of a node with a third of 1,000 leaders until all are writable.
     Failover,
     /// Packed batches to three replicas beside one.
     Replicas,
+    /// Three replicas over links with a delay beside links without.
+    Delay,
     /// CPU of three idle nodes by component, untuned and as they come.
     CpuStudy,
     /// Three nodes on one core with other work, until they have come to rest.
@@ -100,6 +121,13 @@ impl Case {
             Self::Storm => "storm",
             Self::Overload => "overload",
             Self::Telemetry => "telemetry",
+            Self::Busy => "busy",
+            Self::Door => "door",
+            Self::Writers => "writers",
+            Self::Partitions => "partitions",
+            Self::Topics => "topics",
+            Self::Awake => "awake",
+            Self::Delay => "delay",
             Self::Groups => "groups",
         }
     }
@@ -141,6 +169,13 @@ impl Case {
             Self::Storm => storm::measure(plan),
             Self::Overload => overload::measure(plan),
             Self::Telemetry => telemetry::measure(plan),
+            Self::Busy => batches::measure_busy(plan),
+            Self::Door => door::measure(plan),
+            Self::Writers => writers::measure(plan),
+            Self::Partitions => partitions::measure(plan),
+            Self::Topics => topics::measure(plan),
+            Self::Awake => awake::measure(plan),
+            Self::Delay => delay::measure(plan),
             Self::Groups => Ok(groups::measure(plan)),
         }
     }
@@ -156,6 +191,12 @@ fn key_for_each(partitions: u32) -> Vec<u32> {
         number += 1;
     }
     keys.into_values().collect()
+}
+
+/// Runs clients on this thread, with a runtime of their own, so that no connection outlives them.
+fn block_on<T>(clients: impl Future<Output = Result<T>>) -> Result<T> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build()?.block_on(clients)
 }
 
 /// Size for people.

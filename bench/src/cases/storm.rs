@@ -1,7 +1,6 @@
 //! Three nodes that share one core with other work: do they come to rest once that has ended?
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -40,22 +39,11 @@ fn measure_with(plan: &Plan, partitions: u32) -> Result<Vec<Measure>> {
         let directory = plan.workspace.directory()?;
         let cluster = Cluster::start(&plan.workspace, directory.path(), &[])?;
         let core = cluster.pin_to_one_core()?;
-        let is_over = AtomicBool::new(false);
-        thread::scope(|scope| {
-            for _ in 0..BUSY_THREADS {
-                scope.spawn(|| {
-                    // Where it cannot be pinned it runs beside the nodes, which is milder.
-                    let _ = process::pin_this_thread(core);
-                    while !is_over.load(Ordering::Relaxed) {
-                        std::hint::spin_loop();
-                    }
-                });
-            }
+        process::beside_busy(BUSY_THREADS, Some(core), || {
             let begun = Instant::now();
             let client = cluster.client(&plan.workspace);
             let created = client.create_placed("many", partitions, 3);
             thread::sleep(BUSY.saturating_sub(begun.elapsed()));
-            is_over.store(true, Ordering::Relaxed);
             created
         })?;
         let node = cluster.nodes().first().context("no node")?;

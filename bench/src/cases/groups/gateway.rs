@@ -8,11 +8,10 @@ use kelda_proto::v1::{self, consume_response::Event};
 
 use super::{
     Figures,
-    grpc::Connection,
     member::Member,
     rig::{Rig, metric, produce, record},
 };
-use crate::{Plan, cases::KIB, cluster::NODES, report::Goal};
+use crate::{Plan, cases::KIB, cluster::NODES, grpc::Connection, report::Goal};
 
 const TOPIC: &str = "stored";
 /// Records of 1 KiB in a produce.

@@ -13,12 +13,15 @@ use tokio::{task::JoinSet, time::sleep_until};
 
 use super::{
     Figures,
-    grpc::{Call, Connection},
     member::Member,
     milliseconds,
     rig::{Rig, SIZES, produce, record},
 };
-use crate::{Plan, report::Goal};
+use crate::{
+    Plan,
+    grpc::{Call, Connection},
+    report::Goal,
+};
 
 const INTERVAL: Duration = Duration::from_millis(1);
 /// The first records do not count.

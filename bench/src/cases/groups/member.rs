@@ -5,7 +5,7 @@ use kelda_proto::v1::{
     self, GroupMode, RecordFormat, subscribe_request::Message, subscribe_response::Event,
 };
 
-use super::grpc::{Call, Connection};
+use crate::grpc::{Call, Connection};
 
 /// A member that has been welcomed.
 pub(super) struct Member(Call);

@@ -1,11 +1,10 @@
 //! Consumer groups and queues, one part a file.
 //!
 //! Members are tasks on one thread of this program: a thousand processes would leave the brokers no CPU. `rig` starts the
-//! nodes, `member` speaks `Subscribe`, and `grpc` carries the messages.
+//! nodes, and `member` speaks `Subscribe`.
 
 mod commits;
 mod gateway;
-mod grpc;
 mod idle;
 mod latency;
 mod member;
@@ -19,11 +18,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::ValueEnum;
 use futures::FutureExt as _;
-use tokio::{runtime, time::timeout};
+use tokio::time::timeout;
 
+use super::block_on;
 use crate::{
     Plan,
-    report::{Goal, Measure},
+    report::{Figures, Goal, Measure},
 };
 
 /// How long a part may take beyond its runs.
@@ -48,10 +48,6 @@ pub(crate) enum Part {
     Rebalance,
 }
 
-/// The figures so far. They outlive a part that fails.
-#[derive(Default)]
-struct Figures(Vec<Measure>);
-
 /// The parts that the plan names, or all. A part that fails is a row with a missed goal.
 pub(super) fn measure(plan: &Plan) -> Vec<Measure> {
     let mut figures = Figures::default();
@@ -66,7 +62,7 @@ pub(super) fn measure(plan: &Plan) -> Vec<Measure> {
             figures.judge(&name, "failures", 1.0, Goal::AtMost(0.0));
         }
     }
-    figures.0
+    figures.into()
 }
 
 impl Part {
@@ -86,30 +82,7 @@ impl Part {
             Self::Rebalance => rebalance::measure(plan, figures).boxed_local(),
         };
         let limit = SETUP_MAX + plan.run * plan.repeat * 12;
-        // A runtime of its own, so that no connection outlives the part.
-        let runtime = runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        runtime.block_on(async { timeout(limit, part).await.context("it takes too long")? })
-    }
-}
-
-impl Figures {
-    /// Adds a run to the figure of this name and unit.
-    fn note(&mut self, name: &str, unit: &'static str, value: f64) {
-        self.add(Measure::new(name, unit, vec![value]));
-    }
-
-    /// The same for a figure with a goal.
-    fn judge(&mut self, name: &str, unit: &'static str, value: f64, goal: Goal) {
-        self.add(Measure::new(name, unit, vec![value]).goal(goal));
-    }
-
-    fn add(&mut self, run: Measure) {
-        eprint!("{}", run.row());
-        if !self.0.iter_mut().any(|known| known.absorb(&run)) {
-            self.0.push(run);
-        }
+        block_on(async { timeout(limit, part).await.context("it takes too long")? })
     }
 }
 

@@ -15,12 +15,11 @@ use tokio::{
 
 use super::{
     Figures,
-    grpc::Connection,
     member::Member,
     milliseconds,
     rig::{Rig, produce, record},
 };
-use crate::{Plan, cases::key_for_each, cluster::NODES, report::Goal};
+use crate::{Plan, cases::key_for_each, cluster::NODES, grpc::Connection, report::Goal};
 
 const TOPIC: &str = "live";
 const PARTITIONS: u32 = 100;

@@ -7,15 +7,17 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
-use kelda_proto::{GROUPS_TOPIC, payload, v1};
+use kelda_proto::{GROUPS_TOPIC, v1};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::{grpc::Connection, member::Member};
+use super::member::Member;
+pub(super) use crate::grpc::record;
 use crate::{
     Plan,
     broker::Broker,
     cluster::{Cluster, NODES, Node},
+    grpc::{self, Connection},
     page,
 };
 
@@ -181,19 +183,6 @@ pub(super) async fn produce(
     topic: &str,
     records: Vec<v1::LogRecord>,
 ) -> Result<()> {
-    let request = v1::ProduceRequest {
-        topic: topic.to_owned(),
-        payload: payload::records(records),
-        ..Default::default()
-    };
-    connection.unary("ProduceService/Produce", &request).await
-}
-
-/// A record with a value of this size.
-pub(super) fn record(key: Option<String>, bytes: usize) -> v1::LogRecord {
-    v1::LogRecord {
-        key: key.map(Into::into),
-        value: Some(vec![b'x'; bytes].into()),
-        ..Default::default()
-    }
+    let request = grpc::append(topic, records);
+    connection.unary(grpc::PRODUCE, &request).await
 }

@@ -13,10 +13,9 @@ use tokio::time::sleep;
 
 use super::{
     Figures,
-    grpc::Connection,
     rig::{COORDINATORS, Rig, produce, record, retry},
 };
-use crate::{Plan, cases::key_for_each, cluster::NODES, report::Goal};
+use crate::{Plan, cases::key_for_each, cluster::NODES, grpc::Connection, report::Goal};
 
 const TOPIC: &str = "read";
 /// A consumer group is named by its number.

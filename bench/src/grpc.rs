@@ -8,6 +8,7 @@ use h2::{
     client::{Builder, SendRequest},
 };
 use http::{HeaderMap, Request};
+use kelda_proto::{payload, v1};
 use prost::{
     Message,
     bytes::{Buf as _, Bytes, BytesMut},
@@ -16,15 +17,16 @@ use tokio::net::TcpStream;
 
 use crate::attacks::framed;
 
+pub(crate) const PRODUCE: &str = "ProduceService/Produce";
 /// Flag and length in front of a message.
 const PREFIX_BYTES: usize = 5;
 
 /// A connection to a node. It carries at most 256 calls at a time.
 #[derive(Clone)]
-pub(super) struct Connection(SendRequest<Bytes>);
+pub(crate) struct Connection(SendRequest<Bytes>);
 
 /// A call that the node has begun to answer.
-pub(super) struct Call {
+pub(crate) struct Call {
     requests: SendStream<Bytes>,
     responses: RecvStream,
     unread: BytesMut,
@@ -32,7 +34,7 @@ pub(super) struct Call {
 
 impl Connection {
     /// Connects with the windows of the Rust client.
-    pub(super) async fn open(address: SocketAddr) -> Result<Self> {
+    pub(crate) async fn open(address: SocketAddr) -> Result<Self> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         let (calls, driver) = Builder::new()
@@ -46,7 +48,7 @@ impl Connection {
     }
 
     /// Calls `method`, such as "TopicService/GetTopic", which has one answer.
-    pub(super) async fn unary<R: Message + Default>(
+    pub(crate) async fn unary<R: Message + Default>(
         &self,
         method: &str,
         request: &impl Message,
@@ -58,7 +60,7 @@ impl Connection {
     }
 
     /// Begins a call with its first request.
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         &self,
         method: &str,
         request: &impl Message,
@@ -83,12 +85,12 @@ impl Connection {
 
 impl Call {
     /// Queues a request. If the call has ended, [`Call::next`] says why.
-    pub(super) fn send(&mut self, request: &impl Message) {
+    pub(crate) fn send(&mut self, request: &impl Message) {
         let _ = self.requests.send_data(framed(request).into(), false);
     }
 
     /// The next answer; none after a good end. Safe to cancel.
-    pub(super) async fn next<R: Message + Default>(&mut self) -> Result<Option<R>> {
+    pub(crate) async fn next<R: Message + Default>(&mut self) -> Result<Option<R>> {
         loop {
             if let Some(mut length) = self.unread.get(1..PREFIX_BYTES) {
                 let size = PREFIX_BYTES + length.get_u32() as usize;
@@ -108,10 +110,28 @@ impl Call {
     }
 
     /// Closes this side if it is open, and waits for a good end.
-    pub(super) async fn finish(mut self) -> Result<()> {
+    pub(crate) async fn finish(mut self) -> Result<()> {
         let _ = self.requests.send_data(Bytes::new(), true);
         while self.next::<()>().await?.is_some() {}
         Ok(())
+    }
+}
+
+/// The request that appends records to a topic.
+pub(crate) fn append(topic: &str, records: Vec<v1::LogRecord>) -> v1::ProduceRequest {
+    v1::ProduceRequest {
+        topic: topic.to_owned(),
+        payload: payload::records(records),
+        ..Default::default()
+    }
+}
+
+/// A record with a value of this size.
+pub(crate) fn record(key: Option<String>, bytes: usize) -> v1::LogRecord {
+    v1::LogRecord {
+        key: key.map(Into::into),
+        value: Some(vec![b'x'; bytes].into()),
+        ..Default::default()
     }
 }
 

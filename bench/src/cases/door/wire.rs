@@ -1,0 +1,169 @@
+//! The bytes of an append and of its ack: HTTP/2 frames for Kelda (RFC 9113), and the text protocols of NATS and Redis.
+
+use std::{
+    fmt,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use anyhow::{Result, bail, ensure};
+
+use super::TOPIC;
+use crate::{
+    attacks::{
+        framed,
+        raw::{END_HEADERS, HEADERS, PREFACE, SETTINGS, frame},
+    },
+    grpc,
+};
+
+const DATA: u8 = 0;
+const PING: u8 = 6;
+const WINDOW_UPDATE: u8 = 8;
+/// Flags.
+const END_STREAM: u8 = 1;
+const ACK: u8 = 1;
+const FRAME_HEAD_BYTES: usize = 9;
+/// `POST` and `http` in the static table of HPACK (RFC 7541).
+const POST: [u8; 2] = [0x83, 0x86];
+/// Name in the static table, and value. The first request adds them to the dynamic table, as a gRPC library does.
+const FIELDS: [(u8, &str); 3] = [
+    (4, "/kelda.v1.ProduceService/Produce"),
+    (1, "localhost"),
+    (31, "application/grpc"),
+];
+/// The same three from the dynamic table.
+const INDEXED: [u8; 3] = [0xc0, 0xbf, 0xbe];
+
+/// Numbers the subjects on which NATS answers.
+static INBOXES: AtomicU64 = AtomicU64::new(0);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Kelda,
+    Nats,
+    Redis,
+}
+
+impl fmt::Display for Protocol {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Kelda => "Kelda",
+            Self::Nats => "NATS",
+            Self::Redis => "Redis",
+        })
+    }
+}
+
+/// One connection.
+pub(super) struct Wire {
+    protocol: Protocol,
+    request: Vec<u8>,
+    next_stream: u32,
+    /// To be written.
+    pub(super) unsent: Vec<u8>,
+}
+
+impl Wire {
+    pub(super) fn new(protocol: Protocol, record_bytes: usize) -> Self {
+        let value = "x".repeat(record_bytes);
+        let (unsent, request) = match protocol {
+            Protocol::Kelda => {
+                let mut greeting = PREFACE.to_vec();
+                frame(&mut greeting, (SETTINGS, 0), 0, &[]);
+                // Enough for all acks of a run.
+                let window = (1_u32 << 30).to_be_bytes();
+                frame(&mut greeting, (WINDOW_UPDATE, 0), 0, &window);
+                let records = vec![grpc::record(None, record_bytes)];
+                (greeting, framed(&grpc::append(TOPIC, records)))
+            }
+            Protocol::Nats => {
+                let inbox = format!("inbox{}", INBOXES.fetch_add(1, Ordering::Relaxed));
+                let greeting = format!("CONNECT {{\"verbose\":false}}\r\nSUB {inbox} 1\r\n");
+                let request = format!("PUB {TOPIC} {inbox} {record_bytes}\r\n{value}\r\n");
+                (greeting.into(), request.into())
+            }
+            Protocol::Redis => {
+                let words = ["XADD", TOPIC, "*", "v", &value];
+                let words = words.map(|word| format!("${}\r\n{word}\r\n", word.len()));
+                (Vec::new(), format!("*5\r\n{}", words.concat()).into())
+            }
+        };
+        Self {
+            protocol,
+            request,
+            next_stream: 1,
+            unsent,
+        }
+    }
+
+    /// Queues an append.
+    pub(super) fn request(&mut self) {
+        if self.protocol != Protocol::Kelda {
+            return self.unsent.extend(&self.request);
+        }
+        let mut head = POST.to_vec();
+        if self.next_stream == 1 {
+            for (name, value) in FIELDS {
+                head.extend([0x40 | name, value.len() as u8]);
+                head.extend(value.bytes());
+            }
+        } else {
+            head.extend(INDEXED);
+        }
+        let (unsent, stream) = (&mut self.unsent, self.next_stream);
+        frame(unsent, (HEADERS, END_HEADERS), stream, &head);
+        frame(unsent, (DATA, END_STREAM), stream, &self.request);
+        self.next_stream += 2;
+    }
+
+    /// Takes the whole frames or lines of `unread`, and counts the acks among them. Fails if an append was refused.
+    pub(super) fn acks(&mut self, unread: &mut Vec<u8>) -> Result<usize> {
+        let (mut rest, mut acks) = (&unread[..], 0);
+        while let Some(length) = self.length(rest) {
+            let (next, behind) = rest.split_at(length);
+            acks += usize::from(self.is_ack(next)?);
+            rest = behind;
+        }
+        unread.drain(..unread.len() - rest.len());
+        Ok(acks)
+    }
+
+    fn length(&self, bytes: &[u8]) -> Option<usize> {
+        if self.protocol != Protocol::Kelda {
+            return Some(bytes.iter().position(|byte| *byte == b'\n')? + 1);
+        }
+        let [high, middle, low] = *bytes.first_chunk()?;
+        let length = FRAME_HEAD_BYTES + u32::from_be_bytes([0, high, middle, low]) as usize;
+        (length <= bytes.len()).then_some(length)
+    }
+
+    fn is_ack(&mut self, next: &[u8]) -> Result<bool> {
+        if self.protocol == Protocol::Kelda {
+            return self.is_answer(next);
+        }
+        let line = String::from_utf8_lossy(next);
+        let is_error = line.starts_with('-') || line.contains("\"error\"");
+        ensure!(!is_error, "{} refuses: {line}", self.protocol);
+        if line.starts_with("PING") {
+            self.unsent.extend(b"PONG\r\n");
+        }
+        // The id of an entry of Redis, or the body of an ack of NATS.
+        Ok(next[0].is_ascii_digit() || next[0] == b'{')
+    }
+
+    fn is_answer(&mut self, next: &[u8]) -> Result<bool> {
+        let (head, payload) = next.split_at(FRAME_HEAD_BYTES);
+        match (head[3], head[4]) {
+            (DATA, _) => return Ok(!payload.is_empty()),
+            // An error has no headers before its trailers, so they begin with `:status 200`.
+            (HEADERS, flags) if flags & END_STREAM != 0 && payload.first() == Some(&0x88) => {
+                bail!("Kelda refuses an append")
+            }
+            (SETTINGS, 0) => frame(&mut self.unsent, (SETTINGS, ACK), 0, &[]),
+            (PING, 0) => frame(&mut self.unsent, (PING, ACK), 0, payload),
+            (HEADERS | SETTINGS | WINDOW_UPDATE, _) => {}
+            (kind, _) => bail!("Kelda sends a frame of type {kind}"),
+        }
+        Ok(false)
+    }
+}
