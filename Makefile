@@ -8,6 +8,8 @@ export CARGO_TERM_COLOR ?= auto
 
 # Arguments of `make run`, such as `make run ARGS="--port 9090"`.
 ARGS ?=
+# Which binary `make run` builds: local, or release, which takes three times as long to build.
+PROFILE ?= local
 # Seconds that each fuzz target runs.
 FUZZ_SECONDS ?= 10
 # How many seeds the simulation runs, with which faults (mixed, power, busy, far, rows or storm), and from which seed on.
@@ -40,12 +42,13 @@ RELEASE = cargo build --release --locked -p kelda-cli -p kelda-bench
 help: ## Lists the targets.
 	@sed -nE 's/^([a-z0-9_-]+):[^#]*## (.*)/\1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do printf '  %-12s %s\n' "$$name" "$$text"; done
 
-run: ## Builds the release binary and runs a broker on this machine, with its data in ./kelda-data.
+run: ## Builds a broker quickly and runs it on this machine, with its data in ./kelda-data (PROFILE=release for the fast one).
 	@tools/install system
-	@echo "building target/release/kelda (the first build takes some minutes)"
-	cargo build --release --locked -p kelda-cli
-	@echo "running target/release/kelda dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
-	@exec target/release/kelda dev $(ARGS)
+	@echo "building target/$(PROFILE)/kelda (the first build takes some minutes)"
+	cargo build --profile $(PROFILE) --locked -p kelda-cli
+	$(if $(filter local,$(PROFILE)),@echo "this is the profile local: it builds faster and runs slower than make run PROFILE=release")
+	@echo "running target/$(PROFILE)/kelda dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
+	@exec target/$(PROFILE)/kelda dev $(ARGS)
 
 # Tests with real nodes mostly wait, so the steps that only compute run beside them at the lowest priority. Those steps must not
 # depend on time or replace target/debug/kelda. `lint` and `doc` lock target/debug: they come after `fuzz-build`,
