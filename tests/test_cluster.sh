@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 kelda=$(realpath "${1:-target/release/kelda}")
-[[ -x $kelda ]] || { echo "no $kelda: build it, or name another kelda binary" >&2; exit 2; }
+[[ -x $kelda ]] || { echo "no $kelda: run cargo build --release -p kelda-cli, or name another kelda binary" >&2; exit 2; }
 work=$(mktemp -d)
 cd "$work"
 declare -A nodes=()

@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 source tests/compose/support.sh
 
 kelda=$(realpath -m "${1:-target/release/kelda}")
-[[ -x $kelda ]] || fail "there is no $kelda: build it, or name another kelda binary"
+[[ -x $kelda ]] || fail "there is no $kelda: run cargo build --release -p kelda-cli, or name another kelda binary"
 export IMAGE_BINARY=${IMAGE_BINARY:-prebuilt}
 
 rust=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
