@@ -272,9 +272,9 @@ func (x *GetStatusResponse) GetStartTime() *timestamppb.Timestamp {
 // Storage of a node.
 type StorageStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Bytes that the data files occupy on the disk.
+	// Bytes that the data files occupy, on all disks.
 	UsedBytes int64 `protobuf:"varint,1,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
-	// Bytes free on that disk. Absent: the node keeps its data in memory.
+	// Bytes free on the disk that has least room. Absent: the node keeps its data in memory.
 	FreeBytes *int64 `protobuf:"varint,2,opt,name=free_bytes,json=freeBytes,proto3,oneof" json:"free_bytes,omitempty"`
 	// The node takes no records while free_bytes and reusable_bytes together are below this, or free_bytes alone below half of
 	// it.

@@ -175,9 +175,9 @@ class StorageStatus(_message.Message):
     WRITABLE_FIELD_NUMBER: _builtins.int
     REUSABLE_BYTES_FIELD_NUMBER: _builtins.int
     used_bytes: _builtins.int
-    """Bytes that the data files occupy on the disk."""
+    """Bytes that the data files occupy, on all disks."""
     free_bytes: _builtins.int
-    """Bytes free on that disk. Absent: the node keeps its data in memory."""
+    """Bytes free on the disk that has least room. Absent: the node keeps its data in memory."""
     floor_bytes: _builtins.int
     """The node takes no records while free_bytes and reusable_bytes together are below this, or free_bytes alone below half of
     it.

@@ -134,14 +134,14 @@ export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE_
  */
 export type StorageStatus = Message<"kelda.v1.StorageStatus"> & {
   /**
-   * Bytes that the data files occupy on the disk.
+   * Bytes that the data files occupy, on all disks.
    *
    * @generated from field: int64 used_bytes = 1;
    */
   usedBytes: bigint;
 
   /**
-   * Bytes free on that disk. Absent: the node keeps its data in memory.
+   * Bytes free on the disk that has least room. Absent: the node keeps its data in memory.
    *
    * @generated from field: optional int64 free_bytes = 2;
    */
