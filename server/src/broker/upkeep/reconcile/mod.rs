@@ -210,6 +210,8 @@ struct Reconciler {
     healing: HashMap<GroupId, Closed>,
     heal_turns: HashMap<GroupId, Instant>,
     heal_at: Instant,
+    /// When damaged replicas are next made to hand over: one may have been elected again.
+    hand_over_at: Instant,
 }
 
 /// Builds the directory of the catalog as it is now, and follows it from then on, as one of `tasks` on `thread`.
@@ -259,6 +261,7 @@ impl Reconciler {
             healing: HashMap::new(),
             heal_turns: HashMap::new(),
             heal_at: Instant::now(),
+            hand_over_at: Instant::now(),
         }
     }
 
@@ -343,8 +346,7 @@ impl Reconciler {
 
     fn take(&mut self, reopened: Vec<(Closed, Slot)>) {
         self.reopening.clear();
-        self.settle(reopened);
-        self.expect_failed();
+        self.take_back(reopened);
     }
 
     /// Tries to leave some groups that this node is to be no member of.
@@ -373,8 +375,13 @@ impl Reconciler {
         // A task that panicked leaves its group alone until the node starts again.
         let Ok((closed, slot)) = left else { return };
         self.leaving_groups.remove(&closed.group);
-        self.settle(vec![(closed, slot)]);
-        // It may have ended while it was busy.
+        self.take_back(vec![(closed, slot)]);
+    }
+
+    /// Takes back partitions that were busy.
+    fn take_back(&mut self, partitions: Vec<(Closed, Slot)>) {
+        self.settle(partitions);
+        // One may have ended meanwhile, and was passed over.
         self.close_ended();
         self.expect_failed();
     }

@@ -215,3 +215,48 @@ async fn only_changed_topics_are_looked_at_unless_the_catalog_came_as_a_snapshot
     let names: Names = new.topics.keys().cloned().collect();
     assert_eq!(Vec::from_iter(names), ["kept", "new"]);
 }
+
+/// Opens the partition of [`Fixture::with_broken`], without telling the reconciler.
+async fn reopened(reconciler: &mut Reconciler) -> (Closed, Arc<Partition>) {
+    sleep_until(reconciler.retries.next().expect("it failed")).await;
+    reconciler.reopen();
+    let reopened = reconciler.reopened.join_next().await.expect("one task");
+    let (closed, slot) = reopened.expect("no panic").remove(0);
+    (closed, slot.expect("it opens"))
+}
+
+#[tokio::test]
+async fn a_group_that_ends_while_it_is_being_opened_again_is_closed() {
+    let fixture = Fixture::new().await;
+    let mut reconciler = fixture.with_broken().await;
+    let (closed, partition) = reopened(&mut reconciler).await;
+    let group = partition.group.clone();
+    fixture.storage.close().await.expect("it closes");
+    let ending = async {
+        while !group.has_ended() {
+            let command = consensus::Command::catalog(&CatalogCommand::default());
+            // Its write fails, which ends the group.
+            let _ = group.propose(command).await;
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, ending).await.expect("ended");
+    reconciler.take(vec![(closed, Ok(partition))]);
+    assert_eq!(reconciler.leaving_groups, [GroupId(1)].into());
+}
+
+#[tokio::test]
+async fn a_damaged_leader_hands_over_also_while_it_waits_for_its_turn_to_heal() {
+    let fixture = Fixture::new().await;
+    let mut reconciler = fixture.with_broken().await;
+    let (closed, partition) = reopened(&mut reconciler).await;
+    assert!(partition.group.may_lead());
+    for other in (100..).map(GroupId).take(unwell::HEALING_MAX) {
+        reconciler.leaving_groups.insert(other);
+        reconciler.healing.insert(other, closed.clone());
+    }
+    reconciler.damaged.push((closed, Ok(partition)));
+    reconciler.heal();
+    assert!(reconciler.leaving.is_empty(), "it has to wait");
+    assert_eq!(reconciler.chores.len(), 1);
+}

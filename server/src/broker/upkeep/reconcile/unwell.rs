@@ -19,7 +19,7 @@ const HEAL_NEXT: Duration = Duration::from_millis(50);
 /// When one that was refused gets another: the others may have had no leader.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// Replicas that copy their log anew at a time, about as many as may move.
-const HEALING_MAX: usize = 8;
+pub(super) const HEALING_MAX: usize = 8;
 /// How long another replica may take to lead instead of a damaged one.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -100,6 +100,7 @@ impl Reconciler {
 
     /// Lets other replicas lead instead of damaged ones that run: they have the records that cannot be read here.
     fn hand_over_damaged(&mut self) {
+        self.hand_over_at = Instant::now() + HAND_OVER_PATIENCE;
         for (closed, slot) in &self.damaged {
             let Ok(partition) = slot else { continue };
             let group = partition.group.clone();
@@ -140,6 +141,9 @@ impl Reconciler {
     pub(super) fn heal(&mut self) {
         let now = Instant::now();
         self.heal_at = now + HEAL_NEXT;
+        if now >= self.hand_over_at {
+            self.hand_over_damaged();
+        }
         let (me, directory) = (self.opener.groups.node(), self.directory.borrow().clone());
         let copies = |closed: &Closed| {
             let topic = directory.same_topic(&closed.topic);
@@ -165,8 +169,6 @@ impl Reconciler {
         if self.healing.len() >= HEALING_MAX {
             return;
         }
-        // One may lead again.
-        self.hand_over_damaged();
         self.heal_turns.insert(next.group, now);
         if self.leaving_groups.insert(next.group) {
             self.healing.insert(next.group, next.clone());
