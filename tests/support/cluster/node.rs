@@ -11,7 +11,7 @@ use std::{
 use kelda_proto::v1::{
     GetStatusRequest, GetStatusResponse, cluster_service_client::ClusterServiceClient,
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 use super::{binary, ports::Ports, workload};
@@ -249,6 +249,13 @@ impl Node {
     /// Stops it between any two instructions, until it is resumed.
     pub(crate) fn pause(&mut self) {
         self.signal(Signal::STOP);
+    }
+
+    /// Waits until the last of its threads has stopped after [`Node::pause`].
+    pub(crate) fn wait_until_paused(&self) {
+        let child = WaitId::Pid(Pid::from_child(self.child.as_ref().expect("it runs")));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(child, options).expect("it is ours");
     }
 
     /// Lets it go on.

@@ -187,8 +187,7 @@ impl Group {
         }
         let data = self.raft.data_metrics();
         let heard = data.borrow_watched().last_quorum_acked;
-        let age = heard.map(|heard| heard.elapsed());
-        age.is_some_and(|age| age < lease && self.inbox.signs().was_awake_for(age))
+        heard.is_some_and(|at| at.elapsed() < lease && self.inbox.signs().was_awake_since(*at))
     }
 
     /// Term, as this node knows it: every election begins a new one.

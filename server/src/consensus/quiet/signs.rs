@@ -6,13 +6,19 @@ use std::{
     time::Duration,
 };
 
+use openraft::{Instant as _, alias::InstantOf};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
-    consensus::timing::{DEAD_AFTER, LEASE, ROUND_TRIP_MAX, ROUND_TRIPS, SLEPT_MIN},
+    consensus::{
+        TypeConfig,
+        timing::{DEAD_AFTER, LEASE, ROUND_TRIP_MAX, ROUND_TRIPS, SLEPT_MIN},
+    },
     telemetry::clock,
     types::{NodeId, lock::Locked as _},
 };
+
+type RaftInstant = InstantOf<TypeConfig>;
 
 /// What is known of a node.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +53,7 @@ pub(in crate::consensus) struct Signs {
 /// How long the machine was suspended, in all, and when that was noticed last.
 struct Sleep {
     total: Duration,
-    noticed: Option<Instant>,
+    noticed: Option<RaftInstant>,
 }
 
 impl Default for Signs {
@@ -237,18 +243,19 @@ impl Signs {
         self.started.elapsed() < LEASE
     }
 
-    /// Whether the machine was not suspended in the last `age`, as far as its other clock says, which stood still meanwhile:
-    /// otherwise a lease of that age is older than it seems.
-    pub(in crate::consensus) fn was_awake_for(&self, age: Duration) -> bool {
+    /// Whether the machine was not suspended since then. Otherwise a lease that began then is older than it seems.
+    ///
+    /// It compares instants: two ages would be read at different times, and a delay between them would revive the lease.
+    pub(in crate::consensus) fn was_awake_since(&self, then: RaftInstant) -> bool {
         let mut sleep = self.sleep.locked();
         let total = clock::suspended();
         if total > sleep.total + SLEPT_MIN {
             *sleep = Sleep {
                 total,
-                noticed: Some(Instant::now()),
+                noticed: Some(RaftInstant::now()),
             };
         }
-        sleep.noticed.is_none_or(|noticed| age < noticed.elapsed())
+        sleep.noticed.is_none_or(|noticed| noticed < then)
     }
 }
 
@@ -257,6 +264,17 @@ mod tests {
     use tokio::time::advance;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_from_before_a_suspension_is_over_however_late_it_is_looked_at() {
+        let (signs, before) = (Signs::default(), RaftInstant::now());
+        assert!(signs.was_awake_since(before));
+        advance(Duration::from_millis(1)).await;
+        signs.sleep.locked().noticed = Some(RaftInstant::now());
+        advance(Duration::from_millis(100)).await;
+        assert!(!signs.was_awake_since(before));
+        assert!(signs.was_awake_since(RaftInstant::now()));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_lives_until_it_was_silent_for_too_long() {
