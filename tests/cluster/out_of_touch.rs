@@ -243,3 +243,20 @@ async fn a_voter_of_the_catalog_is_removed_although_its_successor_is_frozen() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_of_the_catalog_is_removed_soon_although_another_voter_is_frozen() {
+    let mut cluster = Cluster::start(3).await;
+    let learner = cluster.join("node4");
+    cluster.ready().await;
+    let leader = catalog_leader(&cluster, None).await;
+    let servers = [cluster.addresses()[learner]];
+    let name = cluster[leader].options.name.clone();
+    cluster[(leader + 1) % 3].pause();
+    eventually("the frozen node is not waited for", async || {
+        let all = nodes(&cluster, learner).await?;
+        all.iter().any(|node| !node.alive).then_some(())
+    })
+    .await;
+    assert_answered(&cluster, &servers, &["cluster", "remove", &name]).await;
+}

@@ -56,7 +56,8 @@ pub(in crate::broker) async fn keep_catalog(
         let wanted = view.borrow_and_update().clone();
         let leader = group.leader();
         let asleep = groups.asleep();
-        let mut settled = true;
+        // A new leader can act only after its first entry is applied, and nothing tells of that.
+        let mut settled = leader != Some(groups.node());
         if group.may_lead() {
             let since: &mut Instant = leading_since.get_or_insert_with(Instant::now);
             let mut members = catalog_members(&wanted, group, since.elapsed() > GRACE);
