@@ -1,6 +1,6 @@
 //! What is wrong with a configuration: all mistakes at once, each with the flag to change.
 
-use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeSet, fs, ops::RangeInclusive, path, time::Duration};
 
 use super::{Config, Error, RAFT_PORT_OFFSET, peer_address};
 use crate::{
@@ -65,10 +65,13 @@ impl Config {
             self.ephemeral || (1..=WRITERS_MAX).contains(&dirs),
             "--data-dir must name 1 to 32 directories",
         );
-        require(
-            self.data_dir.iter().collect::<BTreeSet<_>>().len() == dirs,
-            "--data-dir names a directory twice",
-        );
+        // A directory that does not exist yet has no canonical name.
+        let place = |dir: &path::PathBuf| {
+            let place = fs::canonicalize(dir).or_else(|_| path::absolute(dir));
+            place.unwrap_or_else(|_| dir.clone())
+        };
+        let places: BTreeSet<_> = self.data_dir.iter().map(place).collect();
+        require(places.len() == dirs, "--data-dir names a directory twice");
         require(
             self.storage_writers == 0 || (dirs..=WRITERS_MAX).contains(&self.storage_writers),
             "--storage-writers must be at least the number of --data-dir, and at most 32",

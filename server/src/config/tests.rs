@@ -41,6 +41,8 @@ fn several_data_directories_keep_their_order_and_each_needs_a_writer() {
         ),
         (["--data-dir=a", "--storage-writers=33"], "at most 32"),
         (["--data-dir=a", "--data-dir=a"], "twice"),
+        (["--data-dir=a", "--data-dir=./a/"], "twice"),
+        (["--data-dir=.", "--data-dir=src/.."], "twice"),
     ] {
         let error = load("", &[], &flags).expect_err(mistake).to_string();
         assert!(error.contains(mistake), "{error}");
