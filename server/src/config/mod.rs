@@ -147,8 +147,8 @@ pub struct Config {
     /// Free disk space below which the node takes no records; reads and deletes still work
     ///
     /// Up to half of it may be space that deleted records still take, and that the node then frees. The other
-    /// half should be more than --in-flight-bytes. An eighth of it, at most 64 MiB, is reserved in a file, so that the node
-    /// can write what it must when other programs have filled the disk. 0: the disk may fill up, which ends the node.
+    /// half should be more than --in-flight-bytes. Each storage writer reserves an eighth of it, at most 64 MiB, in a file,
+    /// so that it can write what it must when other programs have filled the disk. 0: the disk may fill up, which ends the node.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "1GiB", help_heading = LIMITS)]
     pub free_floor_bytes: u64,
     /// Size of the files that hold the records

@@ -246,7 +246,7 @@ pub enum OpenError {
     },
     /// The files of a writer are not where they were.
     #[error(
-        "a storage writer's data is missing in {}: mount its disk, and give each --data-dir in the same order as before. If the data is lost, replace this node by a new one",
+        "a storage writer's data is not in {}: give every --data-dir of this node's first start, in the same order and no others, and check that their disks are mounted. To change the disks, or if data is lost, replace this node by a new one",
         path.display()
     )]
     WriterMissing {
