@@ -95,9 +95,9 @@ const ROOMS: [&str; 11] = [
     "machine",
 ];
 
-/// Libraries that are silent unless they are named: they write a line for each packet of a stranger, and the room that
-/// uses them says what matters.
-const SILENT: [&str; 1] = ["memberlist"];
+/// Targets that are silent unless they are named; the room that uses them says what matters. memberlist writes a line for
+/// each packet of a stranger. openraft logs an error for each call to a group that was stopped, and also returns it.
+const SILENT: [&str; 2] = ["memberlist", "openraft::raft::raft_inner"];
 
 /// Libraries that log errors only, unless they are named: they warn of every message to a node that is not there.
 const BRIEF: [&str; 1] = ["openraft"];
@@ -227,6 +227,7 @@ mod tests {
         assert!(!targets.would_enable("openraft::core", &Level::INFO));
         assert!(!targets.would_enable("openraft::core", &Level::WARN));
         assert!(targets.would_enable("openraft::core", &Level::ERROR));
+        assert!(!targets.would_enable("openraft::raft::raft_inner", &Level::ERROR));
         assert!(targets.would_enable("redb", &Level::WARN));
         let named = parse("openraft=warn").unwrap();
         assert!(named.would_enable("openraft::core", &Level::WARN));
