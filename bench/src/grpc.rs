@@ -41,6 +41,8 @@ impl Connection {
             .initial_window_size(4 << 20)
             .initial_connection_window_size(16 << 20)
             .max_frame_size(256 << 10)
+            // Until the node has told its limit. It refuses calls beyond that.
+            .initial_max_send_streams(100)
             .handshake(socket)
             .await?;
         tokio::spawn(driver);
