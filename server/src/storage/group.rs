@@ -35,8 +35,7 @@ impl GroupStore {
 
     /// What is durable of the group, everything submitted before included. To be called before anything else.
     pub async fn load(&self) -> Result<GroupState, Error> {
-        self.check()?;
-        self.handle.flush().await?;
+        self.wait_until_durable().await?;
         let place = self.group.place;
         let state = self.view(move |view| reader::state(view, place)).await?;
         let end = state.last.map_or(0, |last| last.index.0 + 1);
@@ -48,11 +47,19 @@ impl GroupStore {
     /// The last entry of each leader but the newest, ascending; the first may be the one that was purged last. Everything
     /// submitted before is included. Reads no entry.
     pub async fn leader_ends(&self) -> Result<Vec<EntryId>, Error> {
-        self.check()?;
-        self.handle.flush().await?;
+        self.wait_until_durable().await?;
         let place = self.group.place;
         self.view(move |view| reader::leader_ends(view, place))
             .await
+    }
+
+    /// Waits for what was submitted of this group. If there is nothing, other groups' lazy operations need no commit for it.
+    async fn wait_until_durable(&self) -> Result<(), Error> {
+        self.check()?;
+        if !self.group.with(|tail| tail.is_durable()) {
+            self.handle.flush().await?;
+        }
+        Ok(())
     }
 
     /// Appends consecutive entries. They are readable when this returns; `done` is told when they are durable, or, if

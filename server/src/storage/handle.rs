@@ -55,6 +55,10 @@ impl Shared {
                 // No catalog gives this number out.
                 group.with(Tail::delete);
             }
+            if before.is_some() {
+                // It stands for what the handle before may have left in the queue.
+                group.with(Tail::next_sequence);
+            }
             if let Some(damage) = before.and_then(|group| group.damage_now()) {
                 group.note(damage);
             }

@@ -284,6 +284,11 @@ impl Tail {
         self.trim_rows();
     }
 
+    /// Whether every operation that was given a number is on disk.
+    pub(super) fn is_durable(&self) -> bool {
+        self.durable == self.submitted
+    }
+
     /// Drops durable entries, oldest first, until about `bytes` are free. Returns whether it could hold more of them.
     pub(super) fn evict(&mut self, bytes: usize) -> bool {
         let target = self.bytes.saturating_sub(bytes);
