@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::disk::{Counts, Disk, Fault, Image, Random};
 use super::support::*;
 use crate::storage::{Config, Entry, Hooks, Storage};
-use crate::types::GroupId;
+use crate::types::{CATALOG_GROUP, GroupId};
 
 const LONG: GroupId = GroupId(1);
 const SHORT: GroupId = GroupId(2);
@@ -44,6 +44,26 @@ async fn a_small_commit_takes_one_sync_and_the_same_bytes_whatever_is_stored() {
         full.written_bytes <= empty.written_bytes * 13 / 10,
         "{empty:?} {full:?}"
     );
+}
+
+#[tokio::test]
+async fn a_change_of_the_catalog_takes_only_the_syncs_of_its_checkpoint() {
+    let disk = Disk::default();
+    let storage = open_on(&disk, 1 << 20);
+    let (catalog, written) = (storage.group(CATALOG_GROUP), entries(1, 0..2, &[100]));
+    // It makes a volume.
+    append(&catalog, written[..1].to_vec()).await.unwrap();
+    storage.reclaimed().await;
+    let before = disk.counts().syncs;
+    append(&catalog, written[1..].to_vec()).await.unwrap();
+    assert_eq!(disk.counts().syncs - before, 2);
+    let mut image = disk.after_kill();
+    image.remove(&disk.volumes()[0]);
+    let storage = open_on(&Disk::new(image, None), 1 << 20);
+    let catalog = storage.group(CATALOG_GROUP);
+    catalog.load().await.unwrap();
+    let read = catalog.read(index(0), END, usize::MAX).await;
+    assert_eq!(read.unwrap(), written);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Engine, Open, Pending, Role};
+use super::{Engine, Open, Pending, Role, is_of_a_volume};
 use crate::storage::Error;
 use crate::storage::backend::extents::{self, Extent};
 use crate::storage::backend::journal::Change;
@@ -38,7 +38,9 @@ impl Engine {
     /// Writes the rows of logs that the memtable has to the active volume.
     fn flush(&self, active: &Open) -> Result<(), Error> {
         let rows = changed(&self.view, &[Table::Heads, Table::Offsets]);
-        let rows: Vec<_> = rows.filter(is_for_a_volume).collect();
+        // Deleted rows are not written: their extents were cut.
+        let rows = rows.filter(|row @ (_, _, value)| value.is_some() && is_of_a_volume(row));
+        let rows: Vec<_> = rows.collect();
         if rows.is_empty() {
             return Ok(());
         }
@@ -70,8 +72,7 @@ impl Engine {
         changed_all.map_err(Error::into_failed)?;
         transaction.settle();
         let rows = changed(&transaction.view, &Table::METADATA);
-        let rows = rows.filter(|(table, key, _)| table.place_in_volumes(key).is_none());
-        let rows: Vec<_> = rows.collect();
+        let rows: Vec<_> = rows.filter(|row| !is_of_a_volume(row)).collect();
         self.metadata.ledger.age = self.view.version;
         self.metadata.write(&rows)?;
         // Readers of the old memtable never see the transaction: their version is older.
@@ -204,11 +205,6 @@ fn changed<'v>(view: &'v View, tables: &'v [Table]) -> impl Iterator<Item = Chan
         let rows = view.memtable.table(view.version, *table).into_iter();
         rows.map(|(key, value)| (*table, key, value))
     })
-}
-
-/// Deleted rows of logs are not: their extents were cut.
-fn is_for_a_volume((table, key, value): &Change) -> bool {
-    value.is_some() && table.place_in_volumes(key).is_some()
 }
 
 /// An extent for the rows of each log in the memtable.

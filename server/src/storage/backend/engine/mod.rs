@@ -30,7 +30,8 @@ use rewrite::Rewrite;
 pub(in crate::storage) use witness::WITNESS_FILE;
 use witness::{Reached, Witness};
 
-/// Bytes of the journal at which a checkpoint is made: it then takes a few milliseconds.
+/// Bytes of the journal at which a checkpoint is made. It takes a few milliseconds for a few groups, and 0.15 s for a thousand:
+/// each has leaves of its own.
 const JOURNAL_BYTES_MAX: u64 = 1 << 20;
 /// The part of a small volume that the journal may take.
 const JOURNAL_PART: u64 = 16;
@@ -131,6 +132,16 @@ impl Engine {
         guarded(|| work(&mut transaction))?;
         transaction.settle();
         let changes = transaction.changes();
+        // The catalog must not depend on the journal.
+        let needs_checkpoint = changes.iter().any(is_promise_of_catalog);
+        if needs_checkpoint && !changes.iter().any(is_of_a_volume) {
+            // The checkpoint alone makes it durable. Rows of a volume would get there before it is decided, and could replace
+            // rows that a crash brings back.
+            self.view.version = transaction.view.version;
+            transaction.keep();
+            self.checkpoint().map_err(Error::into_failed)?;
+            return Ok(Attempt::Committed);
+        }
         let places = changes
             .iter()
             .filter(|(table, ..)| Table::OF_PLACES.contains(table))
@@ -153,8 +164,7 @@ impl Engine {
         if self.pending.frees {
             self.backend.set_reclaims(true);
         }
-        if changes.iter().any(is_promise_of_catalog) {
-            // The catalog must not depend on the journal.
+        if needs_checkpoint {
             self.checkpoint()?;
         }
         Ok(Attempt::Committed)
@@ -308,6 +318,11 @@ fn is_promise_of_catalog((table, key, _): &Change) -> bool {
             .all(|kind| keys::meta(place, *kind)[..] != key[..]),
         table => Table::OF_PLACES.contains(table),
     }
+}
+
+/// Whether a row is of a log in the volumes. Chunks come with such a row.
+fn is_of_a_volume((table, key, _): &Change) -> bool {
+    table.place_in_volumes(key).is_some()
 }
 
 /// Writes chunks and journal. `is_first`: a checkpoint has made the earlier rows of the journal needless.
