@@ -56,8 +56,8 @@ impl Shared {
                 group.with(Tail::delete);
             }
             if before.is_some() {
-                // It stands for what the handle before may have left in the queue.
-                group.with(Tail::next_sequence);
+                // The handle before may have left a deletion in the queue.
+                group.with(Tail::assume_pending);
             }
             if let Some(damage) = before.and_then(|group| group.damage_now()) {
                 group.note(damage);

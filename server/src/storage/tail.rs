@@ -284,7 +284,12 @@ impl Tail {
         self.trim_rows();
     }
 
-    /// Whether every operation that was given a number is on disk.
+    /// Lets [`Tail::is_durable`] be false until the next operation is on disk.
+    pub(super) fn assume_pending(&mut self) {
+        self.submitted += 1;
+    }
+
+    /// Whether all its operations are on disk. After one that was refused it says no, until a later one is.
     pub(super) fn is_durable(&self) -> bool {
         self.durable == self.submitted
     }

@@ -3,7 +3,8 @@
 //! The logs are in *volumes*: redb files of bounded size, of which one is *active* and the others are *sealed*. The
 //! *metadata database* has everything else, and the *extents* that say where each stretch of a log is. A transaction is one
 //! commit of the active volume: its chunks go into their table, and all other rows into the *journal* and the *memtable*. A
-//! *checkpoint* moves those rows to their tables. [`Engine`] writes, [`Backend`] reads. See ADR 0027.
+//! *checkpoint* moves those rows to their tables; a change of the catalog may be just that. [`Engine`] writes, [`Backend`]
+//! reads. See ADR 0027.
 
 mod census;
 mod engine;

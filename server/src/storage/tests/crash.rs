@@ -6,11 +6,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use futures::future::try_join3;
+
 use super::disk::{Disk, Fault, Image, Random};
 use super::model::{Act, GROUPS, Model, observe_all};
 use super::support::*;
 use crate::storage::{Config, Error, GroupStore, Hooks, Storage};
-use crate::types::GroupId;
+use crate::types::{CATALOG_GROUP, GroupId};
 
 type Waiting = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
@@ -258,4 +260,42 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     let read = group.read(index(0), END, 1).await;
     assert!(matches!(read, Err(Error::Failed(_))), "{read:?}");
     assert_eq!(told.load(Ordering::SeqCst), 1);
+}
+
+/// A checkpoint writes to the volume before it is decided, so only the journal can make these changes one.
+#[tokio::test]
+async fn entries_that_are_replaced_beside_a_change_of_the_catalog_are_all_old_or_all_new() {
+    let (old, new) = (entries(1, 0..4, &[100]), entries(2, 2..3, &[100]));
+    let replaced = [&old[..2], &new].concat();
+    for call in 1.. {
+        let disk = Disk::default();
+        let hooks = Hooks {
+            on_fatal: Arc::new(|_| {}),
+            ..Hooks::default()
+        };
+        let storage = Storage::open_on(disk.clone(), config(None), hooks).unwrap();
+        let (group, catalog) = (storage.group(GROUP), storage.group(CATALOG_GROUP));
+        append(&group, old.clone()).await.unwrap();
+        catalog.save_vote("first".into()).await.unwrap();
+        storage.reclaimed().await;
+        disk.plan(Fault::Power(call));
+        let all = try_join3(
+            group.truncate(index(2)),
+            append(&group, new.clone()),
+            catalog.save_vote("second".into()),
+        );
+        let is_acknowledged = in_one_transaction(&storage, all).await.is_ok();
+        let image = disk.after_power_loss(&mut Random::new(call));
+        let after = open_on(&Disk::new(image, None), 256 << 20);
+        let vote = after.group(CATALOG_GROUP).load().await.unwrap().vote;
+        let is_new = vote.unwrap() == "second";
+        assert!(is_new || !is_acknowledged, "call {call}");
+        let group = after.group(GROUP);
+        group.load().await.unwrap();
+        let read = group.read(index(0), END, usize::MAX).await.unwrap();
+        assert_eq!(&read, if is_new { &replaced } else { &old }, "call {call}");
+        if is_acknowledged {
+            break;
+        }
+    }
 }

@@ -284,3 +284,34 @@ async fn a_group_that_comes_back_sees_none_of_its_old_rows() {
     assert_holds(&storage.group(BAD), &written).await;
     storage.close().await.unwrap();
 }
+
+#[tokio::test]
+async fn loading_a_group_does_not_wait_for_the_operations_of_others() {
+    let storage = Storage::open(config(None), hooks()).unwrap();
+    let (group, other) = (storage.group(GROUP), storage.group(GroupId(8)));
+    append(&group, entries(1, 0..2, &[10])).await.unwrap();
+    let _held = hold_writer(&storage).await;
+    other.apply(applied("state", Vec::new())).await.unwrap();
+    let loaded = tokio::time::timeout(std::time::Duration::from_secs(60), group.load()).await;
+    assert_eq!(loaded.unwrap().unwrap().last, Some(id(1, 1)));
+}
+
+#[tokio::test]
+async fn a_new_handle_of_a_refused_group_waits_for_its_deletion() {
+    let storage = Storage::open(config(None), hooks()).unwrap();
+    let refused = storage.group(GROUP);
+    append(&refused, entries(1, 0..2, &[10])).await.unwrap();
+    let damage = Error::damaged("a row");
+    storage.handles[0].shared.group(GROUP).refuse(&damage);
+    let held = hold_writer(&storage).await;
+    let mut deleted = std::pin::pin!(storage.delete_group(GROUP));
+    assert!(futures::poll!(&mut deleted).is_pending());
+    let new = storage.group(GROUP);
+    let mut loaded = std::pin::pin!(new.load());
+    assert!(futures::poll!(&mut loaded).is_pending());
+    // Meanwhile a load that did not wait would have read.
+    storage.group(GroupId(8)).load().await.unwrap();
+    drop(held);
+    assert_eq!(loaded.await.unwrap().last, None);
+    deleted.await.unwrap();
+}

@@ -1,7 +1,7 @@
 //! What the tests of storage share.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -64,6 +64,28 @@ pub(super) fn find(image: &Image, entry: &Entry) -> Vec<(String, usize)> {
         Some((name.clone(), at))
     });
     found.collect()
+}
+
+/// Holds the writer until the result is dropped.
+pub(super) async fn hold_writer(storage: &Storage) -> mpsc::SyncSender<()> {
+    let ((held, is_held), (release, released)) = (oneshot::channel(), mpsc::sync_channel(0));
+    let hold = Box::new(move |_| {
+        let _ = held.send(());
+        let _ = released.recv();
+    });
+    let submitted = storage.handles[0].submit(None, 0, Some(hold), |_, _, _| Ok(()));
+    submitted.await.unwrap();
+    is_held.await.unwrap();
+    release
+}
+
+/// Makes one transaction of all that `work` submits before it first waits.
+pub(super) async fn in_one_transaction<T>(storage: &Storage, work: impl Future<Output = T>) -> T {
+    let held = hold_writer(storage).await;
+    let mut work = std::pin::pin!(work);
+    assert!(futures::poll!(&mut work).is_pending());
+    drop(held);
+    work.await
 }
 
 /// Appends entries of one part each, one transaction for each, and applies them.

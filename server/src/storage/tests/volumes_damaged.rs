@@ -1,6 +1,7 @@
 //! A volume that cannot be opened or read costs the groups that wrote to it, and no others.
 
 use bytes::Bytes;
+use futures::future::try_join;
 
 use super::disk::{Disk, Image};
 use super::support::*;
@@ -160,6 +161,22 @@ async fn a_group_that_came_back_in_a_lost_journal_is_lost_once() {
         image.remove("volume-00000002.redb");
         assert_costs_one_group(&Disk::new(image, None)).await;
     }
+}
+
+/// That transaction has no row in the journal.
+#[tokio::test]
+async fn a_group_that_came_back_beside_a_change_of_the_catalog_is_lost_once() {
+    let disk = Disk::default();
+    let storage = running(&disk).await;
+    let catalog = storage.group(CATALOG_GROUP);
+    let both = try_join(
+        storage.empty_group(BAD, Bytes::new()),
+        catalog.save_vote(Bytes::new()),
+    );
+    in_one_transaction(&storage, both).await.unwrap();
+    let mut image = disk.after_kill();
+    image.remove("volume-00000002.redb");
+    assert_costs_one_group(&Disk::new(image, None)).await;
 }
 
 #[tokio::test]

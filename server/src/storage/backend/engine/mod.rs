@@ -132,21 +132,23 @@ impl Engine {
         guarded(|| work(&mut transaction))?;
         transaction.settle();
         let changes = transaction.changes();
-        // The catalog must not depend on the journal.
-        let needs_checkpoint = changes.iter().any(is_promise_of_catalog);
-        if needs_checkpoint && !changes.iter().any(is_of_a_volume) {
-            // The checkpoint alone makes it durable. Rows of a volume would get there before it is decided, and could replace
-            // rows that a crash brings back.
-            self.view.version = transaction.view.version;
-            transaction.keep();
-            self.checkpoint().map_err(Error::into_failed)?;
-            return Ok(Attempt::Committed);
-        }
         let places = changes
             .iter()
             .filter(|(table, ..)| Table::OF_PLACES.contains(table))
             .filter_map(|(_, key, _)| Place::of_key(key));
+        // Also without the journal: a start takes the last life of a group from these marks.
         let new = self.mark_dirty(places.filter(|it| it.group() != CATALOG_GROUP).collect())?;
+        // The catalog must not depend on the journal.
+        let needs_checkpoint = changes.iter().any(is_promise_of_catalog);
+        // Then the checkpoint is enough. Not with rows of a volume: they would get there before it is decided, and could
+        // replace rows that a crash brings back.
+        if needs_checkpoint && !changes.iter().any(is_of_a_volume) {
+            self.view.version = transaction.view.version;
+            transaction.keep();
+            // The rows stay in the memtable, so nobody may try again.
+            self.checkpoint().map_err(Error::into_failed)?;
+            return Ok(Attempt::Committed);
+        }
         let active = self.active.as_ref().ok_or(Error::Closed)?;
         let is_first = self.view.version == self.metadata.ledger.age;
         let committed = active.database.write(Commit::OnePhase, |volume| {
