@@ -76,7 +76,7 @@ def faults(stack):
 
 def check_rules(stack):
     rules = [rule for group in stack.api("rules")["groups"] for rule in group["rules"]]
-    runbook, cases = (ROOT / "docs/operations.md").read_text(), CASES.read_text()
+    runbook, cases = (ROOT / "docs/alerts.md").read_text(), CASES.read_text()
     needed = set()
     for rule in rules:
         name = rule["name"]
@@ -87,7 +87,7 @@ def check_rules(stack):
         if rule["type"] == "recording":
             needed.add(name)
         else:
-            require(f"### {name}\n" in runbook, f"docs/operations.md has no section on {name}")
+            require(f"## {name}\n" in runbook, f"docs/alerts.md has no section on {name}")
             require(f"- alertname: {name}\n" in cases, f"{name} has no case in which it fires")
     # Lag is absent by now if the faults have left a partition without a leader.
     needed = {f"last_over_time({it}[1h])" if it.startswith("kelda_group_lag") else it for it in needed}

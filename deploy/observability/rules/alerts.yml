@@ -1,4 +1,4 @@
-# docs/operations.md has a section for each alert, and tests/alerts.yml its cases.
+# docs/alerts.md has a section for each alert, and tests/alerts.yml its cases.
 groups:
   - name: kelda-alerts
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Partitions have no leader and take no records."
-          runbook: docs/operations.md#keldanoleader
+          runbook: docs/alerts.md#keldanoleader
 
       - alert: KeldaUnderReplicated
         expr: job:kelda_under_replicated_partitions:sum > 0
@@ -16,7 +16,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partitions have too few replicas in sync."
-          runbook: docs/operations.md#keldaunderreplicated
+          runbook: docs/alerts.md#keldaunderreplicated
 
       - alert: KeldaNodeDown
         expr: up{job=~"kelda.*"} == 0
@@ -24,7 +24,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          runbook: docs/operations.md#keldanodedown
+          runbook: docs/alerts.md#keldanodedown
 
       - alert: KeldaNodeNotReady
         expr: kelda_ready == 0
@@ -32,7 +32,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} runs but does not serve."
-          runbook: docs/operations.md#keldanodenotready
+          runbook: docs/alerts.md#keldanodenotready
 
       # A node with a bad link blames all others, so all nodes must agree.
       - alert: KeldaMemberFlapping
@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} falls silent again and again."
-          runbook: docs/operations.md#keldamemberflapping
+          runbook: docs/alerts.md#keldamemberflapping
 
       - alert: KeldaReplicasClosed
         expr: kelda_closed_replicas > 0
@@ -48,7 +48,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replicas on {{ $labels.instance }} are damaged or fail to run."
-          runbook: docs/operations.md#keldareplicasclosed
+          runbook: docs/alerts.md#keldareplicasclosed
 
       - alert: KeldaHighCpu
         expr: instance:kelda_cpu:ratio_rate5m > 0.8
@@ -56,7 +56,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses more than 80 % of its cores."
-          runbook: docs/operations.md#keldahighcpu
+          runbook: docs/alerts.md#keldahighcpu
 
       # A single step, such as a cache that fills, leaves the window before the alert fires.
       - alert: KeldaMemoryGrowth
@@ -65,7 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The memory of {{ $labels.instance }} grows by more than 100 MiB an hour."
-          runbook: docs/operations.md#keldamemorygrowth
+          runbook: docs/alerts.md#keldamemorygrowth
 
       - alert: KeldaFsyncSlow
         expr: instance:kelda_storage_fsync_duration_seconds:p99_5m > 0.1
@@ -73,7 +73,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "More than 1 % of the commits of {{ $labels.instance }} spend over 100 ms in fsync."
-          runbook: docs/operations.md#keldafsyncslow
+          runbook: docs/alerts.md#keldafsyncslow
 
       - alert: KeldaDiskNearFloor
         expr: |
@@ -83,7 +83,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full."
-          runbook: docs/operations.md#keldadisknearfloor
+          runbook: docs/alerts.md#keldadisknearfloor
 
       - alert: KeldaDiskFull
         expr: kelda_storage_writable == 0
@@ -91,7 +91,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no records because its disk is full."
-          runbook: docs/operations.md#keldadiskfull
+          runbook: docs/alerts.md#keldadiskfull
 
       # The node with the wrong clock blames all others, so all nodes must agree.
       - alert: KeldaClockSkew
@@ -100,7 +100,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.peer }} is off by more than 2 seconds."
-          runbook: docs/operations.md#keldaclockskew
+          runbook: docs/alerts.md#keldaclockskew
 
       - alert: KeldaClientsThrottled
         expr: |
@@ -110,7 +110,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "A quota on {{ $labels.kind }} by {{ $labels.scope }} slows clients down."
-          runbook: docs/operations.md#keldaclientsthrottled
+          runbook: docs/alerts.md#keldaclientsthrottled
 
       - alert: KeldaOverloaded
         expr: rate(kelda_shed_total[5m]) > 0
@@ -118,7 +118,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $labels.kind }}s because it is overloaded."
-          runbook: docs/operations.md#keldaoverloaded
+          runbook: docs/alerts.md#keldaoverloaded
 
       - alert: KeldaExportDropping
         expr: rate(kelda_otlp_dropped_total[5m]) > 0
@@ -126,7 +126,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops {{ $labels.signal }} that should go to the collector."
-          runbook: docs/operations.md#keldaexportdropping
+          runbook: docs/alerts.md#keldaexportdropping
 
       # By time, not records: that also finds a stuck consumer of a topic with little traffic.
       - alert: KeldaGroupLagGrowing
@@ -138,7 +138,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Consumer group {{ $labels.group }} falls further behind."
-          runbook: docs/operations.md#keldagrouplaggrowing
+          runbook: docs/alerts.md#keldagrouplaggrowing
 
       - alert: KeldaGroupBreakerTripped
         expr: max by (job, group) (kelda_group_paused{reason="breaker"}) == 1
@@ -146,7 +146,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Consumer group {{ $labels.group }} is paused because too many records died."
-          runbook: docs/operations.md#keldagroupbreakertripped
+          runbook: docs/alerts.md#keldagroupbreakertripped
 
       - alert: KeldaCoordinatorNearLimit
         expr: max by (job, partition) (kelda_coordinator_used_bytes / ignoring (partition) group_left kelda_coordinator_limit_bytes) > 0.6
@@ -154,4 +154,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Partition {{ $labels.partition }} of __groups is running out of room for consumer groups."
-          runbook: docs/operations.md#keldacoordinatornearlimit
+          runbook: docs/alerts.md#keldacoordinatornearlimit

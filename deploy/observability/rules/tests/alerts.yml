@@ -16,7 +16,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda}
             exp_annotations:
               summary: Partitions have no leader and take no records.
-              runbook: docs/operations.md#keldanoleader
+              runbook: docs/alerts.md#keldanoleader
 
   - name: a node that is cut off counts only when no node is ready
     interval: 1m
@@ -33,7 +33,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda}
             exp_annotations:
               summary: Partitions have no leader and take no records.
-              runbook: docs/operations.md#keldanoleader
+              runbook: docs/alerts.md#keldanoleader
 
   - name: replicas stay behind for longer than a restart
     interval: 1m
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda}
             exp_annotations:
               summary: Partitions have too few replicas in sync.
-              runbook: docs/operations.md#keldaunderreplicated
+              runbook: docs/alerts.md#keldaunderreplicated
 
   - name: a node is down, and other jobs do not count
     interval: 1m
@@ -63,7 +63,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: Prometheus cannot scrape node1.
-              runbook: docs/operations.md#keldanodedown
+              runbook: docs/alerts.md#keldanodedown
 
   - name: a node stays not ready
     interval: 1m
@@ -77,7 +77,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: node1 runs but does not serve.
-              runbook: docs/operations.md#keldanodenotready
+              runbook: docs/alerts.md#keldanodenotready
 
   - name: the third silence blames the node that all others miss
     interval: 1m
@@ -94,7 +94,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, peer: node3}
             exp_annotations:
               summary: node3 falls silent again and again.
-              runbook: docs/operations.md#keldamemberflapping
+              runbook: docs/alerts.md#keldamemberflapping
 
   - name: a replica stays closed
     interval: 1m
@@ -108,7 +108,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: Replicas on node1 are damaged or fail to run.
-              runbook: docs/operations.md#keldareplicasclosed
+              runbook: docs/alerts.md#keldareplicasclosed
 
   - name: the same load is high for two cores and not for three
     interval: 1m
@@ -125,7 +125,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: node1 uses more than 80 % of its cores.
-              runbook: docs/operations.md#keldahighcpu
+              runbook: docs/alerts.md#keldahighcpu
 
   - name: steady growth counts, a step or slow growth does not
     interval: 1m
@@ -141,7 +141,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The memory of node1 grows by more than 100 MiB an hour.
-              runbook: docs/operations.md#keldamemorygrowth
+              runbook: docs/alerts.md#keldamemorygrowth
 
   - name: a slow disk counts, a fast or idle one does not
     interval: 1m
@@ -163,7 +163,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: More than 1 % of the commits of node1 spend over 100 ms in fsync.
-              runbook: docs/operations.md#keldafsyncslow
+              runbook: docs/alerts.md#keldafsyncslow
 
   - name: a small disk is near the floor, unless deleted records left room
     interval: 1m
@@ -184,7 +184,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The disk of node1 is nearly full.
-              runbook: docs/operations.md#keldadisknearfloor
+              runbook: docs/alerts.md#keldadisknearfloor
 
   - name: a large disk warns earlier
     interval: 1m
@@ -205,7 +205,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The disk of node1 is nearly full.
-              runbook: docs/operations.md#keldadisknearfloor
+              runbook: docs/alerts.md#keldadisknearfloor
 
   - name: deleted records do not help below half of the floor
     interval: 1m
@@ -226,7 +226,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1}
             exp_annotations:
               summary: The disk of node1 is nearly full.
-              runbook: docs/operations.md#keldadisknearfloor
+              runbook: docs/alerts.md#keldadisknearfloor
 
   - name: a disk is full
     interval: 1m
@@ -240,7 +240,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda, instance: node1}
             exp_annotations:
               summary: node1 takes no records because its disk is full.
-              runbook: docs/operations.md#keldadiskfull
+              runbook: docs/alerts.md#keldadiskfull
 
   - name: the node that differs from all others is blamed
     interval: 1m
@@ -257,7 +257,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, peer: node3}
             exp_annotations:
               summary: The clock of node3 is off by more than 2 seconds.
-              runbook: docs/operations.md#keldaclockskew
+              runbook: docs/alerts.md#keldaclockskew
 
   - name: streams wait
     interval: 1m
@@ -272,7 +272,7 @@ tests:
           - exp_labels: {severity: info, job: kelda, scope: topic, kind: bytes-in}
             exp_annotations:
               summary: A quota on bytes-in by topic slows clients down.
-              runbook: docs/operations.md#keldaclientsthrottled
+              runbook: docs/alerts.md#keldaclientsthrottled
 
   - name: calls are refused
     interval: 1m
@@ -287,7 +287,7 @@ tests:
           - exp_labels: {severity: info, job: kelda, scope: address, kind: requests}
             exp_annotations:
               summary: A quota on requests by address slows clients down.
-              runbook: docs/operations.md#keldaclientsthrottled
+              runbook: docs/alerts.md#keldaclientsthrottled
 
   - name: lasting overload counts, one burst does not
     interval: 1m
@@ -302,7 +302,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1, kind: call}
             exp_annotations:
               summary: node1 refuses calls because it is overloaded.
-              runbook: docs/operations.md#keldaoverloaded
+              runbook: docs/alerts.md#keldaoverloaded
 
   - name: lasting drops count, a restart of the collector does not
     interval: 1m
@@ -317,7 +317,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, instance: node1, signal: traces}
             exp_annotations:
               summary: node1 drops traces that should go to the collector.
-              runbook: docs/operations.md#keldaexportdropping
+              runbook: docs/alerts.md#keldaexportdropping
 
   - name: lag grows across a change of coordinator; small, steady, falling or paused lag does not count
     interval: 1m
@@ -338,7 +338,7 @@ tests:
           - exp_labels: {severity: warning, job: kelda, group: slow}
             exp_annotations:
               summary: Consumer group slow falls further behind.
-              runbook: docs/operations.md#keldagrouplaggrowing
+              runbook: docs/alerts.md#keldagrouplaggrowing
 
   - name: a pause by the breaker counts, one by an operator does not
     interval: 1m
@@ -353,7 +353,7 @@ tests:
           - exp_labels: {severity: critical, job: kelda, group: workers}
             exp_annotations:
               summary: Consumer group workers is paused because too many records died.
-              runbook: docs/operations.md#keldagroupbreakertripped
+              runbook: docs/alerts.md#keldagroupbreakertripped
 
   - name: one coordinator fills up
     interval: 1m
@@ -369,4 +369,4 @@ tests:
           - exp_labels: {severity: warning, job: kelda, partition: "3"}
             exp_annotations:
               summary: Partition 3 of __groups is running out of room for consumer groups.
-              runbook: docs/operations.md#keldacoordinatornearlimit
+              runbook: docs/alerts.md#keldacoordinatornearlimit
