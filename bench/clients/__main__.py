@@ -1,4 +1,4 @@
-"""Measures Kelda's clients beside the clients of Kafka and NATS, and writes a report to bench/results."""
+"""Measures Kelda's clients beside the clients of Kafka and NATS, and writes bench/results/clients.json."""
 
 import argparse
 import contextlib
@@ -33,7 +33,7 @@ def parse_arguments():
     parser.add_argument("--seconds", type=float, default=2, help="of producing in each run (default: 2)")
     parser.add_argument("--repeat", type=int, default=3, help="runs of each figure (default: 3)")
     parser.add_argument("--disk", type=Path, default=TARGET, help="directory on the disk to measure")
-    parser.add_argument("--results", type=Path, default=HERE.parent / "results", help="directory of the report")
+    parser.add_argument("--results", type=Path, default=HERE.parent / "results", help="directory of clients.json")
     arguments = parser.parse_args()
     if arguments.seconds <= 0 or arguments.repeat < 1:
         parser.error("--seconds and --repeat must be above 0")
@@ -149,7 +149,9 @@ def main():
             print(f"round {number} of {arguments.repeat}" if number else "warming up", file=sys.stderr)
             benchmark.run_round(counts=number > 0)
     measures = report.measures(benchmark.figures, list(benchmark.programs))
-    print(report.write(arguments, measures, list(benchmark.missing.values())))
+    missing = list(benchmark.missing.values())
+    print(*map(report.line, measures), *missing, sep="\n")
+    report.write(arguments, measures, missing)
     return int(any(client.system == "kelda" for client in benchmark.missing))
 
 

@@ -1,4 +1,4 @@
-"""The figures against the goals, in the form of the other reports of bench/results."""
+"""The figures against the goals, in the form of the other files of bench/results."""
 
 import datetime
 import json
@@ -23,12 +23,6 @@ PINS = {
     "python/requirements-nats.txt": r"(.+)==(.+)",
     "node/package.json": r'"(kafkajs)": "([\d.]+)',
 }
-NOTES = """\
-One node, one partition, 1 KiB records of random bytes, no compression. Every record was read back and compared. Kelda always fsyncs before
-it acknowledges. "fsync" is `acks=all` with `flush.messages=1` for Kafka, and `sync_interval: always` for NATS. By default both acknowledge
-before the fsync. A ratio is Kelda's rate divided by the other's in the same round. `kelda bench` does not use the producer or the reader of
-the Rust client: it sends one packed batch again and again, and neither checks nor unpacks the batches that it reads.
-"""
 
 
 def title(client):
@@ -95,12 +89,13 @@ def rival_rows(figures, client, kelda):
             yield measure(f"{title(kelda)} / {client.name}, {label}", "x", ratios)
 
 
-def row(figure):
+def line(figure):
+    """A figure for the terminal."""
     runs = figure["runs"]
-    goal = "".join(f"{kind.replace('_', ' ')} {number(bound)}" for kind, bound in (figure["goal"] or {}).items())
-    met = {None: "-", True: "yes", False: "**no**"}[figure["met"]]
-    median, spread = f"{number(figure['median'])} {figure['unit']}", f"{number(min(runs))} to {number(max(runs))}"
-    return f"| {figure['name']} | {median} | {spread} | {goal or '-'} | {met} |"
+    text = f"{figure['name']}: {number(figure['median'])} {figure['unit']} ({number(min(runs))} to {number(max(runs))})"
+    for kind, bound in (figure["goal"] or {}).items():
+        text += f", goal {kind.replace('_', ' ')} {number(bound)}: {'met' if figure['met'] else 'MISSED'}"
+    return text
 
 
 def describe_machine(disk):
@@ -116,30 +111,14 @@ def describe_machine(disk):
 
 
 def write(arguments, figures, missing):
-    """Writes the report as JSON and as text; returns the text."""
+    """Replaces clients.json."""
     date = datetime.datetime.now(datetime.timezone.utc).date().isoformat()
     languages = "".join(f" --language {language}" for language in arguments.language or [])
     settings = f"{languages} --seconds {arguments.seconds:g} --repeat {arguments.repeat}"
     command = f"python3 -B bench/clients --kelda target/release/kelda{settings}"
     machine = describe_machine(arguments.disk)
     rivals = dict(pin for file, pattern in PINS.items() for pin in re.findall(pattern, (HERE / file).read_text()))
-    lines = [
-        "# Kelda benchmark: clients\n",
-        f"Made by `{command}`, after `cargo build --release -p kelda-cli`.",
-        "Client and broker share the machine. Compare ratios, not absolute figures.\n",
-        f"- {machine['cores']} cores, {machine['processor']}",
-        f"- {machine['memory_gib']} GiB of memory",
-        f"- {machine['kernel']}; {machine['file_system']}",
-        "- rivals: " + ", ".join(f"{name} {version}" for name, version in rivals.items()),
-        *(f"- **not measured**: {line}" for line in missing),
-        f"\n{NOTES}",
-        "| figure | median | lowest to highest run | goal | met |\n|---|---|---|---|---|",
-        *map(row, figures),
-    ]
-    text = "\n".join(lines) + "\n"
     whole = {"name": "clients", "date": date, "command": command, "machine": machine}
     whole |= {"rivals": rivals, "missing": missing, "measures": figures}
     arguments.results.mkdir(parents=True, exist_ok=True)
-    (arguments.results / f"{date}-clients.json").write_text(json.dumps(whole, indent=2) + "\n")
-    (arguments.results / f"{date}-clients.md").write_text(text)
-    return text
+    (arguments.results / "clients.json").write_text(json.dumps(whole, indent=2) + "\n")

@@ -42,7 +42,7 @@ struct Arguments {
     /// Where data is written: a directory on the disk that is to be measured
     #[arg(long, default_value = "target")]
     disk: PathBuf,
-    /// Where results are written; nothing is written with `-`
+    /// Where each case overwrites its file; nothing is written with `-`
     #[arg(long, default_value = "bench/results")]
     results: PathBuf,
     /// How often each figure is measured; the median counts
@@ -103,32 +103,36 @@ fn main() -> Result<()> {
         parts: arguments.part.clone(),
     };
     let machine = machine::describe(&arguments.disk).context("cannot describe this machine")?;
-    let mut report = Report::new(arguments.case.name(), machine, &arguments.settings());
     for case in arguments.case.each() {
         eprintln!("== {}", case.name());
-        report.add(
-            case.measure(&plan)
-                .with_context(|| format!("{} cannot be measured", case.name()))?,
-        );
-    }
-    println!("{}", report.markdown());
-    if arguments.results.as_os_str() != "-" {
-        report.write(&arguments.results)?;
+        let measures = case
+            .measure(&plan)
+            .with_context(|| format!("{} cannot be measured", case.name()))?;
+        for measure in &measures {
+            println!("{}", measure.line());
+        }
+        // At once, so that a later case that fails does not take these figures with it.
+        if arguments.results.as_os_str() != "-" {
+            let settings = arguments.settings(case);
+            let report = Report::new(case.name(), machine.clone(), &settings, measures)?;
+            report.write(&arguments.results)?;
+        }
     }
     Ok(())
 }
 
 impl Arguments {
     /// The options that decide about the figures, as they were in force.
-    fn settings(&self) -> String {
+    fn settings(&self, case: Case) -> String {
         let parts = self
             .part
             .iter()
+            .filter(|_| case == Case::Groups)
             .map(|part| format!(" --part {}", part.name()));
         let sizes: Vec<_> = self.stored_gib.iter().map(u64::to_string).collect();
         format!(
             "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {} --stored-gib {}{}",
-            self.case.name(),
+            case.name(),
             self.repeat,
             self.seconds,
             self.idle_seconds,

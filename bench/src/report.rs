@@ -1,13 +1,14 @@
-//! What was measured, against what was aimed at: a table for people, JSON for programs.
+//! What was measured, against what was aimed at: a line for the terminal, and a file for `bench/report`.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, io, path::Path, process::Command};
 
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::machine::Machine;
 
-/// A benchmark run with everything that is needed to judge and repeat it.
+/// A run of one case with everything that is needed to judge and repeat it.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     name: &'static str,
@@ -15,6 +16,9 @@ pub(crate) struct Report {
     command: String,
     machine: Machine,
     measures: Vec<Measure>,
+    /// Runs whose parts this one has not repeated. Each keeps its own command and machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    earlier: Vec<Value>,
 }
 
 /// One figure, measured several times.
@@ -27,6 +31,9 @@ pub(crate) struct Measure {
     goal: Option<Goal>,
     /// Absent where there is no goal.
     met: Option<bool>,
+    /// Present in a case whose parts can run alone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    part: Option<String>,
 }
 
 /// Figures whose runs come one by one. Each is shown at once, so they outlive a case that fails.
@@ -45,7 +52,7 @@ impl Figures {
     }
 
     fn add(&mut self, run: Measure) {
-        eprint!("{}", run.row());
+        eprintln!("{}", run.line());
         if !self.0.iter_mut().any(|known| known.absorb(&run)) {
             self.0.push(run);
         }
@@ -96,6 +103,7 @@ impl Measure {
             median,
             goal: None,
             met: None,
+            part: None,
         }
     }
 
@@ -104,6 +112,14 @@ impl Measure {
         Self {
             met: Some(goal.met(self.median)),
             goal: Some(goal),
+            ..self
+        }
+    }
+
+    /// The same figure as one of this part of its case.
+    pub(crate) fn in_part(self, part: String) -> Self {
+        Self {
+            part: Some(part),
             ..self
         }
     }
@@ -119,78 +135,82 @@ impl Measure {
         is_same
     }
 
-    /// Its line in the table.
-    pub(crate) fn row(&self) -> String {
+    /// Its line on the terminal.
+    pub(crate) fn line(&self) -> String {
         let low = self.runs.iter().copied().fold(f64::INFINITY, f64::min);
         let high = self.runs.iter().copied().fold(f64::NEG_INFINITY, f64::max);
-        let goal = self.goal.map_or_else(|| "-".to_owned(), Goal::text);
-        let met = self
-            .met
-            .map_or("-", |met| if met { "yes" } else { "**no**" });
-        let range = format!("{} to {}", number(low), number(high));
+        let verdict = match self.goal {
+            Some(goal) if goal.met(self.median) => format!(", goal {}: met", goal.text()),
+            Some(goal) => format!(", goal {}: MISSED", goal.text()),
+            None => String::new(),
+        };
+        let (median, low, high) = (number(self.median), number(low), number(high));
         format!(
-            "| {} | {} {} | {range} | {goal} | {met} |\n",
-            self.name,
-            number(self.median),
-            self.unit
+            "{}: {median} {} ({low} to {high}){verdict}",
+            self.name, self.unit
         )
     }
 }
 
 impl Report {
-    /// An empty report; `settings` are the arguments of the program.
-    pub(crate) fn new(name: &'static str, machine: Machine, settings: &str) -> Self {
-        let command = format!("cargo run --release -p kelda-bench -- {settings}");
-        Self {
+    /// What a case has measured today; `settings` are the arguments that repeat it.
+    pub(crate) fn new(
+        name: &'static str,
+        machine: Machine,
+        settings: &str,
+        measures: Vec<Measure>,
+    ) -> Result<Self> {
+        Ok(Self {
             name,
-            date: String::new(),
-            command,
+            date: today()?,
+            command: format!("cargo run --release -p kelda-bench -- {settings}"),
             machine,
-            measures: Vec::new(),
-        }
+            measures,
+            earlier: Vec::new(),
+        })
     }
 
-    /// Adds what a case measured.
-    pub(crate) fn add(&mut self, measures: Vec<Measure>) {
-        for measure in &measures {
-            eprint!("{}", measure.row());
-        }
-        self.measures.extend(measures);
-    }
-
-    /// The report for people.
-    pub(crate) fn markdown(&self) -> String {
-        let machine = &self.machine;
-        let mut text = format!("# Kelda benchmark: {}\n\n", self.name);
-        text += &format!(
-            "Made by `{}`, after `cargo build --release -p kelda-cli`.\n",
-            self.command
-        );
-        text += "Clients, broker and the raw disk's rig share the machine. Compare ratios, not absolute figures.\n\n";
-        text += &format!(
-            "- {} cores, {}\n- {} GiB of memory\n",
-            machine.cores, machine.processor, machine.memory_gib
-        );
-        text += &format!(
-            "- {}\n- disk: {}; {}\n\n",
-            machine.kernel, machine.disk, machine.file_system
-        );
-        text += "| figure | median | lowest to highest run | goal | met |\n|---|---|---|---|---|\n";
-        text.extend(self.measures.iter().map(Measure::row));
-        text
-    }
-
-    /// Writes the report as JSON and as text, named by date and case.
-    pub(crate) fn write(&mut self, directory: &Path) -> Result<()> {
+    /// Replaces `<case>.json`, but keeps the parts in it that this run has not measured.
+    pub(crate) fn write(mut self, directory: &Path) -> Result<()> {
         fs::create_dir_all(directory).context("cannot make the directory of --results")?;
-        self.date = today()?;
-        let file = directory.join(format!("{}-{}", self.date, self.name));
-        let mut json = serde_json::to_string_pretty(self)?;
-        json.push('\n');
-        fs::write(file.with_extension("json"), json).context("cannot write to --results")?;
-        fs::write(file.with_extension("md"), self.markdown())
-            .context("cannot write to --results")?;
-        Ok(())
+        let file = directory.join(format!("{}.json", self.name));
+        if self.measures.iter().any(|measure| measure.part.is_some()) {
+            self.earlier = self
+                .other_parts(&file)
+                .with_context(|| format!("cannot keep the other parts of {}", file.display()))?;
+        }
+        let json = serde_json::to_string_pretty(&self)? + "\n";
+        fs::write(file, json).context("cannot write to --results")
+    }
+
+    /// The runs in `file`, without the parts that this one replaces.
+    fn other_parts(&self, file: &Path) -> Result<Vec<Value>> {
+        let text = match fs::read_to_string(file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            text => text?,
+        };
+        let mut newest: Value = serde_json::from_str(&text)?;
+        let fields = newest.as_object_mut().context("it is not a report")?;
+        let mut runs = match fields.remove("earlier") {
+            Some(Value::Array(runs)) => runs,
+            _ => Vec::new(),
+        };
+        runs.insert(0, newest);
+        let stays = |old: &Value| {
+            old["part"].as_str().is_some_and(|part| {
+                self.measures
+                    .iter()
+                    .all(|new| new.part.as_deref() != Some(part))
+            })
+        };
+        runs.retain_mut(|run| match run.get_mut("measures") {
+            Some(Value::Array(measures)) => {
+                measures.retain(stays);
+                !measures.is_empty()
+            }
+            _ => false,
+        });
+        Ok(runs)
     }
 }
 
@@ -216,7 +236,7 @@ fn number(value: f64) -> String {
     }
 }
 
-/// The date in UTC, from the system's own program: it is a file's name, not a measurement.
+/// The date in UTC, from the system's own program: a label is not worth a calendar library.
 fn today() -> Result<String> {
     let output = Command::new("date")
         .args(["-u", "+%F"])
@@ -253,14 +273,41 @@ mod tests {
     }
 
     #[test]
-    fn a_row_says_when_a_goal_is_missed() {
-        let row = Measure::new("rate", "x", vec![0.5])
-            .goal(Goal::AtLeast(0.6))
-            .row();
+    fn a_line_says_when_a_goal_is_missed() {
+        let measure = Measure::new("rate", "x", vec![0.5]).goal(Goal::AtLeast(0.6));
         assert_eq!(
-            row,
-            "| rate | 0.500 x | 0.500 to 0.500 | at least 0.600 | **no** |\n"
+            measure.line(),
+            "rate: 0.500 x (0.500 to 0.500), goal at least 0.600: MISSED"
         );
+    }
+
+    #[test]
+    fn a_run_of_some_parts_keeps_the_others_with_their_command() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let write = |settings: &str, parts: &[&str]| -> Value {
+            let machine = crate::machine::describe(Path::new(".")).expect("Linux");
+            let measures = parts
+                .iter()
+                .map(|part| Measure::new(settings, "x", vec![1.0]).in_part((*part).to_owned()))
+                .collect();
+            let report = Report::new("groups", machine, settings, measures).expect("a date");
+            report.write(directory.path()).expect("it is written");
+            let text = fs::read_to_string(directory.path().join("groups.json")).expect("a file");
+            serde_json::from_str(&text).expect("JSON")
+        };
+        write("first", &["queue", "idle"]);
+        write("second", &["queue"]);
+        let file = write("third", &["queue"]);
+        assert_eq!(file["measures"][0]["name"], "third");
+        assert_eq!(file["earlier"].as_array().map(Vec::len), Some(1));
+        let kept = &file["earlier"][0];
+        assert_eq!(
+            kept["command"],
+            "cargo run --release -p kelda-bench -- first"
+        );
+        assert_eq!(kept["measures"].as_array().map(Vec::len), Some(1));
+        assert_eq!(kept["measures"][0]["part"], "idle");
+        assert!(write("fourth", &["queue", "idle"])["earlier"].is_null());
     }
 
     #[test]

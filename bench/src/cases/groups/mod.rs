@@ -50,19 +50,23 @@ pub(crate) enum Part {
 
 /// The parts that the plan names, or all. A part that fails is a row with a missed goal.
 pub(super) fn measure(plan: &Plan) -> Vec<Measure> {
-    let mut figures = Figures::default();
+    let mut measures = Vec::new();
     let parts = match &plan.parts[..] {
         [] => Part::value_variants(),
         named => named,
     };
     for part in parts {
         eprintln!("-- {}", part.name());
+        let mut figures = Figures::default();
         if let Err(error) = part.measure(plan, &mut figures) {
             let name = format!("part {} failed: {error:#}", part.name());
             figures.judge(&name, "failures", 1.0, Goal::AtMost(0.0));
         }
+        for measure in Vec::<Measure>::from(figures) {
+            measures.push(measure.in_part(part.name()));
+        }
     }
-    figures.into()
+    measures
 }
 
 impl Part {
