@@ -1,0 +1,278 @@
+"""What the page says about each case. Figures that a run overwrites do not belong here."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Case:
+    """A section of the page. A figure with a goal is always shown."""
+
+    name: str
+    measures: str
+    # Empty where no bound is known.
+    bound: str = ""
+    # Patterns with the groups `row` and `column`. Each makes a table of its matches.
+    grids: tuple[str, ...] = ()
+    # A pattern for the other figures without a goal that are shown. No key is empty.
+    also: str = "^$"
+    # Options of kelda-bench that it reads and most other cases ignore.
+    options: tuple[str, ...] = ()
+
+
+IDLE = ("--idle-seconds",)
+BATCHES = r"^(?P<row>batches of \d+ \w+), (?:one core busy, )?(?P<column>rate|ack p\d+)"
+BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
+
+ONE_NODE = (
+    Case(
+        "latency",
+        "One producer with one record of 1 KiB in flight.",
+        "the commit of redb. Even a small one writes seven scattered pages: with the "
+        "sync, that took a disk 0.28 ms without Kelda, and one page 0.13 ms.",
+        also="ack p|raw",
+    ),
+    Case(
+        "unary",
+        "200 producers that each send one record of 50 bytes a call. They share the "
+        "connections of two client threads; [door](#door) also gives each its own.",
+        "the CPU. Broker and clients together keep both cores nearly busy.",
+        also="p50|CPU",
+    ),
+    Case(
+        "door",
+        "Small records beside NATS JetStream and Redis Streams, all with an fsync "
+        "before each ack. The client sends bare frames, and costs next to nothing. The "
+        "200 producers each send one record of 50 bytes a call.",
+        "with one in flight, redb's commit, as in [latency](#latency). With 200 "
+        "connections, gRPC: its threads take 80 % of the node's CPU, a third of that "
+        "in the kernel, at 3.5 system calls a request (`perf`).",
+        grids=(
+            r"^(?P<row>1 KiB, one in flight, p50) of (?P<column>.+) \[",
+            r"^(?P<row>200 producers on \d+ connections), (?P<column>\w+(?:, CPU)?) \[",
+        ),
+    ),
+    Case(
+        "raw",
+        "The disk alone: append a block to one growing file and fdatasync, one at a "
+        "time. A ratio `x raw` is to such a run just before, not to this table.",
+        grids=(r"^raw .+?, (?P<row>\d+ \w+)(?:, )?(?P<column>\w*) \[",),
+    ),
+    Case(
+        "batches",
+        "Packed batches of 1 KiB records, several in flight, beside the raw disk.",
+        grids=(BATCHES,),
+    ),
+    Case(
+        "busy",
+        "The same while a thread spins, for the raw disk too.",
+        "the CPU. The node needs most of a core, and shares the free one with the "
+        "client. Volumes of 1 GiB are faster, but a start after a crash verifies one "
+        "volume and should take a second.",
+        grids=(BATCHES,),
+    ),
+    Case(
+        "consume",
+        "One stream reads stored batches from the page cache.",
+        grids=(r"^consume of stored (?P<row>.+), (?P<column>one stream)",),
+    ),
+    Case("idle", "A node that has nothing to do.", options=IDLE),
+    Case("start", "From the start of the process to the first ack in a new topic."),
+)
+
+STORAGE = (
+    Case(
+        "size",
+        "Whether a node gets slower as it stores more. Old volumes become holes, so "
+        "the disk can be smaller. The goals for batches are the ratios of one "
+        "earlier run.",
+        "for one record of 1 KiB in flight, redb's commit, as in [latency](#latency). None is known for the batches.",
+        grids=(r"^(?P<row>\d+ GiB stored), (?:1 KiB, one in flight, )?(?P<column>.+) \[",),
+        options=("--stored-gib",),
+    ),
+    Case(
+        "restart",
+        "From the start after `kill -9` until an old record is read and a new one acknowledged.",
+        "a start after a crash verifies the active volume, whatever else is stored.",
+        options=("--restart-mib",),
+    ),
+    Case("space", "Blocks on the disk for each byte of the records' values."),
+    Case(
+        "volumes",
+        "Reading many volumes with a cold page cache, deleting a large topic, and the "
+        "disk space of topics with different retention.",
+        "for the deletion, syncs. The figure is the time that a client sees; the "
+        "writer spends 0.54 s in system calls, nearly all in syncs (`strace -T`).",
+        also="written",
+    ),
+    Case(
+        "writers",
+        "Two and four storage writers beside one, on one disk.",
+        grids=(r"^(?P<row>.+), (?P<column>\d writers beside 1)",),
+    ),
+)
+
+MANY = (
+    Case(
+        "partitions",
+        "The load of [unary](#unary) over 1,000 and 10,000 partitions of one node, "
+        "beside 8, and the memory of a partition.",
+        "with 8 partitions many records share a Raft entry; with 1,000 each is one. "
+        "Checkpoints take a fifth to a quarter of the time: each copies leaves for "
+        "every partition, and holds the writer for some 0.15 s (`strace -T`). "
+        "openraft allocates 50 KB for each partition, much of it for rings.",
+        also="records/s",
+    ),
+    Case(
+        "topics",
+        "Creating 10,000 topics with the default settings.",
+        "the disk. One at a time, a topic waits for a dozen syncs in a row.",
+    ),
+    Case(
+        "awake",
+        "Three nodes with 10,000 partitions of three replicas, of which 1,000 get a record each second.",
+        "every node takes part in every write, which is two appends, two notices of "
+        "the commit, and four responses. Joining Raft messages saves no CPU unless "
+        "they wait for each other, and that delays acks. Records that are written "
+        "together share commits.",
+        grids=(r"^.* awake, (?P<row>written .+), (?P<column>.+) \[",),
+        also="memory",
+    ),
+    Case(
+        "cluster-idle",
+        "Three nodes with 1,000 idle partitions of three replicas. The node that costs most counts.",
+        options=IDLE,
+    ),
+    Case(
+        "cpu-study",
+        "CPU time of three idle nodes with 100 partitions, by thread, over five times "
+        "`--idle-seconds`. The defaults are compared with an untuned profile of the "
+        "same binary, which checks and reports at short, fixed intervals. Most "
+        "background work is saved by pausing checks while all partitions are idle, "
+        "not by longer intervals.",
+        grids=(r"^(?P<row>.+), (?P<column>.+) \[",),
+        options=IDLE,
+    ),
+)
+
+REPLICATION = (
+    Case(
+        "replicas",
+        "Packed batches to three replicas (RF 3) beside one, in turns on one cluster.",
+        "three nodes each write what one writes, on one disk and two cores.",
+        grids=(r"^(?P<row>batches of .+, RF \d), (?P<column>.+) \[(?!x RF)",),
+    ),
+    Case(
+        "delay",
+        "Three replicas with round trips of 20 and 40 ms between the nodes, beside none.",
+        "the window of HTTP/2, 4 MiB, limits a connection between nodes to 200 MB/s at a round trip of 20 ms.",
+        grids=(r"^(?P<row>.+), RF 3, (?P<column>.+) \[",),
+    ),
+    Case(
+        "failover",
+        "From `kill -9` of one node of three until each of 1,000 partitions has taken "
+        "a record. The time includes the start of 16 clients.",
+        "in part the processor, as the same writes without a fault show.",
+        also="undisturbed",
+    ),
+    Case(
+        "storm",
+        "Three nodes share one core with other work for 25 s, while partitions of "
+        "three replicas are created. Then the elections should end.",
+        grids=(r", (?P<row>\d+ partitions) RF 3 created meanwhile, (?P<column>.+) \[",),
+    ),
+)
+
+CLIENTS = (
+    Case(
+        "groups",
+        "Consumer groups and queues, whose members do no work on their records. A "
+        "gateway is a node that leads nothing. The members of a queue have a credit "
+        "of 256, on a backlog of 100-byte records. Each consumer group has one commit "
+        "in flight. Idle ones have one member each, and half of them are queues. The "
+        "50 members get a record in each partition every 50 ms.",
+        "a queue's delivery waits for the commit that is under way, and then for that "
+        "of its lease. In `QUEUE_BY_KEY`, a record that waits for its key is written "
+        "again when its turn comes. Commits on three nodes use both cores fully.",
+        grids=(
+            r"^(?P<row>\d nodes?, \w+ at 1000 records/s), (?P<column>ack p50|deliv.+) \[",
+            (
+                r"^(?P<row>\d nodes?), (?P<column>QUEUE|QUEUE_BY_KEY|commits)[, ](?!at )"
+                r".*\[(?!per)"
+            ),
+            r"^(?P<row>\d nodes?, 1000 idle consumer groups over .+) (?P<column>)\[",
+        ),
+        also=r"\[MB/s|from kill",
+    ),
+    Case(
+        "clients",
+        "The five libraries beside those of Kafka and NATS JetStream: one node, one "
+        "partition, random records of 1 KiB without compression. Kelda always fsyncs "
+        "before it acknowledges. *With fsync* is `acks=all` and `flush.messages=1` "
+        "for Kafka, and `sync_interval: always` for NATS; *by default* both "
+        "acknowledge before the fsync. The ack latency is at 1,000 records/s, and "
+        "includes the linger.",
+        "Rust's reader checks and unpacks each batch, which `kelda bench` does not, "
+        "and shares two cores with a broker that is bound by them.",
+        grids=(
+            (
+                r"^(?P<row>\w+, Kelda|`kelda bench`), "
+                r"(?P<column>producer|reader|ack p50|ack p99 above Rust's|ack p99).*\[(?!x)"
+            ),
+            r"^(?P<row>.+ on (?:Kafka|NATS)), (?P<column>.+) \[",
+        ),
+    ),
+    Case(
+        "overload",
+        "One honest producer beside clients that take all they can get. The memory is "
+        "what the broker gains during the attack.",
+        grids=(BY_COLON,),
+    ),
+    Case(
+        "telemetry",
+        "What quotas, traces and a scrape cost, beside a node without them. A span "
+        "that is dropped costs less than one that is exported, so read a ratio with "
+        "its dropped spans.",
+        grids=(r"^(?P<row>.+, (?:quotas not reached|\d+ % traced))(?:, )?(?P<column>\w*) \[",),
+        options=IDLE,
+    ),
+)
+
+FAULTS = (
+    Case(
+        "chaos",
+        "Faults in three nodes under load, with three partitions of three replicas. A "
+        "violation is a record that is lost, doubled, reordered or invented, or "
+        "replicas that differ. The gap lasts from a fault until each of three "
+        "retrying producers has an ack for an attempt that it began after it. For "
+        "`roll`, the fault is the graceful stop of a leader.",
+        grids=(BY_COLON,),
+    ),
+    Case(
+        "chaos-groups",
+        "Faults in consumer groups of each mode, at about 20 records/s. A duplicate "
+        "is allowed only if its member was killed, frozen or cut off, or let its "
+        "lease expire. After the kill of a node, the recovery lasts until the victim "
+        "has settled a new record in each mode. In `rebalance-members`, it lasts "
+        "until up to 50 members know their share of 100 partitions. Otherwise it "
+        "lasts until others have the victim's records.",
+        "a recovery includes a session of 4 s, a lease of 1.5 s, or the wait for a "
+        "producer. Members ask for a record every 50 ms, so no gap is shorter.",
+        grids=(r"^(?P<row>.+?): (?P<column>(?!longest gap).+) \[",),
+    ),
+    Case(
+        "simulation",
+        "Each seed simulates three nodes with a replicated partition, producers and "
+        "readers. With `FAULTS=power`, all nodes lose power at once, mostly during a "
+        "write or sync; any part of what was not synced is lost or torn.",
+        also=".",
+    ),
+)
+
+CHAPTERS = {
+    "One node": ONE_NODE,
+    "Storage": STORAGE,
+    "Many partitions": MANY,
+    "Replication": REPLICATION,
+    "Clients": CLIENTS,
+    "Faults": FAULTS,
+}

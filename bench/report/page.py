@@ -1,0 +1,173 @@
+"""Writes docs/benchmarks.md."""
+
+import re
+import textwrap
+from collections.abc import Iterable, Sequence
+
+from cases import CHAPTERS, Case
+from results import Figure, Json, ReportError, Result, number
+
+INTRODUCTION = """\
+<!-- Generated from bench/results by `python3 -B bench/report`; the text is in its cases.py. -->
+# Benchmarks
+
+A figure is the median of its runs. A column *result* adds the lowest and the highest, unless there was only one.
+Kelda's acks are always fsynced here. Clients and all nodes share one machine and one disk, and runs of one
+build differ by a tenth and more. So compare ratios, and absolute figures only within a case. Where a case
+names no bound, none is known. [bench/README.md](../bench/README.md) has the method and how to run a case;
+[bench/results](../bench/results) has all figures.
+
+![Kelda beside NATS, Redis and Kafka: the figures of the cases door and clients](../bench/peers.svg)
+
+The chart shows [door](#door), and of [clients](#clients) the two languages that are measured on both Kafka
+and NATS."""
+# kelda-bench records all of its options, also those that a case does not read.
+RARE_OPTIONS = ("--idle-seconds", "--restart-mib", "--stored-gib")
+WIDTH = 140
+
+
+def render(results: dict[str, Result]) -> str:
+    """The whole page."""
+    cases = [case for chapter in CHAPTERS.values() for case in chapter]
+    if odd := {case.name for case in cases} ^ set(results):
+        names = ", ".join(sorted(odd))
+        raise ReportError(f"only one of bench/results and cases.py has: {names}")
+    runs = [run for case in cases for run in results[case.name].runs]
+    machines = Machines(run["machine"] for run in runs if "machine" in run)
+    blocks = [INTRODUCTION, _contents(results)]
+    for title, chapter in CHAPTERS.items():
+        blocks.append(f"## {title}")
+        for case in chapter:
+            blocks += section(case, results[case.name], machines)
+    blocks += ["## Machines", machines.table()]
+    return "\n\n".join(blocks) + "\n"
+
+
+class Machines:
+    """Gives each kind of machine a letter, so that it is described once."""
+
+    def __init__(self, machines: Iterable[Json]) -> None:
+        self.kinds: list[Json] = []
+        # The longest descriptions first: bench/clients does not describe the disk.
+        for machine in sorted(machines, key=len, reverse=True):
+            if not any(machine.items() <= kind.items() for kind in self.kinds):
+                self.kinds.append(machine)
+
+    def letter(self, machine: Json) -> str:
+        """The letter of its kind."""
+        fits = [machine.items() <= kind.items() for kind in self.kinds]
+        return chr(ord("A") + fits.index(True))
+
+    def table(self) -> str:
+        """All kinds."""
+        fields = ("cores", "processor", "memory_gib", "kernel", "disk", "file_system")
+        head = ["", "cores", "processor", "GiB", "kernel", "disk", "file system"]
+        rows = [[self.letter(kind), *(str(kind.get(field, "")) for field in fields)] for kind in self.kinds]
+        note = "A letter is a kind of machine. Two machines of a kind differ in speed."
+        return f"{note}\n\n{table(head, rows)}"
+
+
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """A table in Markdown."""
+    lines = [f"| {' | '.join(cells)} |" for cells in (head, *rows)]
+    lines.insert(1, "|" + "---|" * len(head))
+    return "\n".join(lines)
+
+
+def wrap(text: str) -> str:
+    """A paragraph with lines as long as those of the other pages."""
+    return textwrap.fill(text, WIDTH, break_long_words=False, break_on_hyphens=False)
+
+
+def section(case: Case, result: Result, machines: Machines) -> list[str]:
+    """The paragraphs and tables of a case."""
+    blocks = [f"### {case.name}", wrap(case.measures)]
+    blocks += [wrap(_origin(case, run, machines)) for run in result.runs]
+    rest = result.figures
+    for pattern in case.grids:
+        if matched := [it for it in rest if re.search(pattern, it.key)]:
+            blocks.append(_grid(pattern, matched))
+            rest = [it for it in rest if it not in matched]
+    rest = [it for it in rest if it.goal or re.search(case.also, it.key)]
+    if rest:
+        blocks.append(_list(rest))
+    if case.bound:
+        blocks.append(wrap(f"**Bound:** {case.bound}"))
+    return blocks
+
+
+def _contents(results: dict[str, Result]) -> str:
+    def links(chapter: Sequence[Case], missed: bool) -> str:
+        return ", ".join(
+            f"[{case.name}](#{case.name})"
+            for case in chapter
+            if any(it.missed for it in results[case.name].figures) == missed
+        )
+
+    rows = [[name, links(it, False), links(it, True)] for name, it in CHAPTERS.items()]
+    return table(["cases", "no goal missed", "a goal missed"], rows)
+
+
+def _origin(case: Case, run: Json, machines: Machines) -> str:
+    command = run["command"].replace("cargo run --release -p kelda-bench --", "kelda-bench")
+    for option in RARE_OPTIONS:
+        if option not in case.options:
+            command = re.sub(rf" {option} \S+", "", command)
+    text = f"`{command}`"
+    if "machine" in run:
+        text += f" on machine [{machines.letter(run['machine'])}](#machines)"
+    if parts := [it["part"] for it in run.get("measures", []) if "part" in it]:
+        text += f", for the parts {', '.join(dict.fromkeys(parts))}"
+    if "rivals" in run:
+        text += ", beside " + ", ".join(map(" ".join, run["rivals"].items()))
+    sentences = [f"{text}."]
+    if "note" in run:
+        sentences.append(run["note"])
+    sentences += [f"Not measured: {line}." for line in run.get("missing", [])]
+    sentences += [f"**Failed:** {line}." for line in run.get("faults", [])]
+    return " ".join(sentences)
+
+
+def _list(figures: Sequence[Figure]) -> str:
+    # What all names begin with stands once, in the head.
+    shared = figures[0].name.rpartition(", ")[0]
+    while shared and not all(it.name.startswith(f"{shared}, ") for it in figures):
+        shared = shared.rpartition(", ")[0]
+    rows = []
+    for figure in figures:
+        value = f"{figure.value} {figure.unit}".replace(" 1/s", "/s").strip()
+        if figure.spread:
+            value += f" ({' to '.join(map(number, figure.spread))})"
+        verdict = "**missed**" if figure.missed else "met"
+        goal = f"{figure.goal}: {verdict}" if figure.goal else ""
+        rows.append([figure.name.removeprefix(shared).removeprefix(", "), value, goal])
+    return table([shared, "result", "goal"], rows)
+
+
+def _grid(pattern: str, figures: Sequence[Figure]) -> str:
+    columns: dict[tuple[str, str], dict[str, Figure]] = {}
+    rows: dict[str, None] = {}
+    for figure in figures:
+        match = re.search(pattern, figure.key)
+        assert match
+        column = columns.setdefault((match["column"], figure.unit), {})
+        if match["row"] in column:
+            raise ReportError(f"{figure.key} shares its cell with another figure")
+        column[match["row"]], rows[match["row"]] = figure, None
+    head, lines = [""], [[row] for row in rows]
+    for (name, unit), column in columns.items():
+        goals = {figure.goal for figure in column.values()}
+        shared = goals.pop() if len(goals) == 1 else None
+        head.append(", ".join(filter(None, [name, unit, f"goal {shared}" if shared else ""])))
+        for line in lines:
+            line.append(_cell(column.get(line[0]), with_goal=shared is None))
+    return table(head, lines)
+
+
+def _cell(figure: Figure | None, with_goal: bool) -> str:
+    if figure is None:
+        return ""
+    if figure.goal is None:
+        return figure.value
+    goal = f" ({figure.goal})" if with_goal else ""
+    return f"{figure.value}{goal}: {'**missed**' if figure.missed else 'met'}"

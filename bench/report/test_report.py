@@ -1,0 +1,130 @@
+"""Run with `python3 -B -m unittest discover -s bench/report`."""
+
+import json
+import statistics
+import unittest
+from pathlib import Path
+
+import chart
+import page
+import readme
+from cases import CHAPTERS, Case
+from results import Figure, Goal, Json, ReportError, Result, load, number, parse
+
+RESULTS = Path(__file__).resolve().parents[1] / "results"
+
+
+def measure(name: str, runs: list[float], goal: Json | None = None) -> Json:
+    """A figure as kelda-bench writes it."""
+    return {"name": name, "unit": "ms", "runs": runs, "median": statistics.median(runs), "goal": goal}
+
+
+def section(case: Case, whole: Json) -> str:
+    """The section of a case whose file has this content."""
+    return "\n".join(page.section(case, parse(case.name, whole), page.Machines([])))
+
+
+class Numbers(unittest.TestCase):
+    """Rounding."""
+
+    def test_three_digits_count_and_whole_ones_stay(self) -> None:
+        values = (29958.3, 100, 99.96, 10, 1.256, 0.0667, -0.982, 0, -0.00001)
+        texts = ["29,958", "100", "100", "10", "1.26", "0.0667", "-0.982", "0", "0"]
+        self.assertEqual([number(it) for it in values], texts)
+
+    def test_a_miss_is_not_rounded_to_its_goal(self) -> None:
+        self.assertEqual(Figure("rate", "x", 0.9699, Goal(True, 0.97)).value, "0.9699")
+
+
+class Page(unittest.TestCase):
+    """Tables."""
+
+    def test_a_list_has_median_range_and_verdict(self) -> None:
+        measures = [
+            measure("load, slow", [9, 1, 3], {"at_most": 2}),
+            measure("load, just", [2], {"at_least": 2}),
+            measure("load, detail", [7]),
+        ]
+        text = section(Case("case", ""), {"command": "run", "measures": measures})
+        self.assertIn("| slow | 3 ms (1 to 9) | ≤ 2: **missed** |", text)
+        self.assertIn("| just | 2 ms | ≥ 2: met |", text)
+        self.assertNotIn("detail", text)
+
+    def test_a_grid_puts_each_figure_into_its_own_cell(self) -> None:
+        case = Case("case", "", grids=(r"(?P<row>\w+): (?P<column>\w+)",))
+        measures = [measure("a: x", [1]), measure("b: y", [4], {"at_most": 3}), measure("a: y", [2])]
+        text = section(case, {"command": "run", "measures": measures})
+        self.assertIn("|  | x, ms | y, ms |\n|---|---|---|\n| a | 1 | 2 |\n| b |  | 4 (≤ 3): **missed** |", text)
+        with self.assertRaises(ReportError):
+            section(case, {"command": "run", "measures": [*measures, measure("a: x", [5])]})
+
+    def test_the_parts_of_an_earlier_run_keep_their_command(self) -> None:
+        old = {"command": "old", "measures": [measure("rest", [5], {"at_most": 9}) | {"part": "idle"}]}
+        text = section(Case("groups", ""), {"command": "new", "measures": [], "earlier": [old]})
+        self.assertIn("`old`, for the parts idle.", text)
+        self.assertIn("| rest | 5 ms | ≤ 9: met |", text)
+
+    def test_recoveries_of_consumer_groups_are_summed_up(self) -> None:
+        kind = {"fault": "f", "rounds": 1, "records": 1, "allowed_duplicates": 0, "violations": 2}
+        times = {"recoveries_ms": [10, 20, 3001], "unmoved_gaps_ms": [50, 201, 60]}
+        result = parse("chaos-groups", {"kinds": [kind | times]})
+        self.assertEqual(result.get("p50").median, 20)
+        self.assertEqual([it.median for it in result.figures if it.missed], [2, 3001, 201])
+
+
+class Chart(unittest.TestCase):
+    """Bars."""
+
+    def test_bars_begin_at_zero_and_are_as_long_as_their_figure(self) -> None:
+        bars = {"Kelda": Figure("", "", 50), "NATS": Figure("", "", 25, spread=(20, 90)), "Redis": None}
+        panel = chart.Panel("", "MB/s", bars)
+        self.assertEqual(chart.axis_end([panel], "MB/s"), 100)
+        svg = "".join(chart.draw(panel, 100))
+        self.assertRegex(svg, f'width="{chart.BAR_WIDTH / 2}" [^>]*{chart.KELDA}')
+        self.assertRegex(svg, f'width="{chart.BAR_WIDTH / 4}" [^>]*{chart.PEER}')
+        self.assertIn("not measured", svg)
+
+    def test_peers_are_pale_exactly_where_they_do_not_fsync(self) -> None:
+        for row in chart.rows(load(RESULTS)).values():
+            for panel in row:
+                for system, figure in panel.bars.items():
+                    if figure and system != "Kelda":
+                        self.assertIn(system, figure.name)
+                        self.assertEqual("by default" in figure.name, not panel.peers_fsync)
+
+
+class Readme(unittest.TestCase):
+    """The five figures."""
+
+    def test_only_the_text_between_the_marks_changes(self) -> None:
+        results = load(RESULTS)
+        rates = [Figure("rate", "MB/s", 1), Figure("rate", "records/s", 12345)]
+        results["unary"] = Result(results["unary"].runs, rates)
+        text = readme.render(f"a{readme.START}stale{readme.END}z", results)
+        self.assertTrue(text.startswith(f"a{readme.START}") and text.endswith(f"{readme.END}z"))
+        self.assertNotIn("stale", text)
+        self.assertIn("| 12,345 records/s | [unary]", text)
+        with self.assertRaises(ReportError):
+            readme.render("no marks", results)
+
+
+class StoredResults(unittest.TestCase):
+    """The files of bench/results."""
+
+    def test_the_page_shows_every_verdict_of_the_benchmarks(self) -> None:
+        for case in (case for chapter in CHAPTERS.values() for case in chapter):
+            whole = json.loads((RESULTS / f"{case.name}.json").read_text("utf-8"))
+            if "measures" not in whole:
+                continue
+            runs = [whole, *whole.get("earlier", [])]
+            verdicts = [it["met"] for run in runs for it in run["measures"]]
+            machines = page.Machines(run["machine"] for run in runs)
+            text = "\n".join(page.section(case, parse(case.name, whole), machines))
+            with self.subTest(case.name):
+                self.assertEqual(text.count(": met |"), verdicts.count(True))
+                self.assertEqual(text.count(": **missed** |"), verdicts.count(False))
+
+    def test_a_file_without_a_case_is_refused(self) -> None:
+        results = load(RESULTS)
+        with self.assertRaisesRegex(ReportError, "old-latency"):
+            page.render(results | {"old-latency": results["latency"]})
