@@ -1,0 +1,84 @@
+# The three tiers of docs/testing.md, side by side. All that they do is in the Makefile, so a laptop runs the same.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  # A new push makes the run of a pull request useless. On main, a run that has begun ends.
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+env:
+  # What is built once gains nothing by it, and it takes gigabytes.
+  CARGO_INCREMENTAL: "0"
+
+jobs:
+  # As a user who is not root, with nothing installed for them.
+  rust:
+    name: make ${{ matrix.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [check, test]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.target }}
+          workspaces: |
+            .
+            tests/simulation
+      - run: make ${{ matrix.target }}
+
+  test-all:
+    name: make test-all
+    runs-on: ubuntu-24.04
+    timeout-minutes: 75
+    # Debian, whose packages tools/install names. Privileged, since the tests cut networks and start a Docker engine.
+    container:
+      image: rust:bookworm
+      # That engine keeps its layers in /tmp, which therefore must not be an overlay itself.
+      options: --privileged --init --volume /tmp
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # The checkout belongs to the runner's user, and the container runs as root.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup toolchain install && rustup toolchain install nightly --profile minimal
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - uses: Swatinem/rust-cache@v2
+        with:
+          workspaces: |
+            .
+            fuzz
+            tests/simulation
+      - uses: actions/cache@v4
+        with:
+          path: |
+            .tools
+            ~/.npm
+            /root/.m2/repository
+          key: tools-${{ hashFiles('tools/install', 'tools/installing/*', 'clients/*/pom.xml', 'clients/*/package-lock.json', 'clients/*/requirements-dev.txt') }}
+      # The forge sets CI=true, so this installs system packages too.
+      - run: make test-all
