@@ -31,14 +31,14 @@ pub(super) async fn run_blocking<T: Send + 'static>(
 /// Room for what decompresses batches, as one client has it. All share it.
 #[derive(Clone)]
 pub(super) struct Decompression {
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     client: Arc<Client>,
 }
 
 impl Default for Decompression {
     fn default() -> Self {
         Self {
-            room: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
+            permits: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
             client: Arc::default(),
         }
     }
@@ -48,7 +48,7 @@ impl Decompression {
     /// The same room, as another client has it.
     pub(super) fn for_client(&self, client: Arc<Client>) -> Self {
         Self {
-            room: Arc::clone(&self.room),
+            permits: Arc::clone(&self.permits),
             client,
         }
     }
@@ -59,7 +59,7 @@ impl Decompression {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         let turn = self.client.turn().await;
-        let permit = Arc::clone(&self.room).acquire_owned().await;
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.map_err(|_| Error::NotReady)?;
         let work = move || {
             // They count until the work is done, also if nobody waits for that any more.
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     /// Longer than anything here takes, unless it hangs.
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     #[tokio::test]
     async fn so_many_batches_are_decompressed_at_a_time_and_no_more() {
@@ -127,7 +127,7 @@ mod tests {
             // The greedy one was there first.
             biased;
             Some(_) = endless.next() => panic!("its work goes on"),
-            done = timeout(PATIENCE, other.run(|| ())) => {
+            done = timeout(TIMEOUT, other.run(|| ())) => {
                 done.expect("there is room").expect("the work ends");
             }
         }

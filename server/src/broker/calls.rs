@@ -208,7 +208,7 @@ pub struct Fetched {
     /// Batches from the one that holds the wanted offset.
     pub batches: Vec<ReadBatch>,
     /// Room that was taken for the answer.
-    pub room: Room,
+    pub permit: Room,
     /// Bounds of the partition.
     pub bounds: Bounds,
     /// Id of the topic.

@@ -22,7 +22,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Log {
     pub(super) topic: String,
     pub(super) number: PartitionNumber,
-    pub(super) group: PartitionGroup,
+    pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
     stopped: watch::Sender<Stopped>,
 }
@@ -43,25 +43,25 @@ impl Log {
     /// `stopped` is shared with its partition.
     pub(super) fn new(
         key: Key,
-        group: PartitionGroup,
+        raft_group: PartitionGroup,
         stopped: watch::Sender<Stopped>,
     ) -> Arc<Self> {
         Arc::new(Self {
             topic: key.topic.clone(),
             number: key.number,
-            accumulator: Accumulator::new(group.clone(), key),
-            group,
+            accumulator: Accumulator::new(raft_group.clone(), key),
+            raft_group,
             stopped,
         })
     }
 
     pub(super) fn bounds(&self) -> Bounds {
-        bounds(&self.group.view())
+        bounds(&self.raft_group.view())
     }
 
     /// Whether this node leads it, or did when it fell quiet.
     pub(super) fn may_lead(&self) -> bool {
-        self.group.group().may_lead()
+        self.raft_group.group().may_lead()
     }
 
     /// Changes once, when the partition stops.
@@ -84,8 +84,8 @@ impl Log {
     /// The error for records that are damaged on this disk. If there are other replicas, one of them answers, and this one is
     /// replaced.
     pub(super) fn condemn(&self, damage: Damage) -> Error {
-        self.group.store().blame();
-        if self.group.group().members().voters.len() > 1 {
+        self.raft_group.store().blame();
+        if self.raft_group.group().members().voters.len() > 1 {
             return Error::NotLeader {
                 leader: None,
                 address: None,
@@ -129,7 +129,7 @@ impl Log {
     /// Forgets the producer sessions that are idle longest, until the others take so much memory, on all replicas.
     pub(super) async fn forget_sessions(&self, session_bytes_max: u64) -> Result<(), Error> {
         let append = partition_command::Append {
-            append_time_ms: self.group.group().now_ms(),
+            append_time_ms: self.raft_group.group().now_ms(),
             batches: Vec::new(),
             session_bytes_max: Some(session_bytes_max),
         };
@@ -143,7 +143,7 @@ impl Log {
             command: Some(command),
         };
         let unavailable = |error| unavailable((&self.topic, self.number), &error);
-        let proposal = self.group.propose(&command, Vec::new()).await;
+        let proposal = self.raft_group.propose(&command, Vec::new()).await;
         let applied = timeout(APPLY_TIMEOUT, proposal.map_err(unavailable)?.wait()).await;
         // It stays in the log, and may be applied later.
         let applied = applied.map_err(|_| Error::DeadlineExceeded)?;
@@ -153,7 +153,7 @@ impl Log {
     /// Frees the space of records that are out of sight. What fails here is tried again by retention.
     /// Whether that went well.
     pub(super) async fn purge(&self) -> bool {
-        let purged = self.group.purge().await;
+        let purged = self.raft_group.purge().await;
         if let Err(error) = &purged
             && *self.stopped.borrow() == Stopped::No
         {
@@ -166,7 +166,7 @@ impl Log {
     /// group.
     pub(super) fn purge_soon(self: &Arc<Self>) {
         let log = Arc::clone(self);
-        let runtime = self.group.group().runtime();
+        let runtime = self.raft_group.group().runtime();
         runtime.spawn(async move { log.purge().await });
     }
 }

@@ -9,6 +9,7 @@ mod cluster;
 mod consumer_groups;
 mod error;
 mod log;
+mod maintenance;
 mod partition;
 mod produce;
 mod quotas;
@@ -18,7 +19,6 @@ mod to_the_end;
 #[cfg(feature = "tomorrow")]
 mod tomorrow;
 mod topics;
-mod upkeep;
 
 use std::{
     collections::BTreeSet,
@@ -50,7 +50,7 @@ pub use calls::{
     ReadBatch, Session, Start, StreamTerms,
 };
 pub use cluster::{liveness::Liveness, placement::ClusterChanges};
-pub use consumer_groups::{Delivery, GroupCaller, Outcome, Submitted, random};
+pub use consumer_groups::{ConsumerGroupCaller, Delivery, Outcome, Submitted, random};
 pub use error::{Error, Violation};
 pub use produce::PendingProduce;
 pub use quotas::{Cost, Throttled};
@@ -61,7 +61,7 @@ pub use read::{
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
 const HAND_OVER_AT_ONCE: usize = 64;
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+const HAND_OVER_EACH_TIMEOUT: Duration = Duration::from_secs(1);
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How the broker behaves.
@@ -102,7 +102,7 @@ pub struct Parts {
     /// Its storage.
     pub storage: Storage,
     /// Opens groups on that storage.
-    pub groups: Groups,
+    pub raft_groups: Groups,
     /// The catalog.
     pub catalog: CatalogGroup,
     /// Where it counts.
@@ -136,7 +136,7 @@ pub struct Broker {
 }
 
 struct Shared {
-    groups: Groups,
+    raft_groups: Groups,
     catalog: CatalogGroup,
     directory: watch::Receiver<Arc<topics::directory::Directory>>,
     storage: Storage,
@@ -148,14 +148,14 @@ struct Shared {
     changes: Arc<Semaphore>,
     leaders: Arc<route::Leaders>,
     forwarding: produce::forward::Forwarding,
-    turns: produce::wide::Turns,
+    pacer: produce::wide::Pacer,
     pages: read::pages::Pages,
     consumer_groups: consumer_groups::ConsumerGroups,
     reports: cluster::placement::Reports,
-    overview: cluster::placement::Lately,
+    overview: cluster::placement::CachedOverview,
     placer: Mutex<Option<cluster::placement::RecentPlacer>>,
-    told: cluster::placement::LastTold,
-    last_look: cluster::status::LastLook,
+    last_sent: cluster::placement::LastSent,
+    last_scan: cluster::status::LastScan,
     /// Replicas of partitions led here that lack records, as of the last look.
     lagging_replicas: Mutex<BTreeSet<(GroupId, NodeId)>>,
     /// Carries what outlives the call that began it.
@@ -182,24 +182,25 @@ fn in_flight(budget: Budget, config: &Config, metrics: &Metrics) -> Arc<Semaphor
 }
 
 /// Keeps the groups of this node as they are to be.
-fn keep_groups(
+fn keep_raft_groups(
     tasks: &mut JoinSet<()>,
-    groups: &Groups,
+    raft_groups: &Groups,
     catalog: &CatalogGroup,
     directory: &watch::Receiver<Arc<topics::directory::Directory>>,
     threads: &Threads,
-    look_again: Duration,
+    check_interval: Duration,
 ) {
     let Threads {
         metadata,
         background,
     } = threads;
-    let (catalog, groups) = (|| catalog.clone(), || groups.clone());
-    let keeping = upkeep::members::keep_catalog(catalog(), groups(), look_again);
+    let (catalog, raft_groups) = (|| catalog.clone(), || raft_groups.clone());
+    let keeping = maintenance::members::keep_catalog(catalog(), raft_groups(), check_interval);
     tasks.spawn_on(keeping, background);
-    let keeping = upkeep::members::keep_partitions(directory.clone(), groups(), look_again);
+    let keeping =
+        maintenance::members::keep_partitions(directory.clone(), raft_groups(), check_interval);
     tasks.spawn_on(keeping, background);
-    let noticing = upkeep::members::notice_removal(catalog(), groups().node());
+    let noticing = maintenance::members::notice_removal(catalog(), raft_groups().node());
     tasks.spawn_on(noticing, metadata);
 }
 
@@ -209,7 +210,7 @@ impl Broker {
     pub async fn start(parts: Parts) -> (Self, JoinSet<()>) {
         let Parts {
             storage,
-            groups,
+            raft_groups,
             catalog,
             metrics,
             liveness,
@@ -217,31 +218,37 @@ impl Broker {
             threads,
             config,
         } = parts;
-        let opener = upkeep::reconcile::Opener::new(groups.clone());
+        let opener = maintenance::reconcile::Opener::new(raft_groups.clone());
         let mut tasks = JoinSet::new();
         let reconciler = (&mut tasks, &threads.metadata);
-        let directory = upkeep::reconcile::follow(opener, catalog.watch(), &storage, reconciler);
+        let directory =
+            maintenance::reconcile::follow(opener, catalog.watch(), &storage, reconciler);
         let directory = directory.await;
         let interval = config.members_interval;
-        keep_groups(
-            &mut tasks, &groups, &catalog, &directory, &threads, interval,
+        keep_raft_groups(
+            &mut tasks,
+            &raft_groups,
+            &catalog,
+            &directory,
+            &threads,
+            interval,
         );
         let leaders = Arc::new(route::Leaders::default());
-        let retention = upkeep::retention::run(
+        let retention = maintenance::retention::run(
             directory.clone(),
-            (groups.clone(), catalog.clone()),
+            (raft_groups.clone(), catalog.clone()),
             Arc::clone(&leaders),
             config.retention_interval,
         );
-        let disk = upkeep::disk::watch(storage.clone(), groups.clone());
+        let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone());
         let leads = catalog.group().leads();
-        let reports = cluster::placement::Reports::new(groups.node());
+        let reports = cluster::placement::Reports::new(raft_groups.node());
         let broker = Self {
             shared: Arc::new(Shared {
                 quotas: quotas::Quotas::new(config.quotas.clone(), &catalog.view()),
                 in_flight: in_flight(Budget::InFlight, &config, &metrics),
                 forwarded_in_flight: in_flight(Budget::Forwarded, &config, &metrics),
-                groups,
+                raft_groups,
                 catalog,
                 directory,
                 storage,
@@ -250,14 +257,14 @@ impl Broker {
                 changes: Arc::new(Semaphore::new(to_the_end::CHANGES_MAX)),
                 leaders,
                 forwarding: produce::forward::Forwarding::default(),
-                turns: produce::wide::Turns::default(),
+                pacer: produce::wide::Pacer::default(),
                 pages: Default::default(),
                 consumer_groups: Default::default(),
                 reports,
-                overview: cluster::placement::Lately::default(),
+                overview: cluster::placement::CachedOverview::default(),
                 placer: Mutex::default(),
-                told: cluster::placement::LastTold::default(),
-                last_look: cluster::status::LastLook::default(),
+                last_sent: cluster::placement::LastSent::default(),
+                last_scan: cluster::status::LastScan::default(),
                 lagging_replicas: Mutex::default(),
                 runtime: Handle::current(),
                 ready: watch::channel(leads).0,
@@ -273,7 +280,7 @@ impl Broker {
         cluster::gauges::register(&broker);
         tasks.spawn_on(retention, &threads.background);
         tasks.spawn_on(disk, &threads.background);
-        broker.look_after_cluster(&mut tasks, &threads, &config);
+        broker.spawn_tasks(&mut tasks, &threads, &config);
         (broker, tasks)
     }
 
@@ -287,7 +294,7 @@ impl Broker {
         }
     }
 
-    fn look_after_cluster(&self, tasks: &mut JoinSet<()>, threads: &Threads, config: &Config) {
+    fn spawn_tasks(&self, tasks: &mut JoinSet<()>, threads: &Threads, config: &Config) {
         let report = cluster::placement::report(self.clone(), config.load_report_interval);
         let balance = cluster::placement::balance(self.clone(), config.rebalance_interval);
         tasks.spawn_on(self.clone().keep_ready(), &threads.metadata);
@@ -308,11 +315,14 @@ impl Broker {
     /// Hands the groups that this node leads to others, so that nobody has to wait for an election.
     pub async fn hand_over(&self) {
         let directory = self.shared.directory.borrow().clone();
-        let groups = directory.partitions().map(|partition| &partition.group);
-        let groups = groups.chain([self.shared.catalog.group()]);
-        let handing_over = stream::iter(groups).for_each_concurrent(HAND_OVER_AT_ONCE, |group| {
-            group.hand_over(HAND_OVER_PATIENCE)
-        });
+        let raft_groups = directory
+            .partitions()
+            .map(|partition| &partition.raft_group);
+        let raft_groups = raft_groups.chain([self.shared.catalog.group()]);
+        let handing_over = stream::iter(raft_groups)
+            .for_each_concurrent(HAND_OVER_AT_ONCE, |raft_group| {
+                raft_group.hand_over(HAND_OVER_EACH_TIMEOUT)
+            });
         // What is not handed over in time is taken over by election.
         let _ = tokio::time::timeout(HAND_OVER_TIMEOUT, handing_over).await;
     }
@@ -321,7 +331,7 @@ impl Broker {
     pub fn stop_taking_calls(&self) {
         self.shared.is_stopping.store(true, Ordering::Relaxed);
         self.shared.ready.send_replace(false);
-        self.shared.turns.end();
+        self.shared.pacer.end();
     }
 
     /// Stops all groups.

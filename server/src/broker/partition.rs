@@ -24,7 +24,7 @@ pub(super) const COUNTER: i32 = -1;
 pub(super) struct Partition {
     pub(super) topic: String,
     pub(super) number: PartitionNumber,
-    pub(super) group: Group,
+    pub(super) raft_group: Group,
     machine: AnyMachine,
     stopped: watch::Sender<Stopped>,
 }
@@ -32,14 +32,14 @@ pub(super) struct Partition {
 /// The handle through which the broker's verbs use a state machine.
 type AnyMachine = Box<dyn Any + Send + Sync>;
 
-fn any((group, machine): (Group, impl Any + Send + Sync)) -> (Group, AnyMachine) {
-    (group, Box::new(machine))
+fn any((raft_group, machine): (Group, impl Any + Send + Sync)) -> (Group, AnyMachine) {
+    (raft_group, Box::new(machine))
 }
 
 impl Partition {
     /// Opens the group `id` with the machine of its topic. If the group is new, `founders` found it.
     pub(super) async fn open(
-        groups: &Groups,
+        raft_groups: &Groups,
         (topic, number): (&Topic, PartitionNumber),
         id: GroupId,
         founders: &[NodeId],
@@ -47,28 +47,28 @@ impl Partition {
     ) -> Result<Arc<Self>, OpenError> {
         let stopped = watch::Sender::default();
         // Every state machine is registered here.
-        let (group, machine) = match MachineKind::try_from(topic.machine) {
+        let (raft_group, machine) = match MachineKind::try_from(topic.machine) {
             Ok(MachineKind::Log | MachineKind::Unspecified) => {
-                let opened = groups.open_partition(id, founders).await?;
+                let opened = raft_groups.open_partition(id, founders).await?;
                 let log = Log::new(Key::new(topic, number), opened, stopped.clone());
-                any((log.group.group().clone(), log))
+                any((log.raft_group.group().clone(), log))
             }
             Ok(MachineKind::Table) => {
-                let table = groups.open_table(id, founders).await?;
-                let group = table.group().clone();
+                let table = raft_groups.open_table(id, founders).await?;
+                let raft_group = table.group().clone();
                 any((
-                    group,
-                    Coordinator::start(table, groups.node(), &runtime, stopped.subscribe()),
+                    raft_group,
+                    Coordinator::start(table, raft_groups.node(), &runtime, stopped.subscribe()),
                 ))
             }
             #[cfg(test)]
-            _ if topic.machine == COUNTER => any(groups.open_counter(id, founders).await?),
+            _ if topic.machine == COUNTER => any(raft_groups.open_counter(id, founders).await?),
             Err(_) => return Err(OpenError::UnknownMachine(topic.machine)),
         };
         Ok(Arc::new(Self {
             topic: topic.name.clone(),
             number,
-            group,
+            raft_group,
             machine,
             stopped,
         }))
@@ -87,12 +87,12 @@ impl Partition {
     /// Stops the group; readers and producers that wait are told.
     pub(super) async fn stop(&self) {
         self.stopped.send_replace(Stopped::Gone);
-        self.group.stop().await;
+        self.raft_group.stop().await;
     }
 
     /// As [`Partition::stop`], where other nodes have the partition: whoever waits goes on there.
     pub(super) async fn move_away(&self) {
         self.stopped.send_replace(Stopped::Elsewhere);
-        self.group.stop().await;
+        self.raft_group.stop().await;
     }
 }

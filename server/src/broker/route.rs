@@ -26,12 +26,12 @@ use crate::{
 pub(super) const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to look for a leader: longer than most elections take, and short enough that a client which waits for as long
 /// as it does by default hears that there is none.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
+const LEADER_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before another look.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(50);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long the answers of a leader may still be on their way when another leads.
-const LAST_WORDS: Duration = Duration::from_millis(200);
+const LATE_RESPONSE_GRACE: Duration = Duration::from_millis(200);
 
 /// Where a partition is led.
 pub(super) enum Place {
@@ -48,20 +48,20 @@ pub(super) enum Place {
 pub(super) struct Leaders(Mutex<HashMap<GroupId, NodeId>>);
 
 impl Leaders {
-    fn get(&self, group: GroupId) -> Option<NodeId> {
+    fn get(&self, raft_group: GroupId) -> Option<NodeId> {
         let leaders = self.0.locked();
-        leaders.get(&group).copied()
+        leaders.get(&raft_group).copied()
     }
 
-    fn set(&self, group: GroupId, leader: NodeId) {
+    fn set(&self, raft_group: GroupId, leader: NodeId) {
         let mut leaders = self.0.locked();
-        leaders.insert(group, leader);
+        leaders.insert(raft_group, leader);
     }
 
     /// Drops what is known of groups that are gone.
     pub(super) fn retain(&self, keep: impl Fn(GroupId) -> bool) {
         let mut leaders = self.0.locked();
-        leaders.retain(|group, _| keep(*group));
+        leaders.retain(|raft_group, _| keep(*raft_group));
     }
 }
 
@@ -79,7 +79,7 @@ pub(super) trait Ask: Sync {
     }
 
     /// How long the leader may take to answer, beyond what every call may.
-    fn patience(&self) -> Duration {
+    fn wait_max(&self) -> Duration {
         Duration::ZERO
     }
 
@@ -110,7 +110,7 @@ impl Broker {
         let directory = self.directory();
         let handle = directory.topic_of(topic, topic_id)?;
         match handle.slot(number)? {
-            Ok(partition) if partition.group.confirm_lead().await => {
+            Ok(partition) if partition.raft_group.confirm_lead().await => {
                 Ok(Place::Here(Arc::clone(partition)))
             }
             // A replica that is moved away hears of later leaders only by chance.
@@ -118,8 +118,8 @@ impl Broker {
                 Ok(self.place_elsewhere(handle, number))
             }
             Ok(partition) => {
-                let group = &partition.group;
-                let leader = group.leader().filter(|leader| *leader != self.node());
+                let raft_group = &partition.raft_group;
+                let leader = raft_group.leader().filter(|leader| *leader != self.node());
                 Ok(leader.map_or(Place::Nowhere, Place::There))
             }
             Err(NotOpen::Elsewhere) => Ok(self.place_elsewhere(handle, number)),
@@ -163,7 +163,7 @@ impl Broker {
             return;
         };
         if let Ok(Ok(partition)) = handle.slot(number) {
-            partition.group.doubt();
+            partition.raft_group.doubt();
         }
         let next = leader.filter(|leader| *leader != asked).or_else(|| {
             let at = placed.replicas.iter().position(|node| *node == asked);
@@ -178,30 +178,30 @@ impl Broker {
     /// Asks a partition's leader, wherever it is, until it answers or the time is up.
     pub(super) async fn ask_leader<A: Ask>(&self, ask: &A) -> Result<A::Answer, Error> {
         let (topic, number) = ask.partition();
-        let deadline = Instant::now() + LOOK_TIMEOUT;
+        let deadline = Instant::now() + LEADER_SEARCH_TIMEOUT;
         loop {
             match self.place_of(topic, ask.topic_id(), number).await? {
                 Place::Here(partition) => match ask.here(self, &partition).await {
                     Err(Error::NotLeader { .. }) => {}
-                    answer => return answer,
+                    response => return response,
                 },
                 Place::There(node) => {
-                    let answer = match self.peer(node) {
+                    let response = match self.peer(node) {
                         // Either may be dropped: the leader may be asked twice.
                         Ok(client) => tokio::select! {
-                            answer = timeout(ask.patience() + ROUTE_TIMEOUT, ask.there(client)) => answer,
+                            response = timeout(ask.wait_max() + ROUTE_TIMEOUT, ask.there(client)) => response,
                             () = self.succeeded(topic, number, node) => {
                                 Ok(Err(CallError::Lost("another node leads now".to_owned())))
                             }
                             // Without a replica here nobody tells who leads by now.
-                            () = self.shared.groups.lose(node) => {
+                            () = self.shared.raft_groups.lose(node) => {
                                 Ok(Err(CallError::Lost("the node is silent".to_owned())))
                             }
                         },
                         Err(error) => Ok(Err(error)),
                     };
-                    match answer {
-                        Ok(Ok(Ok(answer))) => return Ok(answer),
+                    match response {
+                        Ok(Ok(Ok(response))) => return Ok(response),
                         Ok(Ok(Err(error))) => match not_leader(&error) {
                             Some(leader) => self.not_led_by(topic, number, node, leader),
                             None if is_passing(&error) => {}
@@ -219,13 +219,13 @@ impl Broker {
             let directory = self.directory();
             let handle = directory.topic_of(topic, ask.topic_id())?;
             let is_out_of_reach = self.is_out_of_reach(handle, number);
-            if is_out_of_reach || Instant::now() + LOOK_AGAIN >= deadline {
+            if is_out_of_reach || Instant::now() + POLL_INTERVAL >= deadline {
                 return Err(Error::NoLeader {
                     topic: topic.to_owned(),
                     partition: number,
                 });
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -240,31 +240,31 @@ impl Broker {
         let Ok(Ok(partition)) = slot else {
             return std::future::pending().await;
         };
-        let group = &partition.group;
+        let raft_group = &partition.raft_group;
         loop {
-            let leader = group.leader();
+            let leader = raft_group.leader();
             if leader.is_some_and(|leader| leader != node) {
-                return sleep(LAST_WORDS).await;
+                return sleep(LATE_RESPONSE_GRACE).await;
             }
-            group.leader_changed(leader).await;
+            raft_group.leader_changed(leader).await;
         }
     }
 
     pub(super) fn peer(&self, node: NodeId) -> Result<PeerClient, CallError> {
-        let channel = self.shared.groups.peers().channel(node);
+        let channel = self.shared.raft_groups.peers().channel(node);
         channel.map(peers::client).map_err(|_| CallError::NotSent)
     }
 
     pub(super) fn node(&self) -> NodeId {
-        self.shared.groups.node()
+        self.shared.raft_groups.node()
     }
 
     /// What a node says that was asked for a partition and does not lead it.
     pub(super) fn not_led(&self, topic: &TopicHandle, number: PartitionNumber) -> Error {
         let slot = topic.slot(number);
         let partition = slot.ok().and_then(|slot| slot.as_ref().ok());
-        let leader = partition.and_then(|partition| partition.group.leader());
-        let book = self.shared.groups.peers().book();
+        let leader = partition.and_then(|partition| partition.raft_group.leader());
+        let book = self.shared.raft_groups.peers().book();
         let address = leader.and_then(|node| book.borrow().client_address(node).map(str::to_owned));
         Error::NotLeader { leader, address }
     }

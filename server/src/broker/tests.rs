@@ -22,8 +22,8 @@ pub(crate) const TOPIC: &str = "orders";
 async fn broker() -> (Broker, JoinSet<()>) {
     let storage = Storage::open(storage::Config::in_memory(), Hooks::default());
     let storage = storage.expect("a new store opens");
-    let groups = Groups::new(storage.clone(), Peers::alone());
-    let catalog = groups.open_catalog(false).await;
+    let raft_groups = Groups::new(storage.clone(), Peers::alone());
+    let catalog = raft_groups.open_catalog(false).await;
     let catalog = catalog.expect("a new catalog opens");
     // The first is given an id and comes, the second only has one.
     for id in [0, 1, 0] {
@@ -38,7 +38,7 @@ async fn broker() -> (Broker, JoinSet<()>) {
     let thread = Handle::current();
     let parts = Parts {
         storage,
-        groups,
+        raft_groups,
         catalog,
         metrics: Metrics::new("test"),
         liveness: None,
@@ -178,7 +178,11 @@ async fn a_third_machine_is_opened_found_described_and_deleted_as_a_log_is() {
         parts: Vec::new(),
         trace: Default::default(),
     };
-    let proposal = partition.group.propose(command).await.expect("proposed");
+    let proposal = partition
+        .raft_group
+        .propose(command)
+        .await
+        .expect("proposed");
     let one = Reply::Encoded(1_u64.encode_to_vec().into());
     assert_eq!(proposal.wait().await, Ok(one));
     let count = partition.machine::<watch::Receiver<u64>>();

@@ -60,7 +60,7 @@ async fn in_catalog(broker: &Broker) -> Result<(), Error> {
 
 async fn in_partition(broker: &Broker) -> Result<(), Error> {
     let directory = broker.directory();
-    let led = directory.partitions().find(|it| it.group.may_lead());
+    let led = directory.partitions().find(|it| it.raft_group.may_lead());
     let led = led.ok_or(Error::NotLeader {
         leader: None,
         address: None,

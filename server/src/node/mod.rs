@@ -363,7 +363,7 @@ impl Start {
         let config = self.config;
         let parts = broker::Parts {
             storage: self.storage.clone(),
-            groups,
+            raft_groups: groups,
             catalog: running.catalog.clone(),
             metrics: Arc::clone(&self.metrics),
             liveness: self.gossip.liveness(),

@@ -31,7 +31,7 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
     let node = node().await;
     let broker = node.broker();
     let check = |call: &str| {
-        let each = broker.looks(TOPIC) / PARTITIONS as usize;
+        let each = broker.slot_reads(TOPIC) / PARTITIONS as usize;
         assert!((1..=LOOKS_MAX).contains(&each), "{call}: {each}");
     };
     let created = broker.create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
@@ -78,14 +78,14 @@ async fn those_who_ask_for_the_status_at_the_same_time_share_a_look_at_the_parti
     let broker = node.broker();
     let created = broker.create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
     created.await.unwrap();
-    broker.looks(TOPIC);
+    broker.slot_reads(TOPIC);
     let asked = (0..100).map(|_| broker.status());
     for status in join_all(asked).await {
         let status = status.unwrap();
         assert_eq!(status.node.unwrap().leader_count, PARTITIONS);
         assert_eq!(status.leaderless_partition_count, 0);
     }
-    let each = broker.looks(TOPIC) / PARTITIONS as usize;
+    let each = broker.slot_reads(TOPIC) / PARTITIONS as usize;
     assert!(each <= LOOKS_MAX, "{each}");
     node.shutdown().await;
 }

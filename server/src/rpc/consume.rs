@@ -281,7 +281,7 @@ impl Consume {
                 format,
                 from: fetched.from,
                 field: FETCHED_RECORDS,
-                bytes_max: fetched.room.limit(call.bytes_max),
+                bytes_max: fetched.permit.limit(call.bytes_max),
                 in_all: 0,
                 records_max: portion.records,
             };
@@ -292,7 +292,7 @@ impl Consume {
                 partition: call.partition,
                 damage: Damage::Changed,
             })?;
-            if answer.keep(&fetched.room, outgoing.bytes()) {
+            if answer.keep(&fetched.permit, outgoing.bytes()) {
                 let allowed = self.broker.deliver(&call.topic, outgoing.amount);
                 allowed.map_err(|exceeded| self.broker.refusal(exceeded))?;
                 drop(span.with_number("messaging.batch.message_count", outgoing.amount.records));

@@ -109,28 +109,28 @@ fn storage(broker: &Broker) {
     register(
         "kelda.storage.used_bytes",
         "Disk space that the data files use, in bytes.",
-        |broker| Some(broker.room().ok()?.used_bytes.cast_signed()),
+        |broker| Some(broker.disk_status().ok()?.used_bytes.cast_signed()),
     );
     register(
         "kelda.storage.free_bytes",
         "Free space on the disk of the data files, in bytes.",
-        |broker| broker.room().ok()?.free_on_disk(),
+        |broker| broker.disk_status().ok()?.free_on_disk(),
     );
     register(
         "kelda.storage.reusable_bytes",
         "Estimated space that deleted records still take in the data files, in bytes.",
-        |broker| Some(broker.room().ok()?.reusable_bytes.cast_signed()),
+        |broker| Some(broker.disk_status().ok()?.reusable_bytes.cast_signed()),
     );
     register(
         "kelda.storage.floor_bytes",
         "Free disk space below which the node takes no records, in bytes.",
-        |broker| Some(broker.room().ok()?.floor_bytes.cast_signed()),
+        |broker| Some(broker.disk_status().ok()?.floor_bytes.cast_signed()),
     );
     register(
         "kelda.storage.writable",
         "1 if there is enough free disk space for the node to take records, otherwise 0.",
         |broker| {
-            broker.room().ok()?;
+            broker.disk_status().ok()?;
             Some(i64::from(broker.shared.storage.takes_records()))
         },
     );
@@ -189,7 +189,7 @@ fn replicas(broker: &Broker) {
     register(
         "kelda.silent_nodes",
         "Number of other nodes from which this one gets no heartbeats.",
-        |broker| i64::try_from(broker.shared.groups.silent().borrow().len()).ok(),
+        |broker| i64::try_from(broker.shared.raft_groups.silent().borrow().len()).ok(),
     );
 }
 
@@ -201,15 +201,17 @@ fn peers(broker: &Broker) {
         "kelda.peer.silences",
         "Number of times the heartbeats of another node stopped.",
         reader(broker, |broker, series| {
-            let groups = &broker.shared.groups;
-            show_peers(broker, series, |node| Some(groups.silences(node) as f64));
+            let raft_groups = &broker.shared.raft_groups;
+            show_peers(broker, series, |node| {
+                Some(raft_groups.silences(node) as f64)
+            });
         }),
     );
     instruments.observe_gauges(
         "kelda.clock_skew_seconds",
         "Time by which the clock of another node is ahead of this node's.",
         reader(broker, |broker, series| {
-            let skews = broker.shared.groups.peers().clocks().skews_ms();
+            let skews = broker.shared.raft_groups.peers().clocks().skews_ms();
             let skews: BTreeMap<NodeId, i64> = skews.into_iter().collect();
             show_peers(broker, series, |node| {
                 Some(*skews.get(&node)? as f64 / 1000.0)
@@ -225,12 +227,12 @@ fn under_replicated(broker: &Broker) -> usize {
         .topics()
         .flat_map(|it| it.topic.partitions.iter().zip(it.slots()));
     let short = places.filter(|(placed, slot)| {
-        let Some(led) = slot.as_ref().ok().and_then(|it| it.group.led()) else {
+        let Some(led) = slot.as_ref().ok().and_then(|it| it.raft_group.led()) else {
             return false;
         };
         let is_in_sync = |node: &&NodeId| {
             **node == me
-                || (broker.shared.groups.lives(**node)
+                || (broker.shared.raft_groups.lives(**node)
                     && !lagging.contains(&(placed.group, **node)))
         };
         led.members.voters.iter().filter(is_in_sync).count() < placed.replicas.len()
@@ -243,7 +245,7 @@ fn show_lags(broker: &Broker, series: &Series<'_>) {
     let directory = broker.directory();
     for (end, members) in directory
         .partitions()
-        .filter_map(|it| it.group.replication())
+        .filter_map(|it| it.raft_group.replication())
     {
         for (node, matched) in members {
             *lags.entry(node).or_default() += end.0.saturating_sub(matched.unwrap_or_default().0);
@@ -272,19 +274,19 @@ fn sessions(broker: &Broker) {
         |broker| {
             let directory = broker.directory();
             let logs = directory.partitions().filter_map(|it| it.log().ok());
-            i64::try_from(logs.map(|it| it.group.session_count()).sum::<usize>()).ok()
+            i64::try_from(logs.map(|it| it.raft_group.session_count()).sum::<usize>()).ok()
         },
     );
     gauge(
         broker,
         "kelda.session.bytes",
         "Approximate memory that producer sessions use, in bytes.",
-        |broker| i64::try_from(broker.shared.groups.session_bytes()).ok(),
+        |broker| i64::try_from(broker.shared.raft_groups.session_bytes()).ok(),
     );
     gauge(
         broker,
         "kelda.sessions_forgotten",
         "Number of producer sessions forgotten since the node started.",
-        |broker| i64::try_from(broker.shared.groups.sessions_forgotten()).ok(),
+        |broker| i64::try_from(broker.shared.raft_groups.sessions_forgotten()).ok(),
     );
 }

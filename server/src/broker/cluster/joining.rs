@@ -93,7 +93,7 @@ impl Broker {
             node.name == new.name && node.peer_address != new.peer_address && !is_new
         });
         for namesake in namesakes {
-            if namesake.id == self.shared.groups.node() || self.lives(namesake.id).await {
+            if namesake.id == self.shared.raft_groups.node() || self.lives(namesake.id).await {
                 return Some(namesake.clone());
             }
         }
@@ -101,12 +101,15 @@ impl Broker {
     }
 
     async fn lives(&self, node: NodeId) -> bool {
-        let Ok(channel) = self.shared.groups.peers().channel(node) else {
+        let Ok(channel) = self.shared.raft_groups.peers().channel(node) else {
             return false;
         };
         let mut client = peers::client(channel);
-        let answer = client.heartbeat(HeartbeatRequest {});
-        matches!(tokio::time::timeout(ALIVE_TIMEOUT, answer).await, Ok(Ok(_)))
+        let response = client.heartbeat(HeartbeatRequest {});
+        matches!(
+            tokio::time::timeout(ALIVE_TIMEOUT, response).await,
+            Ok(Ok(_))
+        )
     }
 
     /// Changes the catalog for another node, if this one leads it.

@@ -16,10 +16,10 @@ pub type Liveness = Option<watch::Receiver<Arc<View>>>;
 impl Broker {
     /// Whether a node gives signs of life. It may be dead for some seconds already, or only be cut off from this one.
     pub fn seems_alive(&self, node: NodeId) -> bool {
-        node == self.shared.groups.node()
+        node == self.shared.raft_groups.node()
             || self
                 .gossip_says(node, |it| it.liveness == membership::Liveness::Alive)
-                .unwrap_or_else(|| self.shared.groups.lives(node))
+                .unwrap_or_else(|| self.shared.raft_groups.lives(node))
     }
 
     /// Whether a node that lives can serve, as it said last. Of this node it is what [`Broker::readiness`] says.

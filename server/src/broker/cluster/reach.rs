@@ -19,7 +19,7 @@ impl Broker {
         topic: &TopicHandle,
         number: PartitionNumber,
     ) -> bool {
-        lacks_quorum(topic, number, |node| self.shared.groups.is_lost(node))
+        lacks_quorum(topic, number, |node| self.shared.raft_groups.is_lost(node))
     }
 
     /// Whether most replicas of a partition have been silent for longer than a restart takes.
@@ -28,9 +28,9 @@ impl Broker {
         topic: &TopicHandle,
         number: PartitionNumber,
     ) -> bool {
-        let groups = &self.shared.groups;
+        let raft_groups = &self.shared.raft_groups;
         lacks_quorum(topic, number, |node| {
-            groups.is_lost(node) && groups.silence(node) >= GONE_AFTER
+            raft_groups.is_lost(node) && raft_groups.silence(node) >= GONE_AFTER
         })
     }
 
@@ -45,8 +45,8 @@ impl Broker {
             return Duration::MAX;
         };
         match (handle.slot(number), self.place_elsewhere(handle, number)) {
-            (Ok(Ok(partition)), _) => partition.group.age(),
-            (_, Place::There(node)) => self.shared.groups.silence(node),
+            (Ok(Ok(partition)), _) => partition.raft_group.age(),
+            (_, Place::There(node)) => self.shared.raft_groups.silence(node),
             _ => Duration::MAX,
         }
     }

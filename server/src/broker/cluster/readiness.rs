@@ -30,11 +30,11 @@ enum Touch {
     Lost,
 }
 
-fn touch(group: &Group, silent: &BTreeSet<NodeId>) -> Touch {
-    if group.has_ended() || !group.has_quorum_without(silent) {
+fn touch(raft_group: &Group, silent: &BTreeSet<NodeId>) -> Touch {
+    if raft_group.has_ended() || !raft_group.has_quorum_without(silent) {
         return Touch::Lost;
     }
-    match group.leader() {
+    match raft_group.leader() {
         Some(leader) if !silent.contains(&leader) => Touch::Leader,
         _ => Touch::Leaderless,
     }
@@ -49,16 +49,16 @@ impl Broker {
 
     /// Keeps readiness true while that is so, until the broker ends.
     pub(in crate::broker) async fn keep_ready(self) {
-        let group = self.shared.catalog.group();
+        let raft_group = self.shared.catalog.group();
         self.catch_up().await;
         self.shared.has_catalog.store(true, Ordering::Relaxed);
-        let mut silent = self.shared.groups.silent();
+        let mut silent = self.shared.raft_groups.silent();
         let mut catalog = self.shared.catalog.watch();
-        let mut changes = pin!(group.changes());
+        let mut changes = pin!(raft_group.changes());
         let mut in_touch = Instant::now();
         loop {
             let is_removed = is_removed(&catalog.borrow_and_update(), self.node());
-            let touch = touch(group, &silent.borrow_and_update());
+            let touch = touch(raft_group, &silent.borrow_and_update());
             if touch == Touch::Leader {
                 in_touch = Instant::now();
             }

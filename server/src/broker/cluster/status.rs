@@ -13,11 +13,11 @@ use crate::{
 };
 
 /// What the last look at all partitions has found, and when it began.
-pub(in crate::broker) type LastLook = Arc<Mutex<Option<(Instant, Found)>>>;
+pub(in crate::broker) type LastScan = Arc<Mutex<Option<(Instant, Scan)>>>;
 
 /// What takes a look at all partitions.
 #[derive(Clone)]
-pub(in crate::broker) struct Found {
+pub(in crate::broker) struct Scan {
     node: Option<v1::Node>,
     leaderless_partitions: usize,
 }
@@ -32,9 +32,9 @@ impl Broker {
     pub async fn status(&self) -> Result<v1::GetStatusResponse, Error> {
         // Before the look, so that what it finds is not older.
         let ready = *self.shared.ready.borrow();
-        let found = self.look_at_partitions().await?;
+        let found = self.scan_partitions().await?;
         let catalog = self.shared.catalog.view();
-        let disk = self.room()?;
+        let disk = self.disk_status()?;
         let tells_cluster_id = self.shared.tells_cluster_id;
         let cluster_id = tells_cluster_id.then(|| catalog.cluster_id().to_owned());
         Ok(v1::GetStatusResponse {
@@ -65,18 +65,18 @@ impl Broker {
 
     /// Looks at all partitions. Those who ask meanwhile share the next look: each takes long if there are thousands, and
     /// other calls would wait for it.
-    async fn look_at_partitions(&self) -> Result<Found, Error> {
+    async fn scan_partitions(&self) -> Result<Scan, Error> {
         let came = Instant::now();
-        let mut last = Arc::clone(&self.shared.last_look).lock_owned().await;
+        let mut last = Arc::clone(&self.shared.last_scan).lock_owned().await;
         if let Some((begun, found)) = &*last
             && *begun >= came
         {
             return Ok(found.clone());
         }
         let broker = self.clone();
-        let look = move || {
+        let scan = move || {
             let begun = Instant::now();
-            let found = Found {
+            let found = Scan {
                 node: broker.this_node(&broker.shared.catalog.view()),
                 leaderless_partitions: broker.leaderless_partitions(),
             };
@@ -84,7 +84,7 @@ impl Broker {
             *last = Some((begun, found.clone()));
             found
         };
-        run_blocking(look).await
+        run_blocking(scan).await
     }
 
     /// Partitions that have no leader, as far as this node can tell: those with a replica here know, and of the others
@@ -95,7 +95,7 @@ impl Broker {
             .topics()
             .flat_map(|handle| handle.topic.partitions.iter().zip(handle.slots()));
         let leaderless = places.filter(|(placed, slot)| match slot {
-            Ok(partition) => partition.group.leader_in_touch().is_none(),
+            Ok(partition) => partition.raft_group.leader_in_touch().is_none(),
             Err(_) => !self.most_others_are_heard(&placed.replicas),
         });
         leaderless.count()
@@ -103,10 +103,10 @@ impl Broker {
 
     /// Whether most of these replicas are on other nodes that give signs of life.
     fn most_others_are_heard(&self, replicas: &[NodeId]) -> bool {
-        let (me, groups) = (self.node(), &self.shared.groups);
+        let (me, raft_groups) = (self.node(), &self.shared.raft_groups);
         let heard = replicas
             .iter()
-            .filter(|node| **node != me && groups.lives(**node));
+            .filter(|node| **node != me && raft_groups.lives(**node));
         heard.count() * 2 > replicas.len()
     }
 
@@ -115,7 +115,7 @@ impl Broker {
         let directory = self.directory();
         let partitions = directory.partitions();
         partitions
-            .filter(|partition| partition.group.is_quiet())
+            .filter(|partition| partition.raft_group.is_quiet())
             .count()
     }
 
@@ -124,7 +124,7 @@ impl Broker {
         let directory = self.directory();
         let slots = directory.topics().flat_map(|topic| topic.slots());
         let open = slots.filter_map(|slot| slot.as_ref().ok());
-        open.map(|partition| partition.group.term()).sum()
+        open.map(|partition| partition.raft_group.term()).sum()
     }
 
     /// What this broker accepts.
@@ -138,7 +138,7 @@ impl Broker {
             decompressed_bytes_max: count(limits::DECOMPRESSED_BYTES_MAX),
             partition_sessions_max: count(limits::PARTITION_SESSIONS_MAX),
             zstd_window_bytes_max: count(limits::ZSTD_WINDOW_BYTES_MAX),
-            session_bytes_max: i64::try_from(self.shared.groups.session_bytes_max())
+            session_bytes_max: i64::try_from(self.shared.raft_groups.session_bytes_max())
                 .unwrap_or(i64::MAX),
         }
     }

@@ -11,7 +11,7 @@ use kelda_proto::{
 };
 use tokio::time::Instant;
 
-use super::{GroupCaller, topic::PARTITIONS};
+use super::{ConsumerGroupCaller, topic::PARTITIONS};
 use crate::broker::{Broker, Error};
 
 impl Broker {
@@ -52,7 +52,7 @@ fn merge(pages: Vec<ListGroupsResponse>, size: usize) -> ListGroupsResponse {
     }
 }
 
-impl GroupCaller {
+impl ConsumerGroupCaller {
     /// Members, assignment and lag.
     pub async fn describe(&self) -> Result<DescribeGroupResponse, Error> {
         answer!(

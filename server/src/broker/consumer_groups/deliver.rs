@@ -16,7 +16,7 @@ use kelda_proto::{
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::{GroupCaller, is_unreached};
+use super::{ConsumerGroupCaller, is_unreached};
 use crate::{
     broker::Error,
     machine::group::PartitionId,
@@ -48,7 +48,7 @@ pub(super) struct Unsent {
 }
 
 /// Gives the leases of a cancelled call back.
-struct Cancelled<'a>(&'a GroupCaller, Option<GroupSubmit>);
+struct Cancelled<'a>(&'a ConsumerGroupCaller, Option<GroupSubmit>);
 
 impl Drop for Cancelled<'_> {
     fn drop(&mut self) {
@@ -143,7 +143,7 @@ impl Unsent {
     }
 }
 
-impl GroupCaller {
+impl ConsumerGroupCaller {
     /// Waits for records, at most for `wait`. It may return earlier with none.
     ///
     /// If this is cancelled or fails, a member gets the same leases with its next call. Those of other callers are
@@ -152,7 +152,7 @@ impl GroupCaller {
         &self,
         take: GroupTake,
         wait: Duration,
-        answer: &Answer,
+        budget: &Answer,
     ) -> Result<Delivery, Error> {
         let taken = match self.call_waiting(Call::Take(take.clone()), wait).await {
             Err(error) if is_unreached(&error) => self.call(Call::Take(take)).await,
@@ -172,20 +172,20 @@ impl GroupCaller {
             self,
             Unsent::if_cancelled(self.member.as_ref(), &taken.leases),
         );
-        Box::pin(self.fill(&mut delivery, taken.leases, answer)).await;
+        Box::pin(self.fill(&mut delivery, taken.leases, budget)).await;
         cancelled.1.take();
         Ok(delivery)
     }
 
-    async fn fill(&self, delivery: &mut Delivery, leases: Vec<GroupLease>, answer: &Answer) {
+    async fn fill(&self, delivery: &mut Delivery, leases: Vec<GroupLease>, budget: &Answer) {
         let leased = Instant::now();
         // Records go back while their lease runs: otherwise they would lose an attempt that no member has had.
         let left_ms = leases.iter().map(|it| it.left_ms).min().unwrap_or(0);
         let deadline = leased + Duration::from_millis(left_ms.max(0).unsigned_abs()) / 2;
         let bytes = leases.iter().map(|it| it.size_bytes as usize).sum();
-        let has_room = timeout_at(deadline, answer.hold(bytes)).await.is_ok();
+        let has_budget = timeout_at(deadline, budget.hold(bytes)).await.is_ok();
         let reads = stream::iter(leases).map(|lease| async move {
-            match has_room {
+            match has_budget {
                 true => (self.read(&lease, deadline).await, lease),
                 false => (
                     Err(Error::Overloaded {
@@ -221,7 +221,7 @@ impl GroupCaller {
             records.lease_left_ms -= leased.elapsed().as_millis() as i64;
             records.lease_left_ms > 0
         });
-        answer.shrink_to(response.leases.iter().map(GroupRecords::encoded_len).sum());
+        budget.shrink_to(response.leases.iter().map(GroupRecords::encoded_len).sum());
     }
 
     /// The first records of a lease with their offsets and sizes: at least one, and as many as are read in time. Records that

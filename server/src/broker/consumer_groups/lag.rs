@@ -31,7 +31,7 @@ pub(super) enum Source {
 impl Broker {
     /// The time that most nodes say, in milliseconds since the Unix epoch.
     pub(super) fn wall_ms(&self) -> i64 {
-        self.shared.groups.peers().clocks().now_ms()
+        self.shared.raft_groups.peers().clocks().now_ms()
     }
 
     /// Asks the leaders where the logs end, and how long the records at these positions have waited. Those whose leader does
@@ -39,9 +39,9 @@ impl Broker {
     pub async fn measure_lag(
         &self,
         positions: Vec<(PartitionId, &mut GroupPosition)>,
-        patience: Duration,
+        wait_max: Duration,
     ) {
-        self.measure_lag_from(Source::Leader, positions, patience)
+        self.measure_lag_from(Source::Leader, positions, wait_max)
             .await;
     }
 
@@ -49,7 +49,7 @@ impl Broker {
         &self,
         source: Source,
         positions: Vec<(PartitionId, &mut GroupPosition)>,
-        patience: Duration,
+        wait_max: Duration,
     ) {
         let mut questions = Vec::with_capacity(positions.len());
         for (id, position) in positions {
@@ -70,7 +70,7 @@ impl Broker {
                 }
             },
         );
-        let _ = timeout(patience, asking).await;
+        let _ = timeout(wait_max, asking).await;
     }
 
     async fn ask_source(
@@ -96,7 +96,7 @@ impl Broker {
         let directory = self.directory();
         let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
         let partition = handle.partition(id.number).ok()?;
-        (partition.group.is_quiet() && handle.is_replica(id.number, self.node()))
+        (partition.raft_group.is_quiet() && handle.is_replica(id.number, self.node()))
             .then(|| Arc::clone(partition))
     }
 
@@ -122,7 +122,7 @@ impl Broker {
         let directory = self.directory();
         let leader = directory.topic(topic).ok().and_then(|handle| {
             match (handle.slot(number), self.place_elsewhere(handle, number)) {
-                (Ok(Ok(partition)), _) => partition.group.leader(),
+                (Ok(Ok(partition)), _) => partition.raft_group.leader(),
                 (_, Place::There(node)) => Some(node),
                 _ => None,
             }

@@ -14,7 +14,7 @@ use kelda_proto::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{GroupCaller, is_unreached};
+use super::{ConsumerGroupCaller, is_unreached};
 use crate::{
     broker::{
         Broker, Error, Start,
@@ -41,7 +41,7 @@ pub struct Submitted {
 /// What came of one, with its error beside it.
 pub type Outcome = (GroupOutcome, Option<Error>);
 
-impl GroupCaller {
+impl ConsumerGroupCaller {
     /// Joins. From then on this speaks for the member, also if it is cancelled.
     /// The gateway's own fields of the welcome are not set.
     pub async fn join(&mut self, mut join: GroupJoin) -> Result<SubscribeWelcome, Error> {
@@ -73,7 +73,7 @@ impl GroupCaller {
 
     /// When a heartbeat is due next. Those of all streams are sent together, which costs an idle node least.
     pub fn next_beat(&self, interval: Duration) -> Instant {
-        self.broker.shared.groups.beat().next(interval)
+        self.broker.shared.raft_groups.beat().next(interval)
     }
 
     /// Carries messages out, in one commit. After an error, they may have taken effect or not.

@@ -1,7 +1,7 @@
 //! Consumer groups. The node that a client calls is its *gateway*: it asks the coordinator what to deliver, and reads the records
 //! itself. The *coordinator* of a consumer group is the leader of one partition of the topic `__groups`.
 //!
-//! Start reading at [`GroupCaller`] for the gateway, and at `coordinator/mod.rs` for the other side. The rules are in
+//! Start reading at [`ConsumerGroupCaller`] for the gateway, and at `coordinator/mod.rs` for the other side. The rules are in
 //! `machine/group`.
 
 /// The answer of this kind that a coordinator gave.
@@ -53,7 +53,7 @@ use crate::{
 
 /// Calls the coordinator of one consumer group, wherever that is. The fields of requests must have been checked.
 #[derive(Clone)]
-pub struct GroupCaller {
+pub struct ConsumerGroupCaller {
     broker: Broker,
     group: String,
     member: Option<MemberStream>,
@@ -70,7 +70,7 @@ pub(super) struct ConsumerGroups {
 
 impl Broker {
     /// The consumer group of this name, which need not exist.
-    pub fn consumer_group(&self, name: &str) -> Result<GroupCaller, Error> {
+    pub fn consumer_group(&self, name: &str) -> Result<ConsumerGroupCaller, Error> {
         self.check_ready()?;
         if name.len() > GROUP_NAME_BYTES_MAX || validate_name(name).is_err() {
             return Err(Error::invalid(
@@ -78,7 +78,7 @@ impl Broker {
                 "must match [a-zA-Z0-9._-]{1,200} and not be . or ..",
             ));
         }
-        Ok(GroupCaller {
+        Ok(ConsumerGroupCaller {
             broker: self.clone(),
             group: name.to_owned(),
             member: None,
@@ -94,7 +94,7 @@ impl Broker {
     }
 }
 
-impl GroupCaller {
+impl ConsumerGroupCaller {
     /// The error of a refusal.
     pub fn refused(&self, refusal: Refusal) -> Error {
         Error::Group {
@@ -155,7 +155,7 @@ impl Ask for CoordinateRequest {
         (GROUPS_TOPIC, PartitionNumber(self.partition))
     }
 
-    fn patience(&self) -> Duration {
+    fn wait_max(&self) -> Duration {
         Duration::from_millis(self.wait_ms_max.into())
     }
 

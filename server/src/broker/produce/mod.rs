@@ -15,13 +15,13 @@ use kelda_proto::{
     limits::{SESSION_RECENT_MAX, STREAM_WINDOW},
     v1,
 };
-use pending::{Answer, Failure, Pending};
+use pending::{Failure, Pending, ResponseReceiver};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     task::coop::consume_budget,
 };
 use traced::Contexts;
-use validate::Share;
+use validate::PartitionBatch;
 
 use super::{
     Acks, Broker, Error, OpenStream, PartitionProduced, Produce, Produced, StreamTerms, Violation,
@@ -43,7 +43,7 @@ use crate::{
 const PERMIT_BYTES_MIN: usize = 512;
 
 /// Partitions of a produce whose steps are traced: there may be thousands, with ten spans each.
-const TRACED_SHARES_MAX: usize = 32;
+const TRACED_BATCHES_MAX: usize = 32;
 
 /// Where a produce comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ enum Origin {
 /// A produce whose place in its partitions is fixed, and which is not yet acknowledged.
 #[must_use]
 pub struct PendingProduce {
-    shares: Vec<PendingShare>,
+    batches: Vec<PendingBatch>,
     acks: Acks,
     session: Option<SessionStamp>,
     expected_offset: Option<i64>,
@@ -69,13 +69,13 @@ pub struct PendingProduce {
     span: Span,
 }
 
-struct PendingShare {
+struct PendingBatch {
     topic: Arc<Topic>,
     number: PartitionNumber,
     record_count: u32,
     bytes: usize,
     record_indexes: Vec<u32>,
-    answer: Answer,
+    response: ResponseReceiver,
 }
 
 /// Where a batch is queued.
@@ -110,7 +110,7 @@ impl Broker {
             topic.slot(number)?;
         }
         let mut contexts = Contexts::new(self, origin);
-        let shares = validate::shares(
+        let batches = validate::partition_batches(
             &topic,
             call.partition,
             call.content,
@@ -120,19 +120,19 @@ impl Broker {
         .await?;
         // Only once: by the leader's clock, a forwarded share could be refused after the others are stored.
         if origin == Origin::Client {
-            let now_ms = || self.shared.groups.peers().clocks().now_ms();
-            validate::check_queue_times(&shares, &topic.config, now_ms)?;
+            let now_ms = || self.shared.raft_groups.peers().clocks().now_ms();
+            validate::check_queue_times(&batches, &topic.config, now_ms)?;
         }
         let session = call.session.map(|session| SessionStamp {
             id: session.id,
             epoch: session.epoch,
             sequence: session.sequence,
         });
-        let mut span = contexts.send_span(&call.topic, &shares);
-        let shares = self
+        let mut span = contexts.send_span(&call.topic, &batches);
+        let batches = self
             .queue(
                 &topic,
-                shares,
+                batches,
                 session.as_ref(),
                 call.expected_offset,
                 origin,
@@ -141,7 +141,7 @@ impl Broker {
             .await
             .inspect_err(|error| std::mem::take(&mut span).fail(error))?;
         Ok(PendingProduce {
-            shares,
+            batches,
             acks: call.acks,
             session,
             expected_offset: call.expected_offset,
@@ -170,45 +170,45 @@ impl Broker {
     async fn queue(
         &self,
         topic: &TopicHandle,
-        shares: Vec<Share>,
+        batches: Vec<PartitionBatch>,
         session: Option<&SessionStamp>,
         expected_offset: Option<i64>,
         origin: Origin,
         trace: Trace,
-    ) -> Result<Vec<PendingShare>, Error> {
-        let targets = shares
+    ) -> Result<Vec<PendingBatch>, Error> {
+        let targets = batches
             .into_iter()
-            .map(|share| Ok((self.target(topic, share.partition, origin)?, share)))
+            .map(|part| Ok((self.target(topic, part.partition, origin)?, part)))
             .collect::<Result<Vec<_>, Error>>()?;
         let bytes: usize = targets
             .iter()
-            .map(|(_, share)| share.batch.records.len().max(PERMIT_BYTES_MIN))
+            .map(|(_, part)| part.batch.records.len().max(PERMIT_BYTES_MIN))
             .sum();
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let waiting = trace.span("wait for room");
-        let permit = self.take_room(bytes, origin).await?;
+        let permit = self.acquire_permit(bytes, origin).await?;
         drop(waiting);
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
         let here = targets.iter().filter_map(|(target, _)| target.here());
-        self.check_room(here, bytes.into())?;
+        self.check_free_space(here, bytes.into())?;
         let permit = Arc::new(permit);
-        let pace = self.shared.turns.pace(targets.len());
-        let queue_share = |(target, share): (Target, Share), trace: Trace| {
-            let (sender, answer) = oneshot::channel();
-            let number = share.partition;
-            let pending_share = PendingShare {
+        let pace = self.shared.pacer.pace(targets.len());
+        let queue_batch = |(target, part): (Target, PartitionBatch), trace: Trace| {
+            let (sender, response) = oneshot::channel();
+            let number = part.partition;
+            let pending_batch = PendingBatch {
                 topic: Arc::clone(&topic.topic),
                 number,
-                record_count: share.batch.summary.record_count,
-                bytes: share.batch.records.len(),
-                record_indexes: share.record_indexes,
-                answer,
+                record_count: part.batch.summary.record_count,
+                bytes: part.batch.records.len(),
+                record_indexes: part.record_indexes,
+                response,
             };
             let pending = Pending {
-                batch: share.batch,
+                batch: part.batch,
                 session: session.cloned(),
                 expected_offset,
-                answer: sender,
+                response: sender,
                 trace,
                 permit: Arc::clone(&permit),
                 deadline: tokio::time::Instant::now() + ROUTE_TIMEOUT,
@@ -220,29 +220,33 @@ impl Broker {
                     self.enqueue((&topic.topic, number), here.as_deref(), pending, pace);
                 }
             }
-            pending_share
+            pending_batch
         };
         let mut queued = Vec::with_capacity(targets.len());
-        let mut traces = std::iter::repeat_n(trace, TRACED_SHARES_MAX);
+        let mut traces = std::iter::repeat_n(trace, TRACED_BATCHES_MAX);
         for target in targets {
             // There may be thousands.
             consume_budget().await;
-            queued.push(queue_share(target, traces.next().unwrap_or_default()));
+            queued.push(queue_batch(target, traces.next().unwrap_or_default()));
         }
         Ok(queued)
     }
 
     /// Waits for room in flight.
-    async fn take_room(&self, bytes: u32, origin: Origin) -> Result<OwnedSemaphorePermit, Error> {
+    async fn acquire_permit(
+        &self,
+        bytes: u32,
+        origin: Origin,
+    ) -> Result<OwnedSemaphorePermit, Error> {
         // What other nodes forward waits for room of its own: otherwise two nodes that forward to each other would wait
         // for each other's.
-        let (room, budget) = match origin {
+        let (permits, budget) = match origin {
             Origin::Client => (&self.shared.in_flight, Budget::InFlight),
             Origin::Node => (&self.shared.forwarded_in_flight, Budget::Forwarded),
         };
-        let is_full = room.available_permits() < bytes as usize;
+        let is_full = permits.available_permits() < bytes as usize;
         let _waiting = is_full.then(|| self.shared.metrics.limits().waiting(budget));
-        let permit = Arc::clone(room).acquire_many_owned(bytes).await;
+        let permit = Arc::clone(permits).acquire_many_owned(bytes).await;
         permit.map_err(|_| Error::NotReady)
     }
 
@@ -264,7 +268,7 @@ impl Broker {
         }
         let here = here.ok_or_else(|| self.not_led(topic, number))?;
         // The term first: if the lead is lost and won again in between, what came in the old one is refused.
-        let term = here.group.group().term();
+        let term = here.raft_group.group().term();
         if !here.may_lead() {
             return Err(self.not_led(topic, number));
         }
@@ -324,18 +328,18 @@ impl PendingProduce {
     ///
     /// An error of one partition's share does not undo the others: see [`Error::InPart`].
     pub async fn wait(self) -> Result<Produced, Error> {
-        let has_others = self.shares.len() > 1;
-        let mut partitions = Vec::with_capacity(self.shares.len());
+        let has_others = self.batches.len() > 1;
+        let mut partitions = Vec::with_capacity(self.batches.len());
         let mut failure = None;
         let (mut records, mut bytes) = (0, 0);
-        for share in self.shares {
+        for part in self.batches {
             let placed = match self.acks {
                 Acks::None => None,
-                Acks::Quorum => match share.answer.await {
+                Acks::Quorum => match part.response.await {
                     Ok(Ok(placed)) => Some(placed),
                     Ok(Err(error)) => {
                         failure.get_or_insert(explain(
-                            (&share.topic.name, share.number),
+                            (&part.topic.name, part.number),
                             error,
                             self.session.as_ref(),
                             self.expected_offset,
@@ -349,21 +353,21 @@ impl PendingProduce {
                 },
             };
             let amount = Amount {
-                records: share.record_count.into(),
-                bytes: share.bytes as u64,
+                records: part.record_count.into(),
+                bytes: part.bytes as u64,
             };
             (records, bytes) = (records + amount.records, bytes + amount.bytes);
             if self.origin == Origin::Client {
                 let topics = self.metrics.topics();
-                topics.add(&share.topic.name, Direction::In, amount);
+                topics.add(&part.topic.name, Direction::In, amount);
             }
             partitions.push(PartitionProduced {
-                partition: share.number,
+                partition: part.number,
                 base_offset: placed.map(|placed| placed.base_offset),
-                record_count: share.record_count,
+                record_count: part.record_count,
                 duplicate: placed.is_some_and(|placed| placed.duplicate),
                 append_time_ms: placed.map(|placed| placed.append_time_ms),
-                record_indexes: share.record_indexes,
+                record_indexes: part.record_indexes,
             });
         }
         self.metrics

@@ -62,14 +62,14 @@ pub(in crate::broker) enum Failure {
     Broker(Box<Error>),
 }
 
-pub(in crate::broker) type Answer = oneshot::Receiver<Result<Placed, Failure>>;
+pub(in crate::broker) type ResponseReceiver = oneshot::Receiver<Result<Placed, Failure>>;
 
 /// A batch that waits.
 pub(in crate::broker) struct Pending {
     pub(in crate::broker) batch: Checked,
     pub(in crate::broker) session: Option<SessionStamp>,
     pub(in crate::broker) expected_offset: Option<i64>,
-    pub(in crate::broker) answer: oneshot::Sender<Result<Placed, Failure>>,
+    pub(in crate::broker) response: oneshot::Sender<Result<Placed, Failure>>,
     /// Room in the node's memory, given back when the batch is answered. A small batch that was joined is there twice
     /// until then: it may have to be forwarded.
     pub(in crate::broker) permit: Arc<OwnedSemaphorePermit>,
@@ -84,13 +84,13 @@ pub(in crate::broker) struct Pending {
 
 impl Pending {
     pub(in crate::broker) fn fail(self, failure: Failure) {
-        self.answer(Err(failure));
+        self.respond(Err(failure));
     }
 
-    pub(in crate::broker) fn answer(self, result: Result<Placed, Failure>) {
+    pub(in crate::broker) fn respond(self, result: Result<Placed, Failure>) {
         drop(self.permit);
         // Nobody waits any more if the call was cancelled.
-        let _ = self.answer.send(result);
+        let _ = self.response.send(result);
     }
 
     /// Whether this node looks further if the group refuses it.

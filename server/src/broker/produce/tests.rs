@@ -4,7 +4,7 @@ use super::{pending::Placed, *};
 use crate::types::Offset;
 
 /// A produce whose partitions have answered so, from partition 0 on.
-fn answered(answers: Vec<Result<Placed, Failure>>) -> PendingProduce {
+fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
     let topic = Arc::new(Topic {
         id: TopicId(1),
         name: "orders".to_owned(),
@@ -15,20 +15,20 @@ fn answered(answers: Vec<Result<Placed, Failure>>) -> PendingProduce {
         unopened: false,
         machine: 0,
     });
-    let share = |(number, answered)| {
-        let (sender, answer) = oneshot::channel();
-        sender.send(answered).expect("it is waited for");
-        PendingShare {
+    let part = |(number, responded)| {
+        let (sender, response) = oneshot::channel();
+        sender.send(responded).expect("it is waited for");
+        PendingBatch {
             topic: Arc::clone(&topic),
             number: PartitionNumber(number),
             record_count: 1,
             bytes: 10,
             record_indexes: Vec::new(),
-            answer,
+            response,
         }
     };
     PendingProduce {
-        shares: (0..).zip(answers).map(share).collect(),
+        batches: (0..).zip(responses).map(part).collect(),
         acks: Acks::Quorum,
         session: None,
         expected_offset: None,
@@ -54,8 +54,8 @@ async fn a_refusal_by_one_of_several_partitions_says_that_others_may_have_their_
         floor_bytes: 1,
     };
     let refused = || Err(Failure::Broker(Box::new(full.clone())));
-    let alone = answered(vec![refused()]).wait().await;
+    let alone = responded(vec![refused()]).wait().await;
     assert_eq!(alone, Err(full.clone()));
-    let beside_another = answered(vec![Ok(placed), refused()]).wait().await;
+    let beside_another = responded(vec![Ok(placed), refused()]).wait().await;
     assert_eq!(beside_another, Err(Error::InPart(Box::new(full))));
 }

@@ -3,7 +3,7 @@
 
 use kelda_proto::{batch::header_of, v1::LogRecord};
 
-use super::{Origin, validate::Share};
+use super::{Origin, validate::PartitionBatch};
 use crate::{
     broker::Broker,
     telemetry::{LINKS_MAX, Span, Trace, trace_context::TRACEPARENT},
@@ -52,11 +52,11 @@ impl Contexts {
     }
 
     /// See the module.
-    pub(super) fn send_span(self, topic: &str, shares: &[Share]) -> Span {
+    pub(super) fn send_span(self, topic: &str, batches: &[PartitionBatch]) -> Span {
         let (call, records) = (Trace::current(), self.found);
         let sampled = records.iter().find(|record| record.is_sampled());
         let of_record = sampled.filter(|_| !call.is_adopted());
-        let counts = shares.iter().map(|it| it.batch.summary.record_count);
+        let counts = batches.iter().map(|it| it.batch.summary.record_count);
         of_record
             .unwrap_or(&call)
             .messaging("send", topic)

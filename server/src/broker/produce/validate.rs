@@ -31,7 +31,7 @@ const INLINE_RECORDS_MAX: usize = 4096;
 
 /// A checked batch for one partition.
 #[derive(Debug)]
-pub(in crate::broker) struct Share {
+pub(in crate::broker) struct PartitionBatch {
     pub(in crate::broker) partition: PartitionNumber,
     pub(in crate::broker) batch: Checked,
     /// Which records of the request these are; empty: all.
@@ -47,19 +47,19 @@ fn rules(config: &Effective) -> Rules {
 }
 
 /// Checks `content` and splits it by partition, in ascending order of partition.
-pub(super) async fn shares(
+pub(super) async fn partition_batches(
     topic: &Arc<TopicHandle>,
     partition: Option<PartitionNumber>,
     content: Content,
     decompression: &Decompression,
     contexts: &mut Contexts,
-) -> Result<Vec<Share>, Error> {
+) -> Result<Vec<PartitionBatch>, Error> {
     let rules = rules(&topic.config);
     match content {
         Content::Batch(packed) => {
             let partition = partition.unwrap_or_else(|| topic.next_unkeyed());
             let batch = check_packed(packed, rules, decompression, contexts).await?;
-            Ok(vec![Share {
+            Ok(vec![PartitionBatch {
                 partition,
                 batch,
                 record_indexes: Vec::new(),
@@ -81,11 +81,11 @@ pub(super) async fn shares(
 
 /// Refuses times that a queue cannot keep. It reads the clock only if a record is scheduled.
 pub(super) fn check_queue_times(
-    shares: &[Share],
+    batches: &[PartitionBatch],
     config: &Effective,
     now_ms: impl FnOnce() -> i64,
 ) -> Result<(), Error> {
-    let times = || shares.iter().map(|share| share.batch.summary.queue_times);
+    let times = || batches.iter().map(|part| part.batch.summary.queue_times);
     if let Some(ttl_ms @ ..=0) = times().filter_map(|times| times.ttl_ms_min).min() {
         let advice = format!("is {ttl_ms}: give a value above 0, or none");
         return Err(Error::invalid("records.ttl_ms", advice));
@@ -135,7 +135,7 @@ fn split<'a>(
     records: impl Iterator<Item = &'a v1::LogRecord>,
     mut place: impl FnMut(&v1::LogRecord) -> PartitionNumber,
     rules: &Rules,
-) -> Result<Vec<Share>, Error> {
+) -> Result<Vec<PartitionBatch>, Error> {
     let mut placed: BTreeMap<PartitionNumber, Vec<(u32, &v1::LogRecord)>> = BTreeMap::new();
     for (index, record) in (0..).zip(records) {
         placed
@@ -149,7 +149,7 @@ fn split<'a>(
     let several = placed.len() > 1;
     let pack_share = |(partition, records): (PartitionNumber, Vec<(u32, &v1::LogRecord)>)| {
         let indexes = records.iter().map(|(index, _)| *index);
-        Ok(Share {
+        Ok(PartitionBatch {
             partition,
             batch: pack(&records, rules)?,
             record_indexes: indexes.filter(|_| several).collect(),
@@ -305,15 +305,21 @@ mod tests {
             })
             .collect();
         for partition_count in [1, 10_000] {
-            let looks = Cell::new(0);
-            let looked_at = records.iter().inspect(|_| looks.set(looks.get() + 1));
+            let slot_reads = Cell::new(0);
+            let looked_at = records
+                .iter()
+                .inspect(|_| slot_reads.set(slot_reads.get() + 1));
             let place = |record: &v1::LogRecord| {
                 PartitionNumber(record.timestamp_ms.unwrap_or_default() as i32 % partition_count)
             };
-            let shares = split(looked_at, place, &Rules::default()).expect("all are in order");
-            assert_eq!(looks.get(), records.len(), "{partition_count} partitions");
-            assert_eq!(shares.len(), partition_count as usize);
-            let last = shares.last().expect("there are some");
+            let batches = split(looked_at, place, &Rules::default()).expect("all are in order");
+            assert_eq!(
+                slot_reads.get(),
+                records.len(),
+                "{partition_count} partitions"
+            );
+            assert_eq!(batches.len(), partition_count as usize);
+            let last = batches.last().expect("there are some");
             assert_eq!(last.partition, PartitionNumber(partition_count - 1));
             let indexes: Vec<_> = (0..20_000).skip(9_999).step_by(10_000).collect();
             let told = if partition_count == 1 {

@@ -13,34 +13,34 @@ use crate::broker::route::ROUTE_TIMEOUT;
 /// A produce for more partitions is wide.
 const NARROW_MAX: usize = 256;
 /// Tasks of wide produces that have a turn at a time: their entries make a commit of a few milliseconds.
-const TURNS: usize = 32;
+const PERMITS: usize = 32;
 /// A task that takes longer waits for a leader or a slow link. It goes on, and the next one gets its turn.
-const TURN_MAX: Duration = Duration::from_millis(20);
+const HOLD_MAX: Duration = Duration::from_millis(20);
 /// The same for a partition with one replica. It waits only for this node, which more tasks would make slower still.
-const LONE_TURN_MAX: Duration = Duration::from_millis(500);
+const LONE_HOLD_MAX: Duration = Duration::from_millis(500);
 /// After this long a task starts without a turn, so that it has time left to find a leader.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 const _: () = assert!(WAIT_MAX.as_millis() * 2 <= ROUTE_TIMEOUT.as_millis());
 
 /// The turns that all wide produces of a node share.
-pub(in crate::broker) struct Turns(Arc<Semaphore>);
+pub(in crate::broker) struct Pacer(Arc<Semaphore>);
 
 /// When the tasks of a produce start.
 #[derive(Clone, Copy)]
 pub(in crate::broker) enum Pace<'a> {
     AtOnce,
     /// With the longest time of a turn.
-    InTurn(&'a Turns, Duration),
+    Paced(&'a Pacer, Duration),
 }
 
-impl Default for Turns {
+impl Default for Pacer {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(TURNS)))
+        Self(Arc::new(Semaphore::new(PERMITS)))
     }
 }
 
-impl Turns {
+impl Pacer {
     /// Starts all tasks now and from now on: a node that stops has no time for turns.
     pub(in crate::broker) fn end(&self) {
         self.0.close();
@@ -49,7 +49,7 @@ impl Turns {
     /// The pace of a produce with records for so many partitions.
     pub(super) fn pace(&self, partitions: usize) -> Pace<'_> {
         if partitions > NARROW_MAX {
-            Pace::InTurn(self, TURN_MAX)
+            Pace::Paced(self, HOLD_MAX)
         } else {
             Pace::AtOnce
         }
@@ -60,7 +60,7 @@ impl Pace<'_> {
     /// The pace of a partition that is led here. `is_lone` says whether it has no other replica.
     pub(super) fn here(self, is_lone: impl FnOnce() -> bool) -> Self {
         match self {
-            Self::InTurn(turns, _) if is_lone() => Self::InTurn(turns, LONE_TURN_MAX),
+            Self::Paced(pacer, _) if is_lone() => Self::Paced(pacer, LONE_HOLD_MAX),
             pace => pace,
         }
     }
@@ -70,16 +70,16 @@ impl Pace<'_> {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Self::InTurn(Turns(turns), turn_max) = self else {
+        let Self::Paced(Pacer(permits), hold_max) = self else {
             runtime.spawn(make());
             return;
         };
-        let turns = Arc::clone(turns);
+        let permits = Arc::clone(permits);
         runtime.spawn(async move {
-            let turn = timeout(WAIT_MAX, turns.acquire()).await;
+            let permit = timeout(WAIT_MAX, permits.acquire()).await;
             let mut task = Box::pin(make());
-            if timeout(turn_max, &mut task).await.is_err() {
-                drop(turn);
+            if timeout(hold_max, &mut task).await.is_err() {
+                drop(permit);
                 task.await;
             }
         });
@@ -97,8 +97,8 @@ mod tests {
     use super::*;
 
     /// When each task of a produce started, after all have ended.
-    async fn starts(turns: &Turns, partitions: usize, each: Duration) -> Vec<Duration> {
-        starts_at(turns.pace(partitions), partitions, each).await
+    async fn starts(pacer: &Pacer, partitions: usize, each: Duration) -> Vec<Duration> {
+        starts_at(pacer.pace(partitions), partitions, each).await
     }
 
     async fn starts_at(pace: Pace<'_>, partitions: usize, each: Duration) -> Vec<Duration> {
@@ -118,26 +118,26 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_wide_produce_starts_a_few_partitions_at_a_time_and_other_partitions_pass_it() {
-        let (turns, commit) = (Turns::default(), Duration::from_millis(2));
-        let wide = starts(&turns, 100 * TURNS, commit);
-        let (wide, narrow) = tokio::join!(wide, starts(&turns, NARROW_MAX, commit));
-        assert_eq!(wide.iter().filter(|it| it.is_zero()).count(), TURNS);
+        let (pacer, commit) = (Pacer::default(), Duration::from_millis(2));
+        let wide = starts(&pacer, 100 * PERMITS, commit);
+        let (wide, narrow) = tokio::join!(wide, starts(&pacer, NARROW_MAX, commit));
+        assert_eq!(wide.iter().filter(|it| it.is_zero()).count(), PERMITS);
         assert_eq!(wide.into_iter().max(), Some(commit * 99));
         assert!(narrow.iter().all(Duration::is_zero));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_node_starts_no_more_partitions_with_one_replica_than_a_fast_one() {
-        let (turns, commit) = (Turns::default(), TURN_MAX * 3);
-        let pace = turns.pace(10 * TURNS).here(|| true);
-        let starts = starts_at(pace, 10 * TURNS, commit).await;
+        let (pacer, commit) = (Pacer::default(), HOLD_MAX * 3);
+        let pace = pacer.pace(10 * PERMITS).here(|| true);
+        let starts = starts_at(pace, 10 * PERMITS, commit).await;
         assert_eq!(starts.into_iter().max(), Some(commit * 9));
     }
 
     #[tokio::test(start_paused = true)]
     async fn partitions_without_a_leader_delay_the_others_by_a_bounded_time() {
-        for (partitions, last) in [(100 * TURNS, TURN_MAX * 99), (1000 * TURNS, WAIT_MAX)] {
-            let starts = starts(&Turns::default(), partitions, ROUTE_TIMEOUT).await;
+        for (partitions, last) in [(100 * PERMITS, HOLD_MAX * 99), (1000 * PERMITS, WAIT_MAX)] {
+            let starts = starts(&Pacer::default(), partitions, ROUTE_TIMEOUT).await;
             assert_eq!(starts.into_iter().max(), Some(last));
         }
     }

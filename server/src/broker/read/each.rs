@@ -22,7 +22,7 @@ use crate::{
 const PARTITIONS_MAX: usize = 1000;
 
 /// The leader's answer about a partition.
-type Answer = (PartitionNumber, Result<ReadResponse, Error>);
+type PartitionResponse = (PartitionNumber, Result<ReadResponse, Error>);
 
 impl Broker {
     /// The answers about some partitions, in any order. The question is not one that waits for records.
@@ -31,7 +31,7 @@ impl Broker {
         handle: &TopicHandle,
         partitions: Vec<PartitionNumber>,
         question: &Question,
-    ) -> impl Stream<Item = Answer> {
+    ) -> impl Stream<Item = PartitionResponse> {
         let mut by_node: BTreeMap<Option<NodeId>, Vec<PartitionNumber>> = BTreeMap::new();
         for partition in partitions {
             let leader = self.leader_elsewhere(handle, partition);
@@ -51,7 +51,7 @@ impl Broker {
         let asking = requests
             .into_iter()
             .map(move |(node, partitions)| async move {
-                let mut answers = match node {
+                let mut responses = match node {
                     Some(node) => {
                         self.ask_each(node, question(PartitionNumber(0)), &partitions)
                             .await
@@ -59,27 +59,27 @@ impl Broker {
                     None => HashMap::new(),
                 };
                 let asked = partitions.into_iter();
-                stream::iter(asked.map(move |partition| (partition, answers.remove(&partition))))
+                stream::iter(asked.map(move |partition| (partition, responses.remove(&partition))))
             });
-        let answers = stream::iter(asking).buffer_unordered(LEADERS_AT_ONCE);
-        let answers = answers
+        let responses = stream::iter(asking).buffer_unordered(LEADERS_AT_ONCE);
+        let responses = responses
             .flatten()
-            .map(move |(partition, answer)| async move {
-                let answer = match answer {
-                    Some(answer) => answer,
+            .map(move |(partition, response)| async move {
+                let response = match response {
+                    Some(response) => response,
                     // It is led here, or not where it was looked for.
                     None => self.read_at_leader(&question(partition)).await,
                 };
-                (partition, answer)
+                (partition, response)
             });
-        answers.buffer_unordered(LEADERS_AT_ONCE)
+        responses.buffer_unordered(LEADERS_AT_ONCE)
     }
 
     /// Another node that leads a partition, as far as this one knows.
     fn leader_elsewhere(&self, handle: &TopicHandle, partition: PartitionNumber) -> Option<NodeId> {
         match handle.slot(partition) {
             Ok(Ok(here)) if handle.is_replica(partition, self.node()) => {
-                let leader = here.group.leader();
+                let leader = here.raft_group.leader();
                 leader.filter(|leader| *leader != self.node())
             }
             _ => match self.place_elsewhere(handle, partition) {
@@ -104,22 +104,23 @@ impl Broker {
             partitions: partitions.iter().map(|it| it.0).collect(),
         };
         // Both may be dropped: whoever is left out is asked again.
-        let answer = tokio::select! {
-            answer = timeout(ROUTE_TIMEOUT, client.read_each(request)) => answer,
-            () = self.shared.groups.lose(node) => return HashMap::new(),
+        let response = tokio::select! {
+            response = timeout(ROUTE_TIMEOUT, client.read_each(request)) => response,
+            () = self.shared.raft_groups.lose(node) => return HashMap::new(),
         };
-        let responses = match answer {
-            Ok(Ok(answer)) => answer.into_inner().responses,
+        let responses = match response {
+            Ok(Ok(response)) => response.into_inner().responses,
             Ok(Err(_)) | Err(_) => return HashMap::new(),
         };
-        let answers = partitions.iter().copied().zip(responses);
-        let answers = answers.filter_map(|(partition, mut answer)| match answer.error.take() {
-            None => Some((partition, Ok(answer))),
-            // One that does not lead, or not yet, knows nothing.
-            Some(error) if not_leader(&error).is_some() || is_passing(&error) => None,
-            Some(error) => Some((partition, Err(known(Error::Remote(Box::new(error)))))),
-        });
-        answers.collect()
+        let responses = partitions.iter().copied().zip(responses);
+        let responses =
+            responses.filter_map(|(partition, mut response)| match response.error.take() {
+                None => Some((partition, Ok(response))),
+                // One that does not lead, or not yet, knows nothing.
+                Some(error) if not_leader(&error).is_some() || is_passing(&error) => None,
+                Some(error) => Some((partition, Err(known(Error::Remote(Box::new(error)))))),
+            });
+        responses.collect()
     }
 
     /// Answers another node about many partitions, in their order.
@@ -135,7 +136,7 @@ impl Broker {
             };
             self.read_here(&request).await
         });
-        let answers = stream::iter(answering).buffered(LEADERS_AT_ONCE);
-        answers.collect().await
+        let responses = stream::iter(answering).buffered(LEADERS_AT_ONCE);
+        responses.collect().await
     }
 }

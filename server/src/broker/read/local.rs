@@ -38,7 +38,7 @@ pub(in crate::broker) struct LocalReader {
 impl LocalReader {
     pub(in crate::broker) fn new(log: Arc<Log>, decompression: Decompression) -> Self {
         Self {
-            view: log.group.watch(),
+            view: log.raft_group.watch(),
             stopped: log.stopped(),
             log,
             decompression,
@@ -52,7 +52,7 @@ impl LocalReader {
 
     /// How old at most is what is known of the end.
     pub(in crate::broker) fn age(&self) -> Duration {
-        self.log.group.group().age()
+        self.log.raft_group.group().age()
     }
 
     /// The offset that a start means.
@@ -88,7 +88,7 @@ impl LocalReader {
         if from >= to {
             return Ok(Vec::new());
         }
-        let store = self.log.group.store();
+        let store = self.log.raft_group.store();
         let batches = store
             .read_batches(from, to, bytes_max)
             .await
@@ -122,7 +122,7 @@ impl LocalReader {
                 Err(self.log.gone().unwrap_or(Error::NotReady))
             }
             // What is committed elsewhere does not come here: whoever waits had better wait at another node.
-            () = self.log.group.group().lose_leader() => Err(Error::NoLeader {
+            () = self.log.raft_group.group().lose_leader() => Err(Error::NoLeader {
                 topic: self.log.topic.clone(),
                 partition: self.log.number,
             }),
@@ -135,7 +135,7 @@ impl LocalReader {
     /// record it owes that to was deleted. From there on the headers of the entries name the next batch to look into.
     async fn offset_at_time(&self, timestamp_ms: i64) -> Result<Offset, Error> {
         let bounds = self.bounds();
-        let since = self.log.group.timestamp_since(timestamp_ms);
+        let since = self.log.raft_group.timestamp_since(timestamp_ms);
         let Some(row) = self.find(since).await? else {
             return Ok(bounds.end);
         };
@@ -143,8 +143,8 @@ impl LocalReader {
         while from < bounds.end {
             // One batch.
             let behind = Offset(from.0.saturating_add(1));
-            let looked = self.read(from, behind, 0).await;
-            match looked {
+            let read = self.read(from, behind, 0).await;
+            match read {
                 Ok(batches) => {
                     let Some(last) = batches.last() else { break };
                     let next = last.end_offset();
@@ -174,7 +174,7 @@ impl LocalReader {
         let Some(row) = self.find(Search::Contains(from)).await? else {
             return Ok(None);
         };
-        let store = self.log.group.store();
+        let store = self.log.raft_group.store();
         let mut next = (row.index, row.part);
         loop {
             let heads = store
@@ -224,7 +224,7 @@ impl LocalReader {
     }
 
     async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
-        let store = self.log.group.store();
+        let store = self.log.raft_group.store();
         let found = store.find(search).await;
         found.map_err(|error| self.log.storage_error(&error))
     }

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// How often new partitions are looked for again that have no leader yet.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reads one partition. Clones share where they read from.
 #[derive(Clone)]
@@ -78,7 +78,7 @@ impl Broker {
         let handle = self.find_topic(topic, Some(id.topic)).await?;
         let reader = self.reader(&handle.topic, id.number).await?;
         if let Source::There(remote) = &mut *reader.source.locked() {
-            remote.is_patient = true;
+            remote.is_long_poll = true;
         }
         Ok(reader)
     }
@@ -102,7 +102,7 @@ impl Broker {
         loop {
             match self.readers_of(&topic, numbers.clone()).await {
                 // New partitions may be long without a leader; those that are read already must not end for that.
-                Err(Error::NoLeader { .. }) => sleep(LOOK_AGAIN).await,
+                Err(Error::NoLeader { .. }) => sleep(POLL_INTERVAL).await,
                 opened => return opened,
             }
         }
@@ -154,10 +154,10 @@ impl Broker {
 
     /// Reads from one partition, waiting for records if there are none. What it finds has taken room for the answer;
     /// what it waits for has not.
-    pub async fn fetch(&self, call: &Fetch, answer: &Answer) -> Result<Fetched, Error> {
+    pub async fn fetch(&self, call: &Fetch, budget: &Answer) -> Result<Fetched, Error> {
         let started = Instant::now();
         let topic = &self.find_topic(&call.topic, call.topic_id).await?.topic;
-        let fetched = self.fetch_of(topic, call, answer, started).await;
+        let fetched = self.fetch_of(topic, call, budget, started).await;
         let fetched = fetched.map_err(|error| match call.topic_id {
             Some(_) => error,
             None => undemanded(error),
@@ -172,7 +172,7 @@ impl Broker {
         &self,
         topic: &Arc<Topic>,
         call: &Fetch,
-        answer: &Answer,
+        budget: &Answer,
         started: Instant,
     ) -> Result<Fetched, Error> {
         let trace = Trace::current();
@@ -187,9 +187,9 @@ impl Broker {
         let deadline = started + call.wait_max;
         let mut waited = false;
         loop {
-            let room = answer.reserve(reader.room_for(call.bytes_max)).await;
+            let permit = budget.reserve(reader.memory_for(call.bytes_max)).await;
             let known = reader.bounds();
-            let bytes_max = room.limit(call.bytes_max);
+            let bytes_max = permit.limit(call.bytes_max);
             let batches = trace
                 .span("read")
                 .around(reader.read(from, known.end, bytes_max))
@@ -203,13 +203,13 @@ impl Broker {
                 return Ok(Fetched {
                     from,
                     batches,
-                    room,
+                    permit,
                     bounds: reader.bounds(),
                     topic_id: topic.id,
                 });
             }
             // Many may wait at a time: none of them holds what it will read again.
-            drop((batches, room));
+            drop((batches, permit));
             let more = More {
                 end_bytes: known.end_bytes.saturating_add((wanted - bytes) as u64),
                 ..More::behind(from)
@@ -263,7 +263,7 @@ impl PartitionReader {
     }
 
     /// Memory that a read of about so many bytes may take: one batch is read however large it is.
-    pub fn room_for(&self, bytes_max: usize) -> usize {
+    pub fn memory_for(&self, bytes_max: usize) -> usize {
         let batch = Effective::of(&self.topic.config).batch_bytes_max;
         bytes_max.max(batch)
     }

@@ -55,7 +55,7 @@ impl Broker {
         let directory = self.directory();
         let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
         let partition = handle.partition(id.number).ok()?;
-        partition.group.leader_in_touch()?;
+        partition.raft_group.leader_in_touch()?;
         handle
             .is_replica(id.number, self.node())
             .then(|| Arc::clone(partition))

@@ -32,7 +32,7 @@ use crate::{
 /// How long one request waits for records; the next one follows.
 const WAIT: Duration = Duration::from_secs(10);
 /// The same for consumer groups, of which a node may have thousands that are idle.
-const PATIENT_WAIT: Duration = Duration::from_secs(120);
+const LONG_POLL_WAIT: Duration = Duration::from_secs(120);
 /// Partitions of a topic whose leaders are asked at a time.
 pub(in crate::broker) const LEADERS_AT_ONCE: usize = 64;
 
@@ -44,13 +44,13 @@ pub(in crate::broker) struct RemoteReader {
     number: PartitionNumber,
     seen: Arc<Mutex<Seen>>,
     /// Whether it waits for long, and then still looks for the next leader.
-    pub(super) is_patient: bool,
+    pub(super) is_long_poll: bool,
 }
 
 struct Seen {
     bounds: Bounds,
     /// When the leader said so.
-    told: Instant,
+    updated: Instant,
 }
 
 impl RemoteReader {
@@ -64,14 +64,14 @@ impl RemoteReader {
             broker,
             topic: Arc::clone(topic),
             number,
-            is_patient: false,
+            is_long_poll: false,
             seen: Arc::new(Mutex::new(Seen {
                 bounds: Bounds {
                     log_start: Offset(0),
                     end: Offset(0),
                     end_bytes: 0,
                 },
-                told: Instant::now(),
+                updated: Instant::now(),
             })),
         };
         reader.resolve(Start::Latest).await?;
@@ -89,8 +89,8 @@ impl RemoteReader {
     /// How old at most is what is known of the end. While a request waits at the leader nothing is new there, as long as
     /// that one is heard of.
     pub(in crate::broker) fn age(&self) -> Duration {
-        let told = self.seen().told.elapsed();
-        told.min(self.broker.silence_of_leader(&self.topic, self.number))
+        let updated = self.seen().updated.elapsed();
+        updated.min(self.broker.silence_of_leader(&self.topic, self.number))
     }
 
     async fn ask(&self, question: Question) -> Result<ReadResponse, Error> {
@@ -100,31 +100,31 @@ impl RemoteReader {
             partition: self.number.0,
             question: Some(question),
         };
-        let answer = self.broker.read_at_leader(&request).await;
+        let response = self.broker.read_at_leader(&request).await;
         let mut seen = self.seen();
         let end_bytes = seen.bounds.end_bytes;
-        let (log_start, end, end_bytes) = match &answer {
+        let (log_start, end, end_bytes) = match &response {
             Ok(it) => (
                 offset(it.log_start_offset),
                 offset(it.end_offset),
                 it.end_bytes,
             ),
             Err(Error::OffsetOutOfRange { log_start, end, .. }) => (*log_start, *end, end_bytes),
-            Err(_) => return answer,
+            Err(_) => return response,
         };
-        seen.told = Instant::now();
+        seen.updated = Instant::now();
         seen.bounds = Bounds {
             log_start,
             end,
             end_bytes,
         };
         drop(seen);
-        answer
+        response
     }
 
     pub(in crate::broker) async fn resolve(&self, start: Start) -> Result<Offset, Error> {
-        let answer = self.ask(Question::Start(position(start))).await?;
-        Ok(offset(answer.offset))
+        let response = self.ask(Question::Start(position(start))).await?;
+        Ok(offset(response.offset))
     }
 
     pub(in crate::broker) async fn read(
@@ -133,17 +133,21 @@ impl RemoteReader {
         to: Offset,
         bytes_max: usize,
     ) -> Result<Vec<ReadBatch>, Error> {
-        let answer = self.ask(Question::Fetch(read_request::Fetch {
+        let response = self.ask(Question::Fetch(read_request::Fetch {
             offset: from.into(),
             bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
         }));
-        let mut batches = read_batches(answer.await?)?;
+        let mut batches = read_batches(response.await?)?;
         batches.retain(|batch| batch.base_offset < to);
         Ok(batches)
     }
 
     pub(in crate::broker) async fn wait(&self, more: More) -> Result<Bounds, Error> {
-        let wait = if self.is_patient { PATIENT_WAIT } else { WAIT };
+        let wait = if self.is_long_poll {
+            LONG_POLL_WAIT
+        } else {
+            WAIT
+        };
         while !more.is_there(self.bounds()) {
             let question = Question::Wait(read_request::Wait {
                 offset: more.behind.into(),
@@ -152,10 +156,10 @@ impl RemoteReader {
                 wait_ms_max: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
             });
             match self.ask(question).await {
-                Err(Error::NoLeader { .. }) if self.is_patient => {
+                Err(Error::NoLeader { .. }) if self.is_long_poll => {
                     self.resolve(Start::Latest).await?;
                 }
-                answer => _ = answer?,
+                response => _ = response?,
             }
         }
         Ok(self.bounds())
@@ -173,7 +177,7 @@ impl Ask for ReadRequest {
         Some(TopicId(self.topic_id))
     }
 
-    fn patience(&self) -> Duration {
+    fn wait_max(&self) -> Duration {
         match &self.question {
             Some(Question::Wait(wait)) => {
                 Duration::from_millis(u64::from(wait.wait_ms_max.unsigned_abs()))
@@ -194,13 +198,13 @@ impl Ask for ReadRequest {
         &self,
         mut client: PeerClient,
     ) -> Result<Result<ReadResponse, rpc::Status>, CallError> {
-        let answer = client.read(self.clone()).await;
-        let mut answer = answer
+        let response = client.read(self.clone()).await;
+        let mut response = response
             .map_err(|status| CallError::from(&status))?
             .into_inner();
-        Ok(match answer.error.take() {
+        Ok(match response.error.take() {
             Some(error) => Err(error),
-            None => Ok(answer),
+            None => Ok(response),
         })
     }
 }
@@ -224,16 +228,16 @@ impl Ask for TrimRequest {
         &self,
         mut client: PeerClient,
     ) -> Result<Result<Bounds, rpc::Status>, CallError> {
-        let answer = client.trim(self.clone()).await;
-        let answer = answer
+        let response = client.trim(self.clone()).await;
+        let response = response
             .map_err(|status| CallError::from(&status))?
             .into_inner();
-        Ok(match answer.error {
+        Ok(match response.error {
             Some(error) => Err(error),
             None => Ok(Bounds {
-                log_start: offset(answer.log_start_offset),
-                end: offset(answer.end_offset),
-                end_bytes: answer.end_bytes,
+                log_start: offset(response.log_start_offset),
+                end: offset(response.end_offset),
+                end_bytes: response.end_bytes,
             }),
         })
     }
@@ -263,13 +267,13 @@ impl Broker {
             return Ok(ReadResponse::default());
         };
         let mut reader = self.local_reader(log);
-        let mut answer = ReadResponse::default();
+        let mut response = ReadResponse::default();
         match &request.question {
             Some(Question::Start(start)) => {
-                answer.offset = reader.resolve(from_position(start)).await?.into();
+                response.offset = reader.resolve(from_position(start)).await?.into();
             }
             Some(Question::Session(session)) => {
-                let reached = log.group.session_epoch(&session.id);
+                let reached = log.raft_group.session_epoch(&session.id);
                 if let Some(current_epoch) = reached.filter(|reached| *reached > session.epoch) {
                     return Err(Error::ProducerFenced {
                         session: session.id.clone(),
@@ -277,13 +281,13 @@ impl Broker {
                         current_epoch,
                     });
                 }
-                answer.last_sequence = log.group.last_sequence(&session.id, session.epoch);
+                response.last_sequence = log.raft_group.last_sequence(&session.id, session.epoch);
             }
             Some(Question::Fetch(fetch)) => {
                 let from = reader.resolve(Start::Offset(fetch.offset)).await?;
                 let bytes_max = fetch.bytes_max.unsigned_abs() as usize;
                 let batches = reader.read(from, Offset(u64::MAX), bytes_max).await?;
-                answer.batches = batches.iter().map(stored_batch).collect();
+                response.batches = batches.iter().map(stored_batch).collect();
             }
             Some(Question::Wait(wait)) => {
                 let more = More {
@@ -292,20 +296,20 @@ impl Broker {
                     log_start: wait.log_start_offset.map(offset),
                 };
                 // If there is none until then, the answer says so.
-                if let Ok(waited) = timeout(request.patience(), reader.wait(more)).await {
+                if let Ok(waited) = timeout(request.wait_max(), reader.wait(more)).await {
                     waited?;
                 }
             }
             Some(Question::AppendTimeOffset(from)) => {
-                answer.append_time_ms = reader.append_time_ms(offset(*from)).await?;
+                response.append_time_ms = reader.append_time_ms(offset(*from)).await?;
             }
             None => return Err(Error::invalid("question", "must be given")),
         }
         let bounds = reader.bounds();
-        answer.log_start_offset = bounds.log_start.into();
-        answer.end_offset = bounds.end.into();
-        answer.end_bytes = bounds.end_bytes;
-        Ok(answer)
+        response.log_start_offset = bounds.log_start.into();
+        response.end_offset = bounds.end.into();
+        response.end_bytes = bounds.end_bytes;
+        Ok(response)
     }
 
     /// Takes records below an offset out of sight, wherever the partition is led.
@@ -366,9 +370,9 @@ impl Broker {
             .map(PartitionNumber)
             .take(topic.slots().len())
             .collect();
-        let answers = self.read_each(topic, all, &question);
-        let found = answers.map(|(number, answer)| {
-            let sequence = answer?.last_sequence;
+        let responses = self.read_each(topic, all, &question);
+        let found = responses.map(|(number, response)| {
+            let sequence = response?.last_sequence;
             Ok::<_, Error>(sequence.map(|sequence| (number, sequence)))
         });
         let found = found.try_filter_map(|found| future::ready(Ok(found)));
@@ -436,9 +440,9 @@ fn stored_batch(batch: &ReadBatch) -> v1::StoredBatch {
     }
 }
 
-pub(super) fn read_batches(answer: ReadResponse) -> Result<Vec<ReadBatch>, Error> {
+pub(super) fn read_batches(response: ReadResponse) -> Result<Vec<ReadBatch>, Error> {
     // Leaving one out would hide its records.
-    let batches: Option<_> = answer.batches.into_iter().map(read_batch).collect();
+    let batches: Option<_> = response.batches.into_iter().map(read_batch).collect();
     batches.ok_or_else(|| Error::Internal {
         detail: "the partition's leader sent an empty batch".to_owned(),
     })

@@ -14,14 +14,14 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::directory::{self, Directory, TopicHandle};
 use crate::{
-    broker::{Broker, Error, partition::Partition, route::LOOK_AGAIN},
+    broker::{Broker, Error, partition::Partition, route::POLL_INTERVAL},
     machine::catalog::Topic,
     types::{PartitionNumber, TopicId},
 };
 
 /// How long to wait for a further partition to get its leader: longer than most elections take. However many there are, all
 /// get as long as they need while one after the other has one.
-const PATIENCE: Duration = Duration::from_secs(8);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 /// After how long another node looks after a topic that is not open yet.
 const FINISH_AFTER: Duration = Duration::from_secs(10);
 
@@ -111,15 +111,15 @@ impl Broker {
         let here = (0..).map(PartitionNumber).zip(handle.slots()).skip(first);
         let here = here.filter_map(|(number, slot)| Some((number, slot.as_ref().ok()?)));
         let mut waiting: Vec<(PartitionNumber, &Arc<Partition>)> = here.collect();
-        let mut deadline = Instant::now() + PATIENCE;
+        let mut deadline = Instant::now() + LEADER_TIMEOUT;
         loop {
             let (before, begun) = (waiting.len(), Instant::now());
-            waiting.retain(|(_, it)| it.group.leader_in_touch().is_none());
+            waiting.retain(|(_, it)| it.raft_group.leader_in_touch().is_none());
             let Some((first, partition)) = waiting.first() else {
                 return Ok(());
             };
             if waiting.len() < before {
-                deadline = Instant::now() + PATIENCE;
+                deadline = Instant::now() + LEADER_TIMEOUT;
             }
             if Instant::now() >= deadline {
                 return Err(Error::NoLeader {
@@ -129,11 +129,11 @@ impl Broker {
             }
             // Thousands take a while to look at.
             let soonest = Instant::now() + begun.elapsed() * 10;
-            let group = &partition.group;
+            let raft_group = &partition.raft_group;
             // One that has a leader already waits for signs of life.
-            match group.leader() {
-                None => drop(timeout(LOOK_AGAIN, group.leader_changed(None)).await),
-                Some(_) => sleep(LOOK_AGAIN).await,
+            match raft_group.leader() {
+                None => drop(timeout(POLL_INTERVAL, raft_group.leader_changed(None)).await),
+                Some(_) => sleep(POLL_INTERVAL).await,
             }
             sleep_until(soonest).await;
         }
@@ -149,21 +149,21 @@ impl Broker {
         let elsewhere = new.filter(|(_, slot)| slot.is_err());
         let mut waiting: Vec<PartitionNumber> = elsewhere.map(|(number, _)| number).collect();
         let question = Question::Start(StartPosition::default());
-        let mut answered = Instant::now();
+        let mut responded = Instant::now();
         while !waiting.is_empty() {
             let asked = std::mem::take(&mut waiting);
-            let mut answers = pin!(self.read_each(handle, asked, &question));
-            while let Some((number, answer)) = answers.next().await {
-                match answer {
-                    Ok(_) => answered = Instant::now(),
-                    Err(Error::NoLeader { .. }) if answered.elapsed() < PATIENCE => {
+            let mut responses = pin!(self.read_each(handle, asked, &question));
+            while let Some((number, response)) = responses.next().await {
+                match response {
+                    Ok(_) => responded = Instant::now(),
+                    Err(Error::NoLeader { .. }) if responded.elapsed() < LEADER_TIMEOUT => {
                         waiting.push(number);
                     }
                     Err(error) => return Err(error),
                 }
             }
             if !waiting.is_empty() {
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         Ok(())

@@ -18,7 +18,7 @@ use crate::{
 /// How long this node may take to hear of a topic that a client knows already.
 pub(in crate::broker) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long after its start a node holds calls for records until it has the newest catalog: others find it within a second.
-const START_PATIENCE: Duration = Duration::from_secs(3);
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a topic may take to be opened that was just created.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -41,7 +41,7 @@ impl Broker {
     async fn find(&self, name: &str, id: Option<TopicId>) -> Result<Arc<TopicHandle>, Error> {
         if !self.shared.has_catalog.load(Ordering::Relaxed) {
             // The topic may have been deleted while this node was down. If nobody can say, it serves what it has.
-            let until = self.shared.started + START_PATIENCE;
+            let until = self.shared.started + START_TIMEOUT;
             if Instant::now() < until {
                 let _ = timeout_at(until, Box::pin(self.catch_up())).await;
             }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// How long the leaders of partitions without a replica here may take to tell of them.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Broker {
     /// The partitions of a topic. Of those without a replica here their leaders are asked.
@@ -28,59 +28,59 @@ impl Broker {
         handle: &TopicHandle,
     ) -> Vec<v1::PartitionInfo> {
         let overview = self.overview_soon().await.unwrap_or_default();
-        let told = self.told_elsewhere(handle).await;
+        let remote = self.query_leaders(handle).await;
         let mut partitions = Vec::with_capacity(handle.slots().len());
         for (number, slot) in (0..).map(PartitionNumber).zip(handle.slots()) {
             // There may be thousands.
             consume_budget().await;
             partitions.push(match slot {
                 Ok(partition) => here(partition, handle, &overview),
-                Err(_) => elsewhere(number, handle, &overview, told.get(&number)),
+                Err(_) => elsewhere(number, handle, &overview, remote.get(&number)),
             });
         }
         partitions
     }
 
     /// What the leaders of partitions without a replica here say in time.
-    async fn told_elsewhere(&self, handle: &TopicHandle) -> HashMap<PartitionNumber, Told> {
+    async fn query_leaders(&self, handle: &TopicHandle) -> HashMap<PartitionNumber, RemoteState> {
         let slots = (0..).map(PartitionNumber).zip(handle.slots());
         let elsewhere = slots.filter(|(_, slot)| slot.is_err());
         let question = Question::Start(v1::StartPosition::default());
         let numbers = elsewhere.map(|(number, _)| number).collect();
-        let mut answers = pin!(self.read_each(handle, numbers, &question));
-        let deadline = Instant::now() + PATIENCE;
-        let mut told = HashMap::new();
-        while let Ok(Some((number, answer))) = timeout_at(deadline, answers.next()).await {
-            let Ok(answer) = answer else { continue };
+        let mut responses = pin!(self.read_each(handle, numbers, &question));
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let mut remote = HashMap::new();
+        while let Ok(Some((number, response))) = timeout_at(deadline, responses.next()).await {
+            let Ok(response) = response else { continue };
             // Whoever was asked last has answered, so it leads.
             let leader = match self.place_elsewhere(handle, number) {
                 Place::There(leader) => Some(leader.0),
                 Place::Here(_) | Place::Nowhere => None,
             };
-            told.insert(number, Told { leader, answer });
+            remote.insert(number, RemoteState { leader, response });
         }
-        told
+        remote
     }
 }
 
 /// What the leader of a partition has said just now. Its report to the catalog's leader may still be on its way.
-struct Told {
+struct RemoteState {
     leader: Option<u64>,
-    answer: ReadResponse,
+    response: ReadResponse,
 }
 
 fn here(partition: &Partition, handle: &TopicHandle, overview: &Overview) -> v1::PartitionInfo {
     let number = partition.number;
     let log = partition.log().ok();
     let bounds = log.map(|log| log.bounds());
-    let leader = partition.group.leader_in_touch();
+    let leader = partition.raft_group.leader_in_touch();
     v1::PartitionInfo {
         partition: number.0,
         leader_id: leader.map(|id| id.0),
         replicas: replicas(number, handle, overview),
         log_start_offset: bounds.map(|it| it.log_start.into()),
         end_offset: bounds.map(|it| it.end.into()),
-        size_bytes: log.map(|log| log.group.stored_bytes().cast_signed()),
+        size_bytes: log.map(|log| log.raft_group.stored_bytes().cast_signed()),
     }
 }
 
@@ -88,18 +88,18 @@ fn elsewhere(
     number: PartitionNumber,
     handle: &TopicHandle,
     overview: &Overview,
-    told: Option<&Told>,
+    remote: Option<&RemoteState>,
 ) -> v1::PartitionInfo {
     let placed = handle.topic.partition(number);
     let report = placed.and_then(|placed| overview.report_of(placed.group));
     let reported = report.map(|(leader, _)| leader.0);
-    let log = told.filter(|_| handle.topic.has_records());
+    let log = remote.filter(|_| handle.topic.has_records());
     v1::PartitionInfo {
         partition: number.0,
-        leader_id: told.map_or(reported, |told| told.leader),
+        leader_id: remote.map_or(reported, |remote| remote.leader),
         replicas: replicas(number, handle, overview),
-        log_start_offset: log.map(|told| told.answer.log_start_offset),
-        end_offset: log.map(|told| told.answer.end_offset),
+        log_start_offset: log.map(|remote| remote.response.log_start_offset),
+        end_offset: log.map(|remote| remote.response.end_offset),
         size_bytes: report.map(|(_, bytes)| bytes.cast_signed()),
     }
 }

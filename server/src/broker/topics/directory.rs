@@ -1,6 +1,6 @@
 //! Topics by name with their running partitions: the catalog, carried out on this node.
 //!
-//! One task follows the catalog, see `broker/upkeep/reconcile/`. It opens the groups of new partitions and only then publishes a
+//! One task follows the catalog, see `broker/maintenance/reconcile/`. It opens the groups of new partitions and only then publishes a
 //! new directory, so whoever finds a partition can use it.
 
 use std::{
@@ -45,7 +45,7 @@ pub(in crate::broker) struct TopicHandle {
     next_unkeyed: AtomicU32,
     /// How often a partition was looked at: the work of calls about many of them.
     #[cfg(test)]
-    looks: std::sync::atomic::AtomicUsize,
+    slot_reads: std::sync::atomic::AtomicUsize,
 }
 
 /// A partition that runs, or why it does not.
@@ -161,7 +161,7 @@ impl TopicHandle {
             partitions,
             next_unkeyed: AtomicU32::new(next_unkeyed),
             #[cfg(test)]
-            looks: Default::default(),
+            slot_reads: Default::default(),
         }
     }
 
@@ -176,8 +176,8 @@ impl TopicHandle {
 
     /// The slots with the groups that belong in them, in order of number.
     pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = (GroupId, &Slot)> {
-        let groups = self.topic.partitions.iter().map(|placed| placed.group);
-        groups.zip(self.slots())
+        let raft_groups = self.topic.partitions.iter().map(|placed| placed.group);
+        raft_groups.zip(self.slots())
     }
 
     pub(in crate::broker) fn partition_count(&self) -> u32 {
@@ -187,7 +187,7 @@ impl TopicHandle {
     /// The slot of a number that a client sent.
     pub(in crate::broker) fn slot(&self, number: PartitionNumber) -> Result<&Slot, Error> {
         #[cfg(test)]
-        self.looks.fetch_add(1, Ordering::Relaxed);
+        self.slot_reads.fetch_add(1, Ordering::Relaxed);
         let slot = self.partitions.get(number.index());
         slot.ok_or_else(|| Error::UnknownPartition {
             topic: self.topic.name.clone(),
@@ -230,7 +230,7 @@ impl TopicHandle {
     /// The slots in order of number.
     pub(in crate::broker) fn slots(&self) -> &[Slot] {
         #[cfg(test)]
-        self.looks
+        self.slot_reads
             .fetch_add(self.partitions.len(), Ordering::Relaxed);
         &self.partitions
     }
@@ -245,9 +245,9 @@ impl TopicHandle {
 #[cfg(test)]
 impl crate::broker::Broker {
     /// How often a partition of a topic was looked at since this was asked last.
-    pub(crate) fn looks(&self, topic: &str) -> usize {
+    pub(crate) fn slot_reads(&self, topic: &str) -> usize {
         let directory = self.directory();
         let handle = directory.topic(topic).expect("it was created");
-        handle.looks.swap(0, Ordering::Relaxed)
+        handle.slot_reads.swap(0, Ordering::Relaxed)
     }
 }

@@ -65,7 +65,7 @@ impl Read {
                 .pace_read(topic, Cost::NextRead, &self.throttled)
                 .await;
             let wanted = within(*wanted, broker.portion(topic));
-            let room = answer.reserve(reader.room_for(wanted.bytes_max)).await;
+            let room = answer.reserve(reader.memory_for(wanted.bytes_max)).await;
             let wanted = Wanted {
                 bytes_max: room.limit(wanted.bytes_max),
                 in_all: if room.is_lean() { 0 } else { wanted.in_all },

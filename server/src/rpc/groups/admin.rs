@@ -8,7 +8,7 @@ use kelda_proto::v1::{
 };
 
 use crate::{
-    broker::{Broker, Error, GroupCaller},
+    broker::{Broker, ConsumerGroupCaller, Error},
     rpc::{
         convert::{self, Checks},
         topics::{PAGE_SIZE_MAX, check_unique, name_in, page_token},
@@ -49,7 +49,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn update(
-    caller: &GroupCaller,
+    caller: &ConsumerGroupCaller,
     mut request: UpdateGroupRequest,
 ) -> Result<UpdateGroupResponse, Error> {
     let mut checks = Checks::default();
@@ -60,7 +60,7 @@ pub(super) async fn update(
 }
 
 pub(super) async fn commit(
-    caller: &GroupCaller,
+    caller: &ConsumerGroupCaller,
     request: CommitOffsetsRequest,
 ) -> Result<CommitOffsetsResponse, Error> {
     let mut checks = Checks::default();
@@ -74,7 +74,7 @@ pub(super) async fn commit(
 }
 
 pub(super) async fn reset(
-    caller: &GroupCaller,
+    caller: &ConsumerGroupCaller,
     request: ResetOffsetsRequest,
 ) -> Result<ResetOffsetsResponse, Error> {
     let mut checks = Checks::default();

@@ -14,7 +14,7 @@ use super::{
     status::status,
 };
 use crate::{
-    broker::{Broker, Error, GroupCaller},
+    broker::{Broker, ConsumerGroupCaller, Error},
     middleware::Client,
 };
 
@@ -38,7 +38,7 @@ impl Groups {
         self.broker.for_client(Client::of(request.extensions()))
     }
 
-    fn caller<T>(&self, request: &Request<T>, group: &str) -> Result<GroupCaller, Status> {
+    fn caller<T>(&self, request: &Request<T>, group: &str) -> Result<ConsumerGroupCaller, Status> {
         self.broker_for(request)
             .consumer_group(group)
             .map_err(|error| status(&error))

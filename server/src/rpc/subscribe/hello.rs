@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::{Context, Sender, liveness::Times};
 use crate::{
-    broker::{Cost, Error, GroupCaller, Violation, random},
+    broker::{ConsumerGroupCaller, Cost, Error, Violation, random},
     machine::topic_config::validate_name,
     rpc::{
         convert::{self, Checks, Format, most},
@@ -34,7 +34,7 @@ const HOUR_MS: i64 = 3_600_000;
 
 /// A member that has joined.
 pub(super) struct Joined {
-    pub(super) caller: GroupCaller,
+    pub(super) caller: ConsumerGroupCaller,
     pub(super) welcome: SubscribeWelcome,
     pub(super) times: Times,
     pub(super) format: Format,
@@ -137,7 +137,7 @@ async fn join_with(
 }
 
 async fn join_unless_gone(
-    caller: &mut GroupCaller,
+    caller: &mut ConsumerGroupCaller,
     join: GroupJoin,
     sender: &Sender,
 ) -> Result<SubscribeWelcome, Error> {

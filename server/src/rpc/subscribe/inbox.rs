@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::Slot;
 use crate::{
-    broker::{Error, GroupCaller, Submitted},
+    broker::{ConsumerGroupCaller, Error, Submitted},
     rpc::groups::outcome,
 };
 
@@ -43,7 +43,7 @@ impl Inbox {
     }
 
     /// Starts the next call if it is time. Returns whether one is under way.
-    pub(super) fn start(&mut self, caller: &GroupCaller) -> bool {
+    pub(super) fn start(&mut self, caller: &ConsumerGroupCaller) -> bool {
         if self.call.is_free() && !self.waiting.is_empty() {
             if std::mem::take(&mut self.may_linger) && !self.is_full() {
                 self.call.start(sleep(LINGER).map(|()| Ok(Vec::new())));
@@ -58,7 +58,7 @@ impl Inbox {
 }
 
 async fn submit(
-    caller: GroupCaller,
+    caller: ConsumerGroupCaller,
     messages: Vec<Submitted>,
 ) -> Result<Vec<SubscribeConfirm>, Error> {
     let id = |submitted: &Submitted| match &submitted.message {

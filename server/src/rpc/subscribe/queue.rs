@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{Context, Slot, outbox::Outbox};
 use crate::{
-    broker::{Cost, Delivery, Error, GroupCaller},
+    broker::{ConsumerGroupCaller, Cost, Delivery, Error},
     rpc::convert::milliseconds,
 };
 
@@ -41,7 +41,12 @@ impl QueueFeed {
         }
     }
 
-    pub(super) fn start(&mut self, context: &Context, caller: &GroupCaller, credit: Credit) {
+    pub(super) fn start(
+        &mut self,
+        context: &Context,
+        caller: &ConsumerGroupCaller,
+        credit: Credit,
+    ) {
         if !self.taking.is_free() {
             return;
         }

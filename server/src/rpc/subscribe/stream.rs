@@ -23,7 +23,7 @@ use super::{
     queue::QueueFeed,
 };
 use crate::{
-    broker::{Error, GroupCaller, Submitted},
+    broker::{ConsumerGroupCaller, Error, Submitted},
     machine::group::Refusal,
     rpc::{
         consume_stream::Share,
@@ -38,7 +38,7 @@ const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct Stream {
     context: Context,
-    caller: GroupCaller,
+    caller: ConsumerGroupCaller,
     requests: Requests,
     inbox: Inbox,
     outbox: Outbox,
@@ -332,7 +332,7 @@ fn confirm(confirms: Vec<SubscribeConfirm>, outbox: &mut Outbox) {
 
 /// What was read takes effect, also if the member cannot hear of it any more: that spares others the work.
 async fn confirm_rest(
-    caller: &GroupCaller,
+    caller: &ConsumerGroupCaller,
     mut inbox: Inbox,
     outbox: &mut Outbox,
 ) -> Result<(), Error> {
@@ -343,7 +343,7 @@ async fn confirm_rest(
 }
 
 /// Tells the coordinator what it cannot know by itself, and returns the status of the stream.
-async fn leave(caller: &GroupCaller, end: End, silence: Duration) -> Result<(), Status> {
+async fn leave(caller: &ConsumerGroupCaller, end: End, silence: Duration) -> Result<(), Status> {
     let (silent_ms, stalled, cause) = match end {
         End::Left => {
             return caller

@@ -16,38 +16,38 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
     let mut catalog = broker.shared.catalog.watch();
     let mut versions = broker.shared.reports.versions();
     let mut loads = broker.shared.reports.loads();
-    let group = broker.shared.catalog.group().clone();
-    let groups = &broker.shared.groups;
-    let mut due = groups.beat().next(interval);
+    let raft_group = broker.shared.catalog.group().clone();
+    let raft_groups = &broker.shared.raft_groups;
+    let mut due = raft_groups.beat().next(interval);
     let mut rested = false;
     loop {
         catalog.borrow_and_update();
         versions.borrow_and_update();
         loads.borrow_and_update();
-        let leader = group.leader();
+        let leader = raft_group.leader();
         let is_due = rested || Instant::now() >= due;
         if is_due {
-            due = groups.beat().next(interval);
+            due = raft_groups.beat().next(interval);
         }
         // Leaders and load move by themselves, above all while nodes restart: they are not chased.
         let scope = if is_due { Scope::All } else { Scope::Urgent };
-        let asleep = groups.asleep();
-        let balanced = look(&broker, scope).await;
+        let asleep = raft_groups.asleep();
+        let balanced = check_balance(&broker, scope).await;
         let idle_in = asleep.filter(|_| balanced);
         let rest = async {
             if idle_in.is_none() {
                 return sleep_until(due).await;
             }
             tokio::select! {
-                () = groups.rest(interval, idle_in) => {}
-                _ = loads.changed() => sleep_until(groups.beat().next(interval)).await,
+                () = raft_groups.rest(interval, idle_in) => {}
+                _ = loads.changed() => sleep_until(raft_groups.beat().next(interval)).await,
             }
         };
         // Each only tells that something has changed, and all of it is looked at then.
         rested = tokio::select! {
             changed = catalog.changed() => if changed.is_err() { return } else { false },
             changed = versions.changed() => if changed.is_err() { return } else { false },
-            () = group.leader_changed(leader) => false,
+            () = raft_group.leader_changed(leader) => false,
             () = rest => true,
         };
         if rested {
@@ -55,7 +55,7 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
         }
         if idle_in.is_some() {
             // The look that was due had been put off, since there was nothing to do.
-            due = groups.beat().next(interval);
+            due = raft_groups.beat().next(interval);
         }
         let pause = GATHER.max(broker.directory().pause());
         sleep_until(due.min(Instant::now() + pause)).await;
@@ -63,7 +63,7 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
 }
 
 /// Whether there was nothing to move, for this node: only the catalog's leader moves, once all have reported to it.
-async fn look(broker: &Broker, scope: Scope) -> bool {
+async fn check_balance(broker: &Broker, scope: Scope) -> bool {
     // Whether this node really leads is asked only if there is something to do: it would keep the catalog awake.
     let noted = broker.noted_overview().filter(|it| it.complete);
     if noted.is_none_or(|overview| broker.is_balanced(&overview)) {

@@ -28,7 +28,7 @@ const MOVING_MAX: usize = 10;
 /// Leaders that change at a time: each is a short gap for its clients.
 const LEADERS_MAX: usize = 50;
 /// How long a leader may take to hand over before its replica is moved all the same.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Which moves are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Broker {
     ) -> Vec<v1::AssignmentMove> {
         let catalog = self.shared.catalog.view();
         let cluster = self.cluster(&catalog, overview);
-        let room = MOVING_MAX.saturating_sub(moving(&catalog, overview));
+        let free_slots = MOVING_MAX.saturating_sub(moving(&catalog, overview));
         let plan = placement::plan(&cluster, MOVING_MAX + LEADERS_MAX);
         let words = described(&catalog, overview, &plan);
         let (mut replicas, mut leaders) = (0, 0);
@@ -85,7 +85,7 @@ impl Broker {
                 continue;
             }
             let (done, limit) = match &made.change {
-                Change::Replicas { .. } => (&mut replicas, room),
+                Change::Replicas { .. } => (&mut replicas, free_slots),
                 Change::Leader { .. } => (&mut leaders, LEADERS_MAX),
             };
             // The half of an exchange would be taken back.
@@ -109,7 +109,7 @@ impl Broker {
         };
         let number = made.partition;
         let hand_over = |to| {
-            self.transfer_leadership(&topic.name, Some(topic.id), number, to, HAND_OVER_PATIENCE)
+            self.transfer_leadership(&topic.name, Some(topic.id), number, to, HAND_OVER_TIMEOUT)
         };
         match &made.change {
             Change::Leader { to, .. } => hand_over(*to).await.is_ok(),
@@ -120,7 +120,7 @@ impl Broker {
             } => {
                 // A silent node counts as alive for a while, but a move to it would only keep others waiting.
                 let mut added = after.iter().filter(|node| !before.contains(node));
-                if added.any(|node| self.shared.groups.is_lost(*node)) {
+                if added.any(|node| self.shared.raft_groups.is_lost(*node)) {
                     return false;
                 }
                 // Whoever has the log takes over without an election. If it does not, the group elects somebody.

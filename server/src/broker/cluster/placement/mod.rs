@@ -36,9 +36,9 @@ use crate::{
 pub use watch::ClusterChanges;
 
 pub(in crate::broker) use balancer::run as balance;
-pub(in crate::broker) use overview::{Lately, Overview, Reports};
+pub(in crate::broker) use overview::{CachedOverview, Overview, Reports};
 pub(in crate::broker) use reports::run as report;
-pub(in crate::broker) use watch::LastTold;
+pub(in crate::broker) use watch::LastSent;
 
 /// Most moves of a plan that is shown.
 const PLAN_MOVES_MAX: usize = 1000;
@@ -67,7 +67,7 @@ impl Broker {
             rack: node.rack.clone(),
             draining: node.draining,
             alive: overview.alive.contains(&node.id),
-            far: self.shared.groups.is_far(node.id),
+            far: self.shared.raft_groups.is_far(node.id),
         });
         nodes.collect()
     }
@@ -117,7 +117,7 @@ impl Broker {
         for node in &mut nodes {
             // One that fell silent counts as alive for longer, since what it has stays. Nothing new would find a leader
             // there.
-            node.alive &= !self.shared.groups.is_lost(node.id);
+            node.alive &= !self.shared.raft_groups.is_lost(node.id);
         }
         let is_recent = |last: &RecentPlacer| last.made.elapsed() < self.directory().pause();
         // It may not know a topic that is there.
@@ -228,8 +228,8 @@ fn reason(reason: Reason) -> v1::AssignmentReason {
 }
 
 /// Whether a group has exactly these members.
-fn is_settled(group: GroupId, replicas: &[NodeId], overview: &Overview) -> bool {
-    overview.partitions.get(&group).is_some_and(|known| {
+fn is_settled(raft_group: GroupId, replicas: &[NodeId], overview: &Overview) -> bool {
+    overview.partitions.get(&raft_group).is_some_and(|known| {
         let wanted: BTreeSet<NodeId> = replicas.iter().copied().collect();
         known.learners.is_empty() && known.voters == wanted
     })

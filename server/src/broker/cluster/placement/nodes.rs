@@ -32,7 +32,7 @@ const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often it is looked at what a node holds, while it is given partitions meanwhile.
 const CHECKS_MAX: usize = 3;
 /// Pause before another look.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Broker {
     /// The nodes of the cluster in ascending order of id.
@@ -45,7 +45,7 @@ impl Broker {
             // Sooner than the catalog's leader tells.
             node.alive = self.seems_alive(id);
             node.ready = node.alive && self.seems_ready(id);
-            node.lacks_room = self.shared.groups.peers().rooms().lacks(id);
+            node.lacks_room = self.shared.raft_groups.peers().rooms().lacks(id);
         }
         nodes
     }
@@ -63,7 +63,7 @@ impl Broker {
         let directory = self.directory();
         let led = directory
             .partitions()
-            .filter(|partition| partition.group.may_lead());
+            .filter(|partition| partition.raft_group.may_lead());
         Some(v1::Node {
             alive: true,
             ready: self.seems_ready(me),
@@ -159,16 +159,16 @@ impl Broker {
         }
     }
 
-    /// Waits until a node that is to go votes on the catalog no more, see `broker/upkeep/members.rs`.
+    /// Waits until a node that is to go votes on the catalog no more, see `broker/maintenance/members.rs`.
     async fn take_vote(&self, node: NodeId) -> Result<(), Error> {
-        let group = self.shared.catalog.group();
+        let raft_group = self.shared.catalog.group();
         let deadline = Instant::now() + VOTE_TIMEOUT;
-        while group.members().voters.contains(&node) {
+        while raft_group.members().voters.contains(&node) {
             if Instant::now() >= deadline {
                 return Err(Error::NotReady);
             }
             self.set_draining(node, true).await?;
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -66,15 +66,15 @@ struct Goal {
 
 impl Watched {
     /// Looks at a partition that this node leads. Returns the replicas that have lacked records for long.
-    pub(super) async fn look(&mut self, partition: &Partition) -> Vec<Lagging> {
-        let group = &partition.group;
-        let Some((end, members)) = group.replication() else {
+    pub(super) async fn check(&mut self, partition: &Partition) -> Vec<Lagging> {
+        let raft_group = &partition.raft_group;
+        let Some((end, members)) = raft_group.replication() else {
             return Vec::new();
         };
         let now = Instant::now();
         let mut lagging = Vec::new();
         for (node, matched) in members {
-            let goal = self.0.entry((group.id(), node));
+            let goal = self.0.entry((raft_group.id(), node));
             let goal = goal.or_insert(Goal { end, at: now });
             if matched >= Some(goal.end) {
                 *goal = Goal { end, at: now };
@@ -93,14 +93,14 @@ impl Watched {
 
     /// Forgets the groups that this node leads no more.
     pub(super) fn retain(&mut self, leads: impl Fn(GroupId) -> bool) {
-        self.0.retain(|(group, _), _| leads(*group));
+        self.0.retain(|(raft_group, _), _| leads(*raft_group));
     }
 }
 
 /// Payload behind an entry. What cannot be read is not known to be there.
 async fn bytes_behind(partition: &Partition, matched: Option<LogIndex>) -> u64 {
     let Ok(log) = partition.log() else { return 0 };
-    let store = log.group.store();
+    let store = log.raft_group.store();
     let next = Search::Part {
         index: LogIndex(matched.map_or(0, |matched| matched.0 + 1)),
         part: 0,
@@ -116,7 +116,7 @@ async fn bytes_behind(partition: &Partition, matched: Option<LogIndex>) -> u64 {
     let before = before.filter(|row| row.base_offset < first.base_offset);
     match before {
         Some(row) => log.bounds().end_bytes.saturating_sub(row.end_bytes),
-        None => log.group.stored_bytes(),
+        None => log.raft_group.stored_bytes(),
     }
 }
 
@@ -129,7 +129,7 @@ pub(super) fn closed(directory: &Directory, me: NodeId) -> Vec<ClosedReplica> {
             Err(NotOpen::Elsewhere) => return None,
             Err(reason) => matches!(reason, NotOpen::Corrupt(_)),
             Ok(partition) => {
-                partition.group.store().damage()?;
+                partition.raft_group.store().damage()?;
                 true
             }
         };
@@ -152,7 +152,7 @@ impl Overview {
     }
 
     /// Those of them that are not as they are to be although their nodes live.
-    pub(super) fn unwell(&self, placed: &Placed) -> Vec<v1::Replica> {
+    pub(super) fn unhealthy(&self, placed: &Placed) -> Vec<v1::Replica> {
         let mut replicas = self.replicas_of(placed);
         replicas.retain(|replica| {
             use ReplicaState::{Behind, Closed, Damaged};
@@ -161,10 +161,10 @@ impl Overview {
         replicas
     }
 
-    fn replica(&self, group: GroupId, node: NodeId) -> v1::Replica {
-        let known = self.partitions.get(&group);
+    fn replica(&self, raft_group: GroupId, node: NodeId) -> v1::Replica {
+        let known = self.partitions.get(&raft_group);
         let lagging = known.and_then(|it| it.lagging.iter().find(|it| it.node == node));
-        let (state, behind) = match (self.closed.get(&(group, node)), lagging, known) {
+        let (state, behind) = match (self.closed.get(&(raft_group, node)), lagging, known) {
             _ if !self.alive.contains(&node) => (ReplicaState::Silent, None),
             (Some(true), ..) => (ReplicaState::Damaged, lagging),
             (Some(false), ..) => (ReplicaState::Closed, lagging),

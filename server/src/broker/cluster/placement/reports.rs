@@ -19,11 +19,11 @@ use crate::{
 /// Changes within this time go into one report: a node that comes or goes changes many partitions.
 const GATHER: Duration = Duration::from_millis(200);
 /// When a report that was not taken is sent again.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to look whether all replicas have their records, while there is a partition that does not sleep.
-const LOOK: Duration = Duration::from_secs(5);
+const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the catalog's leader may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What was told before.
 #[derive(Default)]
@@ -33,12 +33,12 @@ struct Reporting {
     watched: Watched,
     /// What was found at the last look.
     lags: Lags,
-    told: Option<Told>,
+    reported: Option<Reported>,
 }
 
 /// What was told without the load.
 #[derive(PartialEq, Eq)]
-struct Told {
+struct Reported {
     /// To whom, in which term of theirs: in the next one they have forgotten.
     to: (NodeId, u64),
     /// Term in which each partition is led, and the entry that made its members.
@@ -57,7 +57,7 @@ struct Measured {
 pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
     let mut reporting = Reporting::default();
     let mut directory = broker.shared.directory.clone();
-    let mut changes = broker.shared.groups.changes();
+    let mut changes = broker.shared.raft_groups.changes();
     let mut due = Instant::now() + interval;
     loop {
         let pause = directory.borrow_and_update().pause();
@@ -67,11 +67,11 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
             due = Instant::now() + interval;
         }
         let taken = reporting.report(&broker, measure).await;
-        let asleep = broker.shared.groups.asleep();
+        let asleep = broker.shared.raft_groups.asleep();
         let next = if taken {
             due
         } else {
-            due.min(Instant::now() + AGAIN)
+            due.min(Instant::now() + RETRY_INTERVAL)
         };
         // All only tell that something may be different, and all of it is looked at then.
         tokio::select! {
@@ -82,30 +82,31 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
             },
             Ok(()) = changes.changed() => sleep(GATHER.max(pause)).await,
             () = sleep_until(next) => {}
-            () = broker.shared.groups.rest(LOOK, asleep) => reporting.look(&broker).await,
+            () = broker.shared.raft_groups.rest(LAG_CHECK_INTERVAL, asleep) => reporting.check(&broker).await,
         }
     }
 }
 
 impl Reporting {
     /// Looks how far the replicas of the partitions are that this node leads.
-    async fn look(&mut self, broker: &Broker) {
+    async fn check(&mut self, broker: &Broker) {
         let directory = broker.directory();
         self.lags.clear();
         let mut led = HashSet::new();
         for partition in directory.partitions() {
-            let group = partition.group.id();
-            if partition.group.led().is_some() {
-                led.insert(group);
-                let lagging = self.watched.look(partition).await;
+            let raft_group = partition.raft_group.id();
+            if partition.raft_group.led().is_some() {
+                led.insert(raft_group);
+                let lagging = self.watched.check(partition).await;
                 if !lagging.is_empty() {
-                    self.lags.insert(group, lagging);
+                    self.lags.insert(raft_group, lagging);
                 }
             }
         }
-        self.watched.retain(|group| led.contains(&group));
+        self.watched.retain(|raft_group| led.contains(&raft_group));
         let lags = self.lags.iter();
-        let lagging = lags.flat_map(|(group, all)| all.iter().map(|it| (*group, it.node)));
+        let lagging =
+            lags.flat_map(|(raft_group, all)| all.iter().map(|it| (*raft_group, it.node)));
         *broker.shared.lagging_replicas.locked() = lagging.collect();
     }
 
@@ -113,22 +114,23 @@ impl Reporting {
     async fn report(&mut self, broker: &Broker, measure: bool) -> bool {
         let catalog = broker.shared.catalog.group();
         let Some(to) = catalog.leader() else {
-            self.told = None;
+            self.reported = None;
             return false;
         };
         let directory = broker.directory();
         let led = directory
             .partitions()
-            .filter_map(|it| Some((it, it.group.led()?)));
+            .filter_map(|it| Some((it, it.raft_group.led()?)));
         let partitions: Vec<_> = led
             .map(|(it, led)| self.describe(it, &led, measure))
             .collect();
         if measure {
             let led: HashSet<u64> = partitions.iter().map(|it| it.group).collect();
-            self.measured.retain(|group, _| led.contains(&group.0));
+            self.measured
+                .retain(|raft_group, _| led.contains(&raft_group.0));
         }
         let closed = replica_health::closed(&directory, broker.node());
-        let now = Told {
+        let now = Reported {
             to: (to, catalog.term()),
             led: partitions
                 .iter()
@@ -137,21 +139,21 @@ impl Reporting {
             lags: self.lags.clone(),
             closed: closed.clone(),
         };
-        if self.told.as_ref() == Some(&now) && !measure {
+        if self.reported.as_ref() == Some(&now) && !measure {
             return true;
         }
         let taken = send(broker, to, ReportRequest { partitions, closed }).await;
-        self.told = taken.then_some(now);
+        self.reported = taken.then_some(now);
         taken
     }
 
     fn describe(&mut self, partition: &Partition, led: &Led, measure: bool) -> PartitionReport {
-        let group = &partition.group;
+        let raft_group = &partition.raft_group;
         let members = &led.members;
         let log = partition.log().ok();
         let end_bytes = log.map_or(0, |log| log.bounds().end_bytes);
         let now = Instant::now();
-        let measured = self.measured.entry(group.id()).or_insert(Measured {
+        let measured = self.measured.entry(raft_group.id()).or_insert(Measured {
             at: now,
             end_bytes,
             per_second: 0,
@@ -165,14 +167,14 @@ impl Reporting {
                 per_second: came.saturating_mul(1000) / elapsed_ms,
             };
         }
-        let lagging = self.lags.get(&group.id()).into_iter().flatten();
+        let lagging = self.lags.get(&raft_group.id()).into_iter().flatten();
         PartitionReport {
-            group: group.id().0,
+            group: raft_group.id().0,
             leader: 0,
             voters: members.voters.iter().map(|id| id.0).collect(),
             learners: members.learners.iter().map(|id| id.0).collect(),
             bytes_per_second: measured.per_second,
-            stored_bytes: log.map_or(0, |log| log.group.stored_bytes()),
+            stored_bytes: log.map_or(0, |log| log.raft_group.stored_bytes()),
             term: led.term,
             membership_index: led.membership_index.0,
             lagging: lagging.copied().map(Into::into).collect(),
@@ -187,14 +189,14 @@ async fn send(broker: &Broker, to: NodeId, report: ReportRequest) -> bool {
     let Ok(mut client) = broker.peer(to) else {
         return false;
     };
-    let answer = tokio::select! {
-        answer = timeout(ANSWER_TIMEOUT, client.report(report)) => answer,
+    let response = tokio::select! {
+        response = timeout(RESPONSE_TIMEOUT, client.report(report)) => response,
         // A frozen leader must not hold up what the next one waits for.
         () = broker.shared.catalog.group().leader_changed(Some(to)) => return false,
     };
-    match answer {
-        Ok(Ok(answer)) => {
-            let taken = !answer.into_inner().not_leader;
+    match response {
+        Ok(Ok(response)) => {
+            let taken = !response.into_inner().not_leader;
             tracing::debug!(node = %to, taken, "reported the partitions that this node leads");
             taken
         }

@@ -12,7 +12,7 @@ use super::overview::{Known, Overview};
 use crate::{consensus::CatalogView, machine::catalog::TopicRange, types::GroupId};
 
 /// How long a partition may take to come any further.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How far partitions have come.
 #[derive(Default)]
@@ -37,24 +37,24 @@ pub(super) fn on_their_way<'a>(
 
 impl Moves {
     /// Takes note of where they are. Returns those that have come no further for too long.
-    pub(super) fn look<'a>(
+    pub(super) fn check<'a>(
         &mut self,
         moving: impl Iterator<Item = (GroupId, &'a Known)>,
     ) -> BTreeSet<GroupId> {
         let now = Instant::now();
         let mut before = std::mem::take(&mut self.0);
-        for (group, known) in moving {
+        for (raft_group, known) in moving {
             let lacking = known.lagging.iter().map(|it| it.bytes).sum();
             let at = (known.voters.len(), known.learners.len(), lacking);
             let same = before
-                .remove(&group)
+                .remove(&raft_group)
                 .filter(|before| (before.at.0, before.at.1) == (at.0, at.1) && before.at.2 <= at.2);
             let progress = same.unwrap_or(Progress { at, since: now });
-            self.0.insert(group, progress);
+            self.0.insert(raft_group, progress);
         }
         let stalled = self.0.iter();
-        let stalled = stalled.filter(|(_, it)| now.duration_since(it.since) >= PATIENCE);
-        stalled.map(|(group, _)| *group).collect()
+        let stalled = stalled.filter(|(_, it)| now.duration_since(it.since) >= STALL_TIMEOUT);
+        stalled.map(|(raft_group, _)| *raft_group).collect()
     }
 }
 
@@ -81,21 +81,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_move_that_comes_no_further_gives_its_place_to_another() {
         let mut moves = Moves::default();
-        let mut look = |bytes| {
+        let mut check = |bytes| {
             !moves
-                .look([(GroupId(7), &lacking(bytes))].into_iter())
+                .check([(GroupId(7), &lacking(bytes))].into_iter())
                 .is_empty()
         };
         // A large one takes its time.
         for left in (1..20).rev() {
-            assert!(!look(left));
-            advance(PATIENCE / 2).await;
+            assert!(!check(left));
+            advance(STALL_TIMEOUT / 2).await;
         }
-        assert!(!look(1));
-        advance(PATIENCE / 2).await;
-        assert!(look(1));
-        assert!(look(5), "it lacks more and more");
-        assert!(!look(0), "it goes on");
-        assert!(moves.look([].into_iter()).is_empty());
+        assert!(!check(1));
+        advance(STALL_TIMEOUT / 2).await;
+        assert!(check(1));
+        assert!(check(5), "it lacks more and more");
+        assert!(!check(0), "it goes on");
+        assert!(moves.check([].into_iter()).is_empty());
     }
 }

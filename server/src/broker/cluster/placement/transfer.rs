@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// How long the leader may take, for a client that asks.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The question to the leader.
 struct HandOver<'a> {
@@ -22,7 +22,7 @@ struct HandOver<'a> {
     topic_id: Option<TopicId>,
     partition: PartitionNumber,
     to: NodeId,
-    patience: Duration,
+    wait_max: Duration,
 }
 
 impl Ask for HandOver<'_> {
@@ -36,12 +36,12 @@ impl Ask for HandOver<'_> {
         self.topic_id
     }
 
-    fn patience(&self) -> Duration {
-        self.patience
+    fn wait_max(&self) -> Duration {
+        self.wait_max
     }
 
     async fn here(&self, _: &Broker, partition: &Arc<Partition>) -> Result<(), Error> {
-        partition.hand_over_to(self.to, self.patience).await
+        partition.hand_over_to(self.to, self.wait_max).await
     }
 
     async fn there(&self, mut client: PeerClient) -> Result<Result<(), rpc::Status>, CallError> {
@@ -52,22 +52,22 @@ impl Ask for HandOver<'_> {
             topic_id: self.topic_id.map(|id| id.0),
         };
         match client.hand_over(request).await {
-            Ok(answer) => Ok(answer.into_inner().error.map_or(Ok(()), Err)),
+            Ok(response) => Ok(response.into_inner().error.map_or(Ok(()), Err)),
             Err(status) => Err(CallError::from(&status)),
         }
     }
 }
 
 impl Partition {
-    async fn hand_over_to(&self, to: NodeId, patience: Duration) -> Result<(), Error> {
-        let group = &self.group;
-        if !group.confirm_lead().await {
+    async fn hand_over_to(&self, to: NodeId, wait_max: Duration) -> Result<(), Error> {
+        let raft_group = &self.raft_group;
+        if !raft_group.confirm_lead().await {
             return Err(Error::NotLeader {
-                leader: group.leader(),
+                leader: raft_group.leader(),
                 address: None,
             });
         }
-        if group.transfer_to(to, patience).await {
+        if raft_group.transfer_to(to, wait_max).await {
             return Ok(());
         }
         Err(Error::ReplicaBehind {
@@ -88,7 +88,7 @@ impl Broker {
         to: NodeId,
     ) -> Result<(), Error> {
         self.check_ready()?;
-        self.transfer_leadership(topic, topic_id, partition, to, PATIENCE)
+        self.transfer_leadership(topic, topic_id, partition, to, TRANSFER_TIMEOUT)
             .await
     }
 
@@ -99,7 +99,7 @@ impl Broker {
         topic_id: Option<TopicId>,
         partition: PartitionNumber,
         to: NodeId,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<(), Error> {
         let directory = self.directory();
         let handle = directory.topic_of(topic, topic_id)?;
@@ -118,7 +118,7 @@ impl Broker {
             topic_id,
             partition,
             to,
-            patience,
+            wait_max,
         })
         .await
     }
@@ -132,7 +132,9 @@ impl Broker {
         let partition = directory
             .topic_of(&request.topic, request.topic_id.map(TopicId))?
             .partition(PartitionNumber(request.partition))?;
-        partition.hand_over_to(NodeId(request.to), PATIENCE).await?;
+        partition
+            .hand_over_to(NodeId(request.to), TRANSFER_TIMEOUT)
+            .await?;
         Ok(HandOverResponse { error: None })
     }
 }

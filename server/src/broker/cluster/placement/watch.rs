@@ -25,18 +25,18 @@ use crate::{
 /// Elements of a message at most: the largest stay far below the limit of a message.
 const ELEMENTS_MAX: usize = 1000;
 /// Pause before the catalog's leader is asked again that did not answer.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The overview that a stream was told last, while one remembers it.
-pub(in crate::broker) type LastTold = Mutex<Weak<Overview>>;
+pub(in crate::broker) type LastSent = Mutex<Weak<Overview>>;
 
 /// The cluster as one client knows it.
 pub struct ClusterChanges {
     broker: Broker,
     catalog: watch::Receiver<CatalogView>,
-    rooms: watch::Receiver<BTreeSet<NodeId>>,
+    full_disks: watch::Receiver<BTreeSet<NodeId>>,
     gossip: Liveness,
-    told: Seen,
+    sent: Seen,
 }
 
 impl Broker {
@@ -45,9 +45,9 @@ impl Broker {
         ClusterChanges {
             broker: self.clone(),
             catalog: self.shared.catalog.watch(),
-            rooms: self.shared.groups.peers().rooms().watch(),
+            full_disks: self.shared.raft_groups.peers().rooms().watch(),
             gossip: self.shared.liveness.clone(),
-            told: Seen::default(),
+            sent: Seen::default(),
         }
     }
 }
@@ -71,24 +71,24 @@ impl ClusterChanges {
     pub async fn next(&mut self, deadline: Instant) -> Vec<v1::ClusterUpdate> {
         loop {
             let wait = deadline.saturating_duration_since(Instant::now());
-            let known = self.told.overview.version;
+            let known = self.sent.overview.version;
             let broker = self.broker.clone();
             let asked = async move {
-                let answer = broker.ask_overview(known, wait).await;
-                if answer.is_none() {
-                    sleep(AGAIN).await;
+                let response = broker.ask_overview(known, wait).await;
+                if response.is_none() {
+                    sleep(RETRY_INTERVAL).await;
                     // While another leader is elected, what the last one told stays as it was.
                     let has_quorum = broker.shared.catalog.group().has_quorum();
                     return (!has_quorum).then(|| broker.heard_overview());
                 }
-                answer
+                response
             };
             let news = async {
                 tokio::select! {
-                    answer = asked => answer,
+                    response = asked => response,
                     // The catalog goes with the node, and the stream with it.
                     _ = self.catalog.changed() => None,
-                    _ = self.rooms.changed() => None,
+                    _ = self.full_disks.changed() => None,
                     () = gossiped(&mut self.gossip) => None,
                 }
             };
@@ -113,24 +113,24 @@ impl ClusterChanges {
             unready: nodes.filter(|id| !self.broker.seems_ready(*id)).collect(),
             catalog,
             overview: match news {
-                Some(overview) => share(&self.broker.shared.told, overview),
-                None => Arc::clone(&self.told.overview),
+                Some(overview) => share(&self.broker.shared.last_sent, overview),
+                None => Arc::clone(&self.sent.overview),
             },
-            lacking: self.rooms.borrow_and_update().clone(),
+            lacking: self.full_disks.borrow_and_update().clone(),
         };
-        let update = now.changes_since(&self.told);
-        self.told = now;
+        let update = now.changes_since(&self.sent);
+        self.sent = now;
         update
     }
 }
 
 /// This overview, or the copy of it that other streams have.
-fn share(told: &LastTold, overview: Arc<Overview>) -> Arc<Overview> {
-    let last = told.locked().upgrade();
+fn share(sent: &LastSent, overview: Arc<Overview>) -> Arc<Overview> {
+    let last = sent.locked().upgrade();
     if let Some(last) = last.filter(|last| is_same(last, &overview)) {
         return last;
     }
-    *told.locked() = Arc::downgrade(&overview);
+    *sent.locked() = Arc::downgrade(&overview);
     overview
 }
 
@@ -181,7 +181,7 @@ impl Seen {
             chunks.next().removed_node_ids.push(*id);
         }
         for topic in self.catalog.topics_from(TopicRange::default()) {
-            self.tell_topic(topic, before, &mut chunks);
+            self.add_topic(topic, before, &mut chunks);
         }
         for topic in before.catalog.topics_from(TopicRange::default()) {
             if self.catalog.topic(&topic.name).is_none() {
@@ -191,7 +191,7 @@ impl Seen {
         chunks.done()
     }
 
-    fn tell_topic(&self, topic: &Topic, before: &Self, chunks: &mut Chunks) {
+    fn add_topic(&self, topic: &Topic, before: &Self, chunks: &mut Chunks) {
         let known = before.catalog.topic(&topic.name);
         if known.is_none_or(|known| describe(known) != describe(topic)) {
             chunks.next().topics.push(describe(topic));
@@ -227,7 +227,7 @@ impl Seen {
                 replica_ids: placed.replicas.iter().map(|id| id.0).collect(),
                 settled: placed.replicas.len() == topic.replication_factor as usize
                     && is_settled(placed.group, &placed.replicas, &self.overview),
-                unwell: self.overview.unwell(placed),
+                unwell: self.overview.unhealthy(placed),
                 topic_id: topic.id.0,
             }
         };
@@ -296,7 +296,7 @@ mod tests {
     }
 
     /// Number of topics, partitions, and removed topics that are told.
-    fn told(now: &Seen, before: &Seen) -> (usize, Vec<i32>, usize) {
+    fn sent(now: &Seen, before: &Seen) -> (usize, Vec<i32>, usize) {
         let mut update = now.changes_since(before);
         assert_eq!(update.len(), 1);
         let update = update.remove(0);
@@ -319,7 +319,7 @@ mod tests {
             ..CreateTopic::default()
         };
         let created = after(&empty, Command::CreateTopic(create));
-        assert_eq!(told(&created, &empty), (1, vec![0, 1], 0));
+        assert_eq!(sent(&created, &empty), (1, vec![0, 1], 0));
         let report = PartitionReport {
             leader: 1,
             voters: vec![1],
@@ -333,7 +333,7 @@ mod tests {
             overview: Arc::new(overview),
             ..created.clone()
         };
-        assert_eq!(told(&led, &created), (0, vec![1], 0));
+        assert_eq!(sent(&led, &created), (0, vec![1], 0));
         assert!(led.changes_since(&led).is_empty());
         let delete = DeleteTopic {
             name: "orders".to_owned(),
@@ -341,23 +341,23 @@ mod tests {
             only_unopened: false,
         };
         let deleted = after(&led, Command::DeleteTopic(delete));
-        assert_eq!(told(&deleted, &led), (0, vec![], 1));
+        assert_eq!(sent(&deleted, &led), (0, vec![], 1));
     }
 
     #[test]
     fn streams_that_were_told_the_same_share_what_they_remember() {
-        let last = LastTold::default();
-        let told = |version, node| {
+        let last = LastSent::default();
+        let sent = |version, node| {
             let overview = Overview {
                 version,
                 ..Overview::of_nodes([NodeId(node)].into_iter())
             };
             share(&last, Arc::new(overview))
         };
-        let first = told(1, 1);
-        assert!(Arc::ptr_eq(&first, &told(1, 1)));
-        assert!(!Arc::ptr_eq(&first, &told(1, 2)), "of another start");
-        let second = told(2, 1);
-        assert!(Arc::ptr_eq(&second, &told(2, 1)));
+        let first = sent(1, 1);
+        assert!(Arc::ptr_eq(&first, &sent(1, 1)));
+        assert!(!Arc::ptr_eq(&first, &sent(1, 2)), "of another start");
+        let second = sent(2, 1);
+        assert!(Arc::ptr_eq(&second, &sent(2, 1)));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kelda_proto::internal::v1::{ClosedReplica, GetOverviewResponse, PartitionReport};
 
 use super::{
-    overview::{Age, Known, Overview},
+    overview::{Known, Overview, ReportEpoch},
     replica_health::Lagging,
 };
 use crate::{
@@ -25,7 +25,7 @@ impl From<&PartitionReport> for Known {
                 disk_bytes: report.stored_bytes,
             },
             lagging: report.lagging.iter().map(Lagging::from).collect(),
-            age: Age {
+            epoch: ReportEpoch {
                 term: report.term,
                 leader: NodeId(report.leader),
                 membership: LogIndex(report.membership_index),
@@ -34,17 +34,17 @@ impl From<&PartitionReport> for Known {
     }
 }
 
-fn report(group: GroupId, known: &Known) -> PartitionReport {
+fn report(raft_group: GroupId, known: &Known) -> PartitionReport {
     let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|id| id.0).collect();
     PartitionReport {
-        group: group.0,
+        group: raft_group.0,
         leader: known.leader.0,
         voters: ids(&known.voters),
         learners: ids(&known.learners),
         bytes_per_second: known.load.bytes_per_second,
         stored_bytes: known.load.disk_bytes,
-        term: known.age.term,
-        membership_index: known.age.membership.0,
+        term: known.epoch.term,
+        membership_index: known.epoch.membership.0,
         lagging: known.lagging.iter().copied().map(Into::into).collect(),
     }
 }
@@ -60,32 +60,36 @@ impl From<Overview> for GetOverviewResponse {
             alive: overview.alive.iter().map(|id| id.0).collect(),
             complete: overview.complete,
             partitions: partitions
-                .map(|(group, known)| report(*group, known))
+                .map(|(raft_group, known)| report(*raft_group, known))
                 .collect(),
             closed: closed
-                .map(|((group, node), damaged)| ClosedReplica {
-                    group: group.0,
+                .map(|((raft_group, node), damaged)| ClosedReplica {
+                    group: raft_group.0,
                     node: node.0,
                     damaged: *damaged,
                 })
                 .collect(),
-            stalled: overview.stalled.iter().map(|group| group.0).collect(),
+            stalled: overview
+                .stalled
+                .iter()
+                .map(|raft_group| raft_group.0)
+                .collect(),
         }
     }
 }
 
 impl From<GetOverviewResponse> for Overview {
-    fn from(answer: GetOverviewResponse) -> Self {
+    fn from(response: GetOverviewResponse) -> Self {
         let known = |report: &PartitionReport| (GroupId(report.group), Known::from(report));
         let closed = |it: ClosedReplica| ((GroupId(it.group), NodeId(it.node)), it.damaged);
         Self {
-            version: answer.version,
-            catalog_version: answer.catalog_version,
-            alive: answer.alive.into_iter().map(NodeId).collect(),
-            complete: answer.complete,
-            partitions: answer.partitions.iter().map(known).collect(),
-            closed: answer.closed.into_iter().map(closed).collect(),
-            stalled: answer.stalled.into_iter().map(GroupId).collect(),
+            version: response.version,
+            catalog_version: response.catalog_version,
+            alive: response.alive.into_iter().map(NodeId).collect(),
+            complete: response.complete,
+            partitions: response.partitions.iter().map(known).collect(),
+            closed: response.closed.into_iter().map(closed).collect(),
+            stalled: response.stalled.into_iter().map(GroupId).collect(),
         }
     }
 }
@@ -123,8 +127,8 @@ mod tests {
             closed: [((GroupId(7), NodeId(2)), true)].into(),
             stalled: [GroupId(7)].into(),
         };
-        let answer = GetOverviewResponse::from(overview.clone());
-        assert_eq!(answer.partitions, [partition]);
-        assert_eq!(Overview::from(answer), overview);
+        let response = GetOverviewResponse::from(overview.clone());
+        assert_eq!(response.partitions, [partition]);
+        assert_eq!(Overview::from(response), overview);
     }
 }

@@ -27,9 +27,9 @@ use crate::{
 };
 
 /// How long the leaders of partitions may take to say where their logs end.
-pub(super) const LAG_PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const LAG_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a deletion or a reset waits for dead letters to be written. The first of them has to create its topic.
-const DEAD_LETTERS_PATIENCE: Duration = Duration::from_secs(4);
+const DEAD_LETTERS_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Running {
     pub(super) async fn answer(
@@ -41,7 +41,7 @@ impl Running {
         let member = request.member.as_ref();
         Ok(match (call, member) {
             (Call::Watch(watch), Some(member)) => Some(Answer::Watch(
-                self.watch(member, *watch, request.patience()).await?,
+                self.watch(member, *watch, request.wait_max()).await?,
             )),
             // It would be woken for each ready record, take none, and never wait.
             (Call::Take(take), _) if take.credit.is_none_or(|it| it.records.min(it.bytes) <= 0) => {
@@ -53,7 +53,7 @@ impl Running {
                     Box::pin(self.open(terms, GroupMode::Queue)).await?;
                 }
                 Some(Answer::Take(
-                    self.take(member, take, request.patience()).await?,
+                    self.take(member, take, request.wait_max()).await?,
                 ))
             }
             (Call::Submit(submit), _) => {
@@ -168,7 +168,7 @@ impl Running {
             .iter_mut()
             .map(|it| it.position.get_or_insert_default());
         let positions = ids.into_iter().zip(positions).collect();
-        self.broker.measure_lag(positions, LAG_PATIENCE).await;
+        self.broker.measure_lag(positions, LAG_TIMEOUT).await;
         described
             .group
             .get_or_insert_default()
@@ -210,7 +210,7 @@ impl Running {
                 let _ = progress.changed().await;
             }
         };
-        let _ = timeout(DEAD_LETTERS_PATIENCE, written).await;
+        let _ = timeout(DEAD_LETTERS_TIMEOUT, written).await;
     }
 
     async fn reset(&self, reset: &ResetOffsetsRequest) -> Result<ResetOffsetsResponse, Error> {

@@ -12,7 +12,7 @@ use kelda_proto::{
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    ASK_AGAIN, Office,
+    ASK_AGAIN, Tenure,
     feed::Feed,
     running::{Running, State},
 };
@@ -32,7 +32,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(10);
 const INLINE_ROWS_MAX: usize = 64;
 
 struct Driver<'a> {
-    office: &'a Office,
+    tenure: &'a Tenure,
     running: &'a Arc<Running>,
     /// At most one.
     writing: FuturesUnordered<BoxFuture<'a, Result<(), Error>>>,
@@ -44,24 +44,24 @@ struct Driver<'a> {
     counts: GroupCounts,
 }
 
-pub(super) async fn drive(office: Arc<Office>, running: Arc<Running>) {
+pub(super) async fn drive(tenure: Arc<Tenure>, running: Arc<Running>) {
     // If the task panics, callers must not wait for it.
     let mut ending = Ending {
-        office: &office,
+        tenure: &tenure,
         running: &running,
         error: None,
     };
-    // Biased: a task that starts after its office has ended writes nothing. What is dropped is loaded again.
+    // Biased: a task that starts after its tenure has ended writes nothing. What is dropped is loaded again.
     let error = tokio::select! {
         biased;
-        () = office.ended.cancelled() => ASK_AGAIN,
-        ended = run(&office, &running) => ended.err().unwrap_or(ASK_AGAIN),
+        () = tenure.ended.cancelled() => ASK_AGAIN,
+        ended = run(&tenure, &running) => ended.err().unwrap_or(ASK_AGAIN),
     };
     ending.error.replace(error);
 }
 
 struct Ending<'a> {
-    office: &'a Office,
+    tenure: &'a Tenure,
     running: &'a Arc<Running>,
     error: Option<Error>,
 }
@@ -70,9 +70,9 @@ impl Drop for Ending<'_> {
     fn drop(&mut self) {
         if self.error.is_none() {
             // A write may be under way.
-            self.office.ended.cancel();
+            self.tenure.ended.cancel();
         }
-        let mut all = self.office.running.locked();
+        let mut all = self.tenure.running.locked();
         if all
             .get(&self.running.name)
             .is_some_and(|it| Arc::ptr_eq(it, self.running))
@@ -85,10 +85,10 @@ impl Drop for Ending<'_> {
     }
 }
 
-async fn run(office: &Office, running: &Arc<Running>) -> Result<(), Error> {
-    let group = load(office, &running.name, running.now()).await?;
+async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
+    let group = load(tenure, &running.name, running.now()).await?;
     let mut driver = Driver {
-        office,
+        tenure,
         running,
         writing: FuturesUnordered::new(),
         lazy_write: None,
@@ -101,8 +101,8 @@ async fn run(office: &Office, running: &Arc<Running>) -> Result<(), Error> {
     driver.run().await
 }
 
-pub(super) async fn load(office: &Office, name: &str, now: Now) -> Result<ConsumerGroup, Error> {
-    let rows = office.table.table().rows(name).cloned().unwrap_or_default();
+pub(super) async fn load(tenure: &Tenure, name: &str, now: Now) -> Result<ConsumerGroup, Error> {
+    let rows = tenure.table.table().rows(name).cloned().unwrap_or_default();
     let (is_small, revision) = (rows.len() <= INLINE_ROWS_MAX, random()? / 2);
     let restore = move || ConsumerGroup::restore(&rows, now, revision);
     let restored = if is_small {
@@ -145,7 +145,7 @@ impl Driver<'_> {
                         return Ok(());
                     }
                     // On the beat, with all the others.
-                    idle_at = running.broker.shared.groups.beat().next(IDLE);
+                    idle_at = running.broker.shared.raft_groups.beat().next(IDLE);
                 },
             }
         }
@@ -183,7 +183,7 @@ impl Driver<'_> {
     }
 
     fn write(&mut self, state: &mut State) {
-        let (office, running) = (self.office, self.running);
+        let (tenure, running) = (self.tenure, self.running);
         assert!(!running.is_broken(), "half a change must not be committed");
         let write = TableWrite {
             group: running.name.clone(),
@@ -194,8 +194,8 @@ impl Driver<'_> {
         let counts = [self.counts, state.group.counts()];
         self.counts = state.group.counts();
         let writing = async move {
-            let Ok(written) = office.table.write(office.term, &write).await else {
-                office.ended.cancel();
+            let Ok(written) = tenure.table.write(tenure.term, &write).await else {
+                tenure.ended.cancel();
                 return Err(ASK_AGAIN);
             };
             // Its members try again: other consumer groups may have filled the table.
@@ -210,10 +210,10 @@ impl Driver<'_> {
         self.writing.push(writing.boxed());
     }
 
-    /// Takes the consumer group out of its office, if it is idle and no call has it.
+    /// Takes the consumer group out of its tenure, if it is idle and no call has it.
     fn retire(&self) -> bool {
-        let mut all = self.office.running.locked();
-        // The office has it, and this task.
+        let mut all = self.tenure.running.locked();
+        // The tenure has it, and this task.
         let is_idle = Arc::strong_count(self.running) == 2
             && self.writing.is_empty()
             && self.running.with_state(|state, _| state.group.is_idle());

@@ -1,8 +1,8 @@
 //! The coordinator of the consumer groups of one partition of `__groups`.
 //!
-//! While its node leads the partition it holds an [`Office`]. A consumer group is loaded from the table when it is first called, so
+//! While its node leads the partition it holds a [`Tenure`]. A consumer group is loaded from the table when it is first called, so
 //! taking over costs one commit however many there are. From then on it is `running.rs`, ahead of the table, and `driver.rs`
-//! commits its changes. After any doubt about a commit the office ends, and with it all that was not committed.
+//! commits its changes. After any doubt about a commit the tenure ends, and with it all that was not committed.
 
 mod calls;
 mod driver;
@@ -34,14 +34,14 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::creates;
 use crate::{
-    broker::{Broker, Error, log::Stopped, route::LOOK_AGAIN},
+    broker::{Broker, Error, log::Stopped, route::POLL_INTERVAL},
     consensus::TableGroup,
     machine::group::{Refusal, summary},
     types::{NodeId, lock::Locked as _},
 };
 
-/// How long a call waits for a new leader to take office.
-const OFFICE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a call waits for a new leader to begin its tenure.
+const TENURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// One coordinator's part of a list ends after so many bytes.
 const LIST_BYTES: usize = 32 << 10;
 
@@ -53,11 +53,11 @@ const ASK_AGAIN: Error = Error::NotLeader {
 
 /// See the module.
 pub(in crate::broker) struct Coordinator {
-    office: watch::Receiver<Option<Arc<Office>>>,
+    tenure: watch::Receiver<Option<Arc<Tenure>>>,
 }
 
 /// A time in which this node alone writes to the table.
-struct Office {
+struct Tenure {
     table: TableGroup,
     term: u64,
     running: Mutex<HashMap<String, Arc<Running>>>,
@@ -73,16 +73,16 @@ impl Coordinator {
         runtime: &Handle,
         mut stopped: watch::Receiver<Stopped>,
     ) -> Self {
-        let (offices, office) = watch::channel(None);
+        let (tenures, tenure) = watch::channel(None);
         runtime.spawn(async move {
-            // An office ends when it is dropped, and a purge is made again.
+            // A tenure ends when it is dropped, and a purge is made again.
             tokio::select! {
-                () = hold_offices(&table, node, &offices) => {}
+                () = hold_tenures(&table, node, &tenures) => {}
                 () = purge(&table) => {}
                 _ = stopped.wait_for(|it| *it != Stopped::No) => {}
             }
         });
-        Self { office }
+        Self { tenure }
     }
 
     /// Answers a call. The caller has confirmed that this node leads.
@@ -91,15 +91,15 @@ impl Coordinator {
         broker: &Broker,
         request: &CoordinateRequest,
     ) -> Result<Option<Answer>, Error> {
-        let office = self.office().await.ok_or(ASK_AGAIN)?;
+        let tenure = self.tenure().await.ok_or(ASK_AGAIN)?;
         let call = request
             .call
             .as_ref()
             .ok_or_else(|| Error::invalid("call", "must be given"))?;
         if let Call::List(list) = call {
-            return Ok(Some(Answer::List(office.list(broker, list))));
+            return Ok(Some(Answer::List(tenure.list(broker, list))));
         }
-        let running = office.run(broker, &request.group, creates(call))?;
+        let running = tenure.run(broker, &request.group, creates(call))?;
         // A call may be dropped anywhere: each change is whole, and the driver commits it.
         tokio::select! {
             answer = running.answer(request, call) => answer,
@@ -107,48 +107,48 @@ impl Coordinator {
         }
     }
 
-    async fn office(&self) -> Option<Arc<Office>> {
-        let mut offices = self.office.clone();
-        let held = offices.wait_for(|office| office.as_ref().is_some_and(|it| it.is_held()));
-        timeout(OFFICE_TIMEOUT, held).await.ok()?.ok()?.clone()
+    async fn tenure(&self) -> Option<Arc<Tenure>> {
+        let mut tenures = self.tenure.clone();
+        let held = tenures.wait_for(|tenure| tenure.as_ref().is_some_and(|it| it.is_held()));
+        timeout(TENURE_TIMEOUT, held).await.ok()?.ok()?.clone()
     }
 }
 
-async fn hold_offices(
+async fn hold_tenures(
     table: &TableGroup,
     node: NodeId,
-    offices: &watch::Sender<Option<Arc<Office>>>,
+    tenures: &watch::Sender<Option<Arc<Tenure>>>,
 ) {
-    let group = table.group();
+    let raft_group = table.group();
     loop {
-        let leader = group.leader();
+        let leader = raft_group.leader();
         if leader != Some(node) {
-            group.leader_changed(leader).await;
+            raft_group.leader_changed(leader).await;
             continue;
         }
-        if !group.may_lead() {
-            sleep(LOOK_AGAIN).await;
+        if !raft_group.may_lead() {
+            sleep(POLL_INTERVAL).await;
             continue;
         }
-        let office = Arc::new(Office {
+        let tenure = Arc::new(Tenure {
             table: table.clone(),
-            term: group.term(),
+            term: raft_group.term(),
             running: Mutex::default(),
             drivers: TaskTracker::new(),
             ended: CancellationToken::new(),
         });
-        let ending = office.ended.clone().drop_guard();
+        let ending = tenure.ended.clone().drop_guard();
         // All only wait.
         tokio::select! {
-            () = office.hold(offices) => {}
-            () = group.leader_changed(leader) => {}
-            () = group.lose_leader() => {}
+            () = tenure.hold(tenures) => {}
+            () = raft_group.leader_changed(leader) => {}
+            () = raft_group.lose_leader() => {}
         }
         drop(ending);
-        offices.send_replace(None);
-        // The next office may be in the same term: no write of this one must come after its first.
-        office.drivers.close();
-        office.drivers.wait().await;
+        tenures.send_replace(None);
+        // The next tenure may be in the same term: no write of this one must come after its first.
+        tenure.drivers.close();
+        tenure.drivers.wait().await;
     }
 }
 
@@ -160,18 +160,18 @@ async fn purge(table: &TableGroup) {
     }
 }
 
-impl Office {
-    async fn hold(self: &Arc<Self>, offices: &watch::Sender<Option<Arc<Self>>>) {
-        // After an empty write, the table has every write of earlier offices that will ever be committed.
+impl Tenure {
+    async fn hold(self: &Arc<Self>, tenures: &watch::Sender<Option<Arc<Self>>>) {
+        // After an empty write, the table has every write of earlier tenures that will ever be committed.
         if self
             .table
             .write(self.term, &TableWrite::default())
             .await
             .is_err()
         {
-            return sleep(LOOK_AGAIN).await;
+            return sleep(POLL_INTERVAL).await;
         }
-        offices.send_replace(Some(Arc::clone(self)));
+        tenures.send_replace(Some(Arc::clone(self)));
         self.ended.cancelled().await;
     }
 

@@ -114,11 +114,11 @@ impl Running {
         }
         let done = work(&mut state, &catalog);
         let revisions = state.group.revisions();
-        for (told, now) in [
+        for (sender, now) in [
             (&self.members, revisions.members),
             (&self.progress, revisions.progress),
         ] {
-            told.send_if_modified(|old| std::mem::replace(old, now) != now);
+            sender.send_if_modified(|old| std::mem::replace(old, now) != now);
         }
         if state.takers > 0 && state.group.has_offer() {
             self.offer.notify_one();

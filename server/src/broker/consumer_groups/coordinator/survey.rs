@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use kelda_proto::{GROUPS_TOPIC, v1::GroupPosition};
 use tokio::time::{Instant, sleep};
 
-use super::{Coordinator, Office, Running, calls::LAG_PATIENCE, driver::load};
+use super::{Coordinator, Running, Tenure, calls::LAG_TIMEOUT, driver::load};
 use crate::{
     broker::{Broker, consumer_groups::lag::Source},
     machine::{
@@ -42,66 +42,66 @@ pub(in crate::broker) async fn run(broker: Broker) {
 }
 
 async fn survey(broker: &Broker) {
-    let (metrics, offices) = (broker.shared.metrics.groups(), offices(broker));
+    let (metrics, tenures) = (broker.shared.metrics.groups(), tenures(broker));
     metrics.set_table_bytes(
-        offices
+        tenures
             .iter()
             .map(|(number, it)| (*number, it.table.table().bytes()))
             .collect(),
     );
-    let office_of = |name: &str| {
-        offices
+    let tenure_of = |name: &str| {
+        tenures
             .iter()
             .map(|it| &it.1)
             .find(|it| it.table.table().rows(name).is_some())
             .cloned()
     };
     for name in metrics.named() {
-        if office_of(&name).is_none() {
+        if tenure_of(&name).is_none() {
             metrics.forget(&name);
         }
     }
-    for (_, office) in &offices {
-        metrics.name(office.table.table().groups("", "").map(|it| it.0));
+    for (_, tenure) in &tenures {
+        metrics.name(tenure.table.table().groups("", "").map(|it| it.0));
     }
     let named: Vec<_> = metrics
         .named()
         .into_iter()
-        .filter_map(|name| Some((office_of(&name)?, name)))
+        .filter_map(|name| Some((tenure_of(&name)?, name)))
         .collect();
     let measuring =
-        stream::iter(named).for_each_concurrent(GROUPS_AT_ONCE, |(office, name)| async move {
-            metrics.set_state(&name, measure(broker, &office, &name).await);
+        stream::iter(named).for_each_concurrent(GROUPS_AT_ONCE, |(tenure, name)| async move {
+            metrics.set_state(&name, measure(broker, &tenure, &name).await);
         });
     measuring.await;
 }
 
 /// Those that this node holds.
-fn offices(broker: &Broker) -> Vec<(PartitionNumber, Arc<Office>)> {
+fn tenures(broker: &Broker) -> Vec<(PartitionNumber, Arc<Tenure>)> {
     let directory = broker.directory();
     let slots = directory
         .topic(GROUPS_TOPIC)
         .map(|it| it.slots())
         .unwrap_or_default();
     let held = slots.iter().flatten().filter_map(|partition| {
-        let office = partition
+        let tenure = partition
             .machine::<Coordinator>()?
-            .office
+            .tenure
             .borrow()
             .clone()?;
-        office.is_held().then_some((partition.number, office))
+        tenure.is_held().then_some((partition.number, tenure))
     });
     held.collect()
 }
 
-async fn measure(broker: &Broker, office: &Arc<Office>, name: &str) -> Option<GroupState> {
-    let (state, mut positions) = look(broker, office, name).await?;
+async fn measure(broker: &Broker, tenure: &Arc<Tenure>, name: &str) -> Option<GroupState> {
+    let (state, mut positions) = inspect(broker, tenure, name).await?;
     let asked = positions
         .iter_mut()
         .map(|(id, position)| (*id, position))
         .collect();
     broker
-        .measure_lag_from(Source::QuietReplica, asked, LAG_PATIENCE)
+        .measure_lag_from(Source::QuietReplica, asked, LAG_TIMEOUT)
         .await;
     let lag = positions
         .iter()
@@ -114,9 +114,9 @@ async fn measure(broker: &Broker, office: &Arc<Office>, name: &str) -> Option<Gr
     Some(GroupState { lag, ..state })
 }
 
-async fn look(broker: &Broker, office: &Arc<Office>, name: &str) -> Option<Seen> {
+async fn inspect(broker: &Broker, tenure: &Arc<Tenure>, name: &str) -> Option<Seen> {
     let is_loaded = |running: &Arc<Running>| *running.committed.borrow() > 0;
-    let running = office.running.locked().get(name).cloned();
+    let running = tenure.running.locked().get(name).cloned();
     if let Some(running) = running.filter(is_loaded) {
         return running.with_state(|state, _| see(&state.group));
     }
@@ -125,10 +125,10 @@ async fn look(broker: &Broker, office: &Arc<Office>, name: &str) -> Option<Seen>
         steady_ms: 0,
         wall_ms: broker.wall_ms(),
     };
-    let mut group = load(office, name, now).await.ok()?;
+    let mut group = load(tenure, name, now).await.ok()?;
     // Members and leases that the last coordinator has left expire, and dead letters are written, only while it runs.
     if !group.is_idle() {
-        let _ = office.run(broker, name, false);
+        let _ = tenure.run(broker, name, false);
     }
     group.advance(now, Room::default());
     group.follow(&broker.catalog());

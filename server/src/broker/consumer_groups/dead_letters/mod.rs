@@ -20,7 +20,7 @@ use kelda_proto::{
 };
 use store::{BYTES_MAX, LETTERS_MAX, Wanted};
 
-use super::GroupCaller;
+use super::ConsumerGroupCaller;
 use crate::{
     broker::Error,
     types::{Amount, Offset, PartitionNumber},
@@ -29,7 +29,7 @@ use crate::{
 const PARTITION: PartitionNumber = PartitionNumber(0);
 const PAGE_SIZE_DEFAULT: usize = 100;
 
-impl GroupCaller {
+impl ConsumerGroupCaller {
     /// A page of dead letters. Checks the fields of the request.
     pub async fn list_dead_letters(
         &self,

@@ -18,7 +18,7 @@ use super::{
     topic_name,
 };
 use crate::{
-    broker::{Broker, Content, Cost, Error, GroupCaller, topics::directory::TopicHandle},
+    broker::{Broker, ConsumerGroupCaller, Content, Cost, Error, topics::directory::TopicHandle},
     machine::{
         catalog::Topic,
         group::{REDRIVEN_RANGES_MAX, Refusal, join_ranges},
@@ -35,7 +35,7 @@ const STEP: Duration = Duration::from_secs(1);
 const ROUNDS_PER_SECOND: usize = 5;
 
 struct Step<'a> {
-    caller: &'a GroupCaller,
+    caller: &'a ConsumerGroupCaller,
     store: Store<'a>,
     wanted: Wanted,
     /// `None`: each goes where it came from.
@@ -65,7 +65,7 @@ struct Sent {
     failures: Vec<Error>,
 }
 
-impl GroupCaller {
+impl ConsumerGroupCaller {
     /// One step of a redrive. Checks the fields of the request.
     pub async fn redrive_dead_letters(
         &self,
@@ -219,7 +219,7 @@ impl Step<'_> {
     }
 
     async fn send(&mut self, round: Round) -> Result<(), Error> {
-        self.check_room(&round)?;
+        self.check_range_limit(&round)?;
         let sending =
             self.caller
                 .clone()
@@ -237,7 +237,7 @@ impl Step<'_> {
     }
 
     /// Fails if the coordinator would refuse to mark the records of a round.
-    fn check_room(&self, round: &Round) -> Result<(), Error> {
+    fn check_range_limit(&self, round: &Round) -> Result<(), Error> {
         let mut all = vec![below(self.store.log.start)];
         all.extend(&self.store.redriven);
         all.extend(round.values().flat_map(|batch| &batch.ranges));

@@ -15,7 +15,7 @@ use super::{
     topic_name,
 };
 use crate::{
-    broker::{Broker, Cost, Error, GroupCaller, Page, topics::demand::CATCH_UP_TIMEOUT},
+    broker::{Broker, ConsumerGroupCaller, Cost, Error, Page, topics::demand::CATCH_UP_TIMEOUT},
     machine::{catalog::Topic, group::PartitionId},
 };
 
@@ -56,7 +56,7 @@ pub(super) struct Scan {
     bytes: usize,
 }
 
-impl GroupCaller {
+impl ConsumerGroupCaller {
     /// `None` if the topic is missing. Fails unless the consumer group is a queue, and the quotas allow a read.
     pub(super) async fn store(&self) -> Result<Option<Store<'_>>, Error> {
         let (broker, name) = (&self.broker, topic_name(&self.group));
@@ -205,12 +205,12 @@ impl Scan {
             (record.value, record.headers) = (None, Vec::new());
         }
         self.bytes += letter.message.encoded_len();
-        let has_room = self.letters.is_empty()
+        let fits = self.letters.is_empty()
             || (self.letters.len() < wanted.letters_max && self.bytes <= wanted.bytes_max);
-        if has_room {
+        if fits {
             self.letters.push(letter);
         }
-        has_room
+        fits
     }
 }
 

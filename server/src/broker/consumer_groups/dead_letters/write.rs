@@ -86,19 +86,19 @@ fn batches(
     dead: &[Dead],
     now_ms: i64,
 ) -> Result<Vec<Vec<LogRecord>>, Error> {
-    let (mut batches, mut room) = (Vec::<Vec<_>>::new(), 0);
+    let (mut batches, mut bytes_left) = (Vec::<Vec<_>>::new(), 0);
     for (record, dead) in records.into_iter().zip(dead) {
         let letter = format::encode(record, dead, now_ms, &handle.config)
             .ok_or_else(|| too_small(&handle.topic))?;
         let bytes: usize = letter.iter().map(format::batch_bytes).sum();
         match batches.last_mut() {
-            Some(batch) if bytes <= room => batch.extend(letter),
+            Some(batch) if bytes <= bytes_left => batch.extend(letter),
             _ => {
                 batches.push(letter);
-                room = handle.config.batch_bytes_max;
+                bytes_left = handle.config.batch_bytes_max;
             }
         }
-        room -= bytes;
+        bytes_left -= bytes;
     }
     Ok(batches)
 }

@@ -169,11 +169,11 @@ impl Open {
 }
 
 /// Waits for what becomes of an entry, and answers its batches unless it is refused.
-pub(super) async fn answer(group: &Group, proposal: Proposal, batches: Vec<Proposed>) -> End {
+pub(super) async fn respond(raft_group: &Group, proposal: Proposal, batches: Vec<Proposed>) -> End {
     let outcome = tokio::select! {
         outcome = proposal.wait() => outcome,
         // Whether it is carried out after all is known once the others can be reached. Nobody should wait for that.
-        () = group.left_alone() => Err(ProposeError::Indefinite),
+        () = raft_group.left_alone() => Err(ProposeError::Indefinite),
     };
     let outcomes = match outcome {
         Ok(Reply::Partition(outcomes)) => outcomes,
@@ -207,7 +207,7 @@ pub(super) async fn answer(group: &Group, proposal: Proposal, batches: Vec<Propo
             Some(Outcome::Rejected(rejection)) => Err(Failure::Rejected(*rejection)),
             None => Err(Failure::Propose(ProposeError::Indefinite)),
         };
-        batch.pending.answer(result);
+        batch.pending.respond(result);
     }
     End::Answered(gaps)
 }

@@ -81,7 +81,7 @@ struct Queue {
 }
 
 struct Inner {
-    group: PartitionGroup,
+    raft_group: PartitionGroup,
     key: Key,
     queue: Mutex<Queue>,
     more: Notify,
@@ -102,10 +102,10 @@ pub(in crate::broker) struct Accumulator {
 
 impl Accumulator {
     /// In front of `group`, which is that of the partition `key`.
-    pub(in crate::broker) fn new(group: PartitionGroup, key: Key) -> Self {
+    pub(in crate::broker) fn new(raft_group: PartitionGroup, key: Key) -> Self {
         Self {
             inner: Arc::new(Inner {
-                group,
+                raft_group,
                 key,
                 queue: Mutex::default(),
                 more: Notify::new(),
@@ -146,9 +146,9 @@ impl Accumulator {
     pub(in crate::broker) fn wake(&self, Wake { is_idle, is_eager }: Wake, pace: Pace<'_>) {
         if is_idle {
             let inner = Arc::clone(&self.inner);
-            let group = self.inner.group.group();
-            let pace = pace.here(|| group.members().voters.len() == 1);
-            pace.spawn(group.runtime(), || inner.propose_all());
+            let raft_group = self.inner.raft_group.group();
+            let pace = pace.here(|| raft_group.members().voters.len() == 1);
+            pace.spawn(raft_group.runtime(), || inner.propose_all());
         } else if is_eager {
             // Otherwise the task looks when its entry is answered. To wake it takes a system call.
             self.inner.more.notify_one();
@@ -166,7 +166,7 @@ impl Inner {
     async fn propose_all(self: Arc<Self>) {
         let mut in_flight = FuturesUnordered::new();
         let mut refusals = Refusals::default();
-        let group = self.group.group();
+        let raft_group = self.raft_group.group();
         loop {
             // What waits behind a refused entry must not overtake it.
             while refusals.is_empty()
@@ -181,11 +181,11 @@ impl Inner {
                     span,
                 } = entry;
                 let span = span.with_text("messaging.destination.partition.id", &self.key.number);
-                let proposing = self.group.propose_in(term, &command, parts);
+                let proposing = self.raft_group.propose_in(term, &command, parts);
                 match span.trace().within(proposing).await {
                     Ok(proposal) => in_flight.push(async move {
                         let _span = span;
-                        (number, entry::answer(group, proposal, batches).await)
+                        (number, entry::respond(raft_group, proposal, batches).await)
                     }),
                     Err(error) => refusals.note(&self, number, entry::fail(batches, &error)),
                 }
@@ -214,17 +214,21 @@ impl Inner {
             return None;
         }
         let newest = self
-            .group
+            .raft_group
             .view()
             .append_time_ms
             .max(queue.last_append_time_ms);
-        let append_time_ms = times::next(newest, self.group.group().now_ms());
+        let append_time_ms = times::next(newest, self.raft_group.group().now_ms());
         queue.last_append_time_ms = append_time_ms;
         let since = queue.waiting.front()?.since;
         let (term, taken) = queue.take()?;
         drop(queue);
-        self.group.group().metrics().log().proposed(since.elapsed());
-        let session_bytes_max = self.group.session_bytes_max();
+        self.raft_group
+            .group()
+            .metrics()
+            .log()
+            .proposed(since.elapsed());
+        let session_bytes_max = self.raft_group.session_bytes_max();
         Some(Entry::build(term, taken, append_time_ms, session_bytes_max))
     }
 }

@@ -10,23 +10,23 @@ use tokio::{
 
 use super::*;
 use crate::{
-    broker::produce::pending::{Answer, Checked, Failure, Placed},
+    broker::produce::pending::{Checked, Failure, Placed, ResponseReceiver},
     consensus::{Groups, ProposeError},
     peers::Peers,
     storage::{Config, Hooks, Storage},
     types::{GroupId, Offset, PartitionNumber, TopicId},
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The one replica of a partition, in memory.
 async fn partition() -> (Storage, PartitionGroup) {
     let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("a new store opens");
     let peers = Peers::alone();
     let founders = [peers.node()];
-    let groups = Groups::new(storage.clone(), peers);
-    let group = groups.open_partition(GroupId(1), &founders).await;
-    (storage, group.expect("a new group opens"))
+    let raft_groups = Groups::new(storage.clone(), peers);
+    let raft_group = raft_groups.open_partition(GroupId(1), &founders).await;
+    (storage, raft_group.expect("a new group opens"))
 }
 
 fn key() -> Key {
@@ -37,9 +37,9 @@ fn key() -> Key {
     }
 }
 
-fn pending() -> (Pending, Answer) {
-    let (sender, answer) = oneshot::channel();
-    let room = Arc::new(Semaphore::new(1));
+fn pending() -> (Pending, ResponseReceiver) {
+    let (sender, response) = oneshot::channel();
+    let permits = Arc::new(Semaphore::new(1));
     let packed = batch::pack(&[LogRecord::default()], Compression::None).expect("packed");
     let summary = batch::Summary {
         record_count: 1,
@@ -58,29 +58,29 @@ fn pending() -> (Pending, Answer) {
         },
         session: None,
         expected_offset: None,
-        answer: sender,
-        permit: Arc::new(room.try_acquire_owned().expect("there is room")),
-        deadline: Instant::now() + PATIENCE,
+        response: sender,
+        permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
+        deadline: Instant::now() + TIMEOUT,
         broker: None,
     };
-    (pending, answer)
+    (pending, response)
 }
 
-async fn answered(answer: Answer) -> Result<Placed, Failure> {
-    let answered = tokio::time::timeout(PATIENCE, answer).await;
-    answered.expect("answered in time").expect("answered")
+async fn responded(response: ResponseReceiver) -> Result<Placed, Failure> {
+    let responded = tokio::time::timeout(TIMEOUT, response).await;
+    responded.expect("answered in time").expect("answered")
 }
 
 #[tokio::test]
 async fn what_came_in_an_earlier_term_is_refused_and_does_not_overtake() {
-    let (_storage, group) = partition().await;
-    let now = group.group().term();
+    let (_storage, raft_group) = partition().await;
+    let now = raft_group.group().term();
     let earlier = now - 1;
-    let accumulator = Accumulator::new(group, key());
+    let accumulator = Accumulator::new(raft_group, key());
     // Between the two, another node may have led and taken later batches.
     let ((before, refused), (after, taken)) = (pending(), pending());
     accumulator.submit(before, earlier);
-    let refused = answered(refused).await;
+    let refused = responded(refused).await;
     assert!(
         matches!(
             refused,
@@ -89,35 +89,37 @@ async fn what_came_in_an_earlier_term_is_refused_and_does_not_overtake() {
         "{refused:?}"
     );
     accumulator.submit(after, now);
-    let taken = answered(taken).await.map(|placed| placed.base_offset);
+    let taken = responded(taken).await.map(|placed| placed.base_offset);
     assert_eq!(taken, Ok(Offset(0)));
 }
 
 #[tokio::test]
 async fn a_refusal_takes_along_what_waits_behind_it() {
-    let (_storage, group) = partition().await;
+    let (_storage, raft_group) = partition().await;
     let inner = Inner {
-        group,
+        raft_group,
         key: key(),
         queue: Mutex::default(),
         more: Notify::new(),
     };
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for term in [3, 3, 4] {
-        let (pending, answer) = pending();
+        let (pending, response) = pending();
         let mut queue = inner.queue();
         queue.bytes += pending.bytes();
         queue.waiting.push_back(Queued::new(pending, term));
-        answers.push(answer);
+        responses.push(response);
     }
-    let (first, answer) = pending();
-    answers.push(answer);
+    let (first, response) = pending();
+    responses.push(response);
     let mut refused = Refusals::default();
     let number = refused.next_number();
     let error = ProposeError::NotLeader { leader: None };
     refused.note(&inner, number, End::Refused(vec![first], error));
     refused.take().settle(&inner);
-    let failed = answers.iter_mut().map(|answer| answer.try_recv().is_ok());
+    let failed = responses
+        .iter_mut()
+        .map(|response| response.try_recv().is_ok());
     assert_eq!(failed.collect::<Vec<_>>(), [true; 4]);
     assert!(inner.queue().take().is_none());
     assert_eq!(inner.queue().bytes, 0);

@@ -25,7 +25,7 @@ use crate::{
     broker::{
         Broker, Error,
         log::Log,
-        route::{LOOK_AGAIN, Place, is_passing, not_leader},
+        route::{POLL_INTERVAL, Place, is_passing, not_leader},
     },
     consensus::ProposeError,
     machine::catalog::Topic,
@@ -67,7 +67,7 @@ impl Broker {
         pace: Pace<'_>,
     ) {
         // The term first: if the lead is lost and won again in between, what came in the old one is refused.
-        let led = here.map(|it| (it, it.group.group().term(), it.may_lead()));
+        let led = here.map(|it| (it, it.raft_group.group().term(), it.may_lead()));
         // To the group also if it is not led any more while batches wait there: they are refused and forwarded together.
         let led = || led.filter(|(it, _, may_lead)| *may_lead || it.accumulator.is_busy());
         let queues = self.shared.forwarding.read();
@@ -120,7 +120,7 @@ impl Broker {
         let (broker, key) = (self.clone(), key.clone());
         self.shared.runtime.spawn(async move {
             // A leader that cannot hand over keeps its lead and refuses all the same.
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
             broker.forward_queue(key).await;
         });
     }
@@ -150,14 +150,14 @@ impl Broker {
             }
             if !batches.is_empty() {
                 self.give_up_out_of_reach(&key, &mut batches);
-                sleep(LOOK_AGAIN).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }
 
     /// Gives `batches` and the rest of their queue to the log here. Its lead must have been confirmed just now.
     fn take_back(&self, key: &Key, log: &Log, mut batches: VecDeque<Pending>) {
-        let term = log.group.group().term();
+        let term = log.raft_group.group().term();
         let mut queues = self.shared.forwarding.write();
         batches.extend(queues.remove(key).unwrap_or_default());
         let wake = log.accumulator.push(batches, term);
@@ -190,18 +190,18 @@ impl Broker {
         };
         let deadline = batches.iter().map(|it| it.deadline).max();
         let deadline = deadline.unwrap_or_else(Instant::now);
-        let answer = match self.peer(node) {
+        let response = match self.peer(node) {
             // Either may be dropped: what becomes of the request is not known then, as after any lost answer.
             Ok(mut client) => tokio::select! {
-                answer = timeout_at(deadline, client.forward(request)) => match answer {
-                    Ok(answer) => answer.map_err(|status| CallError::from(&status)),
+                response = timeout_at(deadline, client.forward(request)) => match response {
+                    Ok(response) => response.map_err(|status| CallError::from(&status)),
                     Err(_) => Err(CallError::Lost("no answer in time".to_owned())),
                 },
                 // One that is frozen or cut off closes no connection.
                 () = self.succeeded(&key.topic, key.number, node) => {
                     Err(CallError::Lost("another node leads now".to_owned()))
                 }
-                () = self.shared.groups.lose(node) => {
+                () = self.shared.raft_groups.lose(node) => {
                     Err(CallError::Lost("the node is silent".to_owned()))
                 }
             },
@@ -209,13 +209,13 @@ impl Broker {
         };
         self.shared.metrics.log().forwarded(began.elapsed());
         for span in spans {
-            if answer.is_err() {
+            if response.is_err() {
                 span.fail(&"the leader did not answer");
             }
         }
-        match answer {
-            Ok(answer) => {
-                let leader = settle(batches, answer.into_inner());
+        match response {
+            Ok(response) => {
+                let leader = settle(batches, response.into_inner());
                 if let Some(leader) = leader {
                     self.not_led_by(&key.topic, key.number, node, leader);
                 }
@@ -282,10 +282,10 @@ enum Verdict {
 
 /// Answers what has an outcome. Batches that the node did not take because it does not lead stay, in order; then the
 /// leader that it names, if any, is returned.
-fn settle(batches: &mut VecDeque<Pending>, answer: ForwardResponse) -> Option<Option<NodeId>> {
+fn settle(batches: &mut VecDeque<Pending>, response: ForwardResponse) -> Option<Option<NodeId>> {
     let mut leader = None;
     let mut again = HashSet::new();
-    let mut outcomes = answer.outcomes.into_iter();
+    let mut outcomes = response.outcomes.into_iter();
     let mut judged = Vec::with_capacity(batches.len());
     for pending in batches.drain(..) {
         let session = pending.session.as_ref().map(|it| it.id.clone());
@@ -307,7 +307,7 @@ fn settle(batches: &mut VecDeque<Pending>, answer: ForwardResponse) -> Option<Op
             Verdict::Again(error) => pending.fail(remote(error)),
             Verdict::Done(result) => {
                 overtaken |= !in_order;
-                pending.answer(result);
+                pending.respond(result);
             }
         }
     }

@@ -10,13 +10,13 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::*;
 use crate::{
-    broker::produce::pending::{Answer, Checked},
+    broker::produce::pending::{Checked, ResponseReceiver},
     middleware::reply::Reply,
 };
 
-fn pending(session: Option<SessionStamp>) -> (Pending, Answer) {
-    let (sender, answer) = oneshot::channel();
-    let room = Arc::new(Semaphore::new(1));
+fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
+    let (sender, response) = oneshot::channel();
+    let permits = Arc::new(Semaphore::new(1));
     let pending = Pending {
         trace: Default::default(),
         batch: Checked {
@@ -33,12 +33,12 @@ fn pending(session: Option<SessionStamp>) -> (Pending, Answer) {
         },
         session,
         expected_offset: None,
-        answer: sender,
-        permit: Arc::new(room.try_acquire_owned().expect("there is room")),
+        response: sender,
+        permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + Duration::from_secs(60),
         broker: None,
     };
-    (pending, answer)
+    (pending, response)
 }
 
 fn stamp(id: &str, sequence: i64) -> Option<SessionStamp> {
@@ -69,8 +69,8 @@ fn refused(reason: ErrorReason) -> Outcome {
 fn settled(
     sessions: Vec<Option<SessionStamp>>,
     outcomes: Vec<Outcome>,
-) -> (Vec<usize>, Vec<Answer>) {
-    let (mut batches, answers): (VecDeque<_>, Vec<_>) = sessions.into_iter().map(pending).unzip();
+) -> (Vec<usize>, Vec<ResponseReceiver>) {
+    let (mut batches, responses): (VecDeque<_>, Vec<_>) = sessions.into_iter().map(pending).unzip();
     // Told apart by their deadlines.
     let first = batches[0].deadline;
     let after = |index: usize| first + Duration::from_secs(index as u64);
@@ -79,22 +79,22 @@ fn settled(
     }
     let outcomes = outcomes.into_iter().map(Some);
     let outcomes = outcomes.map(|outcome| forward_response::Outcome { outcome });
-    let answer = ForwardResponse {
+    let response = ForwardResponse {
         outcomes: outcomes.collect(),
     };
-    settle(&mut batches, answer);
+    settle(&mut batches, response);
     let index = |pending: &Pending| (0..).find(|index| after(*index) == pending.deadline);
     let again = batches.iter().filter_map(index).collect();
-    (again, answers)
+    (again, responses)
 }
 
-fn offset_of(answer: &mut Answer) -> Option<u64> {
-    let placed = answer.try_recv().ok()?.ok()?;
+fn offset_of(response: &mut ResponseReceiver) -> Option<u64> {
+    let placed = response.try_recv().ok()?.ok()?;
     Some(placed.base_offset.0)
 }
 
-fn reason_of(answer: &mut Answer) -> Option<ErrorReason> {
-    match answer.try_recv().ok()?.err()? {
+fn reason_of(response: &mut ResponseReceiver) -> Option<ErrorReason> {
+    match response.try_recv().ok()?.err()? {
         Failure::Broker(error) => match *error {
             Error::Remote(remote) => Some(ErrorReason::of(&remote)),
             _ => None,
@@ -107,19 +107,19 @@ fn reason_of(answer: &mut Answer) -> Option<ErrorReason> {
 fn what_the_node_does_not_lead_is_tried_again_in_order() {
     let refusal = || refused(ErrorReason::NotLeader);
     let outcomes = vec![produced(7), refusal(), refusal()];
-    let (again, mut answers) = settled(vec![None, None, None], outcomes);
+    let (again, mut responses) = settled(vec![None, None, None], outcomes);
     assert_eq!(again, [1, 2]);
-    assert_eq!(offset_of(&mut answers[0]), Some(7));
+    assert_eq!(offset_of(&mut responses[0]), Some(7));
 }
 
 #[test]
 fn a_refused_batch_is_not_sent_again_behind_one_that_was_taken() {
     let refusal = || refused(ErrorReason::NotLeader);
     let outcomes = vec![refusal(), produced(7), refusal()];
-    let (again, mut answers) = settled(vec![None, None, None], outcomes);
+    let (again, mut responses) = settled(vec![None, None, None], outcomes);
     assert_eq!(again, [2]);
-    assert_eq!(reason_of(&mut answers[0]), Some(ErrorReason::NotLeader));
-    assert_eq!(offset_of(&mut answers[1]), Some(7));
+    assert_eq!(reason_of(&mut responses[0]), Some(ErrorReason::NotLeader));
+    assert_eq!(offset_of(&mut responses[1]), Some(7));
 }
 
 #[test]
@@ -128,10 +128,10 @@ fn a_refused_batch_is_not_sent_again_behind_one_that_may_have_been_taken() {
         refused(ErrorReason::NotLeader),
         refused(ErrorReason::NoLeader),
     ];
-    let (again, mut answers) = settled(vec![None, None], outcomes);
+    let (again, mut responses) = settled(vec![None, None], outcomes);
     assert!(again.is_empty(), "{again:?}");
-    assert_eq!(reason_of(&mut answers[0]), Some(ErrorReason::NotLeader));
-    assert_eq!(reason_of(&mut answers[1]), Some(ErrorReason::NoLeader));
+    assert_eq!(reason_of(&mut responses[0]), Some(ErrorReason::NotLeader));
+    assert_eq!(reason_of(&mut responses[1]), Some(ErrorReason::NoLeader));
 }
 
 #[test]
@@ -139,9 +139,9 @@ fn batches_of_sessions_and_those_without_do_not_stand_in_each_others_way() {
     let refusal = || refused(ErrorReason::NotLeader);
     let outcomes = vec![refusal(), refusal(), produced(7), produced(8)];
     let sessions = vec![stamp("a", 0), None, stamp("b", 0), None];
-    let (again, mut answers) = settled(sessions, outcomes);
+    let (again, mut responses) = settled(sessions, outcomes);
     assert_eq!(again, [0], "its sequence keeps its place");
-    assert_eq!(reason_of(&mut answers[1]), Some(ErrorReason::NotLeader));
+    assert_eq!(reason_of(&mut responses[1]), Some(ErrorReason::NotLeader));
 }
 
 #[test]
@@ -149,19 +149,22 @@ fn what_its_session_refuses_behind_a_batch_that_is_tried_again_is_tried_again_to
     let gap = || refused(ErrorReason::SequenceOutOfOrder);
     let outcomes = vec![refused(ErrorReason::NotLeader), gap(), gap()];
     let sessions = vec![stamp("a", 0), stamp("a", 1), stamp("b", 1)];
-    let (again, mut answers) = settled(sessions, outcomes);
+    let (again, mut responses) = settled(sessions, outcomes);
     assert_eq!(again, [0, 1]);
     let gap = Some(ErrorReason::SequenceOutOfOrder);
-    assert_eq!(reason_of(&mut answers[2]), gap, "of another session");
+    assert_eq!(reason_of(&mut responses[2]), gap, "of another session");
 }
 
 #[test]
 fn without_a_session_nothing_is_repeated_whose_answer_was_lost() {
     let (with, _answer) = pending(stamp("a", 0));
-    let (without, mut answer) = pending(None);
+    let (without, mut response) = pending(None);
     let mut batches = VecDeque::from([without, with]);
     give_up_unknown_ones(&mut batches);
     assert!(batches.len() == 1 && batches[0].session.is_some());
-    let failure = answer.try_recv().expect("answered").expect_err("not known");
+    let failure = response
+        .try_recv()
+        .expect("answered")
+        .expect_err("not known");
     assert_eq!(failure, Failure::Propose(ProposeError::Indefinite));
 }

@@ -20,7 +20,7 @@ use super::{
     stalled::{Moves, on_their_way},
 };
 use crate::{
-    broker::{Broker, Error, route::LOOK_AGAIN},
+    broker::{Broker, Error, route::POLL_INTERVAL},
     consensus::CatalogView,
     machine::placement::Load,
     types::{COUNTER_MAX, GroupId, LogIndex, NodeId, lock::Locked as _},
@@ -33,7 +33,7 @@ const SHARED_FOR: Duration = Duration::from_millis(100);
 /// How often who is alive is looked at while somebody waits for a change.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the catalog's leader may take to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for a change that a node may ask for.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -61,12 +61,12 @@ pub(super) struct Known {
     pub(super) learners: BTreeSet<NodeId>,
     pub(super) load: Load,
     pub(super) lagging: Vec<Lagging>,
-    pub(super) age: Age,
+    pub(super) epoch: ReportEpoch,
 }
 
 /// Which of two reports of a partition is newer: the greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Age {
+pub(super) struct ReportEpoch {
     /// Of the partition's leader.
     pub(super) term: u64,
     /// That leader: two nodes can have led in the same term, the one of the higher id after the other.
@@ -96,24 +96,24 @@ impl Overview {
     }
 
     /// The leader of a partition and the bytes that it stores of it, as it has reported lately, if it lives.
-    pub(in crate::broker) fn report_of(&self, group: GroupId) -> Option<(NodeId, u64)> {
-        let known = self.partitions.get(&group)?;
+    pub(in crate::broker) fn report_of(&self, raft_group: GroupId) -> Option<(NodeId, u64)> {
+        let known = self.partitions.get(&raft_group)?;
         let lives = self.alive.contains(&known.leader);
         lives.then_some((known.leader, known.load.disk_bytes))
     }
 
     /// Whether a partition's group is on its way to these replicas. One that waits for a silent node, or gets no further,
     /// is not: it may never get there, and must not hold up others.
-    pub(super) fn is_moving(&self, group: GroupId, replicas: &[NodeId]) -> bool {
-        !self.stalled.contains(&group) && self.is_on_its_way(group, replicas)
+    pub(super) fn is_moving(&self, raft_group: GroupId, replicas: &[NodeId]) -> bool {
+        !self.stalled.contains(&raft_group) && self.is_on_its_way(raft_group, replicas)
     }
 
-    pub(super) fn is_on_its_way(&self, group: GroupId, replicas: &[NodeId]) -> bool {
-        let Some(known) = self.partitions.get(&group) else {
+    pub(super) fn is_on_its_way(&self, raft_group: GroupId, replicas: &[NodeId]) -> bool {
+        let Some(known) = self.partitions.get(&raft_group) else {
             return false;
         };
         let mut missing = replicas.iter().filter(|id| !known.voters.contains(id));
-        !is_settled(group, replicas, self) && missing.all(|id| self.alive.contains(id))
+        !is_settled(raft_group, replicas, self) && missing.all(|id| self.alive.contains(id))
     }
 
     pub(super) fn leaders(&self) -> BTreeMap<NodeId, usize> {
@@ -126,7 +126,7 @@ impl Overview {
 }
 
 /// What the catalog's leader said last, and when it was asked.
-pub(in crate::broker) type Lately = tokio::sync::Mutex<Option<(Instant, Arc<Overview>)>>;
+pub(in crate::broker) type CachedOverview = tokio::sync::Mutex<Option<(Instant, Arc<Overview>)>>;
 
 /// The reports that came to this node, for while it leads the catalog.
 pub(in crate::broker) struct Reports {
@@ -142,7 +142,7 @@ struct Reported {
     term: u64,
     partitions: BTreeMap<GroupId, Known>,
     /// The newest report of each partition, also while nobody says any more that it leads it.
-    newest: BTreeMap<GroupId, Age>,
+    newest: BTreeMap<GroupId, ReportEpoch>,
     /// Who has reported since this node leads.
     from: BTreeSet<NodeId>,
     alive: BTreeSet<NodeId>,
@@ -185,7 +185,7 @@ impl Reports {
     fn note(&self, term: u64, from: NodeId, report: &ReportRequest) {
         let partitions = &report.partitions;
         let mut known = self.lock(term);
-        let told: BTreeSet<GroupId> = partitions.iter().map(|it| GroupId(it.group)).collect();
+        let reported: BTreeSet<GroupId> = partitions.iter().map(|it| GroupId(it.group)).collect();
         let mut changed = known.from.insert(from);
         let closed_before = known.closed.clone();
         known.closed.retain(|(_, node), _| *node != from);
@@ -195,21 +195,24 @@ impl Reports {
         changed |= known.closed != closed_before;
         let mut loads_changed = false;
         let before = known.partitions.len();
-        let keeps = |group: &GroupId, it: &Known| it.leader != from || told.contains(group);
-        known.partitions.retain(|group, it| keeps(group, it));
+        let keeps =
+            |raft_group: &GroupId, it: &Known| it.leader != from || reported.contains(raft_group);
+        known
+            .partitions
+            .retain(|raft_group, it| keeps(raft_group, it));
         changed |= known.partitions.len() != before;
         for report in partitions {
-            let group = GroupId(report.group);
+            let raft_group = GroupId(report.group);
             let mut partition = Known::from(report);
             partition.leader = from;
-            partition.age.leader = from;
-            let newest = known.newest.entry(group).or_default();
+            partition.epoch.leader = from;
+            let newest = known.newest.entry(raft_group).or_default();
             // One from a term that nobody can have reached would be the newest for good.
-            if partition.age < *newest || report.term > COUNTER_MAX {
+            if partition.epoch < *newest || report.term > COUNTER_MAX {
                 continue;
             }
-            *newest = partition.age;
-            let before = known.partitions.insert(group, partition.clone());
+            *newest = partition.epoch;
+            let before = known.partitions.insert(raft_group, partition.clone());
             let load_before = before.as_ref().map(|before| before.load);
             loads_changed |= load_before != Some(partition.load);
             changed |= before.is_none_or(|before| {
@@ -253,7 +256,7 @@ impl Reports {
         let Reported {
             newest, partitions, ..
         } = &mut *known;
-        newest.retain(|group, _| partitions.contains_key(group) || exists(*group));
+        newest.retain(|raft_group, _| partitions.contains_key(raft_group) || exists(*raft_group));
     }
 
     fn overview(&self, term: u64) -> Overview {
@@ -273,7 +276,7 @@ impl Reports {
 
     /// Takes note of how far the partitions have come that are on their way, and says which get no further.
     fn stalled(&self, term: u64, catalog: &CatalogView, overview: &Overview) -> BTreeSet<GroupId> {
-        self.lock(term).moves.look(on_their_way(catalog, overview))
+        self.lock(term).moves.check(on_their_way(catalog, overview))
     }
 }
 
@@ -287,16 +290,18 @@ impl Broker {
 
     /// Version of what was reported to this node, while it has not noticed that another one leads the catalog.
     fn noted_version(&self) -> Option<u64> {
-        let group = self.shared.catalog.group();
-        if !group.may_lead() {
+        let raft_group = self.shared.catalog.group();
+        if !raft_group.may_lead() {
             return None;
         }
         let catalog = self.shared.catalog.view();
-        let mut alive = group.present();
+        let mut alive = raft_group.present();
         alive.retain(|node| catalog.node(*node).is_some());
-        let is_silent = |node: &NodeId| self.shared.groups.is_lost(*node);
+        let is_silent = |node: &NodeId| self.shared.raft_groups.is_lost(*node);
         let silent = alive.iter().copied().filter(is_silent).collect();
-        self.shared.reports.note_alive(group.term(), alive, silent);
+        self.shared
+            .reports
+            .note_alive(raft_group.term(), alive, silent);
         Some(*self.shared.reports.version.borrow())
     }
 
@@ -305,7 +310,7 @@ impl Broker {
         self.noted_version()?;
         let catalog = self.shared.catalog.view();
         let term = self.shared.catalog.group().term();
-        let exists = |group| catalog.partition_of_group(group).is_some();
+        let exists = |raft_group| catalog.partition_of_group(raft_group).is_some();
         self.shared.reports.forget(term, exists);
         let mut overview = self.shared.reports.overview(term);
         overview.catalog_version = catalog.version();
@@ -321,7 +326,7 @@ impl Broker {
             if let Some(version) = self.ask_catalog_version().await {
                 return version;
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -335,9 +340,9 @@ impl Broker {
             only_catalog_version: true,
             ..GetOverviewRequest::default()
         };
-        let answer = timeout(ANSWER_TIMEOUT, client.get_overview(request)).await;
-        let answer = answer.ok()?.ok()?.into_inner();
-        (!answer.not_leader).then_some(answer.catalog_version)
+        let response = timeout(RESPONSE_TIMEOUT, client.get_overview(request)).await;
+        let response = response.ok()?.ok()?.into_inner();
+        (!response.not_leader).then_some(response.catalog_version)
     }
 
     /// Version of the catalog, if this node leads it.
@@ -348,7 +353,7 @@ impl Broker {
 
     /// What the catalog's leader knows, once all nodes that answer have reported to it.
     pub(super) async fn overview(&self) -> Result<Overview, Error> {
-        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         loop {
             let asked = self.ask_overview(0, Duration::ZERO);
             let overview = timeout_at(deadline, asked).await.ok().flatten();
@@ -356,14 +361,14 @@ impl Broker {
             if let Some(overview) = overview.filter(|it| it.complete) {
                 return Ok(overview);
             }
-            if Instant::now() + LOOK_AGAIN >= deadline {
+            if Instant::now() + POLL_INTERVAL >= deadline {
                 return Err(if has_leader {
                     Error::NotReady
                 } else {
                     Error::NoCatalogLeader
                 });
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -371,16 +376,16 @@ impl Broker {
     pub(in crate::broker) async fn overview_soon(&self) -> Option<Arc<Overview>> {
         let came = Instant::now();
         let asked = async {
-            let mut lately = self.shared.overview.lock().await;
+            let mut cached = self.shared.overview.lock().await;
             let shared_for = SHARED_FOR.max(self.directory().pause());
-            if let Some((asked, overview)) = &*lately
+            if let Some((asked, overview)) = &*cached
                 && came.saturating_duration_since(*asked) < shared_for
             {
                 return Some(Arc::clone(overview));
             }
             let now = Instant::now();
             let overview = Arc::new(self.ask_overview(0, Duration::ZERO).await?);
-            *lately = Some((now, Arc::clone(&overview)));
+            *cached = Some((now, Arc::clone(&overview)));
             Some(overview)
         };
         timeout(SOON, asked).await.ok()?
@@ -388,8 +393,8 @@ impl Broker {
 
     /// Asks the catalog's leader for a version other than `known`, for a while.
     pub(super) async fn ask_overview(&self, known: u64, wait: Duration) -> Option<Overview> {
-        let group = self.shared.catalog.group();
-        let leader = group.leader()?;
+        let raft_group = self.shared.catalog.group();
+        let leader = raft_group.leader()?;
         if leader == self.node() {
             return self.overview_other_than(known, wait).await;
         }
@@ -399,13 +404,13 @@ impl Broker {
             wait_ms_max: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
             only_catalog_version: false,
         };
-        let answer = tokio::select! {
-            answer = timeout(wait + ANSWER_TIMEOUT, client.get_overview(request)) => answer,
+        let response = tokio::select! {
+            response = timeout(wait + RESPONSE_TIMEOUT, client.get_overview(request)) => response,
             // A frozen leader never answers, and the next one can be asked.
-            () = group.leader_changed(Some(leader)) => return None,
+            () = raft_group.leader_changed(Some(leader)) => return None,
         };
-        let answer = answer.ok()?.ok()?.into_inner();
-        (!answer.not_leader).then(|| answer.into())
+        let response = response.ok()?.ok()?.into_inner();
+        (!response.not_leader).then(|| response.into())
     }
 
     /// For another node: a version other than the one that it has, once there is one or its wait is over.
@@ -449,10 +454,10 @@ impl Broker {
 
     /// Takes note of what another node leads, if this one leads the catalog.
     pub fn take_report(&self, from: NodeId, report: &ReportRequest) -> ReportResponse {
-        let group = self.shared.catalog.group();
-        let leads = group.leader() == Some(self.node());
+        let raft_group = self.shared.catalog.group();
+        let leads = raft_group.leader() == Some(self.node());
         if leads {
-            self.shared.reports.note(group.term(), from, report);
+            self.shared.reports.note(raft_group.term(), from, report);
         }
         ReportResponse { not_leader: !leads }
     }

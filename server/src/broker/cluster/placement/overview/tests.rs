@@ -12,9 +12,9 @@ use crate::{
     machine::catalog::Catalog,
 };
 
-fn report(group: u64, voters: &[u64]) -> PartitionReport {
+fn report(raft_group: u64, voters: &[u64]) -> PartitionReport {
     PartitionReport {
-        group,
+        group: raft_group,
         voters: voters.to_vec(),
         ..PartitionReport::default()
     }
@@ -37,9 +37,9 @@ fn a_partition_is_led_by_who_said_so_last_and_only_changes_count() {
     assert_eq!(version(), first);
     reports.note(1, NodeId(2), &led([report(7, &[1, 2])]));
     assert!(version() > first);
-    let leader = |group| {
+    let leader = |raft_group| {
         let overview = reports.overview(1);
-        let known = overview.partitions.get(&GroupId(group));
+        let known = overview.partitions.get(&GroupId(raft_group));
         known.map(|it| it.leader.0)
     };
     assert_eq!((leader(7), leader(8)), (Some(2), Some(1)));
@@ -66,7 +66,7 @@ fn who_was_deposed_is_not_believed_however_late_it_says_that_it_leads() {
     assert_eq!((leader(), voters), (Some(2), Some(2)), "older members");
     // Nor once the real one has stepped down.
     reports.note(1, NodeId(2), &led([]));
-    reports.forget(1, |group| group == GroupId(7));
+    reports.forget(1, |raft_group| raft_group == GroupId(7));
     reports.note(1, NodeId(1), &led([at(4, 10, &[1, 2])]));
     assert_eq!(leader(), None);
     reports.note(1, NodeId(1), &led([at(6, 9, &[1, 2])]));

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How often the clock is looked at while nothing else changes.
-const CLOCK_LOOK: Duration = Duration::from_secs(300);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// What a look has found.
 #[derive(Clone, Copy, Debug)]
@@ -64,16 +64,16 @@ struct Known {
 /// nothing changes but the time, and until that makes a batch too old nothing is looked at twice.
 pub(in crate::broker) async fn run(
     mut directory: watch::Receiver<Arc<Directory>>,
-    (groups, catalog): (Groups, CatalogGroup),
+    (raft_groups, catalog): (Groups, CatalogGroup),
     leaders: Arc<Leaders>,
     interval: Duration,
 ) {
-    let clock = AgeClock::new(groups.peers().clocks().clone());
+    let clock = AgeClock::new(raft_groups.peers().clocks().clone());
     let mut known = None;
     let mut forgotten = 0;
     loop {
-        wait(&groups, &mut directory, interval, &clock, known).await;
-        let asleep = groups.asleep();
+        wait(&raft_groups, &mut directory, interval, &clock, known).await;
+        let asleep = raft_groups.asleep();
         let now = directory.borrow_and_update().clone();
         let is_same = |known: Known| {
             Some(known.sleep) == asleep
@@ -81,8 +81,8 @@ pub(in crate::broker) async fn run(
                 && known.outlook.left(&clock) > Duration::ZERO
         };
         if !known.is_some_and(is_same) {
-            let outlook = look(&now, &catalog, &leaders, &clock).await;
-            let before = std::mem::replace(&mut forgotten, groups.sessions_forgotten());
+            let outlook = check_all(&now, &catalog, &leaders, &clock).await;
+            let before = std::mem::replace(&mut forgotten, raft_groups.sessions_forgotten());
             if forgotten > before {
                 let sessions = forgotten - before;
                 tracing::info!(
@@ -101,7 +101,7 @@ pub(in crate::broker) async fn run(
 
 /// Waits for the next beat at which there may be something to do.
 async fn wait(
-    groups: &Groups,
+    raft_groups: &Groups,
     directory: &mut watch::Receiver<Arc<Directory>>,
     interval: Duration,
     clock: &AgeClock,
@@ -109,18 +109,18 @@ async fn wait(
 ) {
     // The clock may be set meanwhile.
     let left = known.map_or(Duration::MAX, |known| {
-        known.outlook.left(clock).min(CLOCK_LOOK)
+        known.outlook.left(clock).min(CLOCK_CHECK_INTERVAL)
     });
     // All only watch.
     tokio::select! {
-        () = groups.rest(interval, known.map(|known| known.sleep)) => return,
+        () = raft_groups.rest(interval, known.map(|known| known.sleep)) => return,
         () = sleep(left) => {}
         _ = directory.changed() => {}
     }
-    sleep_until(groups.beat().next(interval)).await;
+    sleep_until(raft_groups.beat().next(interval)).await;
 }
 
-async fn look(
+async fn check_all(
     directory: &Directory,
     catalog: &CatalogGroup,
     leaders: &Leaders,
@@ -131,7 +131,7 @@ async fn look(
         outlook = outlook.and(check_topic(topic, clock).await);
     }
     let view = catalog.view();
-    leaders.retain(|group| view.partition_of_group(group).is_some());
+    leaders.retain(|raft_group| view.partition_of_group(raft_group).is_some());
     if let Err(error) = catalog.purge().await {
         tracing::warn!(%error, "cannot delete the old log of the catalog yet");
         outlook.settled = false;
@@ -154,7 +154,7 @@ async fn check(log: &Log, config: &Effective, clock: &AgeClock) -> Outlook {
     let mut outlook = Outlook::NOTHING;
     // What the leader deletes is deleted here too, once it is applied.
     if log.may_lead() {
-        if let Some(bytes_max) = log.group.session_bytes_max() {
+        if let Some(bytes_max) = log.raft_group.session_bytes_max() {
             outlook.settled = false;
             if let Err(error) = log.forget_sessions(bytes_max).await {
                 tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
@@ -187,21 +187,23 @@ async fn first_kept(
     config: &Effective,
     clock: &AgeClock,
 ) -> Result<(Offset, i64), storage::Error> {
-    let view = log.group.view();
+    let view = log.raft_group.view();
     let mut kept = view.log_start;
     let mut expires_ms = i64::MAX;
     if view.log_start == view.end {
         return Ok((kept, expires_ms));
     }
-    let store = log.group.store();
+    let store = log.raft_group.store();
     if let Some(retention_ms) = config.retention_ms {
-        let opened_with = log.group.opened_with();
+        let opened_with = log.raft_group.opened_with();
         let now_ms = clock.now_since(opened_with.append_time_ms);
         let oldest = now_ms.saturating_sub(retention_ms);
-        let group = &log.group;
-        let row = store.find(group.appended_since(oldest, now_ms)).await?;
+        let raft_group = &log.raft_group;
+        let row = store
+            .find(raft_group.appended_since(oldest, now_ms))
+            .await?;
         if let Some(row) = &row {
-            let appended_ms = group.appended_at(row, now_ms);
+            let appended_ms = raft_group.appended_at(row, now_ms);
             expires_ms = appended_ms.saturating_add(retention_ms);
         }
         let mut young = row.map_or(view.end, |row| row.base_offset);

@@ -45,31 +45,31 @@ const FAREWELL: Duration = Duration::from_secs(2);
 /// silent.
 pub(in crate::broker) async fn keep_catalog(
     catalog: CatalogGroup,
-    groups: Groups,
-    look_again: Duration,
+    raft_groups: Groups,
+    check_interval: Duration,
 ) {
     let mut view = catalog.watch();
-    let group = catalog.group();
+    let raft_group = catalog.group();
     let mut leading_since = None;
     let mut leaving = HashMap::new();
     loop {
         let wanted = view.borrow_and_update().clone();
-        let leader = group.leader();
-        let asleep = groups.asleep();
+        let leader = raft_group.leader();
+        let asleep = raft_groups.asleep();
         // A new leader can act only after its first entry is applied, and nothing tells of that.
-        let mut settled = leader != Some(groups.node());
-        if group.may_lead() {
+        let mut settled = leader != Some(raft_groups.node());
+        if raft_group.may_lead() {
             let since: &mut Instant = leading_since.get_or_insert_with(Instant::now);
-            let mut members = catalog_members(&wanted, group, since.elapsed() > GRACE);
-            let is_lost = |node| groups.is_lost(node);
+            let mut members = catalog_members(&wanted, raft_group, since.elapsed() > GRACE);
+            let is_lost = |node| raft_groups.is_lost(node);
             let_leave(
                 &mut members,
-                &group.members().voters,
+                &raft_group.members().voters,
                 &staying(&wanted),
                 is_lost,
             );
-            settled = !say_farewell(&mut members, group, &mut leaving);
-            settled &= settle(group, &members).await;
+            settled = !say_farewell(&mut members, raft_group, &mut leaving);
+            settled &= settle(raft_group, &members).await;
             settled &= raise_protocol(&catalog, &wanted).await;
         } else {
             leading_since = None;
@@ -77,9 +77,9 @@ pub(in crate::broker) async fn keep_catalog(
         // All only watch, so nothing is lost with those that are dropped.
         tokio::select! {
             changed = view.changed() => if changed.is_err() { return },
-            () = group.leader_changed(leader) => {}
+            () = raft_group.leader_changed(leader) => {}
             // What depends on time, such as who is silent for too long, is of nodes that are silent, and then no node sleeps.
-            () = groups.rest(look_again, asleep), if settled => {}
+            () = raft_groups.rest(check_interval, asleep), if settled => {}
             () = sleep(NEXT_STEP), if !settled => {}
         }
     }
@@ -107,13 +107,13 @@ async fn raise_protocol(catalog: &CatalogGroup, view: &CatalogView) -> bool {
 /// Keeps the members of the partitions' groups, and looks every `look_again` although nothing changed.
 pub(in crate::broker) async fn keep_partitions(
     directory: watch::Receiver<Arc<Directory>>,
-    groups: Groups,
-    look_again: Duration,
+    raft_groups: Groups,
+    check_interval: Duration,
 ) {
     let keeper = Keeper {
         directory,
-        groups,
-        look_again,
+        raft_groups,
+        check_interval,
         steps: JoinSet::new(),
         under_way: HashSet::new(),
         had_turn: HashSet::new(),
@@ -125,8 +125,8 @@ pub(in crate::broker) async fn keep_partitions(
 /// other: each gets its next turn when all have had theirs.
 struct Keeper {
     directory: watch::Receiver<Arc<Directory>>,
-    groups: Groups,
-    look_again: Duration,
+    raft_groups: Groups,
+    check_interval: Duration,
     steps: JoinSet<GroupId>,
     under_way: HashSet<GroupId>,
     had_turn: HashSet<GroupId>,
@@ -134,13 +134,13 @@ struct Keeper {
 
 impl Keeper {
     async fn run(mut self) {
-        let mut missing = self.groups.missing();
+        let mut missing = self.raft_groups.missing();
         loop {
-            let asleep = self.groups.asleep();
+            let asleep = self.raft_groups.asleep();
             let settled = self.begin_steps();
             let wait = async {
                 match settled {
-                    true => self.groups.rest(self.look_again, asleep).await,
+                    true => self.raft_groups.rest(self.check_interval, asleep).await,
                     // Another node leads it, until it hands over to this one.
                     false if self.had_turn.is_empty() => sleep(MAY_LEAD).await,
                     false => sleep(NEXT_STEP).await,
@@ -151,8 +151,8 @@ impl Keeper {
                 goes_on = directory::changed(&mut self.directory) => if !goes_on { return },
                 Ok(()) = missing.changed() => {}
                 Some(ended) = self.steps.join_next() => match ended {
-                    Ok(group) => {
-                        self.under_way.remove(&group);
+                    Ok(raft_group) => {
+                        self.under_way.remove(&raft_group);
                     }
                     // Which group it was is not known; the others are found again.
                     Err(_) => self.under_way.clear(),
@@ -174,30 +174,30 @@ impl Keeper {
         for topic in now.topics() {
             for (placed, slot) in topic.topic.partitions.iter().zip(topic.slots()) {
                 let Ok(partition) = slot else { continue };
-                let group = &partition.group;
-                if group.is_of(&placed.replicas) {
+                let raft_group = &partition.raft_group;
+                if raft_group.is_of(&placed.replicas) {
                     continue;
                 }
                 settled = false;
-                if !group.may_lead() {
+                if !raft_group.may_lead() {
                     continue;
                 }
                 if self.steps.len() >= STEPS_AT_ONCE {
                     return false;
                 }
-                let id = group.id();
+                let id = raft_group.id();
                 if self.under_way.contains(&id) || !self.had_turn.insert(id) {
                     continue;
                 }
                 self.under_way.insert(id);
-                let group = group.clone();
+                let raft_group = raft_group.clone();
                 let wanted = Members {
                     voters: placed.replicas.iter().copied().collect(),
                     ..Members::default()
                 };
                 self.steps.spawn(async move {
-                    if group.confirm_lead().await {
-                        settle(&group, &wanted).await;
+                    if raft_group.confirm_lead().await {
+                        settle(&raft_group, &wanted).await;
                     }
                     id
                 });
@@ -223,19 +223,19 @@ pub(in crate::broker) async fn notice_removal(catalog: CatalogGroup, me: NodeId)
 }
 
 /// Makes a step; whether it was the last.
-async fn settle(group: &Group, wanted: &Members) -> bool {
-    group.approach(wanted).await.unwrap_or_else(|error| {
-        tracing::debug!(raft_group = %group.id(), %error, "cannot change the members of a Raft group yet");
+async fn settle(raft_group: &Group, wanted: &Members) -> bool {
+    raft_group.approach(wanted).await.unwrap_or_else(|error| {
+        tracing::debug!(raft_group = %raft_group.id(), %error, "cannot change the members of a Raft group yet");
         false
     })
 }
 
 /// Every node gets the catalog, and an odd number of them votes on it, those who do already first. A voter that has gone
 /// silent is replaced by a node that answers, if there is one; a new leader has heard of nobody yet, and waits.
-fn catalog_members(catalog: &CatalogView, group: &Group, replace_silent: bool) -> Members {
+fn catalog_members(catalog: &CatalogView, raft_group: &Group, replace_silent: bool) -> Members {
     let nodes: BTreeSet<NodeId> = catalog.nodes().map(|node| node.id).collect();
     let present = if replace_silent {
-        group.present()
+        raft_group.present()
     } else {
         nodes.clone()
     };
@@ -244,7 +244,12 @@ fn catalog_members(catalog: &CatalogView, group: &Group, replace_silent: bool) -
         addresses: addresses
             .map(|node| (node.id, node.peer_address.clone()))
             .collect(),
-        ..choose(&nodes, &staying(catalog), &group.members().voters, &present)
+        ..choose(
+            &nodes,
+            &staying(catalog),
+            &raft_group.members().voters,
+            &present,
+        )
     }
 }
 
@@ -267,10 +272,10 @@ fn let_leave(
 /// Keeps nodes that were just removed as learners for a while; whether there are any. `leaving` has since when.
 fn say_farewell(
     members: &mut Members,
-    group: &Group,
+    raft_group: &Group,
     leaving: &mut HashMap<NodeId, Instant>,
 ) -> bool {
-    let now = group.members();
+    let now = raft_group.members();
     let all = now.voters.iter().chain(&now.learners).copied();
     let removed =
         all.filter(|node| !members.voters.contains(node) && !members.learners.contains(node));

@@ -14,11 +14,11 @@ use crate::{
     types::NodeId,
 };
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Fixture {
     storage: Storage,
-    groups: Groups,
+    raft_groups: Groups,
     catalog: CatalogGroup,
 }
 
@@ -26,14 +26,14 @@ impl Fixture {
     async fn new() -> Self {
         let storage =
             Storage::open(Config::in_memory(), Hooks::default()).expect("a new store opens");
-        let groups = Groups::new(storage.clone(), Peers::alone());
-        let catalog = groups
+        let raft_groups = Groups::new(storage.clone(), Peers::alone());
+        let catalog = raft_groups
             .open_catalog(false)
             .await
             .expect("a new catalog opens");
         let fixture = Self {
             storage,
-            groups,
+            raft_groups,
             catalog,
         };
         fixture
@@ -51,8 +51,10 @@ impl Fixture {
             time_ms: 0,
             command: Some(command),
         };
-        let group = self.catalog.group();
-        let proposed = group.propose(consensus::Command::catalog(&command)).await;
+        let raft_group = self.catalog.group();
+        let proposed = raft_group
+            .propose(consensus::Command::catalog(&command))
+            .await;
         let reply = proposed.expect("running").wait().await;
         assert!(matches!(reply, Ok(Reply::Catalog(Ok(_)))), "{reply:?}");
     }
@@ -73,7 +75,7 @@ impl Fixture {
 
     fn opener(&self) -> Opener {
         Opener {
-            groups: self.groups.clone(),
+            raft_groups: self.raft_groups.clone(),
             runtime: Handle::current(),
             stored: Arc::default(),
         }
@@ -111,7 +113,7 @@ async fn until(
     wanted: impl Fn(&Directory) -> bool,
 ) -> Arc<Directory> {
     let waiting = directory.wait_for(|directory| wanted(directory));
-    let found = tokio::time::timeout(PATIENCE, waiting).await;
+    let found = tokio::time::timeout(TIMEOUT, waiting).await;
     Arc::clone(&found.expect("in time").expect("it is followed"))
 }
 
@@ -164,13 +166,13 @@ async fn what_a_topic_has_stored_that_is_deleted_while_it_is_being_opened_goes_t
     let fixture = Fixture::new().await;
     let mut reconciler = fixture.with_broken().await;
     let opened = fixture
-        .groups
+        .raft_groups
         .open_partition(GroupId(1), &[NodeId(1)])
         .await;
     opened.expect("opened").group().stop().await;
     let is_stored = || {
-        let groups = fixture.storage.groups().expect("listed");
-        groups.contains(&GroupId(1))
+        let raft_groups = fixture.storage.groups().expect("listed");
+        raft_groups.contains(&GroupId(1))
     };
     assert!(is_stored());
     sleep_until(reconciler.retries.next().expect("it failed")).await;
@@ -230,17 +232,17 @@ async fn a_group_that_ends_while_it_is_being_opened_again_is_closed() {
     let fixture = Fixture::new().await;
     let mut reconciler = fixture.with_broken().await;
     let (closed, partition) = reopened(&mut reconciler).await;
-    let group = partition.group.clone();
+    let raft_group = partition.raft_group.clone();
     fixture.storage.close().await.expect("it closes");
     let ending = async {
-        while !group.has_ended() {
+        while !raft_group.has_ended() {
             let command = consensus::Command::catalog(&CatalogCommand::default());
             // Its write fails, which ends the group.
-            let _ = group.propose(command).await;
+            let _ = raft_group.propose(command).await;
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, ending).await.expect("ended");
+    tokio::time::timeout(TIMEOUT, ending).await.expect("ended");
     reconciler.take(vec![(closed, Ok(partition))]);
     assert_eq!(reconciler.leaving_groups, [GroupId(1)].into());
 }
@@ -250,8 +252,8 @@ async fn a_damaged_leader_hands_over_also_while_it_waits_for_its_turn_to_heal() 
     let fixture = Fixture::new().await;
     let mut reconciler = fixture.with_broken().await;
     let (closed, partition) = reopened(&mut reconciler).await;
-    assert!(partition.group.may_lead());
-    for other in (100..).map(GroupId).take(unwell::HEALING_MAX) {
+    assert!(partition.raft_group.may_lead());
+    for other in (100..).map(GroupId).take(unhealthy::HEALING_MAX) {
         reconciler.leaving_groups.insert(other);
         reconciler.healing.insert(other, closed.clone());
     }

@@ -21,17 +21,17 @@ const ASK_AGAIN: Duration = Duration::from_secs(2);
 /// Replicas that copy their log anew at a time, about as many as may move.
 pub(super) const HEALING_MAX: usize = 8;
 /// How long another replica may take to lead instead of a damaged one.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(2);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Opener {
     /// Gives a damaged replica up, if its group can do without it, and opens it again with nothing.
     async fn heal(self, closed: Closed, slot: Slot) -> (Closed, Slot) {
         if let Ok(partition) = &slot {
-            let group = &partition.group;
+            let raft_group = &partition.raft_group;
             // No leader leaves itself out.
-            group.hand_over(HAND_OVER_PATIENCE).await;
+            raft_group.hand_over(HAND_OVER_TIMEOUT).await;
             // Until it is left out, the others may need it.
-            let left = self.ask_left_out(&closed, group.leader(), true).await;
+            let left = self.ask_left_out(&closed, raft_group.leader(), true).await;
             if left.is_none() {
                 return (closed, slot);
             }
@@ -45,31 +45,31 @@ impl Opener {
                 Err(_) => (closed, slot),
             };
         };
-        let (topic, number, group) = (&closed.topic.name, closed.number, closed.group);
-        if let Err(error) = self.groups.leave(group, left).await {
-            tracing::error!(topic, partition = number.0, raft_group = %group, %error, "damaged replica cannot be emptied");
+        let (topic, number, raft_group) = (&closed.topic.name, closed.number, closed.raft_group);
+        if let Err(error) = self.raft_groups.leave(raft_group, left).await {
+            tracing::error!(topic, partition = number.0, raft_group = %raft_group, %error, "damaged replica cannot be emptied");
             return self.open(closed).await;
         }
-        tracing::warn!(topic, partition = number.0, raft_group = %group, "damaged replica was emptied and copies its log from the other replicas");
+        tracing::warn!(topic, partition = number.0, raft_group = %raft_group, "damaged replica was emptied and copies its log from the other replicas");
         self.open(closed).await
     }
 }
 
 impl Reconciler {
     /// Finds out which partitions of the topics that have `changed` are not as they are to be here.
-    pub(super) fn find_unwell(&mut self, directory: &Directory, changed: &Names) {
+    pub(super) fn find_unhealthy(&mut self, directory: &Directory, changed: &Names) {
         let stays = |closed: &Closed| !changed.contains(&closed.topic.name);
         self.failed.retain(stays);
         self.damaged.retain(|(closed, _)| stays(closed));
         self.surplus.retain(|(closed, _)| stays(closed));
-        let me = self.opener.groups.node();
+        let me = self.opener.raft_groups.node();
         for handle in changed.iter().filter_map(|name| directory.topics.get(name)) {
             let places = handle.topic.partitions.iter().zip(handle.slots());
             for (number, (placed, slot)) in (0..).map(PartitionNumber).zip(places) {
                 let closed = || Closed {
                     topic: Arc::clone(&handle.topic),
                     number,
-                    group: placed.group,
+                    raft_group: placed.group,
                 };
                 let is_meant = placed.replicas.contains(&me);
                 let is_damaged = match slot {
@@ -79,7 +79,7 @@ impl Reconciler {
                         false
                     }
                     Err(NotOpen::Corrupt(_)) => true,
-                    Ok(partition) => partition.group.store().damage().is_some(),
+                    Ok(partition) => partition.raft_group.store().damage().is_some(),
                 };
                 if !is_meant {
                     self.surplus.push((closed(), slot.clone()));
@@ -100,37 +100,38 @@ impl Reconciler {
 
     /// Lets other replicas lead instead of damaged ones that run: they have the records that cannot be read here.
     fn hand_over_damaged(&mut self) {
-        self.hand_over_at = Instant::now() + HAND_OVER_PATIENCE;
+        self.hand_over_at = Instant::now() + HAND_OVER_TIMEOUT;
         for (closed, slot) in &self.damaged {
             let Ok(partition) = slot else { continue };
-            let group = partition.group.clone();
-            if self.condemned.insert(closed.group) {
-                let damage = partition.group.store().damage();
+            let raft_group = partition.raft_group.clone();
+            if self.condemned.insert(closed.raft_group) {
+                let damage = partition.raft_group.store().damage();
                 let damage = damage.map(tracing::field::display);
-                tracing::error!(topic = closed.topic.name, partition = closed.number.0, raft_group = %closed.group, damage, "replica is damaged and will be replaced");
+                tracing::error!(topic = closed.topic.name, partition = closed.number.0, raft_group = %closed.raft_group, damage, "replica is damaged and will be replaced");
             }
-            if group.may_lead() {
+            if raft_group.may_lead() {
                 self.chores
-                    .spawn(async move { group.hand_over(HAND_OVER_PATIENCE).await });
+                    .spawn(async move { raft_group.hand_over(HAND_OVER_TIMEOUT).await });
             }
         }
-        let damaged: HashSet<GroupId> = self.damaged.iter().map(|(it, _)| it.group).collect();
-        self.condemned.retain(|group| damaged.contains(group));
+        let damaged: HashSet<GroupId> = self.damaged.iter().map(|(it, _)| it.raft_group).collect();
+        self.condemned
+            .retain(|raft_group| damaged.contains(raft_group));
     }
 
     /// Closes the partitions whose groups have ended, so that calls go to the other replicas; they are opened again.
     pub(super) fn close_ended(&mut self) {
         let directory = self.directory.borrow().clone();
         for handle in directory.topics() {
-            for (number, (group, slot)) in (0..).map(PartitionNumber).zip(handle.groups()) {
+            for (number, (raft_group, slot)) in (0..).map(PartitionNumber).zip(handle.groups()) {
                 let Ok(partition) = slot else { continue };
-                if !partition.group.has_ended() || !self.leaving_groups.insert(group) {
+                if !partition.raft_group.has_ended() || !self.leaving_groups.insert(raft_group) {
                     continue;
                 }
                 let closed = Closed {
                     topic: Arc::clone(&handle.topic),
                     number,
-                    group,
+                    raft_group,
                 };
                 self.leaving.spawn(close(closed, Arc::clone(partition)));
             }
@@ -144,19 +145,22 @@ impl Reconciler {
         if now >= self.hand_over_at {
             self.hand_over_damaged();
         }
-        let (me, directory) = (self.opener.groups.node(), self.directory.borrow().clone());
+        let (me, directory) = (
+            self.opener.raft_groups.node(),
+            self.directory.borrow().clone(),
+        );
         let copies = |closed: &Closed| {
             let topic = directory.same_topic(&closed.topic);
             let partition = topic.and_then(|topic| topic.partition(closed.number).ok());
-            partition.is_some_and(|it| !it.group.members().voters.contains(&me))
+            partition.is_some_and(|it| !it.raft_group.members().voters.contains(&me))
         };
         let leaving = &self.leaving_groups;
         self.healing
-            .retain(|group, closed| leaving.contains(group) || copies(closed));
+            .retain(|raft_group, closed| leaving.contains(raft_group) || copies(closed));
         // The one that waits longest; whoever is refused gets in line again.
-        let last_turn = |closed: &Closed| self.heal_turns.get(&closed.group).copied();
+        let last_turn = |closed: &Closed| self.heal_turns.get(&closed.raft_group).copied();
         let damaged = self.damaged.iter();
-        let next = damaged.min_by_key(|(closed, _)| (last_turn(closed), closed.group));
+        let next = damaged.min_by_key(|(closed, _)| (last_turn(closed), closed.raft_group));
         let Some((next, slot)) = next.cloned() else {
             return;
         };
@@ -169,9 +173,9 @@ impl Reconciler {
         if self.healing.len() >= HEALING_MAX {
             return;
         }
-        self.heal_turns.insert(next.group, now);
-        if self.leaving_groups.insert(next.group) {
-            self.healing.insert(next.group, next.clone());
+        self.heal_turns.insert(next.raft_group, now);
+        if self.leaving_groups.insert(next.raft_group) {
+            self.healing.insert(next.raft_group, next.clone());
             self.leaving.spawn(self.opener.clone().heal(next, slot));
         }
     }

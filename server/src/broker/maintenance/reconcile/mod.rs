@@ -40,12 +40,12 @@ const LEAVE_AGAIN: Duration = Duration::from_secs(1);
 
 mod build;
 mod retries;
-mod unwell;
+mod unhealthy;
 
 /// Opens and deletes partitions.
 #[derive(Clone)]
 pub(in crate::broker) struct Opener {
-    pub(in crate::broker) groups: Groups,
+    pub(in crate::broker) raft_groups: Groups,
     pub(in crate::broker) runtime: Handle,
     /// Groups that had something stored when the node started.
     pub(in crate::broker) stored: Arc<HashSet<GroupId>>,
@@ -56,14 +56,14 @@ pub(in crate::broker) struct Opener {
 pub(in crate::broker) struct Closed {
     pub(in crate::broker) topic: Arc<Topic>,
     pub(in crate::broker) number: PartitionNumber,
-    pub(in crate::broker) group: GroupId,
+    pub(in crate::broker) raft_group: GroupId,
 }
 
 impl Opener {
     /// Coordinators run on the current runtime.
-    pub(in crate::broker) fn new(groups: Groups) -> Self {
+    pub(in crate::broker) fn new(raft_groups: Groups) -> Self {
         Self {
-            groups,
+            raft_groups,
             runtime: Handle::current(),
             stored: Arc::default(),
         }
@@ -73,20 +73,27 @@ impl Opener {
         let Closed {
             topic,
             number,
-            group,
+            raft_group,
         } = &closed;
         let placed = topic.partition(*number);
         let founders = placed.map_or(&[][..], |placed| &placed.founders);
         let replicas = placed.map_or(&[][..], |placed| &placed.replicas);
-        let is_here = if replicas.contains(&self.groups.node()) {
+        let is_here = if replicas.contains(&self.raft_groups.node()) {
             Ok(true)
         } else {
-            self.is_still_here(*group, founders).await
+            self.is_still_here(*raft_group, founders).await
         };
         let opened = match is_here {
             Ok(true) => {
                 let runtime = self.runtime.clone();
-                Partition::open(&self.groups, (topic, *number), *group, founders, runtime).await
+                Partition::open(
+                    &self.raft_groups,
+                    (topic, *number),
+                    *raft_group,
+                    founders,
+                    runtime,
+                )
+                .await
             }
             Ok(false) => return (closed, Err(NotOpen::Elsewhere)),
             Err(error) => Err(error),
@@ -94,7 +101,7 @@ impl Opener {
         let slot = match opened {
             Ok(partition) => Ok(partition),
             Err(error) => {
-                tracing::error!(topic = topic.name, partition = number.0, raft_group = %group, %error, "partition cannot be opened");
+                tracing::error!(topic = topic.name, partition = number.0, raft_group = %raft_group, %error, "partition cannot be opened");
                 Err(error.damage().map_or(NotOpen::Failed, NotOpen::Corrupt))
             }
         };
@@ -103,12 +110,16 @@ impl Opener {
 
     /// Whether a group takes part here though the catalog has its replicas on other nodes: because it may not have left
     /// this node out yet, or because its founding may have waited for this node ever since.
-    async fn is_still_here(&self, group: GroupId, founders: &[NodeId]) -> Result<bool, OpenError> {
-        let founds = founders.contains(&self.groups.node());
-        if !founds && !self.stored.contains(&group) {
+    async fn is_still_here(
+        &self,
+        raft_group: GroupId,
+        founders: &[NodeId],
+    ) -> Result<bool, OpenError> {
+        let founds = founders.contains(&self.raft_groups.node());
+        if !founds && !self.stored.contains(&raft_group) {
             return Ok(false);
         }
-        Ok(match self.groups.standing(group).await? {
+        Ok(match self.raft_groups.standing(raft_group).await? {
             Standing::Held => true,
             Standing::Never => founds,
             Standing::Left => false,
@@ -126,9 +137,9 @@ impl Opener {
         // All first, so that readers and producers need not wait for the deletion to be told.
         future::join_all(running.map(|partition| partition.stop())).await;
         stream::iter(gone)
-            .for_each_concurrent(DELETE_AT_ONCE, async |(group, _)| {
-                if let Err(error) = self.groups.delete(group).await {
-                    tracing::error!(raft_group = %group, %error, "data of a deleted partition cannot be removed yet");
+            .for_each_concurrent(DELETE_AT_ONCE, async |(raft_group, _)| {
+                if let Err(error) = self.raft_groups.delete(raft_group).await {
+                    tracing::error!(raft_group = %raft_group, %error, "data of a deleted partition cannot be removed yet");
                 }
             })
             .await;
@@ -148,7 +159,7 @@ fn is_same(one: &Slot, other: &Slot) -> bool {
 async fn stored(storage: &Storage) -> Vec<GroupId> {
     let storage = storage.clone();
     match tokio::task::spawn_blocking(move || storage.groups()).await {
-        Ok(Ok(groups)) => groups,
+        Ok(Ok(raft_groups)) => raft_groups,
         Ok(Err(error)) => {
             tracing::error!(%error, "cannot search for data of deleted partitions");
             Vec::new()
@@ -159,17 +170,17 @@ async fn stored(storage: &Storage) -> Vec<GroupId> {
 
 /// What a crash left of deleted topics. Groups that the catalog has never given out are not among it: their data may
 /// be all that is left of something.
-fn leftovers(groups: &[GroupId], catalog: &CatalogView) -> Vec<GroupId> {
+fn leftovers(raft_groups: &[GroupId], catalog: &CatalogView) -> Vec<GroupId> {
     let next = catalog.next_group();
     let mut leftovers = Vec::new();
-    for group in groups.iter().copied() {
-        if group == CATALOG_GROUP || catalog.partition_of_group(group).is_some() {
+    for raft_group in raft_groups.iter().copied() {
+        if raft_group == CATALOG_GROUP || catalog.partition_of_group(raft_group).is_some() {
             continue;
         }
-        if group < next {
-            leftovers.push(group);
+        if raft_group < next {
+            leftovers.push(raft_group);
         } else {
-            tracing::warn!(raft_group = %group, "stored partition is not in the catalog yet, which may still be catching up: its data is kept");
+            tracing::warn!(raft_group = %raft_group, "stored partition is not in the catalog yet, which may still be catching up: its data is kept");
         }
     }
     leftovers
@@ -232,7 +243,12 @@ pub(in crate::broker) async fn follow(
     let mut reconciler = Reconciler::new(opener, catalog);
     let receiver = reconciler.directory.subscribe();
     reconciler.publish(first, &all);
-    reconciler.delete(leftovers.into_iter().map(|group| (group, None)).collect());
+    reconciler.delete(
+        leftovers
+            .into_iter()
+            .map(|raft_group| (raft_group, None))
+            .collect(),
+    );
     tasks.spawn_on(reconciler.run(), thread);
     receiver
 }
@@ -240,8 +256,8 @@ pub(in crate::broker) async fn follow(
 impl Reconciler {
     fn new(opener: Opener, catalog: watch::Receiver<CatalogView>) -> Self {
         Self {
-            ends: opener.groups.ends(),
-            damages: opener.groups.damages(),
+            ends: opener.raft_groups.ends(),
+            damages: opener.raft_groups.damages(),
             opener,
             catalog,
             directory: watch::Sender::default(),
@@ -300,16 +316,19 @@ impl Reconciler {
         let old = self.directory.borrow().clone();
         let mut changed = build::changed(&view, &old);
         changed.append(&mut self.left);
-        let busy =
-            |group: &GroupId| self.reopening.contains(group) || self.leaving_groups.contains(group);
+        let busy = |raft_group: &GroupId| {
+            self.reopening.contains(raft_group) || self.leaving_groups.contains(raft_group)
+        };
         let new = self.opener.build((&view, &changed), &old, busy).await;
         let mut gone = Vec::new();
         for handle in changed.iter().filter_map(|name| old.topics.get(name)) {
             if new.same_topic(&handle.topic).is_none() {
-                let groups = handle.groups();
+                let raft_groups = handle.groups();
                 // Those that are being opened, or leave, are deleted by `settle`.
-                let free = groups.filter(|(group, _)| !busy(group));
-                gone.extend(free.map(|(group, slot)| (group, slot.as_ref().ok().cloned())));
+                let free = raft_groups.filter(|(raft_group, _)| !busy(raft_group));
+                gone.extend(
+                    free.map(|(raft_group, slot)| (raft_group, slot.as_ref().ok().cloned())),
+                );
             }
         }
         self.publish(new, &changed);
@@ -317,13 +336,13 @@ impl Reconciler {
     }
 
     fn publish(&mut self, directory: Directory, changed: &Names) {
-        self.find_unwell(&directory, changed);
+        self.find_unhealthy(&directory, changed);
         self.expect_failed();
         self.directory.send_replace(Arc::new(directory));
     }
 
     fn expect_failed(&mut self) {
-        let failed = self.failed.iter().map(|closed| closed.group);
+        let failed = self.failed.iter().map(|closed| closed.raft_group);
         self.retries.expect(failed);
     }
 
@@ -337,9 +356,10 @@ impl Reconciler {
         let opener = self.opener.clone();
         let (busy, retries) = (&self.leaving_groups, &mut self.retries);
         let failed = self.failed.iter();
-        let failed = failed.filter(|it| retries.take(it.group) && !busy.contains(&it.group));
+        let failed =
+            failed.filter(|it| retries.take(it.raft_group) && !busy.contains(&it.raft_group));
         let failed: Vec<Closed> = failed.cloned().collect();
-        self.reopening = failed.iter().map(|closed| closed.group).collect();
+        self.reopening = failed.iter().map(|closed| closed.raft_group).collect();
         self.reopened
             .spawn(async move { opener.open_all(failed).await });
     }
@@ -352,18 +372,18 @@ impl Reconciler {
     /// Tries to leave some groups that this node is to be no member of.
     fn leave(&mut self) {
         self.leave_at = Instant::now() + LEAVE_AGAIN;
-        let had_turn = |(closed, _): &(Closed, _)| self.had_turn.contains(&closed.group);
+        let had_turn = |(closed, _): &(Closed, _)| self.had_turn.contains(&closed.raft_group);
         if self.leaving.is_empty() && self.surplus.iter().all(had_turn) {
             self.had_turn.clear();
         }
         for (closed, slot) in &self.surplus {
-            let group = closed.group;
+            let raft_group = closed.raft_group;
             if self.leaving.len() >= LEAVE_AT_ONCE {
                 break;
             }
-            if !self.reopening.contains(&group)
-                && self.had_turn.insert(group)
-                && self.leaving_groups.insert(group)
+            if !self.reopening.contains(&raft_group)
+                && self.had_turn.insert(raft_group)
+                && self.leaving_groups.insert(raft_group)
             {
                 let leaving = self.opener.clone().leave(closed.clone(), slot.clone());
                 self.leaving.spawn(leaving);
@@ -374,7 +394,7 @@ impl Reconciler {
     fn left(&mut self, left: Result<(Closed, Slot), JoinError>) {
         // A task that panicked leaves its group alone until the node starts again.
         let Ok((closed, slot)) = left else { return };
-        self.leaving_groups.remove(&closed.group);
+        self.leaving_groups.remove(&closed.raft_group);
         self.take_back(vec![(closed, slot)]);
     }
 
@@ -392,7 +412,7 @@ impl Reconciler {
         let (mut changed, mut gone) = (Names::new(), Vec::new());
         for (closed, slot) in reopened {
             let Some(handle) = directory.same_topic(&closed.topic) else {
-                gone.push((closed.group, slot.ok()));
+                gone.push((closed.raft_group, slot.ok()));
                 continue;
             };
             let (name, number) = (&closed.topic.name, closed.number.index());

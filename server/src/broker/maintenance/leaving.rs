@@ -29,7 +29,7 @@ impl Opener {
     /// it stays.
     pub(in crate::broker) async fn leave(self, closed: Closed, slot: Slot) -> (Closed, Slot) {
         let running = slot.as_ref().ok();
-        let leader = running.and_then(|partition| partition.group.leader());
+        let leader = running.and_then(|partition| partition.raft_group.leader());
         if self.ask_left_out(&closed, leader, false).await.is_none() {
             return (closed, slot);
         }
@@ -40,14 +40,14 @@ impl Opener {
             // It is wanted again, or its leader was lost at this moment.
             return self.open(closed).await;
         };
-        let (topic, number, group) = (&closed.topic.name, closed.number, closed.group);
-        match self.groups.leave(group, left).await {
+        let (topic, number, raft_group) = (&closed.topic.name, closed.number, closed.raft_group);
+        match self.raft_groups.leave(raft_group, left).await {
             Ok(()) => {
-                tracing::info!(topic, partition = number.0, raft_group = %group, "replica was moved to another node and is deleted here");
+                tracing::info!(topic, partition = number.0, raft_group = %raft_group, "replica was moved to another node and is deleted here");
                 (closed, Err(NotOpen::Elsewhere))
             }
             Err(error) => {
-                tracing::error!(topic, partition = number.0, raft_group = %group, %error, "data of a replica that was moved to another node cannot be deleted yet");
+                tracing::error!(topic, partition = number.0, raft_group = %raft_group, %error, "data of a replica that was moved to another node cannot be deleted yet");
                 (closed, Err(NotOpen::Failed))
             }
         }
@@ -61,19 +61,19 @@ impl Opener {
         leader: Option<NodeId>,
         damaged: bool,
     ) -> Option<LogIndex> {
-        let me = self.groups.node();
+        let me = self.raft_groups.node();
         let leader = leader.filter(|leader| *leader != me);
         let replicas = closed.topic.partition(closed.number);
         let replicas = replicas.map_or(&[][..], |placed| &placed.replicas);
         let others = replicas.iter().copied();
         let others = others.filter(|node| *node != me && Some(*node) != leader);
         for node in leader.into_iter().chain(others) {
-            let Ok(channel) = self.groups.peers().channel(node) else {
+            let Ok(channel) = self.raft_groups.peers().channel(node) else {
                 continue;
             };
             let mut client = peers::client(channel);
             let request = LeftOutRequest {
-                group: closed.group.0,
+                group: closed.raft_group.0,
                 damaged,
             };
             match timeout(
@@ -86,15 +86,15 @@ impl Opener {
             )
             .await
             {
-                Ok(Ok(answer)) => {
-                    let left = answer.into_inner().left_index;
+                Ok(Ok(response)) => {
+                    let left = response.into_inner().left_index;
                     // No later entry could bring this node back from behind an absurd one.
                     if let Some(left) = left.filter(|left| *left <= COUNTER_MAX) {
                         return Some(LogIndex(left));
                     }
                 }
                 Ok(Err(status)) => {
-                    tracing::debug!(%node, raft_group = %closed.group, %status, "node does not report the members of a Raft group");
+                    tracing::debug!(%node, raft_group = %closed.raft_group, %status, "node does not report the members of a Raft group");
                 }
                 Err(_) => {}
             }
@@ -108,26 +108,26 @@ impl Broker {
     /// there since its replica is `damaged`.
     pub async fn left_out_here(
         &self,
-        group: GroupId,
+        raft_group: GroupId,
         node: NodeId,
         damaged: bool,
     ) -> Option<LogIndex> {
         let catalog = self.shared.catalog.view();
-        let (topic, number) = catalog.partition_of_group(group)?;
+        let (topic, number) = catalog.partition_of_group(raft_group)?;
         let directory = self.directory();
         let topic = directory.topic(topic).ok()?;
         let is_replica = topic.is_replica(number, node);
         let partition = topic.slot(number).ok()?.as_ref().ok()?;
-        let found = partition.group.clone();
+        let found = partition.raft_group.clone();
         // A directory that is behind the catalog may still have a deleted topic of this name. A node that the group of that one
         // has left out may have the only records of the new one.
-        let group = (found.id() == group).then_some(found)?;
+        let raft_group = (found.id() == raft_group).then_some(found)?;
         match (is_replica, damaged) {
-            (false, _) => group.left_out(node).await,
+            (false, _) => raft_group.left_out(node).await,
             (true, false) => None,
             // Brought to its end also if the node does not wait for it.
             (true, true) => {
-                let leaving = self.to_the_end(async move { Ok(group.leave_out(node).await) });
+                let leaving = self.to_the_end(async move { Ok(raft_group.leave_out(node).await) });
                 leaving.await.ok().flatten()
             }
         }

@@ -39,7 +39,9 @@ impl Opener {
             new.extend(self.to_open(topic, old, &busy));
         }
         let opened = self.open_all(new).await.into_iter();
-        let mut opened = opened.map(|(closed, slot)| (closed.group, slot)).collect();
+        let mut opened = opened
+            .map(|(closed, slot)| (closed.raft_group, slot))
+            .collect();
         let mut topics = old.topics.clone();
         for name in changed {
             match catalog.shared_topic(name) {
@@ -63,7 +65,7 @@ impl Opener {
         old: &Directory,
         busy: impl Fn(&GroupId) -> bool,
     ) -> Vec<Closed> {
-        let me = self.groups.node();
+        let me = self.raft_groups.node();
         let known = old.same_topic(topic).map_or(&[][..], |it| it.slots());
         let partitions = (0..).map(PartitionNumber).zip(&topic.partitions);
         let new = partitions.filter(|(number, placed)| match known.get(number.index()) {
@@ -74,7 +76,7 @@ impl Opener {
         let closed = new.map(|(number, placed)| Closed {
             topic: Arc::clone(topic),
             number,
-            group: placed.group,
+            raft_group: placed.group,
         });
         closed.collect()
     }
@@ -86,9 +88,9 @@ fn handle(
     before: Option<&Arc<TopicHandle>>,
     opened: &mut HashMap<GroupId, Slot>,
 ) -> Arc<TopicHandle> {
-    let mut groups = topic.partitions.iter().map(|placed| placed.group);
+    let mut raft_groups = topic.partitions.iter().map(|placed| placed.group);
     if let Some(before) = before.filter(|before| Arc::ptr_eq(&before.topic, topic))
-        && !groups.any(|group| opened.contains_key(&group))
+        && !raft_groups.any(|raft_group| opened.contains_key(&raft_group))
     {
         return Arc::clone(before);
     }

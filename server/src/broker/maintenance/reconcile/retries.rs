@@ -31,12 +31,12 @@ impl Retries {
     pub(super) fn expect(&mut self, failed: impl Iterator<Item = GroupId>) {
         let now = Instant::now();
         let failed: HashSet<GroupId> = failed.collect();
-        self.0.retain(|group, retry| {
-            retry.is_due &= failed.contains(group);
+        self.0.retain(|raft_group, retry| {
+            retry.is_due &= failed.contains(raft_group);
             retry.is_due || retry.at + FORGET_AFTER > now
         });
-        for group in failed {
-            let retry = self.0.entry(group).or_insert(Retry {
+        for raft_group in failed {
+            let retry = self.0.entry(raft_group).or_insert(Retry {
                 after: AFTER_MIN / 2,
                 at: now,
                 is_due: false,
@@ -50,8 +50,8 @@ impl Retries {
     }
 
     /// Whether the time of a group has come. It counts as tried then.
-    pub(super) fn take(&mut self, group: GroupId) -> bool {
-        let Some(retry) = self.0.get_mut(&group) else {
+    pub(super) fn take(&mut self, raft_group: GroupId) -> bool {
+        let Some(retry) = self.0.get_mut(&raft_group) else {
             return false;
         };
         let is_due = retry.is_due && retry.at <= Instant::now();
