@@ -28,37 +28,28 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     })
 }
 
-/// Room for what decompresses batches, as one client has it. All share it.
+/// Limits how many batches a node decompresses at a time. Clones share the limit.
 #[derive(Clone)]
 pub(super) struct Decompression {
     permits: Arc<Semaphore>,
-    client: Arc<Client>,
 }
 
 impl Default for Decompression {
     fn default() -> Self {
         Self {
             permits: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
-            client: Arc::default(),
         }
     }
 }
 
 impl Decompression {
-    /// The same room, as another client has it.
-    pub(super) fn for_client(&self, client: Arc<Client>) -> Self {
-        Self {
-            permits: Arc::clone(&self.permits),
-            client,
-        }
-    }
-
-    /// As [`run_blocking`], once there is room. `work` gives back nothing of what it has decompressed.
+    /// As [`run_blocking`], once `client` has its turn and a permit is free. `work` gives back nothing of what it has decompressed.
     pub(super) async fn run<T: Send + 'static>(
         &self,
+        client: &Client,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let turn = self.client.turn().await;
+        let turn = client.turn().await;
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.map_err(|_| Error::NotReady)?;
         let work = move || {
@@ -96,14 +87,14 @@ mod tests {
         let all = Arc::new(Barrier::new(DECOMPRESSED_AT_ONCE));
         let works = (0..DECOMPRESSED_AT_ONCE * 5).map(|_| {
             let (at_once, all) = (Arc::clone(&at_once), Arc::clone(&all));
-            let own = decompression.for_client(Arc::default());
+            let decompression = &decompression;
             let work = move || {
                 let now = at_once.fetch_add(1, Ordering::SeqCst) + 1;
                 all.wait();
                 at_once.fetch_sub(1, Ordering::SeqCst);
                 now
             };
-            async move { own.run(work).await }
+            async move { decompression.run(&Client::default(), work).await }
         });
         for now in join_all(works).await {
             let now = now.expect("the work ends");
@@ -114,20 +105,20 @@ mod tests {
     #[tokio::test]
     async fn whoever_has_much_to_decompress_leaves_room_for_others() {
         let decompression = Decompression::default();
-        let greedy = decompression.for_client(Arc::default());
+        let greedy = Client::default();
         let (mut kept, mut endless) = (Vec::new(), FuturesUnordered::new());
         for _ in 0..DECOMPRESSED_AT_ONCE * 5 {
             // The work goes on until the other end is dropped.
             let (keep, gate) = oneshot::channel::<()>();
             kept.push(keep);
-            endless.push(greedy.run(move || gate.blocking_recv()));
+            endless.push(decompression.run(&greedy, move || gate.blocking_recv()));
         }
-        let other = decompression.for_client(Arc::default());
+        let other = Client::default();
         tokio::select! {
             // The greedy one was there first.
             biased;
             Some(_) = endless.next() => panic!("its work goes on"),
-            done = timeout(TIMEOUT, other.run(|| ())) => {
+            done = timeout(TIMEOUT, decompression.run(&other, || ())) => {
                 done.expect("there is room").expect("the work ends");
             }
         }

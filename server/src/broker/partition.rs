@@ -2,20 +2,13 @@
 
 use std::{any::Any, sync::Arc};
 
-use kelda_proto::internal::v1::MachineKind;
-use tokio::{runtime::Handle, sync::watch};
+use tokio::sync::watch;
 
 use super::{
     Error,
-    consumer_groups::coordinator::Coordinator,
     log::{Log, Stopped},
-    produce::pending::Key,
 };
-use crate::{
-    consensus::{Group, Groups, OpenError},
-    machine::catalog::Topic,
-    types::{GroupId, NodeId, PartitionNumber},
-};
+use crate::{consensus::Group, machine::catalog::Topic, types::PartitionNumber};
 
 /// The kind of a machine that only tests have.
 #[cfg(test)]
@@ -30,48 +23,23 @@ pub(super) struct Partition {
 }
 
 /// The handle through which the broker's verbs use a state machine.
-type AnyMachine = Box<dyn Any + Send + Sync>;
-
-fn any((raft_group, machine): (Group, impl Any + Send + Sync)) -> (Group, AnyMachine) {
-    (raft_group, Box::new(machine))
-}
+pub(super) type AnyMachine = Box<dyn Any + Send + Sync>;
 
 impl Partition {
-    /// Opens the group `id` with the machine of its topic. If the group is new, `founders` found it.
-    pub(super) async fn open(
-        raft_groups: &Groups,
+    /// `stopped` is shared with the machine.
+    pub(super) fn new(
         (topic, number): (&Topic, PartitionNumber),
-        id: GroupId,
-        founders: &[NodeId],
-        runtime: Handle,
-    ) -> Result<Arc<Self>, OpenError> {
-        let stopped = watch::Sender::default();
-        // Every state machine is registered here.
-        let (raft_group, machine) = match MachineKind::try_from(topic.machine) {
-            Ok(MachineKind::Log | MachineKind::Unspecified) => {
-                let opened = raft_groups.open_partition(id, founders).await?;
-                let log = Log::new(Key::new(topic, number), opened, stopped.clone());
-                any((log.raft_group.group().clone(), log))
-            }
-            Ok(MachineKind::Table) => {
-                let table = raft_groups.open_table(id, founders).await?;
-                let raft_group = table.group().clone();
-                any((
-                    raft_group,
-                    Coordinator::start(table, raft_groups.node(), &runtime, stopped.subscribe()),
-                ))
-            }
-            #[cfg(test)]
-            _ if topic.machine == COUNTER => any(raft_groups.open_counter(id, founders).await?),
-            Err(_) => return Err(OpenError::UnknownMachine(topic.machine)),
-        };
-        Ok(Arc::new(Self {
+        raft_group: Group,
+        machine: AnyMachine,
+        stopped: watch::Sender<Stopped>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
             topic: topic.name.clone(),
             number,
             raft_group,
             machine,
             stopped,
-        }))
+        })
     }
 
     /// Its machine, if that has this type.

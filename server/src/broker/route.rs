@@ -1,4 +1,6 @@
-//! Finds the node that leads a partition, and asks it.
+//! Finds the node that leads a partition, and calls it.
+//!
+//! A node that is cut off from most replicas fails at once instead of searching, so that its client tries another node.
 
 use std::{
     collections::HashMap,
@@ -6,32 +8,35 @@ use std::{
     time::Duration,
 };
 
-use kelda_proto::{errors, rpc, v1::ErrorReason};
 use tokio::{
     task::coop::consume_budget,
     time::{Instant, sleep, timeout},
 };
 
 use super::{
-    Broker, Error,
+    Error,
+    directory::{NotOpen, TopicHandle, lookup::TopicLookup},
     partition::Partition,
-    topics::directory::{NotOpen, TopicHandle},
+    peer::{is_passing, not_leader, peer_client},
+    readiness::Readiness,
+    timing::{POLL_INTERVAL, ROUTE_TIMEOUT},
 };
 use crate::{
-    peers::{self, CallError, PeerClient},
+    consensus::Groups,
+    machine::catalog::Topic,
+    peers::{CallError, PeerClient},
     types::{GroupId, NodeId, PartitionNumber, TopicId, lock::Locked as _},
 };
 
-/// How long a leader may take to answer, and a batch to be on its way to one.
-pub(super) const ROUTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to look for a leader: longer than most elections take, and short enough that a client which waits for as long
+/// How long to search for a leader: longer than most elections take, and short enough that a client which waits for as long
 /// as it does by default hears that there is none.
 const LEADER_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before another look.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long the answers of a leader may still be on their way when another leads.
+/// How long the responses of a leader may still be on their way when another leads.
 const LATE_RESPONSE_GRACE: Duration = Duration::from_millis(200);
+
+/// A node that is silent for so long is not just restarting.
+const GONE_AFTER: Duration = Duration::from_secs(300);
 
 /// Where a partition is led.
 pub(super) enum Place {
@@ -65,10 +70,11 @@ impl Leaders {
     }
 }
 
-/// What a partition's leader is asked, here or on another node. It may be asked twice.
-pub(super) trait Ask: Sync {
-    /// The answer.
-    type Answer: Send;
+/// A call to the leader of a partition, on this node or another. It may be carried out twice.
+pub(super) trait LeaderCall: Sync {
+    type Response: Send;
+    /// The part of the broker that carries the call out on this node.
+    type Handler: Sync;
 
     /// Topic and number of the partition.
     fn partition(&self) -> (&str, PartitionNumber);
@@ -83,21 +89,54 @@ pub(super) trait Ask: Sync {
         Duration::ZERO
     }
 
-    /// Asks this node.
-    fn here(
+    /// Carries the call out on this node.
+    fn local(
         &self,
-        broker: &Broker,
+        handler: &Self::Handler,
         partition: &Arc<Partition>,
-    ) -> impl Future<Output = Result<Self::Answer, Error>> + Send;
+    ) -> impl Future<Output = Result<Self::Response, Error>> + Send;
 
-    /// Asks another node.
-    fn there(
+    /// Sends the call to another node. The leader's own error comes back as [`Error::Remote`].
+    fn remote(
         &self,
         client: PeerClient,
-    ) -> impl Future<Output = Result<Result<Self::Answer, rpc::Status>, CallError>> + Send;
+    ) -> impl Future<Output = Result<Result<Self::Response, Error>, CallError>> + Send;
 }
 
-impl Broker {
+/// Finds the leaders of partitions, and sends calls to them.
+pub(super) struct Router {
+    lookup: Arc<TopicLookup>,
+    raft_groups: Groups,
+    readiness: Arc<Readiness>,
+    leaders: Arc<Leaders>,
+}
+
+impl Router {
+    pub(super) fn new(
+        lookup: Arc<TopicLookup>,
+        raft_groups: Groups,
+        readiness: Arc<Readiness>,
+        leaders: Arc<Leaders>,
+    ) -> Self {
+        Self {
+            lookup,
+            raft_groups,
+            readiness,
+            leaders,
+        }
+    }
+
+    /// The leader of a partition as far as this node knows, without asking another node.
+    pub(super) fn known_leader(&self, topic: &str, number: PartitionNumber) -> Option<NodeId> {
+        let directory = self.lookup.directory();
+        let handle = directory.topic(topic).ok()?;
+        match (handle.slot(number), self.place_elsewhere(handle, number)) {
+            (Ok(Ok(partition)), _) => partition.raft_group.leader(),
+            (_, Place::There(node)) => Some(node),
+            _ => None,
+        }
+    }
+
     /// Where a partition is led: of the topic of this id, or of whichever has the name now.
     pub(super) async fn place_of(
         &self,
@@ -107,19 +146,21 @@ impl Broker {
     ) -> Result<Place, Error> {
         // Many calls look for thousands of partitions.
         consume_budget().await;
-        let directory = self.directory();
+        let directory = self.lookup.directory();
         let handle = directory.topic_of(topic, topic_id)?;
         match handle.slot(number)? {
             Ok(partition) if partition.raft_group.confirm_lead().await => {
                 Ok(Place::Here(Arc::clone(partition)))
             }
             // A replica that is moved away hears of later leaders only by chance.
-            Ok(_) if !handle.is_replica(number, self.node()) => {
+            Ok(_) if !handle.is_replica(number, self.raft_groups.node()) => {
                 Ok(self.place_elsewhere(handle, number))
             }
             Ok(partition) => {
                 let raft_group = &partition.raft_group;
-                let leader = raft_group.leader().filter(|leader| *leader != self.node());
+                let leader = raft_group
+                    .leader()
+                    .filter(|leader| *leader != self.raft_groups.node());
                 Ok(leader.map_or(Place::Nowhere, Place::There))
             }
             Err(NotOpen::Elsewhere) => Ok(self.place_elsewhere(handle, number)),
@@ -137,8 +178,8 @@ impl Broker {
             return Place::Nowhere;
         };
         // It need not be among the replicas: while they are moved, one that leaves may still lead.
-        let known = self.shared.leaders.get(placed.group);
-        let me = self.node();
+        let known = self.leaders.get(placed.group);
+        let me = self.raft_groups.node();
         let first = placed.replicas.iter().copied().find(|node| *node != me);
         known
             .filter(|leader| *leader != me)
@@ -155,7 +196,7 @@ impl Broker {
         asked: NodeId,
         leader: Option<NodeId>,
     ) {
-        let directory = self.directory();
+        let directory = self.lookup.directory();
         let Ok(handle) = directory.topic(topic) else {
             return;
         };
@@ -171,42 +212,46 @@ impl Broker {
             placed.replicas.get(next).copied()
         });
         if let Some(next) = next {
-            self.shared.leaders.set(placed.group, next);
+            self.leaders.set(placed.group, next);
         }
     }
 
     /// Asks a partition's leader, wherever it is, until it answers or the time is up.
-    pub(super) async fn ask_leader<A: Ask>(&self, ask: &A) -> Result<A::Answer, Error> {
-        let (topic, number) = ask.partition();
+    pub(super) async fn call_leader<C: LeaderCall>(
+        &self,
+        handler: &C::Handler,
+        call: &C,
+    ) -> Result<C::Response, Error> {
+        let (topic, number) = call.partition();
         let deadline = Instant::now() + LEADER_SEARCH_TIMEOUT;
         loop {
-            match self.place_of(topic, ask.topic_id(), number).await? {
-                Place::Here(partition) => match ask.here(self, &partition).await {
+            match self.place_of(topic, call.topic_id(), number).await? {
+                Place::Here(partition) => match call.local(handler, &partition).await {
                     Err(Error::NotLeader { .. }) => {}
                     response => return response,
                 },
                 Place::There(node) => {
-                    let response = match self.peer(node) {
+                    let response = match peer_client(&self.raft_groups, node) {
                         // Either may be dropped: the leader may be asked twice.
                         Ok(client) => tokio::select! {
-                            response = timeout(ask.wait_max() + ROUTE_TIMEOUT, ask.there(client)) => response,
+                            response = timeout(call.wait_max() + ROUTE_TIMEOUT, call.remote(client)) => response,
                             () = self.succeeded(topic, number, node) => {
                                 Ok(Err(CallError::Lost("another node leads now".to_owned())))
                             }
                             // Without a replica here nobody tells who leads by now.
-                            () = self.shared.raft_groups.lose(node) => {
+                            () = self.raft_groups.lose(node) => {
                                 Ok(Err(CallError::Lost("the node is silent".to_owned())))
                             }
                         },
                         Err(error) => Ok(Err(error)),
                     };
                     match response {
-                        Ok(Ok(Ok(response))) => return Ok(response),
-                        Ok(Ok(Err(error))) => match not_leader(&error) {
+                        Ok(Ok(Err(Error::Remote(error)))) => match not_leader(&error) {
                             Some(leader) => self.not_led_by(topic, number, node, leader),
                             None if is_passing(&error) => {}
-                            None => return Err(Error::Remote(Box::new(error))),
+                            None => return Err(Error::Remote(error)),
                         },
+                        Ok(Ok(response)) => return response,
                         Ok(Err(error)) => {
                             tracing::debug!(%node, topic, partition = number.0, %error, "leader does not answer");
                             self.not_led_by(topic, number, node, None);
@@ -216,8 +261,8 @@ impl Broker {
                 }
                 Place::Nowhere => {}
             }
-            let directory = self.directory();
-            let handle = directory.topic_of(topic, ask.topic_id())?;
+            let directory = self.lookup.directory();
+            let handle = directory.topic_of(topic, call.topic_id())?;
             let is_out_of_reach = self.is_out_of_reach(handle, number);
             if is_out_of_reach || Instant::now() + POLL_INTERVAL >= deadline {
                 return Err(Error::NoLeader {
@@ -232,7 +277,7 @@ impl Broker {
     /// Waits until another node than `node` has led a partition for a while, as its replica here knows: what `node` has
     /// not answered by then it will not.
     pub(super) async fn succeeded(&self, topic: &str, number: PartitionNumber, node: NodeId) {
-        let directory = self.directory();
+        let directory = self.lookup.directory();
         let slot = directory
             .topic(topic)
             .and_then(|it| it.slot(number).cloned());
@@ -250,42 +295,63 @@ impl Broker {
         }
     }
 
-    pub(super) fn peer(&self, node: NodeId) -> Result<PeerClient, CallError> {
-        let channel = self.shared.raft_groups.peers().channel(node);
-        channel.map(peers::client).map_err(|_| CallError::NotSent)
+    /// Whether most replicas of a partition have been silent for so long that nobody can lead it who is heard of here.
+    pub(super) fn is_out_of_reach(&self, topic: &TopicHandle, number: PartitionNumber) -> bool {
+        lacks_quorum(topic, number, |node| self.raft_groups.is_lost(node))
     }
 
-    pub(super) fn node(&self) -> NodeId {
-        self.shared.raft_groups.node()
+    /// Whether most replicas of a partition have been silent for longer than a restart takes.
+    pub(super) fn has_lost_quorum(&self, topic: &TopicHandle, number: PartitionNumber) -> bool {
+        let raft_groups = &self.raft_groups;
+        lacks_quorum(topic, number, |node| {
+            raft_groups.is_lost(node) && raft_groups.silence(node) >= GONE_AFTER
+        })
     }
 
-    /// What a node says that was asked for a partition and does not lead it.
-    pub(super) fn not_led(&self, topic: &TopicHandle, number: PartitionNumber) -> Error {
-        let slot = topic.slot(number);
-        let partition = slot.ok().and_then(|slot| slot.as_ref().ok());
-        let leader = partition.and_then(|partition| partition.raft_group.leader());
-        let book = self.shared.raft_groups.peers().book();
-        let address = leader.and_then(|node| book.borrow().client_address(node).map(str::to_owned));
-        Error::NotLeader { leader, address }
+    /// How long ago the leader of a partition was heard of, as far as this node knows who that is.
+    pub(super) fn silence_of_leader(&self, topic: &Topic, number: PartitionNumber) -> Duration {
+        let directory = self.lookup.directory();
+        let Ok(handle) = directory.topic_of(&topic.name, Some(topic.id)) else {
+            return Duration::MAX;
+        };
+        match (handle.slot(number), self.place_elsewhere(handle, number)) {
+            (Ok(Ok(partition)), _) => partition.raft_group.age(),
+            (_, Place::There(node)) => self.raft_groups.silence(node),
+            _ => Duration::MAX,
+        }
+    }
+
+    /// The partition of a call from another node, if this node leads it.
+    pub(super) async fn led_here(&self, call: &impl LeaderCall) -> Result<Arc<Partition>, Error> {
+        self.readiness.check()?;
+        let (topic, number) = call.partition();
+        match self.place_of(topic, call.topic_id(), number).await? {
+            Place::Here(partition) => Ok(partition),
+            Place::There(..) | Place::Nowhere => {
+                let directory = self.lookup.directory();
+                Err(not_led(&self.raft_groups, directory.topic(topic)?, number))
+            }
+        }
     }
 }
 
-/// The leader that a node names which does not lead; `None` if it says something else.
-pub(super) fn not_leader(error: &rpc::Status) -> Option<Option<NodeId>> {
-    (ErrorReason::of(error) == ErrorReason::NotLeader).then(|| {
-        let metadata = errors::metadata(error);
-        let leader = metadata.get("leader_id")?;
-        leader.parse().ok().map(NodeId)
+fn lacks_quorum(
+    topic: &TopicHandle,
+    number: PartitionNumber,
+    is_lost: impl Fn(NodeId) -> bool,
+) -> bool {
+    topic.topic.partition(number).is_some_and(|placed| {
+        let heard = placed.replicas.iter().filter(|node| !is_lost(**node));
+        heard.count() * 2 <= placed.replicas.len()
     })
 }
 
-/// Whether a node says that it, or the partition, is not ready yet.
-pub(super) fn is_passing(error: &rpc::Status) -> bool {
-    matches!(
-        ErrorReason::of(error),
-        ErrorReason::NoLeader
-            | ErrorReason::NotReady
-            | ErrorReason::UnknownTopic
-            | ErrorReason::UnknownPartition
-    )
+/// The error of a node that does not lead the partition of a call.
+pub(super) fn not_led(raft_groups: &Groups, topic: &TopicHandle, number: PartitionNumber) -> Error {
+    let slot = topic.slot(number);
+    let partition = slot.ok().and_then(|slot| slot.as_ref().ok());
+    let leader = partition.and_then(|partition| partition.raft_group.leader());
+    let book = raft_groups.peers().book();
+    let address = leader.and_then(|node| book.borrow().client_address(node).map(str::to_owned));
+    Error::NotLeader { leader, address }
 }

@@ -1,12 +1,13 @@
 //! A broker that is a cluster by itself, in memory, whose catalog goes on while a call is under way.
 
-use std::pin::pin;
+use std::{pin::pin, sync::atomic::Ordering};
 
 use kelda_proto::internal::v1::{
     CatalogCommand, MachineKind, ReplicaSet,
     catalog_command::{AddPartitions, Command, CreateTopic, DeleteTopic, OpenTopic, RegisterNode},
 };
 use prost::Message as _;
+use tokio::task::JoinSet;
 
 use super::*;
 use crate::{
@@ -17,6 +18,13 @@ use crate::{
 };
 
 pub(crate) const TOPIC: &str = "orders";
+
+/// Number of reads of a topic's slots since the last call.
+pub(crate) fn slot_reads(broker: &Broker, topic: &str) -> usize {
+    let directory = broker.lookup.directory();
+    let handle = directory.topic(topic).expect("it was created");
+    handle.slot_reads.swap(0, Ordering::Relaxed)
+}
 
 /// A broker with its background tasks. Its catalog has a second node, which never comes.
 async fn broker() -> (Broker, JoinSet<()>) {
@@ -36,7 +44,7 @@ async fn broker() -> (Broker, JoinSet<()>) {
         commit(&catalog, Command::RegisterNode(register)).await;
     }
     let thread = Handle::current();
-    let parts = Parts {
+    let resources = Resources {
         storage,
         raft_groups,
         catalog,
@@ -49,7 +57,7 @@ async fn broker() -> (Broker, JoinSet<()>) {
         },
         config: Config::default(),
     };
-    Broker::start(parts).await
+    Broker::start(resources).await
 }
 
 /// The same with a topic that it serves.
@@ -61,7 +69,7 @@ pub(crate) async fn broker_with_partitions(count: usize) -> (Broker, JoinSet<()>
     };
     let all = (0..count).flat_map(|_| on(1)).collect();
     for command in [create(all), Command::OpenTopic(open)] {
-        let changed = broker.change(TOPIC, command).await;
+        let changed = broker.topics.change(TOPIC, command).await;
         changed.expect("carried out");
     }
     (broker, tasks)
@@ -102,54 +110,77 @@ fn delete(topic_id: u64) -> Command {
 #[tokio::test]
 async fn the_group_of_a_deleted_topic_leaves_nobody_out_of_that_of_the_new_one() {
     let (broker, mut tasks) = broker().await;
-    let created = broker.change(TOPIC, create(on(1))).await;
+    let created = broker.topics.change(TOPIC, create(on(1))).await;
     created.expect("carried out");
     let other = NodeId(2);
-    let left = broker.left_out_here(GroupId(1), other, false).await;
+    let left = broker
+        .placement
+        .left_out_here(GroupId(1), other, false)
+        .await;
     assert!(left.is_some(), "it is led here, and never had another node");
     // Nobody carries out what comes now: its directory stays behind the catalog.
     tasks.shutdown().await;
-    let catalog = &broker.shared.catalog;
+    let catalog = &broker.catalog;
     commit(catalog, delete(1)).await;
     commit(catalog, create(on(1))).await;
-    let left = broker.left_out_here(GroupId(2), other, false).await;
+    let left = broker
+        .placement
+        .left_out_here(GroupId(2), other, false)
+        .await;
     assert_eq!(left, None, "the other node may have the only records");
 }
 
 #[tokio::test]
 async fn a_repeated_call_waits_for_leaders_whatever_others_add_meanwhile() {
     let (broker, _tasks) = broker().await;
-    let created = broker.change(TOPIC, create(on(2))).await;
+    let created = broker.topics.change(TOPIC, create(on(2))).await;
     created.expect("carried out");
-    let before = Arc::clone(&broker.directory().topic(TOPIC).expect("created").topic);
+    let before = Arc::clone(
+        &broker
+            .lookup
+            .directory()
+            .topic(TOPIC)
+            .expect("created")
+            .topic,
+    );
     let add = AddPartitions {
         name: TOPIC.to_owned(),
         topic_id: before.id.0,
         partition_count_before: 1,
         partitions: on(1),
     };
-    let added = broker.change(TOPIC, Command::AddPartitions(add)).await;
+    let added = broker
+        .topics
+        .change(TOPIC, Command::AddPartitions(add))
+        .await;
     added.expect("carried out");
-    let repeated = pin!(broker.wait_for_added(&before, true));
+    let repeated = pin!(broker.topics.wait_for_added(&before, true));
     assert!(
         futures::poll!(repeated).is_pending(),
         "nobody leads the first"
     );
-    let added = broker.wait_for_added(&before, false).await;
+    let added = broker.topics.wait_for_added(&before, false).await;
     added.expect("this node leads the second");
 }
 
 #[tokio::test]
 async fn partitions_of_a_deleted_topic_are_not_taken_for_those_of_the_new_one() {
     let (broker, _tasks) = broker().await;
-    let created = broker.change(TOPIC, create(on(1))).await;
+    let created = broker.topics.change(TOPIC, create(on(1))).await;
     created.expect("carried out");
-    let before = Arc::clone(&broker.directory().topic(TOPIC).expect("created").topic);
+    let before = Arc::clone(
+        &broker
+            .lookup
+            .directory()
+            .topic(TOPIC)
+            .expect("created")
+            .topic,
+    );
     for command in [delete(before.id.0), create(on(1))] {
-        let changed = broker.change(TOPIC, command).await;
+        let changed = broker.topics.change(TOPIC, command).await;
         changed.expect("carried out");
     }
-    let gone = broker.wait_for_added(&before, true).await;
+    let gone = broker.topics.wait_for_added(&before, true).await;
     assert!(matches!(gone, Err(Error::UnknownTopic { .. })), "{gone:?}");
 }
 
@@ -167,9 +198,17 @@ async fn a_third_machine_is_opened_found_described_and_deleted_as_a_log_is() {
         topic_id: 1,
     };
     for command in [Command::CreateTopic(create), Command::OpenTopic(open)] {
-        broker.change(TOPIC, command).await.expect("carried out");
+        broker
+            .topics
+            .change(TOPIC, command)
+            .await
+            .expect("carried out");
     }
-    let place = broker.place_of(TOPIC, None, PartitionNumber(0)).await;
+    let place = broker
+        .topics
+        .router()
+        .place_of(TOPIC, None, PartitionNumber(0))
+        .await;
     let Ok(route::Place::Here(partition)) = place else {
         panic!("this node leads it");
     };
@@ -188,10 +227,18 @@ async fn a_third_machine_is_opened_found_described_and_deleted_as_a_log_is() {
     let count = partition.machine::<watch::Receiver<u64>>();
     assert_eq!(*count.expect("a counter").borrow(), 1);
 
-    let topic = broker.get_topic(TOPIC, None).await.expect("described");
+    let topic = broker
+        .topics
+        .get_topic(TOPIC, None)
+        .await
+        .expect("described");
     assert_eq!(topic.partitions[0].leader_id, Some(1));
     assert_eq!(topic.partitions[0].end_offset, None);
-    let readers = broker.readers(TOPIC, None, &[], true).await;
+    let readers = broker.reader.readers(TOPIC, None, &[], true).await;
     assert!(matches!(readers, Err(Error::InvalidFields(_))));
-    broker.delete_topic(TOPIC, None).await.expect("deleted");
+    broker
+        .topics
+        .delete_topic(TOPIC, None)
+        .await
+        .expect("deleted");
 }

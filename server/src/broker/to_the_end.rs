@@ -2,22 +2,38 @@
 
 use std::sync::Arc;
 
-use super::{Broker, Error};
+use tokio::{runtime::Handle, sync::Semaphore};
+
+use super::Error;
 
 /// Such changes at a time. Each has limits on how long it takes.
-pub(super) const CHANGES_MAX: usize = 64;
+const CHANGES_MAX: usize = 64;
 
-impl Broker {
+/// Runs such changes. Clones share one limit.
+#[derive(Clone)]
+pub(super) struct ChangeRunner {
+    permits: Arc<Semaphore>,
+    runtime: Handle,
+}
+
+impl ChangeRunner {
+    pub(super) fn new(runtime: Handle) -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(CHANGES_MAX)),
+            runtime,
+        }
+    }
+
     /// Carries a change out in a task of its own: the caller only waits, and nothing stays half done if it does not.
     pub(super) async fn to_the_end<T: Send + 'static>(
         &self,
         change: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Result<T, Error> {
-        let permit = Arc::clone(&self.shared.changes).try_acquire_owned();
+        let permit = Arc::clone(&self.permits).try_acquire_owned();
         let permit = permit.map_err(|_| Error::Overloaded {
             limit: "changes of the cluster at a time",
         })?;
-        let carried_out = self.shared.runtime.spawn(async move {
+        let carried_out = self.runtime.spawn(async move {
             let _permit = permit;
             change.await
         });

@@ -1,13 +1,13 @@
 //! What only the next version does, in the build that stands for it: it leaves a note in the catalog, and one in a partition
 //! that it leads, as soon as it may.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use kelda_proto::internal::v1::{CatalogCommand, catalog_command, partition_command};
 use tokio::time::sleep;
 
-use super::{Broker, Error};
-use crate::telemetry::clock;
+use super::{Error, directory::lookup::TopicLookup};
+use crate::{consensus::CatalogGroup, telemetry::clock};
 
 /// Pause before another try.
 const AGAIN: Duration = Duration::from_millis(200);
@@ -22,20 +22,20 @@ enum Place {
 }
 
 /// Leaves a note in each place.
-pub(super) async fn leave_notes(broker: Broker) {
+pub(super) async fn leave_notes(catalog: CatalogGroup, lookup: Arc<TopicLookup>) {
     tokio::join!(
-        leave_note(&broker, Place::Catalog),
-        leave_note(&broker, Place::Partition),
+        leave_note(&catalog, &lookup, Place::Catalog),
+        leave_note(&catalog, &lookup, Place::Partition),
     );
 }
 
 /// Tries until the note is taken, and logs what comes of it.
-async fn leave_note(broker: &Broker, place: Place) {
+async fn leave_note(catalog: &CatalogGroup, lookup: &TopicLookup, place: Place) {
     let mut said = String::new();
     loop {
         let outcome = match place {
-            Place::Catalog => in_catalog(broker).await,
-            Place::Partition => in_partition(broker).await,
+            Place::Catalog => in_catalog(catalog).await,
+            Place::Partition => in_partition(lookup).await,
         };
         let outcome = match outcome {
             Ok(()) => return tracing::info!("{place:?} takes the note"),
@@ -49,17 +49,17 @@ async fn leave_note(broker: &Broker, place: Place) {
     }
 }
 
-async fn in_catalog(broker: &Broker) -> Result<(), Error> {
+async fn in_catalog(catalog: &CatalogGroup) -> Result<(), Error> {
     let command = CatalogCommand {
         time_ms: clock::now_ms(),
         command: Some(catalog_command::Command::Note(NOTE.to_owned())),
     };
-    broker.shared.catalog.change(&command).await?;
+    catalog.change(&command).await?;
     Ok(())
 }
 
-async fn in_partition(broker: &Broker) -> Result<(), Error> {
-    let directory = broker.directory();
+async fn in_partition(lookup: &TopicLookup) -> Result<(), Error> {
+    let directory = lookup.directory();
     let led = directory.partitions().find(|it| it.raft_group.may_lead());
     let led = led.ok_or(Error::NotLeader {
         leader: None,

@@ -16,7 +16,10 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use gossip::Gossip;
+use identity::Identity;
 use kelda_proto::internal::v1::catalog_command::RegisterNode;
+use standing::Standing;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
@@ -30,12 +33,10 @@ use crate::{
     storage::{self, Hooks, Marker, Storage},
     telemetry::{Heap, Metrics, Thread, clock, otlp::Export},
 };
+
 pub use error::StartError;
-use gossip::Gossip;
-use identity::Identity;
 pub use identity::claim;
 pub use standing::Disowned;
-use standing::Standing;
 
 /// Version of this software.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -361,7 +362,7 @@ impl Start {
         following: JoinSet<()>,
     ) -> Result<Node, StartError> {
         let config = self.config;
-        let parts = broker::Parts {
+        let resources = broker::Resources {
             storage: self.storage.clone(),
             raft_groups: groups,
             catalog: running.catalog.clone(),
@@ -374,7 +375,7 @@ impl Start {
             },
             config: config.broker(),
         };
-        let (broker, mut tasks) = Broker::start(parts).await;
+        let (broker, mut tasks) = Broker::start(resources).await;
         api.set_broker(broker.clone());
         let telling = self.gossip.clone().tell_readiness(broker.readiness());
         tasks.spawn_on(telling, self.threads.metadata.handle());
@@ -391,7 +392,7 @@ impl Start {
         };
         let browsers = config.browsers();
         let (listener, metrics) = (self.listener, self.metrics);
-        match rpc::Server::start(listener, broker.clone(), metrics, browsers, options) {
+        match rpc::Server::start(listener, &broker, metrics, browsers, options) {
             Ok(server) => Ok(Node {
                 broker,
                 tasks,

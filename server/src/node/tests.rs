@@ -6,7 +6,7 @@ use tonic::transport::Channel;
 
 use super::Node;
 use crate::{
-    broker::{Acks, OpenStream, Start},
+    broker::{Acks, OpenStream, Start, tests::slot_reads},
     config::Config,
     types::PartitionNumber,
 };
@@ -31,22 +31,31 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
     let node = node().await;
     let broker = node.broker();
     let check = |call: &str| {
-        let each = broker.slot_reads(TOPIC) / PARTITIONS as usize;
+        let each = slot_reads(broker, TOPIC) / PARTITIONS as usize;
         assert!((1..=LOOKS_MAX).contains(&each), "{call}: {each}");
     };
-    let created = broker.create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
+    let created = broker
+        .topics()
+        .create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
     created.await.unwrap();
     check("CreateTopic");
-    broker.get_topic(TOPIC, None).await.unwrap();
+    broker.topics().get_topic(TOPIC, None).await.unwrap();
     check("GetTopic");
-    let listed = broker.list_offsets(TOPIC, None, &[], Start::Latest).await;
+    let listed = broker
+        .reader()
+        .list_offsets(TOPIC, None, &[], Start::Latest)
+        .await;
     let (_, offsets) = listed.unwrap();
     check("ListOffsets");
     let trims: Vec<_> = offsets
         .iter()
         .map(|it| (PartitionNumber(it.partition), None))
         .collect();
-    broker.delete_records(TOPIC, None, &trims).await.unwrap();
+    broker
+        .reader()
+        .delete_records(TOPIC, None, &trims)
+        .await
+        .unwrap();
     check("DeleteRecords");
     let open = OpenStream {
         topic: TOPIC.to_owned(),
@@ -56,7 +65,7 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
         session_epoch: 0,
         with_sequences: true,
     };
-    broker.open_stream(&open).await.unwrap();
+    broker.producer().open_stream(&open).await.unwrap();
     check("ProduceStream");
     let channel = Channel::from_shared(format!("http://{}", node.address())).unwrap();
     let mut consumer = ConsumeServiceClient::new(channel.connect().await.unwrap());
@@ -76,16 +85,18 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
 async fn those_who_ask_for_the_status_at_the_same_time_share_a_look_at_the_partitions() {
     let node = node().await;
     let broker = node.broker();
-    let created = broker.create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
+    let created = broker
+        .topics()
+        .create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
     created.await.unwrap();
-    broker.slot_reads(TOPIC);
-    let asked = (0..100).map(|_| broker.status());
+    slot_reads(broker, TOPIC);
+    let asked = (0..100).map(|_| broker.status().get());
     for status in join_all(asked).await {
         let status = status.unwrap();
         assert_eq!(status.node.unwrap().leader_count, PARTITIONS);
         assert_eq!(status.leaderless_partition_count, 0);
     }
-    let each = broker.slot_reads(TOPIC) / PARTITIONS as usize;
+    let each = slot_reads(broker, TOPIC) / PARTITIONS as usize;
     assert!(each <= LOOKS_MAX, "{each}");
     node.shutdown().await;
 }

@@ -1,5 +1,7 @@
 //! `kelda.v1.ClusterService`.
 
+use std::sync::Arc;
+
 use futures::stream::BoxStream;
 use kelda_proto::v1::{
     DeleteQuotaRequest, DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse,
@@ -18,13 +20,17 @@ use super::{
     watch_stream,
 };
 use crate::{
-    broker::{Broker, Error},
+    broker::{Error, NodeStatus, Placement, Quotas},
+    consensus::CatalogGroup,
     types::{NodeId, PartitionNumber, TopicId},
 };
 
 /// Tells about the cluster and changes it.
 pub(super) struct Cluster {
-    pub(super) broker: Broker,
+    pub(super) status: Arc<NodeStatus>,
+    pub(super) placement: Arc<Placement>,
+    pub(super) quotas: Arc<Quotas>,
+    pub(super) catalog: CatalogGroup,
     pub(super) stopping: CancellationToken,
 }
 
@@ -38,16 +44,16 @@ impl ClusterService for Cluster {
         &self,
         _request: Request<GetStatusRequest>,
     ) -> Result<Response<GetStatusResponse>, Status> {
-        answer(self.broker.status().await)
+        answer(self.status.get().await)
     }
 
     async fn list_nodes(
         &self,
         request: Request<ListNodesRequest>,
     ) -> Result<Response<ListNodesResponse>, Status> {
-        let nodes = self.broker.catalog().nodes().count();
+        let nodes = self.catalog.view().nodes().count();
         let list = List::of(&request, nodes).await;
-        let nodes = self.broker.nodes().await;
+        let nodes = self.placement.nodes().await;
         list.made(Ok(ListNodesResponse { nodes }))
     }
 
@@ -59,15 +65,15 @@ impl ClusterService for Cluster {
             let error = Error::invalid("moves_max", "must not be negative");
             return Err(status(&error));
         };
-        let list = List::of(&request, self.broker.plan_moves_max()).await;
-        list.made(self.broker.assignment_plan(moves_max).await)
+        let list = List::of(&request, self.placement.plan_moves_max()).await;
+        list.made(self.placement.assignment_plan(moves_max).await)
     }
 
     async fn rebalance(
         &self,
         _request: Request<RebalanceRequest>,
     ) -> Result<Response<RebalanceResponse>, Status> {
-        answer(self.broker.rebalance().await)
+        answer(self.placement.rebalance().await)
     }
 
     async fn drain_node(
@@ -75,7 +81,7 @@ impl ClusterService for Cluster {
         request: Request<DrainNodeRequest>,
     ) -> Result<Response<DrainNodeResponse>, Status> {
         let DrainNodeRequest { node_id, undo } = request.into_inner();
-        let drained = self.broker.drain_node(NodeId(node_id), undo).await;
+        let drained = self.placement.drain_node(NodeId(node_id), undo).await;
         answer(drained.map(|node| DrainNodeResponse { node: Some(node) }))
     }
 
@@ -84,7 +90,7 @@ impl ClusterService for Cluster {
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<RemoveNodeResponse>, Status> {
         let RemoveNodeRequest { node_id, force } = request.into_inner();
-        answer(self.broker.remove_node(NodeId(node_id), force).await)
+        answer(self.placement.remove_node(NodeId(node_id), force).await)
     }
 
     async fn transfer_leadership(
@@ -99,7 +105,7 @@ impl ClusterService for Cluster {
         } = request.into_inner();
         let (topic_id, partition) = (topic_id.map(TopicId), PartitionNumber(partition));
         let transferred = self
-            .broker
+            .placement
             .transfer(&topic, topic_id, partition, NodeId(node_id));
         answer(transferred.await.map(|()| TransferLeadershipResponse {}))
     }
@@ -109,7 +115,7 @@ impl ClusterService for Cluster {
         request: Request<SetQuotaRequest>,
     ) -> Result<Response<SetQuotaResponse>, Status> {
         let quota = request.into_inner().quota.unwrap_or_default();
-        let set = self.broker.set_quota(&quota).await;
+        let set = self.quotas.set(&quota).await;
         answer(set.map(|()| SetQuotaResponse {}))
     }
 
@@ -118,7 +124,7 @@ impl ClusterService for Cluster {
         request: Request<DeleteQuotaRequest>,
     ) -> Result<Response<DeleteQuotaResponse>, Status> {
         let key = request.into_inner().key.unwrap_or_default();
-        let deleted = self.broker.delete_quota(&key).await;
+        let deleted = self.quotas.delete(&key).await;
         answer(deleted.map(|()| DeleteQuotaResponse {}))
     }
 
@@ -126,9 +132,9 @@ impl ClusterService for Cluster {
         &self,
         request: Request<ListQuotasRequest>,
     ) -> Result<Response<ListQuotasResponse>, Status> {
-        let count = self.broker.catalog().quotas().count();
+        let count = self.catalog.view().quotas().count();
         let list = List::of(&request, count).await;
-        let quotas = self.broker.quotas();
+        let quotas = self.quotas.list();
         list.made(Ok(ListQuotasResponse { quotas }))
     }
 
@@ -139,7 +145,8 @@ impl ClusterService for Cluster {
         request: Request<WatchClusterRequest>,
     ) -> Result<Response<Self::WatchClusterStream>, Status> {
         answer(watch_stream::events(
-            &self.broker,
+            &self.placement,
+            &self.catalog,
             self.stopping.clone(),
             *request.get_ref(),
             room_of(&request),

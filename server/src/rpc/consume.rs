@@ -1,12 +1,6 @@
 //! `kelda.v1.ConsumeService`.
 
-use std::{
-    convert::Infallible,
-    future,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{convert::Infallible, future, sync::Arc, time::Duration};
 
 use futures::{
     FutureExt as _, TryStreamExt as _,
@@ -27,7 +21,7 @@ use tonic::{
     body::Body,
     server::{ServerStreamingService, UnaryService},
 };
-use tower::{Service, service_fn};
+use tower::service_fn;
 
 use super::{
     answers::room_of,
@@ -40,7 +34,7 @@ use super::{
     subscribe,
 };
 use crate::{
-    broker::{Broker, Cost, Error, Fetch, Fetched, Start},
+    broker::{ConsumerGroups, Cost, Error, Fetch, Fetched, Reader, Start, Throttle},
     middleware::{Answer, Client, Pool, ReceiveBody},
     storage::Damage,
     telemetry::Trace,
@@ -52,24 +46,24 @@ use crate::{
 /// Served without the generated server, since that would want every record decoded.
 #[derive(Clone)]
 pub(super) struct Consume {
-    pub(super) broker: Broker,
+    pub(super) reader: Reader,
+    pub(super) throttle: Throttle,
+    pub(super) consumer_groups: Arc<ConsumerGroups>,
     pub(super) stopping: CancellationToken,
     /// What streams read.
     pub(super) partitions: Arc<Pool>,
 }
 
-impl Service<::http::Request<ReceiveBody<Body>>> for Consume {
-    type Response = ::http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
-
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: ::http::Request<ReceiveBody<Body>>) -> Self::Future {
+impl Consume {
+    pub(super) fn serve(
+        &self,
+        request: ::http::Request<ReceiveBody<Body>>,
+    ) -> BoxFuture<'static, Result<::http::Response<Body>, Infallible>> {
+        let client = Client::of(request.extensions());
         let service = Self {
-            broker: self.broker.for_client(Client::of(request.extensions())),
+            throttle: self.throttle.for_client(&client),
+            reader: self.reader.for_client(client),
+            consumer_groups: Arc::clone(&self.consumer_groups),
             stopping: self.stopping.clone(),
             partitions: Arc::clone(&self.partitions),
         };
@@ -144,9 +138,11 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
     fn call(&mut self, request: Request<ConsumeRequest>) -> Self::Future {
         let (
             Consume {
-                broker,
+                reader,
+                throttle,
                 stopping,
                 partitions,
+                ..
             },
             body,
         ) = (self.0.clone(), self.1.clone());
@@ -154,7 +150,8 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
             let answer = room_of(&request);
             let share = Share::new(&partitions, &Client::of(request.extensions()));
             let request = request.into_inner();
-            let events = consume_stream::events(&broker, stopping, request, answer, share).await;
+            let events =
+                consume_stream::events(reader, throttle, stopping, request, answer, share).await;
             let messages = events
                 .map_err(|error| status(&error))?
                 .map_ok(Encoded::framed);
@@ -192,7 +189,8 @@ impl Consume {
         );
         response.map(|_| {
             responses(subscribe::responses(
-                self.broker,
+                self.consumer_groups,
+                (self.reader, self.throttle),
                 self.stopping,
                 requests,
                 answer,
@@ -260,8 +258,8 @@ impl Consume {
         format: Format,
         answer: &Answer,
     ) -> Result<(Fetched, Outgoing), Error> {
-        self.broker.admit(&call.topic, Cost::FirstRead)?;
-        let portion = self.broker.portion(&call.topic);
+        self.throttle.admit(&call.topic, Cost::FirstRead)?;
+        let portion = self.throttle.portion(&call.topic);
         call.bytes_max = call.bytes_max.min(portion.bytes as usize);
         // The name may be of any length here.
         let is_name = call.topic.len() <= TOPIC_NAME_BYTES_MAX;
@@ -272,7 +270,7 @@ impl Consume {
         let trace = span.trace();
         loop {
             let fetched = tokio::select! {
-                fetched = trace.clone().within(self.broker.fetch(&call, answer)) => fetched?,
+                fetched = trace.clone().within(self.reader.fetch(&call, answer)) => fetched?,
                 // A long poll must not hold up the stop. A fetch that is dropped has changed nothing.
                 () = self.stopping.cancelled() => return Err(Error::NotReady),
             };
@@ -285,7 +283,7 @@ impl Consume {
                 in_all: 0,
                 records_max: portion.records,
             };
-            let outgoing = outgoing(&fetched.batches, wanted, &self.broker).await;
+            let outgoing = outgoing(&fetched.batches, wanted, &self.reader).await;
             let outgoing = outgoing.and_then(|mut messages| messages.pop());
             let outgoing = outgoing.ok_or_else(|| Error::CorruptData {
                 topic: call.topic.clone(),
@@ -293,8 +291,8 @@ impl Consume {
                 damage: Damage::Changed,
             })?;
             if answer.keep(&fetched.permit, outgoing.bytes()) {
-                let allowed = self.broker.deliver(&call.topic, outgoing.amount);
-                allowed.map_err(|exceeded| self.broker.refusal(exceeded))?;
+                let allowed = self.throttle.deliver(&call.topic, outgoing.amount);
+                allowed.map_err(|exceeded| self.throttle.refusal(exceeded))?;
                 drop(span.with_number("messaging.batch.message_count", outgoing.amount.records));
                 return Ok((fetched, outgoing));
             }

@@ -14,10 +14,15 @@ use axum::{
 };
 use bytes::Bytes;
 use serde_json::json;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 use super::answers::wait_to_list;
-use crate::{broker::Broker, middleware::Answer, telemetry::Metrics, types::lock::Locked as _};
+use crate::{
+    broker::{Broker, NodeStatus, Placement},
+    middleware::Answer,
+    telemetry::Metrics,
+    types::lock::Locked as _,
+};
 
 /// How long a page of metrics is served: to make one costs much more than to send it, and all who read it share its memory.
 const METRICS_AGE_MAX: Duration = Duration::from_secs(1);
@@ -25,14 +30,18 @@ const METRICS_AGE_MAX: Duration = Duration::from_secs(1);
 /// What the pages show.
 #[derive(Clone)]
 pub(super) struct Pages {
-    broker: Broker,
+    readiness: watch::Receiver<bool>,
+    status: Arc<NodeStatus>,
+    placement: Arc<Placement>,
     metrics: Arc<MetricsPage>,
 }
 
 impl Pages {
-    pub(super) fn new(broker: Broker, metrics: Arc<Metrics>) -> Self {
+    pub(super) fn new(broker: &Broker, metrics: Arc<Metrics>) -> Self {
         Self {
-            broker,
+            readiness: broker.readiness(),
+            status: Arc::clone(broker.status()),
+            placement: Arc::clone(broker.placement()),
             metrics: Arc::new(MetricsPage::new(metrics)),
         }
     }
@@ -81,7 +90,7 @@ pub(super) fn router(pages: Pages, profiles: Router<Pages>) -> Router {
 }
 
 async fn health(State(pages): State<Pages>) -> impl IntoResponse {
-    if *pages.broker.readiness().borrow() {
+    if *pages.readiness.borrow() {
         (StatusCode::OK, Json(json!({ "status": "serving" })))
     } else {
         let status = json!({ "status": "not_serving" });
@@ -103,7 +112,7 @@ async fn metrics(State(pages): State<Pages>) -> impl IntoResponse {
 }
 
 async fn cluster_status(State(pages): State<Pages>) -> impl IntoResponse {
-    match pages.broker.status().await {
+    match pages.status.get().await {
         Ok(status) => (StatusCode::OK, Json(json!(status))),
         Err(error) => {
             let error = json!({ "error": error.to_string() });
@@ -116,8 +125,8 @@ async fn assignment_plan(
     State(pages): State<Pages>,
     Extension(answer): Extension<Arc<Answer>>,
 ) -> impl IntoResponse {
-    wait_to_list(&answer, pages.broker.plan_moves_max()).await;
-    match pages.broker.assignment_plan(0).await {
+    wait_to_list(&answer, pages.placement.plan_moves_max()).await;
+    match pages.placement.assignment_plan(0).await {
         Ok(plan) => (StatusCode::OK, Json(json!(plan))),
         Err(error) => {
             let error = json!({ "error": error.to_string() });

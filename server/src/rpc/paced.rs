@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::framing::Requests;
 use crate::{
-    broker::{Broker, Throttled},
+    broker::{Throttle, Throttled},
     middleware::Received,
     types::Amount,
 };
@@ -55,7 +55,7 @@ impl Paced {
     }
 
     /// Safe to cancel.
-    pub(super) async fn next(&mut self, broker: &Broker, topic: &str) -> Result<Next, Status> {
+    pub(super) async fn next(&mut self, throttle: &Throttle, topic: &str) -> Result<Next, Status> {
         let Some(length) = self.requests.announced().await? else {
             return Ok(Next::End);
         };
@@ -68,12 +68,12 @@ impl Paced {
                 }
                 State::Admitted(estimate) => break *estimate,
             };
-            match broker.admit_append(topic, length, has_waited) {
+            match throttle.admit_append(topic, length, has_waited) {
                 Ok(estimate) => self.state = State::Admitted(estimate),
                 Err(exceeded) => {
                     self.room.pause();
-                    let (broker, throttled) = (broker.clone(), Arc::clone(&self.throttled));
-                    let pause = async move { broker.pause(exceeded, &throttled).await };
+                    let (throttle, throttled) = (throttle.clone(), Arc::clone(&self.throttled));
+                    let pause = async move { throttle.pause(exceeded, &throttled).await };
                     self.state = State::Waiting(pause.boxed());
                     if has_waited {
                         return Ok(Next::Throttled);

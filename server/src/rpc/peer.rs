@@ -27,7 +27,7 @@ use super::{
     status::{doubted, item, status},
 };
 use crate::{
-    broker::{Broker, Error},
+    broker::{Broker, Error, Reader},
     consensus::Groups,
     middleware::{Caller, Cap, Caps, Client},
     peers::{Claim, Doubt, MESSAGE_BYTES_MAX, Presence},
@@ -77,11 +77,16 @@ impl PeerApi {
     }
 
     /// The broker for a forwarded call, once the caller's cap allows it.
-    async fn broker_for<T: Message>(&self, request: &Request<T>) -> Result<Broker, Status> {
+    async fn broker_for<T: Message>(&self, request: &Request<T>) -> Result<&Broker, Status> {
         let caps: Arc<Caps> = of_caller(request)?;
         caps.bulk.pace(request.get_ref().encoded_len()).await;
-        let client = Client::of(request.extensions());
-        Ok(self.broker()?.for_client(client))
+        self.broker()
+    }
+
+    /// As [`PeerApi::broker_for`], for a call that reads.
+    async fn reader_for<T: Message>(&self, request: &Request<T>) -> Result<Reader, Status> {
+        let reader = self.broker_for(request).await?.reader();
+        Ok(reader.for_client(Client::of(request.extensions())))
     }
 
     /// Meets the caller, if it says which start of its node it is. No node of ours keeps that to itself.
@@ -117,7 +122,7 @@ fn not_read(error: &Error) -> ReadResponse {
 #[tonic::async_trait]
 impl PeerService for PeerApi {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let answer = self.broker()?.join(request.into_inner()).await;
+        let answer = self.broker()?.registrar().join(request.into_inner()).await;
         Ok(Response::new(answer))
     }
 
@@ -128,7 +133,11 @@ impl PeerService for PeerApi {
         // Whoever is not the node must not say where it is.
         let _met = self.meet(&request).map_err(|doubt| doubted(&doubt))?;
         let command = request.into_inner().command;
-        let answer = self.broker()?.change_catalog_here(&command).await;
+        let answer = self
+            .broker()?
+            .registrar()
+            .change_catalog_here(&command)
+            .await;
         Ok(Response::new(answer))
     }
 
@@ -136,7 +145,8 @@ impl PeerService for PeerApi {
         &self,
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
-        let broker = self.broker_for(&request).await?;
+        let producer = self.broker_for(&request).await?.producer();
+        let client = Client::of(request.extensions());
         // All are queued before the first is awaited, in their order, and become few entries of the log.
         let mut pending = Vec::new();
         let mut not_led = None;
@@ -153,7 +163,11 @@ impl PeerService for PeerApi {
             let begun = match (&not_led, produce_messages::request(append)) {
                 // None behind one that was not taken is taken either, or they would change places.
                 (Some(error), _) => Err(Error::clone(error)),
-                (None, Ok(call)) => trace.within(broker.begin_produce_here(call)).await,
+                (None, Ok(call)) => {
+                    trace
+                        .within(producer.begin_produce_here(call, &client))
+                        .await
+                }
                 (None, Err(error)) => Err(error),
             };
             if let Err(error @ Error::NotLeader { .. }) = &begun {
@@ -179,8 +193,8 @@ impl PeerService for PeerApi {
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {
-        let broker = self.broker_for(&request).await?;
-        let answer = broker.read_here(request.get_ref()).await;
+        let reader = self.reader_for(&request).await?;
+        let answer = reader.read_here(request.get_ref()).await;
         Ok(Response::new(
             answer.unwrap_or_else(|error| not_read(&error)),
         ))
@@ -190,8 +204,8 @@ impl PeerService for PeerApi {
         &self,
         request: Request<ReadEachRequest>,
     ) -> Result<Response<ReadEachResponse>, Status> {
-        let broker = self.broker_for(&request).await?;
-        let answers = broker.read_each_here(request.into_inner()).await;
+        let reader = self.reader_for(&request).await?;
+        let answers = reader.read_each_here(request.into_inner()).await;
         let responses = answers.into_iter();
         let responses = responses.map(|answer| answer.unwrap_or_else(|error| not_read(&error)));
         Ok(Response::new(ReadEachResponse {
@@ -200,8 +214,8 @@ impl PeerService for PeerApi {
     }
 
     async fn trim(&self, request: Request<TrimRequest>) -> Result<Response<TrimResponse>, Status> {
-        let broker = self.broker_for(&request).await?;
-        let answer = broker.trim_here(request.get_ref()).await;
+        let reader = self.reader_for(&request).await?;
+        let answer = reader.trim_here(request.get_ref()).await;
         Ok(Response::new(answer.unwrap_or_else(|error| TrimResponse {
             error: Some(item(&error)),
             ..TrimResponse::default()
@@ -215,7 +229,7 @@ impl PeerService for PeerApi {
         let (from, broker) = (caller(&request)?, self.broker_for(&request).await?);
         // The call may be dropped anywhere, and is made again.
         let answer = tokio::select! {
-            answer = broker.coordinate_here(request.get_ref()) => answer,
+            answer = broker.consumer_groups().coordinate_here(request.get_ref()) => answer,
             // Otherwise the members of a node that is cut off would count as connected.
             () = self.groups.lose(from) => Err(Error::NotReady),
             () = self.stopping.cancelled() => Err(Error::NotReady),
@@ -231,7 +245,11 @@ impl PeerService for PeerApi {
         let from = caller(&request)?;
         let LeftOutRequest { group, damaged } = request.into_inner();
         let group = GroupId(group);
-        let left = self.broker()?.left_out_here(group, from, damaged).await;
+        let left = self
+            .broker()?
+            .placement()
+            .left_out_here(group, from, damaged)
+            .await;
         Ok(Response::new(LeftOutResponse {
             left_index: left.map(|left| left.0),
         }))
@@ -242,7 +260,11 @@ impl PeerService for PeerApi {
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
         let from = caller(&request)?;
-        let answer = self.broker()?.take_report(from, request.get_ref());
+        let answer = self
+            .broker()?
+            .placement()
+            .overviews()
+            .take_report(from, request.get_ref());
         Ok(Response::new(answer))
     }
 
@@ -251,7 +273,7 @@ impl PeerService for PeerApi {
         request: Request<GetOverviewRequest>,
     ) -> Result<Response<GetOverviewResponse>, Status> {
         let answer = tokio::select! {
-            answer = self.broker()?.overview_for(request.get_ref()) => answer,
+            answer = self.broker()?.placement().overviews().overview_for(request.get_ref()) => answer,
             // A wait must not hold up the stop; nothing is lost with it.
             () = self.stopping.cancelled() => return Err(status(&Error::NotReady)),
         };
@@ -262,7 +284,11 @@ impl PeerService for PeerApi {
         &self,
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
-        let answer = self.broker()?.hand_over_here(request.get_ref()).await;
+        let answer = self
+            .broker()?
+            .placement()
+            .hand_over_here(request.get_ref())
+            .await;
         Ok(Response::new(answer.unwrap_or_else(|error| {
             HandOverResponse {
                 error: Some(item(&error)),

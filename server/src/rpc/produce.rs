@@ -13,11 +13,12 @@ use tower::service_fn;
 
 use super::{
     framing::{Requests, Single, grpc},
-    produce_messages, produce_stream,
+    produce_messages,
+    produce_stream::{self, Context},
     status::{status, unimplemented},
 };
 use crate::{
-    broker::{Broker, Cost},
+    broker::{Cost, Producer, Quotas, Throttle},
     middleware::{Client, ReceiveBody, Received},
 };
 
@@ -25,7 +26,8 @@ use crate::{
 ///
 /// Served without the generated server, whose streams keep their buffers: see `framing.rs`.
 pub(super) struct Produce {
-    pub(super) broker: Broker,
+    pub(super) producer: Arc<Producer>,
+    pub(super) quotas: Arc<Quotas>,
     pub(super) stopping: CancellationToken,
 }
 
@@ -33,26 +35,31 @@ type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 
 impl Produce {
     pub(super) fn call(&self, request: http::Request<ReceiveBody<Body>>) -> Answering {
-        let broker = self.broker.for_client(Client::of(request.extensions()));
+        let client = Client::of(request.extensions());
+        let context = Context {
+            producer: Arc::clone(&self.producer),
+            throttle: Throttle::new(&self.quotas, &client),
+            client,
+        };
         match request.uri().path() {
             "/kelda.v1.ProduceService/Produce" => {
-                let service = service_fn(move |request| produce(broker.clone(), request));
+                let service = service_fn(move |request| produce(context.clone(), request));
                 let codec = GuardedCodec::<ProduceResponse, ProduceRequest>::default();
                 async move { Ok(grpc(codec).unary(service, request.map(Single::new)).await) }
                     .boxed()
             }
-            "/kelda.v1.ProduceService/ProduceStream" => self.stream(broker, request),
+            "/kelda.v1.ProduceService/ProduceStream" => self.stream(context, request),
             _ => future::ready(Ok(unimplemented().into_http())).boxed(),
         }
     }
 
-    fn stream(&self, broker: Broker, request: http::Request<ReceiveBody<Body>>) -> Answering {
+    fn stream(&self, context: Context, request: http::Request<ReceiveBody<Body>>) -> Answering {
         let (head, body) = request.into_parts();
         let room = body.received();
         let requests = Requests::new(Body::new(body));
         // The hello is awaited in the stream: a client may wait for the response's headers before it says anything.
         let mut responses = Some(produce_stream::responses(
-            broker,
+            context,
             self.stopping.clone(),
             requests,
             room,
@@ -70,14 +77,16 @@ impl Produce {
 }
 
 async fn produce(
-    broker: Broker,
+    context: Context,
     mut request: Request<ProduceRequest>,
 ) -> Result<Response<ProduceResponse>, Status> {
     let received = request.extensions_mut().remove::<Arc<Received>>();
     let call = produce_messages::request(request.into_inner()).map_err(|error| status(&error))?;
-    let admitted = broker.admit(&call.topic, Cost::Produce(&call.content));
+    let admitted = context
+        .throttle
+        .admit(&call.topic, Cost::Produce(&call.content));
     admitted.map_err(|error| status(&error))?;
-    let pending = broker.begin_produce(call).await;
+    let pending = context.producer.begin_produce(call, &context.client).await;
     // From here on the broker's own limit bounds the records.
     drop(received);
     let produced = pending.map_err(|error| status(&error))?.wait().await;

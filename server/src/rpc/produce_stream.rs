@@ -30,8 +30,8 @@ use super::{
     status::{item, received, status},
 };
 use crate::{
-    broker::{Broker, Error, OpenStream, PendingProduce, Produced, Violation},
-    middleware::Received,
+    broker::{Error, OpenStream, PendingProduce, Produced, Producer, Throttle, Violation},
+    middleware::{Client, Received},
     telemetry::StreamTrace,
     types::Amount,
 };
@@ -39,15 +39,23 @@ use crate::{
 /// How long a client may take to say hello.
 pub(super) const HELLO_WAIT: Duration = Duration::from_secs(10);
 
+/// The parts of the broker that one client's produces use.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) producer: Arc<Producer>,
+    pub(super) throttle: Throttle,
+    pub(super) client: Arc<Client>,
+}
+
 /// The responses to a stream of requests.
 pub(super) fn responses(
-    broker: Broker,
+    context: Context,
     stopping: CancellationToken,
     requests: Requests,
     room: Arc<Received>,
 ) -> BoxStream<'static, Result<ProduceStreamResponse, Status>> {
     let opening = Phase::Opening(Box::new(Opening {
-        broker,
+        context,
         requests,
         room,
         stopping: Box::pin(stopping.cancelled_owned()),
@@ -77,7 +85,7 @@ enum Phase {
 
 /// A stream that has not said hello.
 struct Opening {
-    broker: Broker,
+    context: Context,
     requests: Requests,
     room: Arc<Received>,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -85,7 +93,7 @@ struct Opening {
 
 /// A stream that takes appends.
 struct Open {
-    broker: Broker,
+    context: Context,
     requests: Paced,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     /// With the id of the topic that it writes to.
@@ -129,9 +137,13 @@ impl Opening {
 
     async fn open(self, hello: ProduceHello) -> Result<(ProduceWelcome, Open), Error> {
         let call = produce_messages::open_stream(hello)?;
-        let terms = self.broker.open_stream(&call).await?;
+        let terms = self.context.producer.open_stream(&call).await?;
         let welcome = ProduceWelcome {
-            window: convert::most(self.broker.narrow_window(&call.topic, terms.window)),
+            window: convert::most(
+                self.context
+                    .throttle
+                    .narrow_window(&call.topic, terms.window),
+            ),
             limits: Some(terms.limits),
             partition_count: convert::number(terms.partition_count),
             last_sequences: terms
@@ -145,7 +157,7 @@ impl Opening {
             topic_id: terms.topic_id.0,
         };
         let open = Open {
-            broker: self.broker,
+            context: self.context,
             requests: Paced::new(self.requests, self.room),
             stopping: self.stopping,
             call: OpenStream {
@@ -187,7 +199,7 @@ impl Open {
                         Err(error) => Some(ack(id, Err(error))),
                     }
                 }
-                next = self.requests.next(&self.broker, &self.call.topic), if reading => match next {
+                next = self.requests.next(&self.context.throttle, &self.call.topic), if reading => match next {
                     Ok(Next::Message(request, estimate)) => self.take(request, estimate),
                     Ok(Next::Throttled) => {
                         let message = Some(response::Message::Throttled(ProduceThrottled {}));
@@ -235,9 +247,14 @@ impl Open {
             Ok(call) => call,
             Err(error) => return Some(ack(id, Err(error))),
         };
-        let broker = self.broker.clone();
-        broker.settle_append(&call.topic, estimate, &call.content);
-        let queueing = async move { broker.begin_produce(call).await };
+        let Context {
+            producer,
+            throttle,
+            client,
+        } = &self.context;
+        throttle.settle_append(&call.topic, estimate, &call.content);
+        let (producer, client) = (Arc::clone(producer), Arc::clone(client));
+        let queueing = async move { producer.begin_produce(call, &client).await };
         let queueing = self.trace.next_message().within(queueing);
         let queueing = driven(queueing.boxed());
         self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());

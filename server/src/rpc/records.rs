@@ -14,7 +14,7 @@ use prost::{
 
 use super::convert::{self, Format};
 use crate::{
-    broker::{Broker, Page, ReadBatch},
+    broker::{Page, ReadBatch, Reader},
     types::{Amount, Offset},
 };
 
@@ -67,7 +67,7 @@ impl Outgoing {
 pub(super) async fn outgoing(
     batches: &[ReadBatch],
     wanted: Wanted,
-    broker: &Broker,
+    reader: &Reader,
 ) -> Option<Vec<Outgoing>> {
     if wanted.format == Format::Batches {
         return Some(vec![packed(batches, wanted)]);
@@ -79,7 +79,7 @@ pub(super) async fn outgoing(
     }
     // Uncompressed ones take turns too, or one client could keep all cores busy.
     let batches = batches.to_vec();
-    let unpacking = broker.decompress(move || unpacked(&batches, wanted));
+    let unpacking = reader.decompress(move || unpacked(&batches, wanted));
     unpacking.await.ok()?
 }
 

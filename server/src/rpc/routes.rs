@@ -39,8 +39,8 @@ use super::{
     topics::Topics,
 };
 use crate::{
-    broker::Broker,
-    middleware::{Kind, Pool, ReceiveBody},
+    broker::{Broker, Throttle},
+    middleware::{Client, Kind, Pool, ReceiveBody},
 };
 
 /// Names of reflection's services.
@@ -67,7 +67,7 @@ struct Services {
 impl Routes {
     /// Streams read at most `partitions_read_max` partitions at a time.
     pub(super) fn new(
-        broker: Broker,
+        broker: &Broker,
         stopping: &CancellationToken,
         partitions_read_max: usize,
     ) -> Self {
@@ -81,24 +81,34 @@ impl Routes {
         let (reflection_v1, reflection_v1alpha) =
             reflection::services().expect("the descriptors were compiled by our own build");
         let produce = Produce {
-            broker: broker.clone(),
+            producer: Arc::clone(broker.producer()),
+            quotas: Arc::clone(broker.quotas()),
             stopping: stopping.clone(),
         };
         let consume = Consume {
-            broker: broker.clone(),
+            reader: broker.reader().clone(),
+            throttle: Throttle::new(broker.quotas(), &Client::default()),
+            consumer_groups: Arc::clone(broker.consumer_groups()),
             stopping: stopping.clone(),
             partitions: Pool::new(Kind::Partitions, partitions_read_max),
         };
         let groups = Groups {
-            broker: broker.clone(),
+            consumer_groups: Arc::clone(broker.consumer_groups()),
+            reader: broker.reader().clone(),
+            quotas: Arc::clone(broker.quotas()),
             stopping: stopping.clone(),
         };
         let topics = Topics {
-            broker: broker.clone(),
+            topics: Arc::clone(broker.topics()),
+            reader: broker.reader().clone(),
+            catalog: broker.catalog().clone(),
         };
         let health = HealthService::server(names, broker.readiness(), stopping.clone());
         let cluster = Cluster {
-            broker,
+            status: Arc::clone(broker.status()),
+            placement: Arc::clone(broker.placement()),
+            quotas: Arc::clone(broker.quotas()),
+            catalog: broker.catalog().clone(),
             stopping: stopping.clone(),
         };
         Self {
@@ -134,7 +144,7 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
         let services = &self.services;
         match service_name(request.uri().path()) {
             produce_service_server::SERVICE_NAME => services.produce.call(request),
-            consume_service_server::SERVICE_NAME => services.consume.clone().call(request),
+            consume_service_server::SERVICE_NAME => services.consume.serve(request),
             group_service_server::SERVICE_NAME => {
                 services.groups.clone().call(request.map(Single::new))
             }

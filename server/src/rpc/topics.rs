@@ -1,6 +1,6 @@
 //! `kelda.v1.TopicService`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use kelda_proto::{
     batch::crc32c,
@@ -20,7 +20,8 @@ use super::{
     status::status,
 };
 use crate::{
-    broker::{Broker, Error},
+    broker::{Error, Reader, TopicAdmin},
+    consensus::CatalogGroup,
     middleware::Client,
     types::{PartitionNumber, TopicId},
 };
@@ -30,7 +31,9 @@ pub(super) const PAGE_SIZE_MAX: i32 = 1000;
 
 /// Manages topics.
 pub(super) struct Topics {
-    pub(super) broker: Broker,
+    pub(super) topics: Arc<TopicAdmin>,
+    pub(super) reader: Reader,
+    pub(super) catalog: CatalogGroup,
 }
 
 /// Which partitions of a request are named twice.
@@ -85,12 +88,12 @@ fn answer<T>(answer: Result<T, Error>) -> Result<Response<T>, Status> {
 impl Topics {
     /// How many partitions a topic has; none if there is no such topic.
     fn partition_count(&self, topic: &str) -> usize {
-        let catalog = self.broker.catalog();
+        let catalog = self.catalog.view();
         catalog.topic(topic).map_or(0, |it| it.partitions.len())
     }
 
     async fn offsets(
-        broker: &Broker,
+        reader: &Reader,
         request: ListOffsetsRequest,
     ) -> Result<ListOffsetsResponse, Error> {
         let mut checks = Checks::default();
@@ -100,7 +103,7 @@ impl Topics {
         let topic_id = request.topic_id.map(TopicId);
         let partitions = request.partitions.into_iter().map(PartitionNumber);
         let partitions: Vec<_> = partitions.collect();
-        let found = broker.list_offsets(&request.topic, topic_id, &partitions, start);
+        let found = reader.list_offsets(&request.topic, topic_id, &partitions, start);
         let (topic_id, offsets) = found.await?;
         Ok(ListOffsetsResponse {
             offsets,
@@ -129,7 +132,7 @@ impl Topics {
         }
         checks.done()?;
         let topic_id = request.topic_id.map(TopicId);
-        let trimmed = self.broker.delete_records(&request.topic, topic_id, &trims);
+        let trimmed = self.reader.delete_records(&request.topic, topic_id, &trims);
         let (topic_id, offsets) = trimmed.await?;
         Ok(DeleteRecordsResponse {
             offsets,
@@ -146,7 +149,7 @@ impl Topics {
             Error::invalid("page_token", advice)
         })?;
         let size = page_size(request.page_size);
-        let (topics, next) = self.broker.list_topics(&request.prefix, after, size);
+        let (topics, next) = self.topics.list_topics(&request.prefix, after, size);
         Ok(ListTopicsResponse {
             topics,
             next_page_token: next.as_deref().map_or_else(String::new, page_token),
@@ -164,7 +167,7 @@ impl TopicService for Topics {
         let partitions = convert::size(request.get_ref().partition_count);
         let list = List::of(&request, partitions).await;
         let request = request.into_inner();
-        let created = self.broker.create_topic(
+        let created = self.topics.create_topic(
             &request.name,
             request.partition_count,
             request.replication_factor,
@@ -182,7 +185,7 @@ impl TopicService for Topics {
         let GetTopicRequest { name, topic_id } = request.get_ref();
         let name = given(name)?;
         let list = List::of(&request, self.partition_count(name)).await;
-        let topic = self.broker.get_topic(name, topic_id.map(TopicId)).await;
+        let topic = self.topics.get_topic(name, topic_id.map(TopicId)).await;
         list.made(topic.map(|topic| GetTopicResponse { topic: Some(topic) }))
     }
 
@@ -190,7 +193,7 @@ impl TopicService for Topics {
         &self,
         request: Request<ListTopicsRequest>,
     ) -> Result<Response<ListTopicsResponse>, Status> {
-        let topics = self.broker.catalog().topic_count();
+        let topics = self.catalog.view().topic_count();
         let size = page_size(request.get_ref().page_size);
         let list = List::of(&request, topics.min(size)).await;
         list.made(self.listed(request.get_ref()))
@@ -204,7 +207,7 @@ impl TopicService for Topics {
         // Without a number of partitions it answers without them.
         let partitions = convert::size(request.get_ref().partition_count);
         let list = List::of(&request, partitions).await;
-        let updated = self.broker.update_topic(request.into_inner()).await;
+        let updated = self.topics.update_topic(request.into_inner()).await;
         list.made(updated.map(|topic| UpdateTopicResponse { topic: Some(topic) }))
     }
 
@@ -214,7 +217,7 @@ impl TopicService for Topics {
     ) -> Result<Response<DeleteTopicResponse>, Status> {
         let DeleteTopicRequest { name, topic_id } = request.get_ref();
         let topic_id = topic_id.map(TopicId);
-        let deleted = self.broker.delete_topic(given(name)?, topic_id).await;
+        let deleted = self.topics.delete_topic(given(name)?, topic_id).await;
         answer(deleted.map(|()| DeleteTopicResponse {}))
     }
 
@@ -231,7 +234,7 @@ impl TopicService for Topics {
         } = request.into_inner();
         let name = given(&name)?;
         let topic_id = topic_id.map(TopicId);
-        let grown = self.broker.add_partitions(name, topic_id, partition_count);
+        let grown = self.topics.add_partitions(name, topic_id, partition_count);
         let grown = grown.await;
         list.made(grown.map(|topic| AddPartitionsResponse { topic: Some(topic) }))
     }
@@ -247,8 +250,8 @@ impl TopicService for Topics {
             named => named,
         };
         let list = List::of(&request, partitions).await;
-        let broker = self.broker.for_client(Client::of(request.extensions()));
-        list.made(Self::offsets(&broker, request.into_inner()).await)
+        let reader = self.reader.for_client(Client::of(request.extensions()));
+        list.made(Self::offsets(&reader, request.into_inner()).await)
     }
 
     async fn delete_records(

@@ -16,7 +16,8 @@ use tonic::Status;
 
 use super::{answers::wait_to_list, status::status};
 use crate::{
-    broker::{Broker, ClusterChanges, Error},
+    broker::{ClusterChanges, Error, Placement},
+    consensus::CatalogGroup,
     middleware::Answer,
 };
 
@@ -28,7 +29,8 @@ type Message = Result<WatchClusterResponse, Status>;
 
 /// Opens a stream: checks the request and starts the task.
 pub(super) fn events(
-    broker: &Broker,
+    placement: &Arc<Placement>,
+    catalog: &CatalogGroup,
     stopping: CancellationToken,
     request: WatchClusterRequest,
     answer: Arc<Answer>,
@@ -42,8 +44,8 @@ pub(super) fn events(
         }
     };
     let heartbeat = Duration::from_millis(u64::from(heartbeat_ms.unsigned_abs()));
-    let changes = broker.watch_cluster();
-    let catalog = broker.catalog();
+    let changes = placement.watch_cluster();
+    let catalog = catalog.view();
     let elements = catalog.nodes().count() + catalog.topic_count() + catalog.partition_count();
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {

@@ -51,7 +51,7 @@ pub(crate) fn serve_with(node: &Node, options: Options) -> Server {
     let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let server = Server::start(
         Listener::bind(anywhere, "--port").unwrap(),
-        node.broker().clone(),
+        node.broker(),
         Metrics::new("1"),
         BrowserConfig::default(),
         Options {

@@ -9,8 +9,7 @@ use kelda_proto::internal::v1::{
 };
 
 use crate::{
-    broker::Broker,
-    consensus::{self, ChangeError},
+    consensus::{self, CatalogGroup, ChangeError, Groups},
     machine::catalog::{Node, validate_node},
     peers,
     telemetry::clock,
@@ -20,10 +19,23 @@ use crate::{
 /// How long a node may take to show that it lives.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Broker {
+/// Registers joining nodes, and changes the catalog for other nodes.
+pub struct Registrar {
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+}
+
+impl Registrar {
+    pub(in crate::broker) fn new(catalog: CatalogGroup, raft_groups: Groups) -> Self {
+        Self {
+            catalog,
+            raft_groups,
+        }
+    }
+
     /// Takes a node into the cluster.
     pub async fn join(&self, asked: JoinRequest) -> JoinResponse {
-        let cluster_id = self.shared.catalog.view().cluster_id().to_owned();
+        let cluster_id = self.catalog.view().cluster_id().to_owned();
         // The id of the cluster is for its members.
         let refuse = |refusal: String, try_again| JoinResponse {
             cluster_id: String::new(),
@@ -72,7 +84,7 @@ impl Broker {
             time_ms: clock::now_ms(),
             command: Some(command::Command::RegisterNode(register)),
         };
-        match self.shared.catalog.change(&command).await {
+        match self.catalog.change(&command).await {
             Ok(changed) => JoinResponse {
                 cluster_id,
                 node_id: changed.node.map_or(0, |node| node.0),
@@ -87,13 +99,13 @@ impl Broker {
     /// A node that has the name of one that wants to join, and lives. One at the same address does not: the other has
     /// its port. Nor does one with the same token: it is this one, which died while it joined.
     async fn living_namesake(&self, new: &CatalogNode) -> Option<Node> {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         let namesakes = catalog.nodes().filter(|node| {
             let is_new = !new.token.is_empty() && node.token == new.token;
             node.name == new.name && node.peer_address != new.peer_address && !is_new
         });
         for namesake in namesakes {
-            if namesake.id == self.shared.raft_groups.node() || self.lives(namesake.id).await {
+            if namesake.id == self.raft_groups.node() || self.lives(namesake.id).await {
                 return Some(namesake.clone());
             }
         }
@@ -101,7 +113,7 @@ impl Broker {
     }
 
     async fn lives(&self, node: NodeId) -> bool {
-        let Ok(channel) = self.shared.raft_groups.peers().channel(node) else {
+        let Ok(channel) = self.raft_groups.peers().channel(node) else {
             return false;
         };
         let mut client = peers::client(channel);
@@ -115,7 +127,7 @@ impl Broker {
     /// Changes the catalog for another node, if this one leads it.
     pub async fn change_catalog_here(&self, command: &Bytes) -> ChangeCatalogResponse {
         consensus::answer(match consensus::asked(command) {
-            Ok(command) => self.shared.catalog.change_here(&command).await,
+            Ok(command) => self.catalog.change_here(&command).await,
             Err(unknown) => Err(unknown),
         })
     }

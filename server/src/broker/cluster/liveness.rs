@@ -5,7 +5,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::{
-    broker::Broker,
+    broker::readiness::Readiness,
+    consensus::Groups,
     membership::{self, View},
     types::NodeId,
 };
@@ -13,19 +14,42 @@ use crate::{
 /// The view of gossip, as it changes. None: the node is alone.
 pub type Liveness = Option<watch::Receiver<Arc<View>>>;
 
-impl Broker {
-    /// Whether a node gives signs of life. It may be dead for some seconds already, or only be cut off from this one.
-    pub fn seems_alive(&self, node: NodeId) -> bool {
-        node == self.shared.raft_groups.node()
-            || self
-                .gossip_says(node, |it| it.liveness == membership::Liveness::Alive)
-                .unwrap_or_else(|| self.shared.raft_groups.lives(node))
+/// Judges the health of nodes by gossip, and otherwise by heartbeats.
+pub(in crate::broker) struct NodeHealth {
+    gossip: Liveness,
+    raft_groups: Groups,
+    readiness: Arc<Readiness>,
+}
+
+impl NodeHealth {
+    pub(in crate::broker) fn new(
+        gossip: Liveness,
+        raft_groups: Groups,
+        readiness: Arc<Readiness>,
+    ) -> Self {
+        Self {
+            gossip,
+            raft_groups,
+            readiness,
+        }
     }
 
-    /// Whether a node that lives can serve, as it said last. Of this node it is what [`Broker::readiness`] says.
+    pub(in crate::broker) fn gossip(&self) -> Liveness {
+        self.gossip.clone()
+    }
+
+    /// Whether a node gives signs of life. It may be dead for some seconds already, or only be cut off from this one.
+    pub(in crate::broker) fn seems_alive(&self, node: NodeId) -> bool {
+        node == self.raft_groups.node()
+            || self
+                .gossip_says(node, |it| it.liveness == membership::Liveness::Alive)
+                .unwrap_or_else(|| self.raft_groups.lives(node))
+    }
+
+    /// Whether a node that lives can serve, as it said last. This node knows its own readiness.
     pub(in crate::broker) fn seems_ready(&self, node: NodeId) -> bool {
-        if node == self.node() {
-            return *self.shared.ready.borrow();
+        if node == self.raft_groups.node() {
+            return self.readiness.is_ready();
         }
         self.gossip_says(node, |it| !it.announcement.not_ready)
             .unwrap_or(true)
@@ -33,7 +57,7 @@ impl Broker {
 
     /// What gossip says of a node, once it has heard of it.
     fn gossip_says(&self, node: NodeId, is: fn(&membership::Node) -> bool) -> Option<bool> {
-        let view = self.shared.liveness.as_ref()?.borrow().clone();
+        let view = self.gossip.as_ref()?.borrow().clone();
         // By id: a node that has lost its directory lives under its old name as another one.
         let mut heard = view.nodes.values();
         let heard = heard.find(|it| it.announcement.node_id == node)?;

@@ -4,6 +4,5 @@ pub(super) mod gauges;
 pub(super) mod joining;
 pub(super) mod liveness;
 pub(super) mod placement;
-pub(super) mod reach;
-pub(super) mod readiness;
+
 pub(super) mod status;

@@ -11,14 +11,14 @@ use kelda_proto::{
 };
 use tokio::time::Instant;
 
-use super::{ConsumerGroupCaller, topic::PARTITIONS};
-use crate::broker::{Broker, Error};
+use super::{ConsumerGroupCaller, ConsumerGroups, topic::PARTITIONS};
+use crate::broker::Error;
 
-impl Broker {
+impl ConsumerGroups {
     /// A page of consumer groups from all coordinators. Its tokens are plain names.
-    pub async fn list_groups(&self, list: &ListGroupsRequest) -> Result<ListGroupsResponse, Error> {
-        self.check_ready()?;
-        if !self.has_groups_topic(false).await? {
+    pub async fn list(&self, list: &ListGroupsRequest) -> Result<ListGroupsResponse, Error> {
+        self.readiness.check()?;
+        if !self.topic.exists(false).await? {
             return Ok(ListGroupsResponse::default());
         }
         let asking = (0..PARTITIONS.cast_signed()).map(|partition| async move {
@@ -27,7 +27,12 @@ impl Broker {
                 call: Some(Call::List(list.clone())),
                 ..Default::default()
             };
-            answer!(List, self.ask_leader(&request).await?)
+            answer!(
+                List,
+                self.router
+                    .call_leader(&self.coordinators, &request)
+                    .await?
+            )
         });
         Ok(merge(try_join_all(asking).await?, list.page_size as usize))
     }
@@ -76,7 +81,6 @@ impl ConsumerGroupCaller {
         let started = Instant::now();
         let all = (0..commit.offsets.len()).collect();
         match self
-            .broker
             .check_offsets(&commit.offsets, all, Instant::now())
             .await
             .into_iter()
@@ -85,11 +89,7 @@ impl ConsumerGroupCaller {
             Some((_, error)) => Err(error),
             None => {
                 self.call(Call::Commit(commit)).await?;
-                self.broker
-                    .shared
-                    .metrics
-                    .groups()
-                    .committed(started.elapsed());
+                self.gateway.metrics.groups().committed(started.elapsed());
                 Ok(())
             }
         }

@@ -56,8 +56,7 @@ impl Drop for Cancelled<'_> {
             let caller = self.0.clone();
             // It is one call, which has its timeouts.
             self.0
-                .broker
-                .shared
+                .gateway
                 .runtime
                 .spawn(async move { caller.give_back(submit).await });
         }
@@ -198,7 +197,8 @@ impl ConsumerGroupCaller {
         let reads: Vec<_> = reads.buffered(READS_AT_ONCE).collect().await;
         let (mut unsent, response) = (Unsent::default(), &mut delivery.response);
         for (read, lease) in reads {
-            match read.map(|(records, amount)| (records, self.broker.deliver(&lease.topic, amount)))
+            match read
+                .map(|(records, amount)| (records, self.throttle.deliver(&lease.topic, amount)))
             {
                 Ok((records, Ok(()))) => {
                     unsent.release(&lease, records.records.len(), 0);
@@ -234,7 +234,7 @@ impl ConsumerGroupCaller {
         let id = PartitionId::new(lease.topic_id, lease.partition);
         let mut found = Vec::with_capacity(lease.offsets.len());
         let picking = self
-            .broker
+            .reader
             .pick_each(&lease.topic, id, &lease.offsets, |it| {
                 found.push((it.offset, it.encoded.len(), it.decode()));
             });
@@ -258,7 +258,7 @@ impl ConsumerGroupCaller {
             .await?
             .into_iter()
             .zip(&lease.attempts);
-        let (portion, mut amount) = (self.broker.portion(&lease.topic), Amount::default());
+        let (portion, mut amount) = (self.throttle.portion(&lease.topic), Amount::default());
         let mut records = Vec::with_capacity(lease.offsets.len());
         for ((offset, bytes, record), attempts) in found {
             records.push(ConsumedRecord {

@@ -14,10 +14,10 @@ use kelda_proto::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{ConsumerGroupCaller, is_unreached};
+use super::{ConsumerGroupCaller, coordinator::context::rack_of_node, is_unreached};
 use crate::{
     broker::{
-        Broker, Error, Start,
+        Error, Start,
         read::remote::{LEADERS_AT_ONCE, position},
     },
     machine::group::{PartitionId, Refusal},
@@ -45,13 +45,18 @@ impl ConsumerGroupCaller {
     /// Joins. From then on this speaks for the member, also if it is cancelled.
     /// The gateway's own fields of the welcome are not set.
     pub async fn join(&mut self, mut join: GroupJoin) -> Result<SubscribeWelcome, Error> {
-        let (broker, member) = (&self.broker, join.member.get_or_insert_default());
+        let (gateway, member) = (&self.gateway, join.member.get_or_insert_default());
         self.member.clone_from(&member.stream);
         let description = member.description.get_or_insert_default();
-        description.node_id = broker.node().0;
-        description.client_address = broker.site.map(|it| it.to_string()).unwrap_or_default();
+        let node = gateway.raft_groups.node();
+        description.node_id = node.0;
+        description.client_address = self
+            .throttle
+            .site()
+            .map(|it| it.to_string())
+            .unwrap_or_default();
         if description.rack.is_empty() {
-            description.rack = broker.rack_of_node(broker.node());
+            description.rack = rack_of_node(&gateway.catalog.view(), node);
         }
         answer!(Join, self.call(Call::Join(join)).await?)
     }
@@ -73,7 +78,7 @@ impl ConsumerGroupCaller {
 
     /// When a heartbeat is due next. Those of all streams are sent together, which costs an idle node least.
     pub fn next_beat(&self, interval: Duration) -> Instant {
-        self.broker.shared.raft_groups.beat().next(interval)
+        self.gateway.raft_groups.beat().next(interval)
     }
 
     /// Carries messages out, in one commit. After an error, they may have taken effect or not.
@@ -101,7 +106,7 @@ impl ConsumerGroupCaller {
             });
         }
         let outcomes = answer!(Submit, self.call(Call::Submit(submit)).await?)?.outcomes;
-        let (metrics, elapsed) = (self.broker.shared.metrics.groups(), started.elapsed());
+        let (metrics, elapsed) = (self.gateway.metrics.groups(), started.elapsed());
         (0..commits).for_each(|_| metrics.committed(elapsed));
         (0..settles).for_each(|_| metrics.settled(elapsed));
         let outcomes = outcomes
@@ -125,7 +130,7 @@ impl ConsumerGroupCaller {
         started: Instant,
     ) -> Option<(usize, Error)> {
         let mut first = None;
-        for (index, error) in self.broker.check_offsets(offsets, unchecked, started).await {
+        for (index, error) in self.check_offsets(offsets, unchecked, started).await {
             offsets[index].epoch = 0;
             // Nobody owns a partition that does not exist.
             if !matches!(
@@ -137,9 +142,7 @@ impl ConsumerGroupCaller {
         }
         first
     }
-}
 
-impl Broker {
     /// Those of the offsets at these indexes that are in no log, or whose leader cannot tell: that must not fail the others.
     pub(super) async fn check_offsets(
         &self,
@@ -163,9 +166,18 @@ impl Broker {
     }
 
     async fn check_offset(&self, offset: &GroupOffset) -> Result<(), Error> {
-        let topic = self.find_topic(&offset.topic, None).await?.topic.id;
+        let topic = self
+            .gateway
+            .lookup
+            .find_topic(&offset.topic, None)
+            .await?
+            .topic
+            .id;
         let id = PartitionId::new(topic.0, offset.partition);
         let question = Question::Start(position(Start::Offset(offset.offset)));
-        self.ask_log(&offset.topic, id, question).await.map(drop)
+        self.reader
+            .ask_log(&offset.topic, id, question)
+            .await
+            .map(drop)
     }
 }

@@ -22,17 +22,14 @@ mod admin;
 pub(super) mod coordinator;
 mod dead_letters;
 mod deliver;
-mod lag;
+
 mod member;
 pub(super) mod topic;
 
-use std::{
-    sync::{Arc, atomic::AtomicUsize},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use coordinator::Coordinator;
-pub use deliver::Delivery;
+use coordinator::{Coordinator, context::CoordinatorContext, survey};
+use dead_letters::write::DeadLetterWriter;
 use kelda_proto::{
     GROUPS_TOPIC,
     internal::v1::{
@@ -40,38 +37,113 @@ use kelda_proto::{
     },
     limits::GROUP_NAME_BYTES_MAX,
     partitioner::partition_for_key,
-    rpc,
 };
-pub use member::{Outcome, Submitted};
+use tokio::{runtime::Handle, task::JoinSet};
+use topic::GroupsTopic;
 
-use super::{Broker, Error, partition::Partition, route::Ask};
 use crate::{
+    broker::{
+        Error, Producer, Reader, Throttle, TopicAdmin,
+        directory::lookup::TopicLookup,
+        partition::Partition,
+        readiness::Readiness,
+        route::{LeaderCall, Router},
+        to_the_end::ChangeRunner,
+    },
+    consensus::{CatalogGroup, Groups},
     machine::{group::Refusal, topic_config::validate_name},
     peers::{CallError, PeerClient},
+    telemetry::Metrics,
     types::PartitionNumber,
 };
 
-/// Calls the coordinator of one consumer group, wherever that is. The fields of requests must have been checked.
+pub use deliver::Delivery;
+pub use member::{Outcome, Submitted};
+
+/// The consumer groups of the cluster, as this node serves them.
+pub struct ConsumerGroups {
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+    lookup: Arc<TopicLookup>,
+    router: Arc<Router>,
+    readiness: Arc<Readiness>,
+    metrics: Arc<Metrics>,
+    changes: ChangeRunner,
+    runtime: Handle,
+    topic: Arc<GroupsTopic>,
+    dead_letters: Arc<DeadLetterWriter>,
+    coordinators: Arc<CoordinatorContext>,
+}
+
+/// Calls the coordinator of one consumer group for one client. The fields of requests must have been checked.
 #[derive(Clone)]
 pub struct ConsumerGroupCaller {
-    broker: Broker,
+    gateway: Arc<ConsumerGroups>,
+    reader: Reader,
+    throttle: Throttle,
     group: String,
     member: Option<MemberStream>,
 }
 
-/// What the consumer groups of a node share.
-#[derive(Default)]
-pub(super) struct ConsumerGroups {
-    /// Held by the one call that creates their topic.
-    creating: tokio::sync::Mutex<()>,
-    /// The partitions of those that run here.
-    partitions: AtomicUsize,
-}
+impl ConsumerGroups {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
+    pub(super) fn new(
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        lookup: Arc<TopicLookup>,
+        router: Arc<Router>,
+        reader: Reader,
+        producer: Arc<Producer>,
+        topics: Arc<TopicAdmin>,
+        readiness: Arc<Readiness>,
+        metrics: Arc<Metrics>,
+        changes: ChangeRunner,
+    ) -> Self {
+        let runtime = Handle::current();
+        let topic = GroupsTopic::new(Arc::clone(&lookup), Arc::clone(&topics));
+        let dead_letters = Arc::new(DeadLetterWriter::new(Arc::clone(&lookup), topics, producer));
+        let coordinators = CoordinatorContext::new(
+            catalog.clone(),
+            raft_groups.clone(),
+            Arc::clone(&router),
+            reader,
+            Arc::clone(&dead_letters),
+            Arc::clone(&metrics),
+            runtime.clone(),
+        );
+        Self {
+            catalog,
+            raft_groups,
+            lookup,
+            router,
+            readiness,
+            metrics,
+            changes,
+            runtime,
+            topic: Arc::new(topic),
+            dead_letters,
+            coordinators: Arc::new(coordinators),
+        }
+    }
 
-impl Broker {
-    /// The consumer group of this name, which need not exist.
-    pub fn consumer_group(&self, name: &str) -> Result<ConsumerGroupCaller, Error> {
-        self.check_ready()?;
+    /// Starts the tasks that measure the consumer groups and replicate their topic.
+    pub(super) fn spawn_tasks(&self, tasks: &mut JoinSet<()>, thread: &Handle) {
+        let survey = survey::run(Arc::clone(&self.coordinators), Arc::clone(&self.lookup));
+        tasks.spawn_on(survey, thread);
+        tasks.spawn_on(Arc::clone(&self.topic).replicate(), thread);
+    }
+
+    /// The consumer group of this name, which need not exist. `reader` and `throttle` are those of the client.
+    pub fn caller(
+        self: &Arc<Self>,
+        name: &str,
+        reader: Reader,
+        throttle: Throttle,
+    ) -> Result<ConsumerGroupCaller, Error> {
+        self.readiness.check()?;
         if name.len() > GROUP_NAME_BYTES_MAX || validate_name(name).is_err() {
             return Err(Error::invalid(
                 "group",
@@ -79,7 +151,9 @@ impl Broker {
             ));
         }
         Ok(ConsumerGroupCaller {
-            broker: self.clone(),
+            gateway: Arc::clone(self),
+            reader,
+            throttle,
             group: name.to_owned(),
             member: None,
         })
@@ -90,11 +164,18 @@ impl Broker {
         &self,
         request: &CoordinateRequest,
     ) -> Result<Option<Answer>, Error> {
-        request.here(self, &self.led_here(request).await?).await
+        request
+            .local(&self.coordinators, &self.router.led_here(request).await?)
+            .await
     }
 }
 
 impl ConsumerGroupCaller {
+    /// The quotas of the client that it calls for.
+    pub fn throttle(&self) -> &Throttle {
+        &self.throttle
+    }
+
     /// The error of a refusal.
     pub fn refused(&self, refusal: Refusal) -> Error {
         Error::Group {
@@ -108,20 +189,20 @@ impl ConsumerGroupCaller {
     }
 
     async fn call_waiting(&self, call: Call, wait: Duration) -> Result<Option<Answer>, Error> {
-        let broker = &self.broker;
+        let gateway = &self.gateway;
         // Boxed, as idle members wait here all the time.
-        if !Box::pin(broker.has_groups_topic(creates(&call))).await? {
+        if !Box::pin(gateway.topic.exists(creates(&call))).await? {
             return Err(self.refused(Refusal::Unknown));
         }
         let request = CoordinateRequest {
             partition: partition_for_key(self.group.as_bytes(), topic::PARTITIONS).cast_signed(),
             group: self.group.clone(),
-            catalog_version: broker.catalog().version(),
+            catalog_version: gateway.catalog.view().version(),
             member: self.member.clone(),
             wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
             call: Some(call),
         };
-        Box::pin(broker.ask_leader(&request)).await
+        Box::pin(gateway.router.call_leader(&gateway.coordinators, &request)).await
     }
 }
 
@@ -148,8 +229,9 @@ pub fn random() -> Result<u64, Error> {
     Ok(number?.max(1))
 }
 
-impl Ask for CoordinateRequest {
-    type Answer = Option<Answer>;
+impl LeaderCall for CoordinateRequest {
+    type Response = Option<Answer>;
+    type Handler = Arc<CoordinatorContext>;
 
     fn partition(&self) -> (&str, PartitionNumber) {
         (GROUPS_TOPIC, PartitionNumber(self.partition))
@@ -159,23 +241,23 @@ impl Ask for CoordinateRequest {
         Duration::from_millis(self.wait_ms_max.into())
     }
 
-    async fn here(
+    async fn local(
         &self,
-        broker: &Broker,
+        context: &Self::Handler,
         partition: &Arc<Partition>,
-    ) -> Result<Self::Answer, Error> {
+    ) -> Result<Self::Response, Error> {
         let coordinator = partition
             .machine::<Coordinator>()
             .ok_or_else(|| Error::Internal {
                 detail: format!("topic {GROUPS_TOPIC} is an ordinary topic: delete it"),
             });
-        coordinator?.answer(broker, self).await
+        coordinator?.answer(context, self).await
     }
 
-    async fn there(
+    async fn remote(
         &self,
         mut client: PeerClient,
-    ) -> Result<Result<Self::Answer, rpc::Status>, CallError> {
+    ) -> Result<Result<Self::Response, Error>, CallError> {
         let answer = client.coordinate(self.clone()).await;
         Ok(
             match answer
@@ -183,7 +265,7 @@ impl Ask for CoordinateRequest {
                 .into_inner()
                 .answer
             {
-                Some(Answer::Error(error)) => Err(error),
+                Some(Answer::Error(error)) => Err(Error::Remote(Box::new(error))),
                 answer => Ok(answer),
             },
         )

@@ -1,27 +1,39 @@
 //! The topic `__groups`. It is created when it is first needed, so a cluster without consumer groups pays nothing for them.
 
-use kelda_proto::{
-    GROUPS_TOPIC,
-    internal::v1::{MachineKind, catalog_command::CreateTopic},
-    v1::UpdateTopicRequest,
-};
+use std::sync::Arc;
+
+use kelda_proto::{GROUPS_TOPIC, internal::v1::MachineKind, v1::UpdateTopicRequest};
 use tokio::time::{Duration, sleep, timeout};
 
-use crate::{
-    broker::{Broker, Error, topics::demand::CATCH_UP_TIMEOUT},
-    types::TopicId,
-};
+use crate::broker::{Error, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT};
 
 /// The name of a consumer group decides its partition, so this never changes.
 pub(super) const PARTITIONS: u32 = 16;
 /// Pause after a change of the topic has failed.
 const RETRY: Duration = Duration::from_secs(30);
 
-impl Broker {
+/// Creates the topic, and keeps it replicated.
+pub(super) struct GroupsTopic {
+    lookup: Arc<TopicLookup>,
+    topics: Arc<TopicAdmin>,
+    /// Only one call creates the topic.
+    creating: tokio::sync::Mutex<()>,
+}
+
+impl GroupsTopic {
+    pub(super) fn new(lookup: Arc<TopicLookup>, topics: Arc<TopicAdmin>) -> Self {
+        Self {
+            creating: tokio::sync::Mutex::default(),
+            lookup,
+            topics,
+        }
+    }
+
     /// Whether the topic exists; with `create` it does afterwards.
-    pub(super) async fn has_groups_topic(&self, create: bool) -> Result<bool, Error> {
+    pub(super) async fn exists(&self, create: bool) -> Result<bool, Error> {
         let is_open = || {
-            self.directory()
+            self.lookup
+                .directory()
                 .topic(GROUPS_TOPIC)
                 .is_ok_and(|it| !it.topic.unopened)
         };
@@ -29,12 +41,17 @@ impl Broker {
             return Ok(true);
         }
         if !create {
-            let caught_up = timeout(CATCH_UP_TIMEOUT, self.catch_up()).await;
+            let caught_up = timeout(CATCH_UP_TIMEOUT, self.lookup.catch_up()).await;
             return caught_up.map(|()| is_open()).map_err(|_| Error::NotReady);
         }
-        let _alone = self.shared.consumer_groups.creating.lock().await;
+        let _alone = self.creating.lock().await;
         if !is_open() {
-            match self.create_groups_topic().await {
+            let count = PARTITIONS.cast_signed();
+            match self
+                .topics
+                .create_own(GROUPS_TOPIC, count, MachineKind::Table)
+                .await
+            {
                 // Another node was first, and may have had to take it back.
                 Ok(()) | Err(Error::TopicExists { .. } | Error::UnknownTopic { .. }) => {}
                 Err(error) => return Err(error),
@@ -43,54 +60,41 @@ impl Broker {
         is_open().then_some(true).ok_or(Error::NotReady)
     }
 
-    async fn create_groups_topic(&self) -> Result<(), Error> {
-        self.wait_for_joining_nodes().await;
-        let replicas = self.default_replication_factor();
-        self.create(CreateTopic {
-            name: GROUPS_TOPIC.to_owned(),
-            partitions: self
-                .place_new(TopicId(0), PARTITIONS.cast_signed(), replicas)
-                .await?,
-            config: None,
-            machine: MachineKind::Table.into(),
-        })
-        .await
-    }
-}
-
-/// Gives the topic more replicas when a cluster grows to three nodes: nobody has chosen to have only one. An operator may lower
-/// the number again, to shrink the cluster. Every node that sees the growth asks for the same change.
-pub(in crate::broker) async fn replicate(broker: Broker) {
-    let mut directory = broker.shared.directory.clone();
-    let replicas = || {
-        Some(
-            broker
-                .catalog()
-                .topic(GROUPS_TOPIC)?
-                .replication_factor
-                .cast_signed(),
-        )
-    };
-    let has_too_few = || replicas().is_some_and(|has| has < broker.default_replication_factor());
-    if has_too_few() {
-        tracing::warn!(
-            "consumer groups have only one replica: raise the replication factor of {GROUPS_TOPIC}"
-        );
-    }
-    // The topic counts, too: the cluster may grow while it is created.
-    let wanted = || replicas().map(|_| broker.default_replication_factor());
-    let mut settled = wanted();
-    while directory.changed().await.is_ok() {
-        let before = std::mem::replace(&mut settled, wanted());
-        while settled > before && has_too_few() {
-            let change = UpdateTopicRequest {
-                name: GROUPS_TOPIC.to_owned(),
-                replication_factor: broker.default_replication_factor(),
-                ..Default::default()
-            };
-            if let Err(error) = broker.update_topic(change).await {
-                tracing::warn!(%error, "cannot give consumer groups more replicas yet");
-                sleep(RETRY).await;
+    /// Gives the topic more replicas when a cluster grows to three nodes: nobody has chosen to have only one. An operator may lower
+    /// the number again, to shrink the cluster. Every node that sees the growth asks for the same change.
+    pub(super) async fn replicate(self: Arc<Self>) {
+        let mut directory = self.lookup.watch();
+        let replicas = || {
+            Some(
+                self.lookup
+                    .catalog()
+                    .topic(GROUPS_TOPIC)?
+                    .replication_factor
+                    .cast_signed(),
+            )
+        };
+        let has_too_few =
+            || replicas().is_some_and(|has| has < self.topics.default_replication_factor());
+        if has_too_few() {
+            tracing::warn!(
+                "consumer groups have only one replica: raise the replication factor of {GROUPS_TOPIC}"
+            );
+        }
+        // The topic counts, too: the cluster may grow while it is created.
+        let wanted = || replicas().map(|_| self.topics.default_replication_factor());
+        let mut settled = wanted();
+        while directory.changed().await.is_ok() {
+            let before = std::mem::replace(&mut settled, wanted());
+            while settled > before && has_too_few() {
+                let change = UpdateTopicRequest {
+                    name: GROUPS_TOPIC.to_owned(),
+                    replication_factor: self.topics.default_replication_factor(),
+                    ..Default::default()
+                };
+                if let Err(error) = self.topics.update_topic(change).await {
+                    tracing::warn!(%error, "cannot give consumer groups more replicas yet");
+                    sleep(RETRY).await;
+                }
             }
         }
     }

@@ -11,12 +11,9 @@ use tokio::time::timeout;
 
 use super::reconcile::{Closed, Opener};
 use crate::{
-    broker::{
-        Broker,
-        topics::directory::{NotOpen, Slot},
-    },
+    broker::directory::{NotOpen, Slot},
     peers,
-    types::{COUNTER_MAX, GroupId, LogIndex, NodeId},
+    types::{COUNTER_MAX, LogIndex, NodeId},
 };
 
 /// How long a node may take to say whether it leads a group, and who is in it.
@@ -100,36 +97,5 @@ impl Opener {
             }
         }
         None
-    }
-}
-
-impl Broker {
-    /// The entry that left `node` out of a group, if this node leads it and `node` is not to be in it, or is to begin anew
-    /// there since its replica is `damaged`.
-    pub async fn left_out_here(
-        &self,
-        raft_group: GroupId,
-        node: NodeId,
-        damaged: bool,
-    ) -> Option<LogIndex> {
-        let catalog = self.shared.catalog.view();
-        let (topic, number) = catalog.partition_of_group(raft_group)?;
-        let directory = self.directory();
-        let topic = directory.topic(topic).ok()?;
-        let is_replica = topic.is_replica(number, node);
-        let partition = topic.slot(number).ok()?.as_ref().ok()?;
-        let found = partition.raft_group.clone();
-        // A directory that is behind the catalog may still have a deleted topic of this name. A node that the group of that one
-        // has left out may have the only records of the new one.
-        let raft_group = (found.id() == raft_group).then_some(found)?;
-        match (is_replica, damaged) {
-            (false, _) => raft_group.left_out(node).await,
-            (true, false) => None,
-            // Brought to its end also if the node does not wait for it.
-            (true, true) => {
-                let leaving = self.to_the_end(async move { Ok(raft_group.leave_out(node).await) });
-                leaving.await.ok().flatten()
-            }
-        }
     }
 }

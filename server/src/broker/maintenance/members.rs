@@ -19,8 +19,8 @@ use tokio::{
 
 use crate::{
     broker::{
-        cluster::readiness::is_removed,
-        topics::directory::{self, Directory},
+        directory::{self, Directory},
+        maintenance::readiness::is_removed,
     },
     consensus::{CatalogGroup, CatalogView, Group, Groups, Members},
     machine::catalog::Node,

@@ -5,5 +5,6 @@ pub(super) mod age;
 pub(super) mod disk;
 pub(super) mod leaving;
 pub(super) mod members;
+pub(super) mod readiness;
 pub(super) mod reconcile;
 pub(super) mod retention;

@@ -10,9 +10,9 @@ use tokio::{
 use super::age::AgeClock;
 use crate::{
     broker::{
+        directory::{Directory, TopicHandle},
         log::{Log, Stopped},
         route::Leaders,
-        topics::directory::{Directory, TopicHandle},
     },
     consensus::{CatalogGroup, Groups, Sleep},
     machine::topic_config::Effective,

@@ -1,6 +1,7 @@
 //! Produce: check, choose partitions, queue in front of the groups, wait for the commit.
 
 pub(super) mod accumulator;
+pub(super) mod capacity;
 mod fields;
 pub(super) mod forward;
 pub(super) mod pending;
@@ -10,32 +11,38 @@ pub(super) mod wide;
 
 use std::{sync::Arc, time::Instant};
 
+use capacity::Capacity;
+use forward::Forwarder;
 use kelda_proto::{
     internal::v1::SessionStamp,
     limits::{SESSION_RECENT_MAX, STREAM_WINDOW},
     v1,
 };
-use pending::{Failure, Pending, ResponseReceiver};
-use tokio::{
-    sync::{OwnedSemaphorePermit, oneshot},
-    task::coop::consume_budget,
-};
+use pending::{Failure, Origin, Pending, ResponseReceiver};
+use tokio::{sync::oneshot, task::coop::consume_budget};
 use traced::Contexts;
 use validate::PartitionBatch;
+use wide::Pacer;
 
-use super::{
-    Acks, Broker, Error, OpenStream, PartitionProduced, Produce, Produced, StreamTerms, Violation,
-    cluster::status::count,
-    log::{Log, unavailable},
-    route::ROUTE_TIMEOUT,
-    topics::{
-        demand::undemanded,
-        directory::{NotOpen, TopicHandle},
-    },
-};
 use crate::{
+    broker::{
+        Acks, Error, OpenStream, PartitionProduced, Produce, Produced, Reader, StreamTerms,
+        Violation,
+        blocking::Decompression,
+        contract::{count, node_limits},
+        directory::{
+            NotOpen, TopicHandle,
+            lookup::{TopicLookup, undemanded},
+        },
+        log::{Log, unavailable},
+        readiness::Readiness,
+        route::not_led,
+        timing::ROUTE_TIMEOUT,
+    },
+    consensus::Groups,
     machine::{catalog::Topic, partition::Rejection},
-    telemetry::{Budget, Direction, Metrics, Span, Trace},
+    middleware::Client,
+    telemetry::{Direction, Metrics, Span, Trace},
     types::{Amount, PartitionNumber, TopicId},
 };
 
@@ -44,15 +51,6 @@ const PERMIT_BYTES_MIN: usize = 512;
 
 /// Partitions of a produce whose steps are traced: there may be thousands, with ten spans each.
 const TRACED_BATCHES_MAX: usize = 32;
-
-/// Where a produce comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
-    /// From a client: it goes to the leaders of its partitions.
-    Client,
-    /// From another node, which has forwarded it: it goes no further.
-    Node,
-}
 
 /// A produce whose place in its partitions is fixed, and which is not yet acknowledged.
 #[must_use]
@@ -86,41 +84,100 @@ enum Target {
     Cluster(Option<Arc<Log>>),
 }
 
-impl Broker {
+/// Appends records to partitions, wherever they are led.
+pub struct Producer {
+    lookup: Arc<TopicLookup>,
+    forwarder: Arc<Forwarder>,
+    capacity: Capacity,
+    reader: Reader,
+    raft_groups: Groups,
+    readiness: Arc<Readiness>,
+    metrics: Arc<Metrics>,
+    decompression: Decompression,
+    pacer: Pacer,
+}
+
+impl Producer {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
+    pub(in crate::broker) fn new(
+        lookup: Arc<TopicLookup>,
+        forwarder: Arc<Forwarder>,
+        capacity: Capacity,
+        reader: Reader,
+        raft_groups: Groups,
+        readiness: Arc<Readiness>,
+        metrics: Arc<Metrics>,
+        decompression: Decompression,
+    ) -> Self {
+        Self {
+            pacer: Pacer::default(),
+            lookup,
+            forwarder,
+            capacity,
+            reader,
+            raft_groups,
+            readiness,
+            metrics,
+            decompression,
+        }
+    }
+
+    /// Starts the waiting partitions of wide produces at once, because the node is stopping.
+    pub(super) fn stop_pacing(&self) {
+        self.pacer.end();
+    }
+
     /// Checks and queues a produce. When this returns, its records are behind those of every earlier produce to the
     /// same partition whose `begin_produce` had returned.
-    pub async fn begin_produce(&self, call: Produce) -> Result<PendingProduce, Error> {
-        self.begin(call, Origin::Client).await
+    pub async fn begin_produce(
+        &self,
+        call: Produce,
+        client: &Client,
+    ) -> Result<PendingProduce, Error> {
+        self.begin(call, client, Origin::Client).await
     }
 
-    /// As [`Broker::begin_produce`], only if this node leads the partitions.
-    pub async fn begin_produce_here(&self, call: Produce) -> Result<PendingProduce, Error> {
-        self.begin(call, Origin::Node).await
+    /// As [`Producer::begin_produce`], only if this node leads the partitions.
+    pub async fn begin_produce_here(
+        &self,
+        call: Produce,
+        client: &Client,
+    ) -> Result<PendingProduce, Error> {
+        self.begin(call, client, Origin::Node).await
     }
 
-    async fn begin(&self, call: Produce, origin: Origin) -> Result<PendingProduce, Error> {
+    async fn begin(
+        &self,
+        call: Produce,
+        client: &Client,
+        origin: Origin,
+    ) -> Result<PendingProduce, Error> {
         let started = Instant::now();
-        self.check_ready()?;
+        self.readiness.check()?;
         check(call.violations())?;
         let topic = match origin {
-            Origin::Client => self.find_topic(&call.topic, call.topic_id).await?,
+            Origin::Client => self.lookup.find_topic(&call.topic, call.topic_id).await?,
             Origin::Node => self.known_here(&call)?,
         };
         if let Some(number) = call.partition {
             topic.slot(number)?;
         }
-        let mut contexts = Contexts::new(self, origin);
+        let mut contexts = Contexts::new(&self.metrics, origin);
         let batches = validate::partition_batches(
             &topic,
             call.partition,
             call.content,
             &self.decompression,
+            client,
             &mut contexts,
         )
         .await?;
         // Only once: by the leader's clock, a forwarded share could be refused after the others are stored.
         if origin == Origin::Client {
-            let now_ms = || self.shared.raft_groups.peers().clocks().now_ms();
+            let now_ms = || self.raft_groups.peers().clocks().now_ms();
             validate::check_queue_times(&batches, &topic.config, now_ms)?;
         }
         let session = call.session.map(|session| SessionStamp {
@@ -128,7 +185,8 @@ impl Broker {
             epoch: session.epoch,
             sequence: session.sequence,
         });
-        let mut span = contexts.send_span(&call.topic, &batches);
+        let counts = batches.iter().map(|it| it.batch.summary.record_count);
+        let mut span = contexts.send_span(&call.topic, counts);
         let batches = self
             .queue(
                 &topic,
@@ -150,13 +208,13 @@ impl Broker {
             started,
             origin,
             span,
-            metrics: Arc::clone(&self.shared.metrics),
+            metrics: Arc::clone(&self.metrics),
         })
     }
 
     /// The topic of what another node has forwarded. If this node has not heard of it yet, it does not lead it either.
     fn known_here(&self, call: &Produce) -> Result<Arc<TopicHandle>, Error> {
-        let directory = self.directory();
+        let directory = self.lookup.directory();
         match directory.topic_of(&call.topic, call.topic_id) {
             Ok(topic) => Ok(Arc::clone(topic)),
             Err(Error::NotReady | Error::UnknownTopic { .. }) => Err(Error::NotLeader {
@@ -186,13 +244,13 @@ impl Broker {
             .sum();
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let waiting = trace.span("wait for room");
-        let permit = self.acquire_permit(bytes, origin).await?;
+        let permit = self.capacity.acquire_permit(bytes, origin).await?;
         drop(waiting);
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
         let here = targets.iter().filter_map(|(target, _)| target.here());
-        self.check_free_space(here, bytes.into())?;
+        self.capacity.check_free_space(here, bytes.into())?;
         let permit = Arc::new(permit);
-        let pace = self.shared.pacer.pace(targets.len());
+        let pace = self.pacer.pace(targets.len());
         let queue_batch = |(target, part): (Target, PartitionBatch), trace: Trace| {
             let (sender, response) = oneshot::channel();
             let number = part.partition;
@@ -212,12 +270,13 @@ impl Broker {
                 trace,
                 permit: Arc::clone(&permit),
                 deadline: tokio::time::Instant::now() + ROUTE_TIMEOUT,
-                broker: (origin == Origin::Client).then(|| self.clone()),
+                origin,
             };
             match target {
-                Target::Here(log, term) => log.accumulator.submit(pending, term),
+                Target::Here(log, term) => log.accumulator.submit(pending, term, &self.forwarder),
                 Target::Cluster(here) => {
-                    self.enqueue((&topic.topic, number), here.as_deref(), pending, pace);
+                    self.forwarder
+                        .enqueue((&topic.topic, number), here.as_deref(), pending, pace);
                 }
             }
             pending_batch
@@ -230,24 +289,6 @@ impl Broker {
             queued.push(queue_batch(target, traces.next().unwrap_or_default()));
         }
         Ok(queued)
-    }
-
-    /// Waits for room in flight.
-    async fn acquire_permit(
-        &self,
-        bytes: u32,
-        origin: Origin,
-    ) -> Result<OwnedSemaphorePermit, Error> {
-        // What other nodes forward waits for room of its own: otherwise two nodes that forward to each other would wait
-        // for each other's.
-        let (permits, budget) = match origin {
-            Origin::Client => (&self.shared.in_flight, Budget::InFlight),
-            Origin::Node => (&self.shared.forwarded_in_flight, Budget::Forwarded),
-        };
-        let is_full = permits.available_permits() < bytes as usize;
-        let _waiting = is_full.then(|| self.shared.metrics.limits().waiting(budget));
-        let permit = Arc::clone(permits).acquire_many_owned(bytes).await;
-        permit.map_err(|_| Error::NotReady)
     }
 
     fn target(
@@ -266,23 +307,24 @@ impl Broker {
         if origin == Origin::Client {
             return Ok(Target::Cluster(here));
         }
-        let here = here.ok_or_else(|| self.not_led(topic, number))?;
+        let here = here.ok_or_else(|| not_led(&self.raft_groups, topic, number))?;
         // The term first: if the lead is lost and won again in between, what came in the old one is refused.
         let term = here.raft_group.group().term();
         if !here.may_lead() {
-            return Err(self.not_led(topic, number));
+            return Err(not_led(&self.raft_groups, topic, number));
         }
         Ok(Target::Here(here, term))
     }
 
     /// What a produce stream may do, and, if that is asked, what its session has done.
     pub async fn open_stream(&self, call: &OpenStream) -> Result<StreamTerms, Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         check(call.violations())?;
-        let topic = &*self.find_topic(&call.topic, call.topic_id).await?;
+        let topic = &*self.lookup.find_topic(&call.topic, call.topic_id).await?;
         let has_session = !call.session_id.is_empty();
         let last_sequences = if has_session && call.with_sequences {
-            self.last_sequences(topic, &call.session_id, call.session_epoch)
+            self.reader
+                .last_sequences(topic, &call.session_id, call.session_epoch)
                 .await?
         } else {
             Vec::new()
@@ -296,7 +338,7 @@ impl Broker {
             limits: v1::Limits {
                 record_bytes_max: count(topic.config.record_bytes_max),
                 batch_bytes_max: count(topic.config.batch_bytes_max),
-                ..self.limits()
+                ..node_limits(&self.raft_groups)
             },
             partition_count: topic.partition_count(),
             last_sequences,

@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use crate::{
-    broker::{Broker, Error},
+    broker::Error,
     consensus::ProposeError,
     machine::{catalog::Topic, partition::Rejection},
     telemetry::Trace,
@@ -64,6 +64,15 @@ pub(in crate::broker) enum Failure {
 
 pub(in crate::broker) type ResponseReceiver = oneshot::Receiver<Result<Placed, Failure>>;
 
+/// Where a produce comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::broker) enum Origin {
+    /// From a client: it goes to the leaders of its partitions.
+    Client,
+    /// From another node, which has forwarded it: it goes no further.
+    Node,
+}
+
 /// A batch that waits.
 pub(in crate::broker) struct Pending {
     pub(in crate::broker) batch: Checked,
@@ -77,9 +86,7 @@ pub(in crate::broker) struct Pending {
     pub(in crate::broker) trace: Trace,
     /// Until when a leader is looked for.
     pub(in crate::broker) deadline: Instant,
-    /// What forwards it if this node turns out not to lead. `None` if another node has forwarded it, which then looks
-    /// further. This makes a reference cycle, which ends when the batch is answered: in a while, whatever happens.
-    pub(in crate::broker) broker: Option<Broker>,
+    pub(in crate::broker) origin: Origin,
 }
 
 impl Pending {
@@ -93,8 +100,12 @@ impl Pending {
         let _ = self.response.send(result);
     }
 
-    /// Whether this node looks further if the group refuses it.
+    pub(super) fn bytes(&self) -> usize {
+        self.batch.records.len()
+    }
+
+    /// Whether this node forwards it if the Raft group refuses it. Otherwise the node that sent it searches on.
     pub(super) fn may_go_on(&self) -> bool {
-        self.broker.is_some()
+        self.origin == Origin::Client
     }
 }

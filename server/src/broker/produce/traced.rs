@@ -3,11 +3,8 @@
 
 use kelda_proto::{batch::header_of, v1::LogRecord};
 
-use super::{Origin, validate::PartitionBatch};
-use crate::{
-    broker::Broker,
-    telemetry::{LINKS_MAX, Span, Trace, trace_context::TRACEPARENT},
-};
+use super::pending::Origin;
+use crate::telemetry::{LINKS_MAX, Metrics, Span, Trace, trace_context::TRACEPARENT};
 
 /// The contexts of the first records of a produce. Validation collects them, so a batch is decompressed only once.
 #[derive(Default)]
@@ -19,8 +16,8 @@ pub(super) struct Contexts {
 }
 
 impl Contexts {
-    pub(super) fn new(broker: &Broker, origin: Origin) -> Self {
-        let root = broker.shared.metrics.trace_root();
+    pub(super) fn new(metrics: &Metrics, origin: Origin) -> Self {
+        let root = metrics.trace_root();
         if origin == Origin::Node || !root.is_on() {
             return Self::default();
         }
@@ -51,12 +48,12 @@ impl Contexts {
             .extend(traceparent.and_then(|it| self.root.adopt(it)));
     }
 
-    /// See the module.
-    pub(super) fn send_span(self, topic: &str, batches: &[PartitionBatch]) -> Span {
+    /// `counts` are the numbers of records in the batches of the produce.
+    pub(super) fn send_span(self, topic: &str, counts: impl Iterator<Item = u32>) -> Span {
         let (call, records) = (Trace::current(), self.found);
         let sampled = records.iter().find(|record| record.is_sampled());
         let of_record = sampled.filter(|_| !call.is_adopted());
-        let counts = batches.iter().map(|it| it.batch.summary.record_count);
+
         of_record
             .unwrap_or(&call)
             .messaging("send", topic)

@@ -16,9 +16,10 @@ use crate::{
     broker::{
         Content, Error,
         blocking::{Decompression, run_blocking},
-        topics::directory::TopicHandle,
+        directory::TopicHandle,
     },
     machine::topic_config::Effective,
+    middleware::Client,
     types::PartitionNumber,
 };
 
@@ -52,13 +53,14 @@ pub(super) async fn partition_batches(
     partition: Option<PartitionNumber>,
     content: Content,
     decompression: &Decompression,
+    client: &Client,
     contexts: &mut Contexts,
 ) -> Result<Vec<PartitionBatch>, Error> {
     let rules = rules(&topic.config);
     match content {
         Content::Batch(packed) => {
             let partition = partition.unwrap_or_else(|| topic.next_unkeyed());
-            let batch = check_packed(packed, rules, decompression, contexts).await?;
+            let batch = check_packed(packed, rules, decompression, client, contexts).await?;
             Ok(vec![PartitionBatch {
                 partition,
                 batch,
@@ -208,6 +210,7 @@ async fn check_packed(
     mut packed: v1::RecordBatch,
     rules: Rules,
     decompression: &Decompression,
+    client: &Client,
     contexts: &mut Contexts,
 ) -> Result<Checked, Error> {
     let compressed = !matches!(
@@ -224,7 +227,7 @@ async fn check_packed(
         (summary, packed, seen)
     };
     let (summary, packed, seen) = if compressed {
-        decompression.run(check).await?
+        decompression.run(client, check).await?
     } else if takes_long {
         run_blocking(check).await?
     } else {

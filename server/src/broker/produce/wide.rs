@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{runtime::Handle, sync::Semaphore, time::timeout};
 
-use crate::broker::route::ROUTE_TIMEOUT;
+use crate::broker::timing::ROUTE_TIMEOUT;
 
 /// A produce for more partitions is wide.
 const NARROW_MAX: usize = 256;

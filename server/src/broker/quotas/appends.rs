@@ -2,9 +2,9 @@
 
 use kelda_proto::batch::framed_len;
 
-use super::Cost;
+use super::{Cost, Throttle};
 use crate::{
-    broker::{Broker, Content},
+    broker::Content,
     middleware::Exceeded,
     types::{Amount, quota::Kind},
 };
@@ -14,7 +14,7 @@ const APPEND_BYTES: u64 = 1 << 20;
 /// HTTP/2 lets a client send no more of them ahead, so a wider window takes no more memory.
 const APPENDS_UNREAD_MAX: u64 = 4;
 
-impl Broker {
+impl Throttle {
     /// The window to announce in place of `window`: about a second of a tight quota of bytes. Further appends would only wait
     /// in the memory of this node.
     pub fn narrow_window(&self, topic: &str, window: usize) -> usize {
@@ -37,7 +37,7 @@ impl Broker {
         length: usize,
         has_waited: bool,
     ) -> Result<Amount, Exceeded> {
-        if !self.limiter().is_active() {
+        if !self.quotas.limiter().is_active() {
             return Ok(Amount::default());
         }
         let bytes = length as u64;
@@ -47,7 +47,7 @@ impl Broker {
                 (Kind::RecordsIn, records),
                 (Kind::BytesIn, bytes),
             ];
-            let admitted = self.limiter().admit(&self.usage(topic, &amounts));
+            let admitted = self.quotas.limiter().admit(&self.usage(topic, &amounts));
             admitted.map(|()| Amount { records, bytes })
         };
         // A high estimate would throttle others under a quota that is not reached.
@@ -61,14 +61,15 @@ impl Broker {
 
     /// Counts the content of an append in place of its estimate.
     pub fn settle_append(&self, topic: &str, estimate: Amount, content: &Content) {
-        if self.limiter().is_active() {
+        if self.quotas.limiter().is_active() {
             let amounts = Cost::Produce(content).amounts();
             let estimate = |kind| match kind {
                 Kind::RecordsIn => estimate.records,
                 Kind::BytesIn => estimate.bytes,
                 _ => 1,
             };
-            self.limiter()
+            self.quotas
+                .limiter()
                 .correct(&self.usage(topic, &amounts), estimate);
         }
     }

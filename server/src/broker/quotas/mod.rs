@@ -9,24 +9,30 @@ use std::{
 };
 
 use kelda_proto::{internal::v1::catalog_command::Command, v1};
-pub use throttle::{Cost, Throttled};
 
-use super::{Broker, Error};
+use super::Error;
 use crate::{
-    consensus::ChangeError,
+    broker::{catalog, readiness::Readiness},
+    consensus::{CatalogGroup, ChangeError},
     machine::{
         catalog::{Catalog, Rejection},
         topic_config::validate_name,
     },
     middleware::Limiter,
+    telemetry::Metrics,
     types::{
         lock::Locked as _,
         quota::{Key, Quota, Subject},
     },
 };
 
+pub use throttle::{Cost, Throttle, Throttled};
+
 /// The quotas of a node.
-pub(super) struct Quotas {
+pub struct Quotas {
+    catalog: CatalogGroup,
+    readiness: Arc<Readiness>,
+    metrics: Arc<Metrics>,
     /// From its configuration. They count where the catalog has none with the same key.
     defaults: Vec<Quota>,
     limiter: Arc<Limiter>,
@@ -35,13 +41,21 @@ pub(super) struct Quotas {
 }
 
 impl Quotas {
-    pub(super) fn new(defaults: Vec<Quota>, catalog: &Catalog) -> Self {
+    pub(super) fn new(
+        defaults: Vec<Quota>,
+        catalog: CatalogGroup,
+        readiness: Arc<Readiness>,
+        metrics: Arc<Metrics>,
+    ) -> Self {
         let quotas = Self {
+            catalog,
+            readiness,
+            metrics,
             defaults,
             limiter: Arc::default(),
             applied: Mutex::default(),
         };
-        quotas.apply(catalog);
+        quotas.apply(&quotas.catalog.view());
         quotas
     }
 
@@ -81,22 +95,20 @@ impl Quotas {
         }
         *applied = (catalog.version(), rates);
     }
-}
 
-impl Broker {
-    /// What the client stack counts requests with.
+    /// The client stack counts requests with this limiter.
     pub fn limiter(&self) -> &Arc<Limiter> {
-        &self.shared.quotas.limiter
+        &self.limiter
     }
 
     /// The quotas in force on this node, in ascending order of key.
-    pub fn quotas(&self) -> Vec<v1::QuotaInfo> {
-        let in_force = self.shared.quotas.in_force(&self.catalog());
+    pub fn list(&self) -> Vec<v1::QuotaInfo> {
+        let in_force = self.in_force(&self.catalog.view());
         in_force.into_values().collect()
     }
 
     /// Sets a quota for the cluster.
-    pub async fn set_quota(&self, quota: &v1::Quota) -> Result<(), Error> {
+    pub async fn set(&self, quota: &v1::Quota) -> Result<(), Error> {
         let quota = Quota::try_from(quota)
             .map_err(|it| Error::invalid(format!("quota.{}", it.field), it.rule))?;
         let command = Command::SetQuota((&quota).into());
@@ -105,7 +117,7 @@ impl Broker {
     }
 
     /// Deletes a quota of the cluster, if it is there.
-    pub async fn delete_quota(&self, key: &v1::QuotaKey) -> Result<(), Error> {
+    pub async fn delete(&self, key: &v1::QuotaKey) -> Result<(), Error> {
         let key = Key::try_from(key).map_err(|it| Error::invalid(it.field, it.rule))?;
         let command = Command::DeleteQuota((&key).into());
         self.change_quotas(&key, "key.name", command).await
@@ -117,11 +129,11 @@ impl Broker {
         name_field: &str,
         command: Command,
     ) -> Result<(), Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         if let Subject::Topic(Some(topic)) = &key.subject {
             validate_name(topic).map_err(|rule| Error::invalid(name_field, rule))?;
         }
-        let changed = self.commit(command).await;
+        let changed = catalog::commit(&self.catalog, command).await;
         let changed = changed.map_err(|error| match (error, &key.subject) {
             (ChangeError::Rejected(Rejection::UnknownTopic), Subject::Topic(Some(topic))) => {
                 Error::unknown_topic(topic)
@@ -131,19 +143,19 @@ impl Broker {
             }
             (error, _) => error.into(),
         })?;
-        self.see(changed.version).await?;
+        catalog::wait_for_version(&self.catalog, changed.version).await?;
         // So that it holds for the caller's next call.
-        self.shared.quotas.apply(&self.catalog());
+        self.apply(&self.catalog.view());
         Ok(())
     }
 
     /// Follows the catalog with the limiter, and with the metrics of topics.
-    pub(super) async fn follow_catalog(self) {
-        let mut changes = self.shared.catalog.watch();
+    pub(super) async fn follow_catalog(self: Arc<Self>) {
+        let mut changes = self.catalog.watch();
         loop {
             let catalog = changes.borrow_and_update().clone();
-            self.shared.quotas.apply(&catalog);
-            let topics = self.shared.metrics.topics();
+            self.apply(&catalog);
+            let topics = self.metrics.topics();
             topics.retain(|topic| catalog.topic(topic).is_some());
             drop(catalog);
             if changes.changed().await.is_err() {

@@ -1,7 +1,11 @@
 //! Applies quotas to produces and reads, at the node that the client calls: a unary call is refused, a stream waits.
 
 use std::{
-    sync::atomic::{AtomicI64, Ordering::Relaxed},
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -9,9 +13,10 @@ use kelda_proto::{batch::framed_len, limits::BATCH_RECORDS_MAX};
 use prost::Message as _;
 use tokio::time::sleep;
 
+use super::Quotas;
 use crate::{
-    broker::{Broker, Content, Error},
-    middleware::{Exceeded, Usage},
+    broker::{Content, Error},
+    middleware::{Client, Exceeded, Usage},
     telemetry::Direction,
     types::{Amount, quota::Kind},
 };
@@ -19,7 +24,14 @@ use crate::{
 /// Longest pause of a stream, after which it notices a quota that was raised.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// What a client is about to do.
+/// Applies the quotas of a node to one client.
+#[derive(Clone)]
+pub struct Throttle {
+    pub(super) quotas: Arc<Quotas>,
+    site: Option<IpAddr>,
+}
+
+/// The work that a client is about to cause.
 #[derive(Clone, Copy, Debug)]
 pub enum Cost<'a> {
     /// Produce these records.
@@ -76,10 +88,29 @@ impl Cost<'_> {
     }
 }
 
-impl Broker {
-    /// Counts a unary call of this broker's client, or refuses it with [`Error::QuotaExceeded`].
+impl Throttle {
+    /// The throttle of `client`.
+    pub fn new(quotas: &Arc<Quotas>, client: &Client) -> Self {
+        Self {
+            quotas: Arc::clone(quotas),
+            site: client.site(),
+        }
+    }
+
+    /// The same quotas for another client.
+    #[must_use]
+    pub fn for_client(&self, client: &Client) -> Self {
+        Self::new(&self.quotas, client)
+    }
+
+    /// The address that the quotas count for.
+    pub(in crate::broker) fn site(&self) -> Option<IpAddr> {
+        self.site
+    }
+
+    /// Counts a unary call of the client, or refuses it with [`Error::QuotaExceeded`].
     pub fn admit(&self, topic: &str, cost: Cost<'_>) -> Result<(), Error> {
-        if !self.limiter().is_active() {
+        if !self.quotas.limiter().is_active() {
             return Ok(());
         }
         let amounts = cost.amounts();
@@ -87,14 +118,15 @@ impl Broker {
             has_passed_layer: true,
             ..self.usage(topic, &amounts)
         };
-        self.limiter()
+        self.quotas
+            .limiter()
             .admit(&usage)
             .map_err(|exceeded| self.refusal(exceeded))
     }
 
     /// The error of a unary call that is over a quota.
     pub fn refusal(&self, exceeded: Exceeded) -> Error {
-        exceeded.count_refusal(&self.shared.metrics);
+        exceeded.count_refusal(&self.quotas.metrics);
         Error::QuotaExceeded(exceeded)
     }
 
@@ -106,8 +138,8 @@ impl Broker {
             Cost::NextRead => rest,
             _ => &all,
         };
-        while self.limiter().is_active()
-            && let Err(exceeded) = self.limiter().admit(&self.usage(topic, amounts))
+        while self.quotas.limiter().is_active()
+            && let Err(exceeded) = self.quotas.limiter().admit(&self.usage(topic, amounts))
         {
             self.pause(exceeded, throttled).await;
         }
@@ -120,7 +152,7 @@ impl Broker {
         throttled.0.fetch_add(pause.as_millis() as i64, Relaxed);
         sleep(pause).await;
         let (scope, kind) = (exceeded.key.subject.scope(), exceeded.key.kind.name());
-        self.shared.metrics.limits().throttled(scope, kind, pause);
+        self.quotas.metrics.limits().throttled(scope, kind, pause);
     }
 
     /// How much one read should have at most: a second of the quotas. A larger one would be followed by a long silence.
@@ -132,7 +164,7 @@ impl Broker {
     }
 
     pub(super) fn lowest_rate(&self, topic: &str, kind: Kind) -> u64 {
-        let limiter = Some(self.limiter()).filter(|it| it.is_active());
+        let limiter = Some(self.quotas.limiter()).filter(|it| it.is_active());
         let rate = limiter.and_then(|it| it.lowest_rate(&self.usage(topic, &[(kind, 0)])));
         rate.unwrap_or(u64::MAX)
     }
@@ -143,14 +175,14 @@ impl Broker {
     /// # Errors
     /// If others have used a quota up meanwhile. The records must not be sent then.
     pub fn deliver(&self, topic: &str, amount: Amount) -> Result<(), Exceeded> {
-        if self.limiter().is_active() && amount.records > 0 {
+        if self.quotas.limiter().is_active() && amount.records > 0 {
             let amounts = [
                 (Kind::RecordsOut, amount.records),
                 (Kind::BytesOut, amount.bytes),
             ];
-            self.limiter().admit(&self.usage(topic, &amounts))?;
+            self.quotas.limiter().admit(&self.usage(topic, &amounts))?;
         }
-        let metrics = &self.shared.metrics;
+        let metrics = &self.quotas.metrics;
         metrics.fetched(amount.records, amount.bytes);
         metrics.topics().add(topic, Direction::Out, amount);
         Ok(())
@@ -158,7 +190,7 @@ impl Broker {
 
     pub(super) fn usage<'a>(&self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
         // Names that clients make up take no account of a topic, and count only as requests.
-        let topic = self.shared.catalog.has_topic(topic).then_some(topic);
+        let topic = self.quotas.catalog.has_topic(topic).then_some(topic);
         let amounts = match (topic, amounts) {
             (None, [(Kind::Requests, _), ..]) => &amounts[..1],
             _ => amounts,

@@ -8,12 +8,17 @@ use kelda_proto::internal::v1::{
 };
 use tokio::time::timeout;
 
-use super::remote::{LEADERS_AT_ONCE, known};
+use super::{
+    Reader,
+    remote::{LEADERS_AT_ONCE, known},
+};
 use crate::{
     broker::{
-        Broker, Error,
-        route::{Place, ROUTE_TIMEOUT, is_passing, not_leader},
-        topics::directory::TopicHandle,
+        Error,
+        directory::TopicHandle,
+        peer::{is_passing, not_leader, peer_client},
+        route::Place,
+        timing::ROUTE_TIMEOUT,
     },
     types::{NodeId, PartitionNumber},
 };
@@ -24,7 +29,7 @@ const PARTITIONS_MAX: usize = 1000;
 /// The leader's answer about a partition.
 type PartitionResponse = (PartitionNumber, Result<ReadResponse, Error>);
 
-impl Broker {
+impl Reader {
     /// The answers about some partitions, in any order. The question is not one that waits for records.
     pub(in crate::broker) fn read_each(
         &self,
@@ -78,11 +83,11 @@ impl Broker {
     /// Another node that leads a partition, as far as this one knows.
     fn leader_elsewhere(&self, handle: &TopicHandle, partition: PartitionNumber) -> Option<NodeId> {
         match handle.slot(partition) {
-            Ok(Ok(here)) if handle.is_replica(partition, self.node()) => {
+            Ok(Ok(here)) if handle.is_replica(partition, self.path.raft_groups.node()) => {
                 let leader = here.raft_group.leader();
-                leader.filter(|leader| *leader != self.node())
+                leader.filter(|leader| *leader != self.path.raft_groups.node())
             }
-            _ => match self.place_elsewhere(handle, partition) {
+            _ => match self.path.router.place_elsewhere(handle, partition) {
                 Place::There(node) => Some(node),
                 Place::Here(_) | Place::Nowhere => None,
             },
@@ -96,7 +101,7 @@ impl Broker {
         request: ReadRequest,
         partitions: &[PartitionNumber],
     ) -> HashMap<PartitionNumber, Result<ReadResponse, Error>> {
-        let Ok(mut client) = self.peer(node) else {
+        let Ok(mut client) = peer_client(&self.path.raft_groups, node) else {
             return HashMap::new();
         };
         let request = ReadEachRequest {
@@ -106,7 +111,7 @@ impl Broker {
         // Both may be dropped: whoever is left out is asked again.
         let response = tokio::select! {
             response = timeout(ROUTE_TIMEOUT, client.read_each(request)) => response,
-            () = self.shared.raft_groups.lose(node) => return HashMap::new(),
+            () = self.path.raft_groups.lose(node) => return HashMap::new(),
         };
         let responses = match response {
             Ok(Ok(response)) => response.into_inner().responses,

@@ -19,6 +19,7 @@ use crate::{
         log::{self, Log, Stopped},
     },
     consensus::PartitionView,
+    middleware::Client,
     storage::{BatchRead, Damage, EntryHead, EntryKind, Search},
     types::{LogIndex, Offset, OffsetRow},
 };
@@ -33,15 +34,21 @@ pub(in crate::broker) struct LocalReader {
     view: watch::Receiver<PartitionView>,
     stopped: watch::Receiver<Stopped>,
     decompression: Decompression,
+    client: Arc<Client>,
 }
 
 impl LocalReader {
-    pub(in crate::broker) fn new(log: Arc<Log>, decompression: Decompression) -> Self {
+    pub(in crate::broker) fn new(
+        log: Arc<Log>,
+        decompression: Decompression,
+        client: Arc<Client>,
+    ) -> Self {
         Self {
             view: log.raft_group.watch(),
             stopped: log.stopped(),
             log,
             decompression,
+            client,
         }
     }
 
@@ -254,7 +261,7 @@ impl LocalReader {
             }
             Ok::<_, batch::Error>(None)
         };
-        let found = self.decompression.run(search).await?;
+        let found = self.decompression.run(&self.client, search).await?;
         found.map_err(|_| self.log.corrupt(Damage::Changed))
     }
 

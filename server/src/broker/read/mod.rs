@@ -1,6 +1,7 @@
 //! Readers of partitions, wherever they are led: from the replica here, or from the leader.
 
 pub(super) mod each;
+pub(super) mod lag;
 pub(super) mod local;
 mod nearby;
 pub(super) mod offsets;
@@ -15,32 +16,58 @@ use std::{
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use local::LocalReader;
+use pages::Pages;
 use remote::{LEADERS_AT_ONCE, RemoteReader};
 use tokio::{
     task::coop::consume_budget,
     time::{sleep, timeout},
 };
 
-use super::{
-    Bounds, Broker, Error, Fetch, Fetched, More, ReadBatch, Start,
-    log::Log,
-    route::Place,
-    topics::{demand::undemanded, directory::Directory},
-};
 use crate::{
+    broker::{
+        Bounds, Error, Fetch, Fetched, More, ReadBatch, Start,
+        blocking::Decompression,
+        directory::{
+            Directory,
+            lookup::{TopicLookup, undemanded},
+        },
+        log::Log,
+        readiness::Readiness,
+        route::{Place, Router},
+    },
+    consensus::{CatalogView, Groups},
     machine::{catalog::Topic, group::PartitionId, topic_config::Effective},
-    middleware::Answer,
-    telemetry::Trace,
+    middleware::{Answer, Client},
+    telemetry::{Metrics, Trace},
     types::{Offset, PartitionNumber, TopicId, lock::Locked as _},
 };
 
 /// How often new partitions are looked for again that have no leader yet.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Reads partitions for one client, wherever they are led.
+#[derive(Clone)]
+pub struct Reader {
+    path: Arc<ReadPath>,
+    /// Clients take turns at decompression.
+    client: Arc<Client>,
+}
+
+/// The readers of all clients share this, so that a clone stays cheap.
+struct ReadPath {
+    lookup: Arc<TopicLookup>,
+    router: Arc<Router>,
+    raft_groups: Groups,
+    readiness: Arc<Readiness>,
+    metrics: Arc<Metrics>,
+    decompression: Decompression,
+    pages: Pages,
+}
 
 /// Reads one partition. Clones share where they read from.
 #[derive(Clone)]
 pub struct PartitionReader {
-    broker: Broker,
+    reader: Reader,
     topic: Arc<Topic>,
     number: PartitionNumber,
     source: Arc<Mutex<Source>>,
@@ -52,7 +79,45 @@ enum Source {
     There(RemoteReader),
 }
 
-impl Broker {
+impl Reader {
+    /// A reader for the node's own work.
+    pub(super) fn new(
+        lookup: Arc<TopicLookup>,
+        router: Arc<Router>,
+        raft_groups: Groups,
+        readiness: Arc<Readiness>,
+        metrics: Arc<Metrics>,
+        decompression: Decompression,
+    ) -> Self {
+        let path = ReadPath {
+            lookup,
+            router,
+            raft_groups,
+            readiness,
+            metrics,
+            decompression,
+            pages: Pages::default(),
+        };
+        Self {
+            path: Arc::new(path),
+            client: Arc::default(),
+        }
+    }
+
+    /// A reader for another client.
+    #[must_use]
+    pub fn for_client(&self, client: Arc<Client>) -> Self {
+        Self {
+            path: Arc::clone(&self.path),
+            client,
+        }
+    }
+
+    /// The topics and partitions that this node knows.
+    pub fn catalog(&self) -> CatalogView {
+        self.path.lookup.catalog()
+    }
+
     /// Readers of partitions of a topic, which must have the id that is demanded: of those that are named, in that order, and
     /// behind them of all others if they are wanted.
     pub async fn readers(
@@ -62,8 +127,8 @@ impl Broker {
         named: &[PartitionNumber],
         others: bool,
     ) -> Result<Vec<PartitionReader>, Error> {
-        self.check_ready()?;
-        let handle = self.find_topic(topic, topic_id).await?;
+        self.path.readiness.check()?;
+        let handle = self.path.lookup.find_topic(topic, topic_id).await?;
         let mut numbers = named.to_vec();
         if others {
             let named: HashSet<PartitionNumber> = named.iter().copied().collect();
@@ -75,8 +140,8 @@ impl Broker {
 
     /// A reader of one partition of the topic of this name, for a consumer group.
     pub async fn reader_of(&self, topic: &str, id: PartitionId) -> Result<PartitionReader, Error> {
-        let handle = self.find_topic(topic, Some(id.topic)).await?;
-        let reader = self.reader(&handle.topic, id.number).await?;
+        let handle = self.path.lookup.find_topic(topic, Some(id.topic)).await?;
+        let reader = self.open(&handle.topic, id.number).await?;
         if let Source::There(remote) = &mut *reader.source.locked() {
             remote.is_long_poll = true;
         }
@@ -89,7 +154,7 @@ impl Broker {
         topic: Arc<Topic>,
         known: usize,
     ) -> Result<Vec<PartitionReader>, Error> {
-        let mut directory = self.shared.directory.clone();
+        let mut directory = self.path.lookup.watch();
         let grown = |it: &Arc<Directory>| {
             let handle = it.same_topic(&topic)?;
             (handle.slots().len() > known).then(|| Arc::clone(&handle.topic))
@@ -102,7 +167,7 @@ impl Broker {
         loop {
             match self.readers_of(&topic, numbers.clone()).await {
                 // New partitions may be long without a leader; those that are read already must not end for that.
-                Err(Error::NoLeader { .. }) => sleep(POLL_INTERVAL).await,
+                Err(Error::NoLeader { .. }) => sleep(RETRY_INTERVAL).await,
                 opened => return opened,
             }
         }
@@ -113,17 +178,20 @@ impl Broker {
         topic: &Arc<Topic>,
         numbers: Vec<PartitionNumber>,
     ) -> Result<Vec<PartitionReader>, Error> {
-        let opening = numbers.into_iter().map(|number| self.reader(topic, number));
+        let opening = numbers.into_iter().map(|number| self.open(topic, number));
         let readers = stream::iter(opening).buffered(LEADERS_AT_ONCE);
         readers.try_collect().await
     }
 
-    async fn reader(
+    async fn open(
         &self,
         topic: &Arc<Topic>,
         number: PartitionNumber,
     ) -> Result<PartitionReader, Error> {
-        let place = self.place_of(&topic.name, Some(topic.id), number);
+        let place = self
+            .path
+            .router
+            .place_of(&topic.name, Some(topic.id), number);
         let source = match place.await? {
             Place::Here(partition) => Source::Here(self.local_reader(partition.log()?)),
             Place::There(..) | Place::Nowhere => {
@@ -131,7 +199,7 @@ impl Broker {
             }
         };
         Ok(PartitionReader {
-            broker: self.clone(),
+            reader: self.clone(),
             topic: Arc::clone(topic),
             number,
             source: Arc::new(Mutex::new(source)),
@@ -140,7 +208,11 @@ impl Broker {
 
     /// A reader of the replica here.
     pub(super) fn local_reader(&self, log: &Arc<Log>) -> LocalReader {
-        LocalReader::new(Arc::clone(log), self.decompression.clone())
+        LocalReader::new(
+            Arc::clone(log),
+            self.path.decompression.clone(),
+            Arc::clone(&self.client),
+        )
     }
 
     /// Decompresses batches, of which only so many are at a time. `work` gives back nothing of what comes out of them
@@ -149,20 +221,25 @@ impl Broker {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        self.decompression.run(work).await
+        self.path.decompression.run(&self.client, work).await
     }
 
     /// Reads from one partition, waiting for records if there are none. What it finds has taken room for the answer;
     /// what it waits for has not.
     pub async fn fetch(&self, call: &Fetch, budget: &Answer) -> Result<Fetched, Error> {
         let started = Instant::now();
-        let topic = &self.find_topic(&call.topic, call.topic_id).await?.topic;
+        let topic = &self
+            .path
+            .lookup
+            .find_topic(&call.topic, call.topic_id)
+            .await?
+            .topic;
         let fetched = self.fetch_of(topic, call, budget, started).await;
         let fetched = fetched.map_err(|error| match call.topic_id {
             Some(_) => error,
             None => undemanded(error),
         })?;
-        self.shared.metrics.fetch_answered(started.elapsed());
+        self.path.metrics.fetch_answered(started.elapsed());
         Ok(fetched)
     }
 
@@ -177,7 +254,7 @@ impl Broker {
     ) -> Result<Fetched, Error> {
         let trace = Trace::current();
         let finding = trace.span("find start");
-        let reader = self.reader(topic, call.partition).await?;
+        let reader = self.open(topic, call.partition).await?;
         let from = match (reader.source(), call.start) {
             // Its leader checks it when it is asked for records.
             (Source::There(_), Start::Offset(offset @ 0..)) => Offset(offset.cast_unsigned()),
@@ -311,7 +388,7 @@ impl PartitionReader {
 
     /// Reads from the leader from now on: the replica here was moved away.
     async fn go_on_there(&self) -> Result<RemoteReader, Error> {
-        let reader = RemoteReader::open(self.broker.clone(), &self.topic, self.number).await?;
+        let reader = RemoteReader::open(self.reader.clone(), &self.topic, self.number).await?;
         let mut source = self.source.locked();
         *source = Source::There(reader.clone());
         Ok(reader)

@@ -8,13 +8,13 @@ use kelda_proto::internal::v1::{
     read_request::{Fetch, Question},
 };
 
-use super::remote::read_batches;
+use super::{Reader, remote::read_batches};
 use crate::{
-    broker::{Broker, Error, ReadBatch, partition::Partition},
+    broker::{Error, ReadBatch, partition::Partition},
     machine::group::PartitionId,
 };
 
-impl Broker {
+impl Reader {
     /// Committed batches from the one that holds an offset: about `bytes_max` of them, but at least one if there is one.
     pub async fn read_nearby(
         &self,
@@ -52,12 +52,12 @@ impl Broker {
     }
 
     fn replica_in_touch(&self, topic: &str, id: PartitionId) -> Option<Arc<Partition>> {
-        let directory = self.directory();
+        let directory = self.path.lookup.directory();
         let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
         let partition = handle.partition(id.number).ok()?;
         partition.raft_group.leader_in_touch()?;
         handle
-            .is_replica(id.number, self.node())
+            .is_replica(id.number, self.path.raft_groups.node())
             .then(|| Arc::clone(partition))
     }
 
@@ -68,7 +68,7 @@ impl Broker {
         id: PartitionId,
         question: Question,
     ) -> Result<ReadResponse, Error> {
-        self.find_topic(topic, Some(id.topic)).await?;
+        self.path.lookup.find_topic(topic, Some(id.topic)).await?;
         self.read_at_leader(&request(topic, id, question)).await
     }
 }

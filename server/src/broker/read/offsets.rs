@@ -5,14 +5,14 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::v1;
 
-use super::remote::LEADERS_AT_ONCE;
+use super::{Reader, remote::LEADERS_AT_ONCE};
 use crate::{
-    broker::{Bounds, Broker, Error, Start, log::Log},
+    broker::{Bounds, Error, Start, log::Log},
     machine::catalog::Topic,
     types::{Offset, PartitionNumber, TopicId},
 };
 
-impl Broker {
+impl Reader {
     /// Finds an offset in some partitions of a topic, in all if none is named. Answers with the topic's id.
     pub async fn list_offsets(
         &self,
@@ -48,8 +48,15 @@ impl Broker {
         topic_id: Option<TopicId>,
         trims: &[(PartitionNumber, Option<i64>)],
     ) -> Result<(TopicId, Vec<v1::PartitionOffset>), Error> {
-        self.check_ready()?;
-        let topic = Arc::clone(&self.directory().topic_of(topic, topic_id)?.topic);
+        self.path.readiness.check()?;
+        let topic = Arc::clone(
+            &self
+                .path
+                .lookup
+                .directory()
+                .topic_of(topic, topic_id)?
+                .topic,
+        );
         self.check_trims(&topic, trims).await?;
         let trimming = trims.iter().copied().map(|(number, before)| {
             let topic = &topic;

@@ -14,12 +14,9 @@ use kelda_proto::{
     v1::{Compression, LogRecord, RecordBatch, StoredBatch},
 };
 
-use super::remote::offset;
+use super::{Reader, remote::offset};
 use crate::{
-    broker::{Broker, Error},
-    machine::group::PartitionId,
-    storage::Damage,
-    types::lock::Locked as _,
+    broker::Error, machine::group::PartitionId, storage::Damage, types::lock::Locked as _,
 };
 
 /// Memory of the cache: two of the largest batches.
@@ -167,13 +164,13 @@ impl Pages {
     }
 }
 
-impl Broker {
+impl Reader {
     /// A page that has the record at an offset, wherever the partition is led.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if the log has no such record, and those of any read.
     pub async fn page(&self, topic: &str, id: PartitionId, at: i64) -> Result<Arc<Page>, Error> {
-        let cached = self.shared.pages.get(id, at);
+        let cached = self.path.pages.get(id, at);
         if let Some(page) = cached.filter(|page| self.is_still_there(topic, id, page, at)) {
             return Ok(page);
         }
@@ -183,11 +180,11 @@ impl Broker {
         }
         let is_plain = packed(&read)
             .all(|it| it.compression() == Compression::None && it.records.len() <= PAGE_BYTES);
-        let shared = Arc::clone(&self.shared);
+        let path = Arc::clone(&self.path);
         // It is kept also if the caller gives up meanwhile, or one with little time would never get it.
         let unpack = move || {
             let page = Arc::new(Page::unpack(&read).filter(|page| page.has(at))?);
-            shared.pages.add(id, &page);
+            path.pages.add(id, &page);
             Some(page)
         };
         let page = if is_plain {
@@ -202,7 +199,7 @@ impl Broker {
         })
     }
 
-    /// What `take` makes of the records at these ascending offsets. Fails as [`Broker::page`].
+    /// What `take` makes of the records at these ascending offsets. Fails as [`Reader::page`].
     pub(in crate::broker) async fn pick<T>(
         &self,
         topic: &str,
@@ -216,7 +213,7 @@ impl Broker {
         Ok(picked)
     }
 
-    /// As [`Broker::pick`], for a caller that keeps the first records if the others fail or take too long.
+    /// As [`Reader::pick`], for a caller that keeps the first records if the others fail or take too long.
     pub(in crate::broker) async fn pick_each(
         &self,
         topic: &str,
@@ -237,7 +234,7 @@ impl Broker {
     }
 
     fn is_still_there(&self, topic: &str, id: PartitionId, page: &Page, at: i64) -> bool {
-        let directory = self.directory();
+        let directory = self.path.lookup.directory();
         let Ok(handle) = directory.topic_of(topic, Some(id.topic)) else {
             return false;
         };

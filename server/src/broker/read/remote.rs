@@ -12,17 +12,15 @@ use kelda_proto::{
         ReadRequest, ReadResponse, TrimRequest, TrimResponse,
         read_request::{self, Question},
     },
-    rpc,
     v1::{self, ErrorReason, start_position::Position},
 };
 use tokio::time::timeout;
 
+use super::Reader;
 use crate::{
     broker::{
-        Bounds, Broker, Error, More, ReadBatch, Start,
-        partition::Partition,
-        route::{Ask, Place, not_leader},
-        topics::directory::TopicHandle,
+        Bounds, Error, More, ReadBatch, Start, directory::TopicHandle, partition::Partition,
+        peer::not_leader, route::LeaderCall,
     },
     machine::catalog::Topic,
     peers::{CallError, PeerClient},
@@ -39,7 +37,7 @@ pub(in crate::broker) const LEADERS_AT_ONCE: usize = 64;
 /// Reads one partition from its leader. Clones share what they have seen.
 #[derive(Clone)]
 pub(in crate::broker) struct RemoteReader {
-    broker: Broker,
+    reader: Reader,
     topic: Arc<Topic>,
     number: PartitionNumber,
     seen: Arc<Mutex<Seen>>,
@@ -56,12 +54,12 @@ struct Seen {
 impl RemoteReader {
     /// Asks the leader for the bounds.
     pub(in crate::broker) async fn open(
-        broker: Broker,
+        reader: Reader,
         topic: &Arc<Topic>,
         number: PartitionNumber,
     ) -> Result<Self, Error> {
         let reader = Self {
-            broker,
+            reader,
             topic: Arc::clone(topic),
             number,
             is_long_poll: false,
@@ -90,7 +88,12 @@ impl RemoteReader {
     /// that one is heard of.
     pub(in crate::broker) fn age(&self) -> Duration {
         let updated = self.seen().updated.elapsed();
-        updated.min(self.broker.silence_of_leader(&self.topic, self.number))
+        updated.min(
+            self.reader
+                .path
+                .router
+                .silence_of_leader(&self.topic, self.number),
+        )
     }
 
     async fn ask(&self, question: Question) -> Result<ReadResponse, Error> {
@@ -100,7 +103,7 @@ impl RemoteReader {
             partition: self.number.0,
             question: Some(question),
         };
-        let response = self.broker.read_at_leader(&request).await;
+        let response = self.reader.read_at_leader(&request).await;
         let mut seen = self.seen();
         let end_bytes = seen.bounds.end_bytes;
         let (log_start, end, end_bytes) = match &response {
@@ -166,8 +169,9 @@ impl RemoteReader {
     }
 }
 
-impl Ask for ReadRequest {
-    type Answer = ReadResponse;
+impl LeaderCall for ReadRequest {
+    type Response = ReadResponse;
+    type Handler = Reader;
 
     fn partition(&self) -> (&str, PartitionNumber) {
         (&self.topic, PartitionNumber(self.partition))
@@ -186,31 +190,32 @@ impl Ask for ReadRequest {
         }
     }
 
-    async fn here(
+    async fn local(
         &self,
-        broker: &Broker,
+        reader: &Reader,
         partition: &Arc<Partition>,
     ) -> Result<ReadResponse, Error> {
-        broker.read_from(partition, self).await
+        reader.read_from(partition, self).await
     }
 
-    async fn there(
+    async fn remote(
         &self,
         mut client: PeerClient,
-    ) -> Result<Result<ReadResponse, rpc::Status>, CallError> {
+    ) -> Result<Result<ReadResponse, Error>, CallError> {
         let response = client.read(self.clone()).await;
         let mut response = response
             .map_err(|status| CallError::from(&status))?
             .into_inner();
         Ok(match response.error.take() {
-            Some(error) => Err(error),
+            Some(error) => Err(Error::Remote(Box::new(error))),
             None => Ok(response),
         })
     }
 }
 
-impl Ask for TrimRequest {
-    type Answer = Bounds;
+impl LeaderCall for TrimRequest {
+    type Response = Bounds;
+    type Handler = ();
 
     fn partition(&self) -> (&str, PartitionNumber) {
         (&self.topic, PartitionNumber(self.partition))
@@ -220,20 +225,17 @@ impl Ask for TrimRequest {
         Some(TopicId(self.topic_id))
     }
 
-    async fn here(&self, _: &Broker, partition: &Arc<Partition>) -> Result<Bounds, Error> {
+    async fn local(&self, (): &(), partition: &Arc<Partition>) -> Result<Bounds, Error> {
         partition.log()?.trim_checked(self.before_offset).await
     }
 
-    async fn there(
-        &self,
-        mut client: PeerClient,
-    ) -> Result<Result<Bounds, rpc::Status>, CallError> {
+    async fn remote(&self, mut client: PeerClient) -> Result<Result<Bounds, Error>, CallError> {
         let response = client.trim(self.clone()).await;
         let response = response
             .map_err(|status| CallError::from(&status))?
             .into_inner();
         Ok(match response.error {
-            Some(error) => Err(error),
+            Some(error) => Err(Error::Remote(Box::new(error))),
             None => Ok(Bounds {
                 log_start: offset(response.log_start_offset),
                 end: offset(response.end_offset),
@@ -243,17 +245,21 @@ impl Ask for TrimRequest {
     }
 }
 
-impl Broker {
+impl Reader {
     pub(in crate::broker) async fn read_at_leader(
         &self,
         request: &ReadRequest,
     ) -> Result<ReadResponse, Error> {
-        self.ask_leader(request).await.map_err(known)
+        self.path
+            .router
+            .call_leader(self, request)
+            .await
+            .map_err(known)
     }
 
     /// Answers another node, if this one leads the partition.
     pub async fn read_here(&self, request: &ReadRequest) -> Result<ReadResponse, Error> {
-        let partition = self.led_here(request).await?;
+        let partition = self.path.router.led_here(request).await?;
         self.read_from(&partition, request).await
     }
 
@@ -325,12 +331,16 @@ impl Broker {
             partition: number.0,
             before_offset,
         };
-        self.ask_leader(&request).await.map_err(known)
+        self.path
+            .router
+            .call_leader(&(), &request)
+            .await
+            .map_err(known)
     }
 
     /// Trims for another node, if this one leads the partition.
     pub async fn trim_here(&self, request: &TrimRequest) -> Result<TrimResponse, Error> {
-        let partition = self.led_here(request).await?;
+        let partition = self.path.router.led_here(request).await?;
         let bounds = partition.log()?.trim_checked(request.before_offset).await?;
         Ok(TrimResponse {
             log_start_offset: bounds.log_start.into(),
@@ -338,21 +348,6 @@ impl Broker {
             end_bytes: bounds.end_bytes,
             error: None,
         })
-    }
-
-    pub(in crate::broker) async fn led_here(
-        &self,
-        ask: &impl Ask,
-    ) -> Result<Arc<Partition>, Error> {
-        self.check_ready()?;
-        let (topic, number) = ask.partition();
-        match self.place_of(topic, ask.topic_id(), number).await? {
-            Place::Here(partition) => Ok(partition),
-            Place::There(..) | Place::Nowhere => {
-                let directory = self.directory();
-                Err(self.not_led(directory.topic(topic)?, number))
-            }
-        }
     }
 
     /// Last sequence of a session in each partition where it has one.

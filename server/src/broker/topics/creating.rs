@@ -12,9 +12,14 @@ use kelda_proto::{
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::directory::{self, Directory, TopicHandle};
+use super::TopicAdmin;
 use crate::{
-    broker::{Broker, Error, partition::Partition, route::POLL_INTERVAL},
+    broker::{
+        Error,
+        directory::{self, Directory, TopicHandle},
+        partition::Partition,
+        timing::POLL_INTERVAL,
+    },
     machine::catalog::Topic,
     types::{PartitionNumber, TopicId},
 };
@@ -25,11 +30,12 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 /// After how long another node looks after a topic that is not open yet.
 const FINISH_AFTER: Duration = Duration::from_secs(10);
 
-impl Broker {
+impl TopicAdmin {
     /// Creates a topic and opens it, also if the caller does not wait. With [`Error::NoLeader`] there is none.
-    pub(in crate::broker) async fn create(&self, create: CreateTopic) -> Result<(), Error> {
-        let broker = self.clone();
-        self.to_the_end(async move { broker.create_now(create).await })
+    pub(super) async fn create(self: &Arc<Self>, create: CreateTopic) -> Result<(), Error> {
+        let topics = Arc::clone(self);
+        self.changes
+            .to_the_end(async move { topics.create_now(create).await })
             .await
     }
 
@@ -39,7 +45,7 @@ impl Broker {
         if matches!(&created, Err(error) if !matches!(error, Error::TopicExists { .. })) {
             return created;
         }
-        let handle = match self.directory().topic(&name) {
+        let handle = match self.lookup.directory().topic(&name) {
             Ok(handle) => Arc::clone(handle),
             // This node has not heard yet of a topic that is there, or it is deleted already.
             Err(gone) => return created.and(Err(gone)),
@@ -74,7 +80,15 @@ impl Broker {
         });
         match self.change(&name, delete).await {
             // Another node has found all leaders.
-            Ok(()) if self.directory().topic_of(&name, Some(topic_id)).is_ok() => Ok(()),
+            Ok(())
+                if self
+                    .lookup
+                    .directory()
+                    .topic_of(&name, Some(topic_id))
+                    .is_ok() =>
+            {
+                Ok(())
+            }
             // Another one may have taken it back first.
             Ok(()) | Err(Error::UnknownTopic { .. }) => Err(missing),
             Err(error) => Err(error),
@@ -88,7 +102,7 @@ impl Broker {
         before: &Topic,
         is_repeated: bool,
     ) -> Result<(), Error> {
-        let handle = self.directory().same_topic(before).cloned();
+        let handle = self.lookup.directory().same_topic(before).cloned();
         let handle = handle.ok_or_else(|| Error::unknown_topic(&before.name))?;
         // Others may have added more meanwhile: how many there are now says nothing.
         let known = before.partitions.len();
@@ -152,7 +166,7 @@ impl Broker {
         let mut responded = Instant::now();
         while !waiting.is_empty() {
             let asked = std::mem::take(&mut waiting);
-            let mut responses = pin!(self.read_each(handle, asked, &question));
+            let mut responses = pin!(self.reader.read_each(handle, asked, &question));
             while let Some((number, response)) = responses.next().await {
                 match response {
                     Ok(_) => responded = Instant::now(),
@@ -172,8 +186,8 @@ impl Broker {
 
 /// Finishes, on the node that leads the catalog, what takes long to create: whoever began it may be gone. Runs until the broker
 /// ends.
-pub(in crate::broker) async fn finish(broker: Broker) {
-    let mut directory = broker.shared.directory.clone();
+pub(in crate::broker) async fn finish(topics: Arc<TopicAdmin>) {
+    let mut directory = topics.lookup.watch();
     loop {
         let found = directory.borrow_and_update().clone();
         let before: HashSet<TopicId> = unopened(&found).map(|it| it.topic.id).collect();
@@ -185,12 +199,12 @@ pub(in crate::broker) async fn finish(broker: Broker) {
             return;
         }
         sleep(FINISH_AFTER).await;
-        if !broker.shared.catalog.group().may_lead() {
+        if !topics.catalog.group().may_lead() {
             continue;
         }
         let now = directory.borrow().clone();
         for handle in unopened(&now).filter(|it| before.contains(&it.topic.id)) {
-            let opened = broker.open_or_take_back(handle).await;
+            let opened = topics.open_or_take_back(handle).await;
             let error = opened.err().map(tracing::field::display);
             tracing::info!(
                 topic = handle.topic.name,

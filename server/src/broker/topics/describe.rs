@@ -12,22 +12,29 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::directory::TopicHandle;
+use super::TopicAdmin;
 use crate::{
-    broker::{Broker, cluster::placement::Overview, partition::Partition, route::Place},
+    broker::{
+        cluster::placement::Overview, directory::TopicHandle, partition::Partition, route::Place,
+    },
     types::PartitionNumber,
 };
 
 /// How long the leaders of partitions without a replica here may take to tell of them.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Broker {
+impl TopicAdmin {
     /// The partitions of a topic. Of those without a replica here their leaders are asked.
     pub(in crate::broker) async fn partitions(
         &self,
         handle: &TopicHandle,
     ) -> Vec<v1::PartitionInfo> {
-        let overview = self.overview_soon().await.unwrap_or_default();
+        let overview = self
+            .placement
+            .overviews()
+            .overview_soon()
+            .await
+            .unwrap_or_default();
         let remote = self.query_leaders(handle).await;
         let mut partitions = Vec::with_capacity(handle.slots().len());
         for (number, slot) in (0..).map(PartitionNumber).zip(handle.slots()) {
@@ -47,13 +54,13 @@ impl Broker {
         let elsewhere = slots.filter(|(_, slot)| slot.is_err());
         let question = Question::Start(v1::StartPosition::default());
         let numbers = elsewhere.map(|(number, _)| number).collect();
-        let mut responses = pin!(self.read_each(handle, numbers, &question));
+        let mut responses = pin!(self.reader.read_each(handle, numbers, &question));
         let deadline = Instant::now() + LEADER_TIMEOUT;
         let mut remote = HashMap::new();
         while let Ok(Some((number, response))) = timeout_at(deadline, responses.next()).await {
             let Ok(response) = response else { continue };
             // Whoever was asked last has answered, so it leads.
-            let leader = match self.place_elsewhere(handle, number) {
+            let leader = match self.router.place_elsewhere(handle, number) {
                 Place::There(leader) => Some(leader.0),
                 Place::Here(_) | Place::Nowhere => None,
             };

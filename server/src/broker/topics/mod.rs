@@ -1,53 +1,82 @@
 //! Topics: create, look up, change, delete.
 
 pub(super) mod creating;
-pub(super) mod demand;
+
 pub(super) mod describe;
-pub(super) mod directory;
 
 use std::{sync::Arc, time::Duration};
 
-use directory::TopicHandle;
 use kelda_proto::{
     GROUPS_TOPIC,
-    internal::v1::{CatalogCommand, MachineKind, ReplicaSet, catalog_command as command},
+    internal::v1::{MachineKind, ReplicaSet, catalog_command as command},
     limits::PARTITIONS_MAX,
     v1,
 };
 
-use super::{
-    Broker, Error, Violation,
-    cluster::status::{count, timestamp},
-};
 use crate::{
-    consensus::ChangeError,
+    broker::{
+        Error, Placement, Reader, Violation, catalog,
+        contract::{count, describe_topic},
+        directory::{TopicHandle, check_name, lookup::TopicLookup},
+        readiness::Readiness,
+        route::Router,
+        to_the_end::ChangeRunner,
+    },
+    consensus::{CatalogGroup, ChangeError},
     machine::{
-        catalog::{Node, Rejection, Topic, TopicRange},
-        placement::Wanted,
+        catalog::{Rejection, TopicRange},
         topic_config,
     },
-    telemetry::clock,
-    types::{NodeId, PartitionNumber, TopicId},
+    types::{PartitionNumber, TopicId},
 };
 
 /// How long this node may take to carry out a change of the catalog that is committed.
 const CARRY_OUT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait for nodes that are just joining: from then on they can be given replicas.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Replicas that a topic gets if it does not say, where there are as many nodes.
 const REPLICATION_FACTOR_DEFAULT: i32 = 3;
 
-impl Broker {
+/// Creates, describes, changes and deletes topics.
+pub struct TopicAdmin {
+    catalog: CatalogGroup,
+    lookup: Arc<TopicLookup>,
+    router: Arc<Router>,
+    placement: Arc<Placement>,
+    reader: Reader,
+    readiness: Arc<Readiness>,
+    changes: ChangeRunner,
+}
+
+impl TopicAdmin {
+    pub(in crate::broker) fn new(
+        catalog: CatalogGroup,
+        lookup: Arc<TopicLookup>,
+        router: Arc<Router>,
+        placement: Arc<Placement>,
+        reader: Reader,
+        readiness: Arc<Readiness>,
+        changes: ChangeRunner,
+    ) -> Self {
+        Self {
+            catalog,
+            lookup,
+            router,
+            placement,
+            reader,
+            readiness,
+            changes,
+        }
+    }
+
     /// Creates a topic, and waits until its partitions have leaders.
     pub async fn create_topic(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         partition_count: i32,
         replication_factor: i32,
         config: v1::TopicConfig,
         validate_only: bool,
     ) -> Result<v1::Topic, Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         let partition_count = if partition_count == 0 {
             1
         } else {
@@ -65,12 +94,13 @@ impl Broker {
         }
         check_name(name)?;
         check_not_own(name)?;
-        self.wait_for_joining_nodes().await;
+        self.placement.wait_for_joining_nodes().await;
         let replicas = match replication_factor {
             0 => self.default_replication_factor(),
             asked => asked,
         };
         let partitions = self
+            .placement
             .place_new(TopicId(0), partition_count, replicas)
             .await?;
         if validate_only {
@@ -86,8 +116,34 @@ impl Broker {
         self.get_topic(name, None).await
     }
 
+    /// Creates a topic of the broker's own, with the default number of replicas.
+    pub(super) async fn create_own(
+        self: &Arc<Self>,
+        name: &str,
+        partition_count: i32,
+        machine: MachineKind,
+    ) -> Result<(), Error> {
+        self.placement.wait_for_joining_nodes().await;
+        let replicas = self.default_replication_factor();
+        let placing = self
+            .placement
+            .place_new(TopicId(0), partition_count, replicas);
+        let create = command::CreateTopic {
+            name: name.to_owned(),
+            partitions: placing.await?,
+            config: None,
+            machine: machine.into(),
+        };
+        self.create(create).await
+    }
+
+    #[cfg(test)]
+    pub(super) fn router(&self) -> &Router {
+        &self.router
+    }
+
     pub(super) fn default_replication_factor(&self) -> i32 {
-        let nodes = self.shared.catalog.view().present_nodes().count();
+        let nodes = self.catalog.view().present_nodes().count();
         if count(nodes) >= REPLICATION_FACTOR_DEFAULT {
             REPLICATION_FACTOR_DEFAULT
         } else {
@@ -100,13 +156,13 @@ impl Broker {
         if name.is_empty() {
             return Err(Error::invalid("name", "must be given"));
         }
-        self.directory().topic_of(name, id).cloned()
+        self.lookup.directory().topic_of(name, id).cloned()
     }
 
     /// A topic with its partitions.
     pub async fn get_topic(&self, name: &str, id: Option<TopicId>) -> Result<v1::Topic, Error> {
         let handle = self.named(name, id)?;
-        let mut topic = describe(&handle.topic);
+        let mut topic = describe_topic(&handle.topic);
         topic.partitions = self.partitions(&handle).await;
         Ok(topic)
     }
@@ -119,12 +175,12 @@ impl Broker {
         after: &str,
         limit: usize,
     ) -> (Vec<v1::Topic>, Option<String>) {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         let mut found = catalog.topics_from(TopicRange { prefix, after });
         let topics: Vec<_> = found
             .by_ref()
             .take(limit)
-            .map(|topic| describe(topic))
+            .map(|topic| describe_topic(topic))
             .collect();
         let next = found
             .next()
@@ -134,7 +190,7 @@ impl Broker {
 
     /// Changes a topic: all that is asked, or nothing. Its partitions get another number of replicas later.
     pub async fn update_topic(&self, change: v1::UpdateTopicRequest) -> Result<v1::Topic, Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         let name = &change.name;
         let topic = Arc::clone(&self.named(name, change.topic_id.map(TopicId))?.topic);
         let (config, mut mask) = (
@@ -161,7 +217,7 @@ impl Broker {
         mask.sort_unstable();
         mask.dedup();
         if change.replication_factor != 0 || change.partition_count != 0 {
-            self.wait_for_joining_nodes().await;
+            self.placement.wait_for_joining_nodes().await;
         }
         self.check_enough_nodes(change.replication_factor)?;
         let replicas = match change.replication_factor {
@@ -169,7 +225,7 @@ impl Broker {
             asked => asked,
         };
         let partitions = match change.partition_count - now {
-            added @ 1.. => self.place_new(topic.id, added, replicas).await?,
+            added @ 1.. => self.placement.place_new(topic.id, added, replicas).await?,
             _ => Vec::new(),
         };
         let is_repeated = partitions.is_empty();
@@ -185,7 +241,7 @@ impl Broker {
         self.change(name, command::Command::UpdateTopic(update))
             .await?;
         if change.partition_count == 0 {
-            return Ok(describe(&self.directory().topic(name)?.topic));
+            return Ok(describe_topic(&self.lookup.directory().topic(name)?.topic));
         }
         self.wait_for_added(&topic, is_repeated).await?;
         self.get_topic(name, None).await
@@ -193,13 +249,15 @@ impl Broker {
 
     /// Deletes a topic. Its records are out of sight when this returns; their space is freed in the background.
     pub async fn delete_topic(&self, name: &str, id: Option<TopicId>) -> Result<(), Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         let handle = self.named(name, id)?;
         let mut numbers = (0..)
             .map(PartitionNumber)
             .take(handle.topic.partitions.len());
         // If replicas are lost for good, consumer groups can only start over.
-        if !handle.topic.has_records() && !numbers.any(|it| self.has_lost_quorum(&handle, it)) {
+        if !handle.topic.has_records()
+            && !numbers.any(|it| self.router.has_lost_quorum(&handle, it))
+        {
             check_not_own(name)?;
         }
         let topic_id = handle.topic.id;
@@ -220,7 +278,7 @@ impl Broker {
         id: Option<TopicId>,
         partition_count: i32,
     ) -> Result<v1::Topic, Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         let topic = Arc::clone(&self.named(name, id)?.topic);
         check_not_own(name)?;
         check_partition_count(partition_count)
@@ -237,6 +295,7 @@ impl Broker {
                 topic_id: topic.id.0,
                 partition_count_before: now.unsigned_abs(),
                 partitions: self
+                    .placement
                     .place_new(topic.id, partition_count - now, replicas)
                     .await?,
             };
@@ -249,19 +308,15 @@ impl Broker {
 
     /// Commits a change of the catalog and waits until this node has carried it out.
     pub(super) async fn change(&self, name: &str, command: command::Command) -> Result<(), Error> {
-        let command = CatalogCommand {
-            time_ms: clock::now_ms(),
-            command: Some(command),
-        };
-        let changed = match self.shared.catalog.change(&command).await {
+        let changed = match catalog::commit(&self.catalog, command).await {
             // Whoever hears that a topic is there must find it there.
             Err(ChangeError::Rejected(rejection)) => Err(rejected(name, rejection)),
             Err(error) => return Err(error.into()),
             Ok(changed) => Ok(changed.version),
         };
-        let known = self.shared.catalog.view().version();
+        let known = self.catalog.view().version();
         let version = changed.as_ref().map_or(known, |version| *version);
-        let mut directory = self.shared.directory.clone();
+        let mut directory = self.lookup.watch();
         let carried_out = directory.wait_for(|directory| directory.version >= version);
         match tokio::time::timeout(CARRY_OUT_TIMEOUT, carried_out).await {
             Ok(Ok(_)) => changed.map(|_| ()),
@@ -270,41 +325,8 @@ impl Broker {
         }
     }
 
-    /// Chooses the replicas of new partitions of a topic; 0: one that is new too.
-    pub(super) async fn place_new(
-        &self,
-        topic: TopicId,
-        partition_count: i32,
-        replication_factor: i32,
-    ) -> Result<Vec<ReplicaSet>, Error> {
-        let size = |count: i32| usize::try_from(count).unwrap_or_default();
-        let wanted = Wanted {
-            topic,
-            partitions: size(partition_count),
-            replication_factor: size(replication_factor),
-        };
-        let placed = self.place(wanted).await?;
-        let placed = placed.ok_or_else(|| Error::NotEnoughNodes {
-            replication_factor,
-            nodes: self.shared.catalog.view().present_nodes().count(),
-        })?;
-        let set = |replicas: Vec<NodeId>| ReplicaSet {
-            nodes: replicas.iter().map(|id| id.0).collect(),
-        };
-        Ok(placed.into_iter().map(set).collect())
-    }
-
-    /// Whoever sees a node in the list may ask for a replica on it at once.
-    pub(super) async fn wait_for_joining_nodes(&self) {
-        let mut catalog = self.shared.catalog.watch();
-        let joins = |node: &Node| !node.present && self.seems_alive(node.id);
-        let joined = catalog.wait_for(|catalog| !catalog.nodes().any(joins));
-        // Otherwise the others will do, or the caller hears that they are too few.
-        let _ = tokio::time::timeout(JOIN_TIMEOUT, joined).await;
-    }
-
     fn check_enough_nodes(&self, replication_factor: i32) -> Result<(), Error> {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         let nodes = catalog
             .present_nodes()
             .filter(|node| !node.draining)
@@ -324,7 +346,7 @@ impl Broker {
         config: v1::TopicConfig,
         partitions: &[ReplicaSet],
     ) -> Result<v1::Topic, Error> {
-        if self.directory().topic(name).is_ok() {
+        if self.lookup.directory().topic(name).is_ok() {
             return Err(Error::TopicExists {
                 topic: name.to_owned(),
             });
@@ -339,12 +361,6 @@ impl Broker {
             partitions: Vec::new(),
         })
     }
-}
-
-pub(super) fn check_name(name: &str) -> Result<(), Error> {
-    topic_config::validate_name(name).map_err(|_| Error::InvalidTopicName {
-        topic: name.to_owned(),
-    })
 }
 
 fn check_not_own(name: &str) -> Result<(), Error> {
@@ -401,17 +417,5 @@ fn rejected(name: &str, rejection: Rejection) -> Error {
         | Rejection::Malformed(_) => Error::Internal {
             detail: rejection.to_string(),
         },
-    }
-}
-
-pub(super) fn describe(topic: &Topic) -> v1::Topic {
-    v1::Topic {
-        name: topic.name.clone(),
-        id: topic.id.0,
-        partition_count: count(topic.partitions.len()),
-        replication_factor: topic.replication_factor.cast_signed(),
-        config: Some(topic_config::Effective::of(&topic.config).into()),
-        create_time: Some(timestamp(topic.create_time_ms)),
-        partitions: Vec::new(),
     }
 }

@@ -23,8 +23,6 @@ use kelda_proto::v1::{
 };
 use plan::{HEARTBEAT_MS_MAX, Plan};
 use prost::Message as _;
-pub(super) use read::Read;
-pub(super) use share::Share;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until, timeout, timeout_at},
@@ -40,11 +38,14 @@ use super::{
     status::{status, unread},
 };
 use crate::{
-    broker::{Bounds, Broker, Cost, Error, More, PartitionReader, Throttled},
+    broker::{Bounds, Cost, Error, More, PartitionReader, Reader, Throttle, Throttled},
     middleware::Answer,
     telemetry::{StreamTrace, Trace},
     types::Offset,
 };
+
+pub(super) use read::Read;
+pub(super) use share::Share;
 
 /// Partitions whose start is looked for at a time: their leaders may have to be asked.
 const STARTS_AT_ONCE: usize = 64;
@@ -64,7 +65,8 @@ enum Woken {
 
 /// Opens a stream: checks the request, finds where to start, and starts the task.
 pub(super) async fn events(
-    broker: &Broker,
+    reader: Reader,
+    throttle: Throttle,
     stopping: CancellationToken,
     request: ConsumeRequest,
     answer: Arc<Answer>,
@@ -72,14 +74,14 @@ pub(super) async fn events(
 ) -> Result<BoxStream<'static, Message>, Error> {
     let plan = Plan::check(request)?;
     let named: Vec<_> = plan.partitions.keys().copied().collect();
-    share.fit(plan.partition_count(&broker.catalog()))?;
+    share.fit(plan.partition_count(&reader.catalog()))?;
     let finding = Trace::current().span("find start");
-    let readers = broker.readers(&plan.topic, plan.topic_id, &named, plan.all);
+    let readers = reader.readers(&plan.topic, plan.topic_id, &named, plan.all);
     let readers = readers.await?;
     // Some may have been added meanwhile.
     share.fit(readers.len())?;
     let (sender, receiver) = mpsc::channel(1);
-    let mut stream = Stream::new(plan, (sender, answer), share, broker.clone());
+    let mut stream = Stream::new(plan, (sender, answer), share, reader, throttle);
     let starts = readers.into_iter().map(|reader| {
         let start = stream.plan.partitions.get(&reader.partition()).copied();
         (start.unwrap_or(stream.plan.start), reader)
@@ -142,7 +144,8 @@ struct Stream {
     /// Room for what is sent.
     answer: Arc<Answer>,
     share: Share,
-    broker: Broker,
+    reader: Reader,
+    throttle: Throttle,
     throttled: Arc<Throttled>,
     trace: StreamTrace,
 }
@@ -162,7 +165,8 @@ impl Stream {
         plan: Plan,
         (sender, answer): (mpsc::Sender<Message>, Arc<Answer>),
         share: Share,
-        broker: Broker,
+        reader: Reader,
+        throttle: Throttle,
     ) -> Self {
         Self {
             partitions: Vec::new(),
@@ -176,7 +180,8 @@ impl Stream {
             sender,
             answer,
             share,
-            broker,
+            reader,
+            throttle,
             plan,
         }
     }
@@ -222,7 +227,7 @@ impl Stream {
             && self.plan.follow
         {
             let topic = Arc::clone(first.reader.topic());
-            let added = self.broker.clone();
+            let added = self.reader.clone();
             let added = added.added_readers(topic, self.partitions.len());
             self.waiting.push(added.map(Woken::Added).boxed());
         }
@@ -271,9 +276,9 @@ impl Stream {
 
     /// Waits until the quotas allow the stream, whether it has anything to read or not.
     async fn count_request(&mut self) -> Result<(), Stopped> {
-        let (broker, throttled) = (self.broker.clone(), Arc::clone(&self.throttled));
+        let (throttle, throttled) = (self.throttle.clone(), Arc::clone(&self.throttled));
         let topic = self.plan.topic.clone();
-        let mut allowed = Box::pin(broker.pace_read(&topic, Cost::FirstRead, &throttled));
+        let mut allowed = Box::pin(throttle.pace_read(&topic, Cost::FirstRead, &throttled));
         while timeout_at(self.heartbeat_due, &mut allowed).await.is_err() {
             self.heartbeat().await?;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Stream;
 use crate::{
-    broker::{Broker, Cost, Error, PartitionReader, Throttled},
+    broker::{Cost, Error, PartitionReader, Reader, Throttle, Throttled},
     machine::group::PartitionId,
     middleware::Answer,
     rpc::{
@@ -19,14 +19,15 @@ use crate::{
 
 /// See the module.
 pub(in crate::rpc) struct Read {
-    pub(in crate::rpc) reader: PartitionReader,
+    pub(in crate::rpc) partition: PartitionReader,
     pub(in crate::rpc) wanted: Wanted,
     pub(in crate::rpc) to: Offset,
     /// A member of a consumer group reads from the nearest replica, and plain records from the cache of pages.
     pub(in crate::rpc) is_for_member: bool,
     pub(in crate::rpc) throttled: Arc<Throttled>,
     pub(in crate::rpc) answer: Arc<Answer>,
-    pub(in crate::rpc) broker: Broker,
+    pub(in crate::rpc) reader: Reader,
+    pub(in crate::rpc) throttle: Throttle,
 }
 
 impl Read {
@@ -34,7 +35,7 @@ impl Read {
     pub(super) fn next(stream: &mut Stream, index: usize) -> Self {
         let partition = &stream.partitions[index];
         Self {
-            reader: partition.reader.clone(),
+            partition: partition.reader.clone(),
             wanted: Wanted {
                 format: stream.plan.format,
                 from: partition.position,
@@ -47,25 +48,26 @@ impl Read {
             is_for_member: false,
             throttled: Arc::clone(&stream.throttled),
             answer: Arc::clone(&stream.answer),
-            broker: stream.broker.clone(),
+            reader: stream.reader.clone(),
+            throttle: stream.throttle.clone(),
         }
     }
 
     pub(in crate::rpc) async fn run(self) -> Result<Vec<Outgoing>, Error> {
         let Self {
-            reader,
+            partition,
             wanted,
             answer,
-            broker,
+            throttle,
             ..
         } = &self;
-        let topic = &reader.topic().name;
+        let topic = &partition.topic().name;
         loop {
-            broker
+            throttle
                 .pace_read(topic, Cost::NextRead, &self.throttled)
                 .await;
-            let wanted = within(*wanted, broker.portion(topic));
-            let room = answer.reserve(reader.memory_for(wanted.bytes_max)).await;
+            let wanted = within(*wanted, throttle.portion(topic));
+            let room = answer.reserve(partition.memory_for(wanted.bytes_max)).await;
             let wanted = Wanted {
                 bytes_max: room.limit(wanted.bytes_max),
                 in_all: if room.is_lean() { 0 } else { wanted.in_all },
@@ -78,7 +80,7 @@ impl Read {
                 bytes: outgoing.iter().map(|it| it.amount.bytes).sum(),
             };
             // It is read again later: a stream that waits holds no room.
-            if room.fits(bytes) && broker.deliver(topic, amount).is_err() {
+            if room.fits(bytes) && throttle.deliver(topic, amount).is_err() {
                 continue;
             }
             if answer.keep(&room, bytes) {
@@ -88,7 +90,7 @@ impl Read {
     }
 
     async fn read(&self, wanted: Wanted) -> Result<Vec<Outgoing>, Error> {
-        let (topic, number) = (self.reader.topic(), self.reader.partition());
+        let (topic, number) = (self.partition.topic(), self.partition.partition());
         let (id, from) = (
             PartitionId {
                 topic: topic.id,
@@ -98,21 +100,21 @@ impl Read {
         );
         let batches = match (self.is_for_member, wanted.format) {
             (false, _) => {
-                self.reader
+                self.partition
                     .read(wanted.from, self.to, wanted.bytes_max)
                     .await?
             }
             (true, Format::Batches) => {
-                self.broker
+                self.reader
                     .read_nearby(&topic.name, id, from, wanted.bytes_max)
                     .await?
             }
             (true, Format::Records) => {
-                let page = self.broker.page(&topic.name, id, from).await?;
+                let page = self.reader.page(&topic.name, id, from).await?;
                 return Ok(vec![of_page(&page, wanted)]);
             }
         };
-        outgoing(&batches, wanted, &self.broker)
+        outgoing(&batches, wanted, &self.reader)
             .await
             .ok_or_else(|| Error::CorruptData {
                 topic: topic.name.clone(),

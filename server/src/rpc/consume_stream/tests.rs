@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     broker::tests::{TOPIC, broker_with_partitions},
-    middleware::{Kind, Pool},
+    middleware::{Client, Kind, Pool},
 };
 
 /// The partitions that the next message tells of, a heartbeat.
@@ -23,8 +23,17 @@ async fn a_heartbeat_that_is_left_out_takes_no_turn() {
     plan.heartbeat = plan::HEARTBEAT_PER_PARTITION;
     let (sender, mut sent) = mpsc::channel(1);
     let share = Share::new(&Pool::new(Kind::Partitions, 2), &Arc::default());
-    let mut stream = Stream::new(plan, (sender, Answer::alone()), share, broker.clone());
-    for reader in broker.readers(TOPIC, None, &[], true).await.unwrap() {
+    let (reader, throttle) = (
+        broker.reader().clone(),
+        Throttle::new(broker.quotas(), &Client::default()),
+    );
+    let mut stream = Stream::new(plan, (sender, Answer::alone()), share, reader, throttle);
+    for reader in broker
+        .reader()
+        .readers(TOPIC, None, &[], true)
+        .await
+        .unwrap()
+    {
         stream.add(reader, Ok(Offset(0))).unwrap();
     }
     assert!(stream.heartbeat().now_or_never().is_some());

@@ -1,14 +1,16 @@
 //! The calls of operators whose fields need checks.
 
-use kelda_proto::limits::GROUP_NAME_BYTES_MAX;
-use kelda_proto::v1::{
-    CommitOffsetsRequest, CommitOffsetsResponse, ListGroupsRequest, ListGroupsResponse,
-    ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
-    reset_offsets_request::Target,
+use kelda_proto::{
+    limits::GROUP_NAME_BYTES_MAX,
+    v1::{
+        CommitOffsetsRequest, CommitOffsetsResponse, ListGroupsRequest, ListGroupsResponse,
+        ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
+        reset_offsets_request::Target,
+    },
 };
 
 use crate::{
-    broker::{Broker, ConsumerGroupCaller, Error},
+    broker::{ConsumerGroupCaller, ConsumerGroups, Error},
     rpc::{
         convert::{self, Checks},
         topics::{PAGE_SIZE_MAX, check_unique, name_in, page_token},
@@ -16,7 +18,7 @@ use crate::{
 };
 
 pub(super) async fn list(
-    broker: &Broker,
+    consumer_groups: &ConsumerGroups,
     request: ListGroupsRequest,
 ) -> Result<ListGroupsResponse, Error> {
     let mut checks = Checks::default();
@@ -41,7 +43,7 @@ pub(super) async fn list(
         page_token: after.unwrap_or_default().to_owned(),
         prefix: request.prefix,
     };
-    let mut page = broker.list_groups(&list).await?;
+    let mut page = consumer_groups.list(&list).await?;
     if !page.next_page_token.is_empty() {
         page.next_page_token = page_token(&page.next_page_token);
     }

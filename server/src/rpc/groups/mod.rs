@@ -4,8 +4,9 @@ mod admin;
 mod checks;
 mod queue;
 
+use std::sync::Arc;
+
 use kelda_proto::v1::{self, group_service_server::GroupService};
-pub(super) use queue::{first_topic, outcome};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -14,16 +15,20 @@ use super::{
     status::status,
 };
 use crate::{
-    broker::{Broker, ConsumerGroupCaller, Error},
+    broker::{ConsumerGroupCaller, ConsumerGroups, Error, Quotas, Reader, Throttle},
     middleware::Client,
 };
+
+pub(super) use queue::{first_topic, outcome};
 
 /// Elements that an answer has room for before it is made: 1 MiB. Only the coordinator knows how many there are.
 const ELEMENTS: usize = 2048;
 
 /// Consumer groups for operators, and for workers that do not stream.
 pub(super) struct Groups {
-    pub(super) broker: Broker,
+    pub(super) consumer_groups: Arc<ConsumerGroups>,
+    pub(super) reader: Reader,
+    pub(super) quotas: Arc<Quotas>,
     pub(super) stopping: CancellationToken,
 }
 
@@ -34,13 +39,11 @@ fn respond<T>(answer: Result<T, Error>) -> Answered<T> {
 }
 
 impl Groups {
-    fn broker_for<T>(&self, request: &Request<T>) -> Broker {
-        self.broker.for_client(Client::of(request.extensions()))
-    }
-
     fn caller<T>(&self, request: &Request<T>, group: &str) -> Result<ConsumerGroupCaller, Status> {
-        self.broker_for(request)
-            .consumer_group(group)
+        let client = Client::of(request.extensions());
+        let throttle = Throttle::new(&self.quotas, &client);
+        self.consumer_groups
+            .caller(group, self.reader.for_client(client), throttle)
             .map_err(|error| status(&error))
     }
 }
@@ -48,16 +51,18 @@ impl Groups {
 #[tonic::async_trait]
 impl GroupService for Groups {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answered<v1::ReceiveResponse> {
-        let (broker, answer) = (self.broker_for(&request), room_of(&request));
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let answer = room_of(&request);
         // A long poll must not hold up the stop. If it has just leased records, their lease runs out.
         tokio::select! {
-            received = queue::receive(&broker, request.into_inner(), &answer) => respond(received),
+            received = queue::receive(&caller, request.into_inner(), &answer) => respond(received),
             () = self.stopping.cancelled() => respond(Err(Error::NotReady)),
         }
     }
 
     async fn settle(&self, request: Request<v1::SettleRequest>) -> Answered<v1::SettleResponse> {
-        respond(queue::settle(&self.broker, request.into_inner()).await)
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        respond(queue::settle(&caller, request.into_inner()).await)
     }
 
     async fn cancel_scheduled(
@@ -74,7 +79,7 @@ impl GroupService for Groups {
         request: Request<v1::ListGroupsRequest>,
     ) -> Answered<v1::ListGroupsResponse> {
         let list = List::of(&request, ELEMENTS).await;
-        list.made(admin::list(&self.broker, request.into_inner()).await)
+        list.made(admin::list(&self.consumer_groups, request.into_inner()).await)
     }
 
     async fn describe_group(

@@ -12,7 +12,7 @@ use kelda_proto::{
 use tokio::time::Instant;
 
 use crate::{
-    broker::{Broker, Cost, Error, Outcome, Submitted},
+    broker::{ConsumerGroupCaller, Cost, Error, Outcome, Submitted},
     machine::group::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX},
     middleware::Answer,
     rpc::{
@@ -25,11 +25,10 @@ use crate::{
 const WAIT_MS_DEFAULT: i32 = 1000;
 
 pub(super) async fn receive(
-    broker: &Broker,
+    caller: &ConsumerGroupCaller,
     request: ReceiveRequest,
     answer: &Answer,
 ) -> Result<ReceiveResponse, Error> {
-    let caller = broker.consumer_group(&request.group)?;
     let mut checks = Checks::default();
     if request.mode() == GroupMode::Log {
         checks.fail(
@@ -65,7 +64,9 @@ pub(super) async fn receive(
         FETCH_WAIT_MAX_MS,
     );
     checks.done()?;
-    broker.admit(first_topic(&terms), Cost::FirstRead)?;
+    caller
+        .throttle()
+        .admit(first_topic(&terms), Cost::FirstRead)?;
     let take = GroupTake {
         terms: Some(terms),
         credit: Some(Credit {
@@ -80,7 +81,7 @@ pub(super) async fn receive(
         let delivery = caller.take(take.clone(), wait, answer).await?;
         let is_empty = delivery.response == ReceiveResponse::default();
         match delivery.exceeded {
-            Some(exceeded) if is_empty => return Err(broker.refusal(exceeded)),
+            Some(exceeded) if is_empty => return Err(caller.throttle().refusal(exceeded)),
             _ if is_empty && Instant::now() < deadline => {}
             _ => return Ok(delivery.response),
         }
@@ -97,10 +98,9 @@ pub(in crate::rpc) fn first_topic(terms: &GroupTerms) -> &str {
 }
 
 pub(super) async fn settle(
-    broker: &Broker,
+    caller: &ConsumerGroupCaller,
     request: SettleRequest,
 ) -> Result<SettleResponse, Error> {
-    let caller = broker.consumer_group(&request.group)?;
     let mut checks = Checks::default();
     checks.settlements("", &request.settlements);
     checks.done()?;

@@ -115,18 +115,18 @@ impl Server {
     /// Serves a broker to clients, and to the pages of `browsers`. Must be called on the runtime that is to accept connections.
     pub fn start(
         listener: Listener,
-        broker: Broker,
+        broker: &Broker,
         metrics: Arc<Metrics>,
         browsers: BrowserConfig,
         options: Options,
     ) -> Result<Self, StartError> {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
-        let limiter = Arc::clone(broker.limiter());
+        let limiter = Arc::clone(broker.quotas().limiter());
         let stack = ClientStack::new(methods, Arc::clone(&metrics), limiter, options.stack);
         let stopping = CancellationToken::new();
         let profiles = profiles::router(options.profiling, stopping.clone());
-        let pages = http::router(Pages::new(broker.clone(), Arc::clone(&metrics)), profiles);
+        let pages = http::router(Pages::new(broker, Arc::clone(&metrics)), profiles);
         let routes = Routes::new(broker, &stopping, options.partitions_read_max);
         let service = Dispatch::new(stack, browsers, routes, pages);
         Self::serve(

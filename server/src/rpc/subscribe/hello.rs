@@ -1,6 +1,6 @@
 //! The first message of a stream: checks it, joins, and makes the welcome.
 
-use std::{ops::RangeInclusive, time::Duration};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use kelda_proto::{
     internal::v1::{GroupJoin, GroupLeave, GroupTerms, MemberStream, StoredMember},
@@ -17,7 +17,7 @@ use tonic::Status;
 
 use super::{Context, Sender, liveness::Times};
 use crate::{
-    broker::{ConsumerGroupCaller, Cost, Error, Violation, random},
+    broker::{ConsumerGroupCaller, ConsumerGroups, Cost, Error, Violation, random},
     machine::topic_config::validate_name,
     rpc::{
         convert::{self, Checks, Format, most},
@@ -50,6 +50,7 @@ struct Token {
 }
 
 pub(super) async fn join(
+    consumer_groups: &Arc<ConsumerGroups>,
     context: &Context,
     requests: &mut Requests,
     sender: &Sender,
@@ -63,17 +64,19 @@ pub(super) async fn join(
         );
         return Err(status(&Error::invalid("hello", rule)));
     };
-    join_with(context, hello, sender)
+    join_with(consumer_groups, context, hello, sender)
         .await
         .map_err(|error| status(&in_hello(error)))
 }
 
 async fn join_with(
+    consumer_groups: &Arc<ConsumerGroups>,
     context: &Context,
     hello: SubscribeHello,
     sender: &Sender,
 ) -> Result<Joined, Error> {
-    let mut caller = context.broker.consumer_group(&hello.group)?;
+    let (reader, throttle) = (context.reader.clone(), context.throttle.clone());
+    let mut caller = consumer_groups.caller(&hello.group, reader, throttle)?;
     let mut checks = Checks::default();
     let format = checks.take(convert::format(hello.format));
     let terms = terms(&mut checks, &hello, format);
@@ -95,9 +98,10 @@ async fn join_with(
     } else {
         times.heartbeat
     };
-    let pacing = context
-        .broker
-        .pace_read(first_topic(&terms), Cost::FirstRead, &context.throttled);
+    let pacing =
+        context
+            .throttle
+            .pace_read(first_topic(&terms), Cost::FirstRead, &context.throttled);
     // Both only wait.
     tokio::select! {
         _ = timeout(patience, pacing) => {}

@@ -168,7 +168,7 @@ impl LogFeed {
 
     /// Lets a partition wait until it is open, and then until it has records.
     fn wait(&mut self, key: Key) {
-        let broker = self.context.broker.clone();
+        let opener = self.context.reader.clone();
         let Some(partition) = self.active(key) else {
             return;
         };
@@ -188,7 +188,7 @@ impl LogFeed {
                     if has_failed {
                         sleep(RETRY).await;
                     }
-                    (key, broker.reader_of(&topic, key.0).await)
+                    (key, opener.reader_of(&topic, key.0).await)
                 }
                 .boxed()
             }
@@ -210,7 +210,7 @@ impl LogFeed {
             let ((key, reader), context) = (self.ready.pop_front()?, self.context.clone());
             let mut pacing = Box::pin(async move {
                 context
-                    .broker
+                    .throttle
                     .pace_read(&reader.topic().name, Cost::NextRead, &context.throttled)
                     .await;
                 reader
@@ -224,10 +224,11 @@ impl LogFeed {
 
     pub(super) fn start(&mut self, credit: Credit) {
         if self.reading.is_free()
-            && let Some((key, reader)) = self.next_allowed()
+            && let Some((key, partition)) = self.next_allowed()
         {
             let Context {
-                broker,
+                reader,
+                throttle,
                 answer,
                 throttled,
             } = self.context.clone();
@@ -243,13 +244,14 @@ impl LogFeed {
                 records_max: records.min(turn),
             };
             let read = Read {
-                reader,
+                partition,
                 wanted,
                 to: Offset(u64::MAX),
                 is_for_member: true,
                 throttled,
                 answer,
-                broker,
+                reader,
+                throttle,
             };
             self.reading.start(read.run().map(move |read| (key, read)));
         }
@@ -369,7 +371,7 @@ impl LogFeed {
                 },
             ))
         });
-        let (mut positions, broker) = (positions.collect(), self.context.broker.clone());
+        let (mut positions, reader) = (positions.collect(), self.context.reader.clone());
         most_lagging(&mut positions, |(_, it): &(_, GroupPosition)| {
             it.lag_records
         });
@@ -377,7 +379,7 @@ impl LogFeed {
             let lagging = positions.iter_mut().filter(|(_, it)| it.lag_records > 0);
             let lagging: Vec<_> = lagging.map(|(id, it)| (*id, it)).collect();
             if !lagging.is_empty() {
-                broker.measure_lag(lagging, LAG_PATIENCE).await;
+                reader.measure_lag(lagging, LAG_PATIENCE).await;
             }
             SubscribeHeartbeat {
                 positions: positions.into_iter().map(|(_, it)| it).collect(),

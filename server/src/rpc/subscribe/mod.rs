@@ -24,7 +24,7 @@ use tonic::Status;
 
 use super::{consume_stream::Share, framing::Requests, status::status};
 use crate::{
-    broker::{Broker, Error, Throttled},
+    broker::{ConsumerGroups, Error, Reader, Throttle, Throttled},
     middleware::Answer,
 };
 
@@ -33,7 +33,8 @@ type Sender = mpsc::Sender<Result<Bytes, Status>>;
 /// What the parts of a stream share.
 #[derive(Clone)]
 struct Context {
-    broker: Broker,
+    reader: Reader,
+    throttle: Throttle,
     /// Room for what is sent.
     answer: Arc<Answer>,
     throttled: Arc<Throttled>,
@@ -44,14 +45,16 @@ struct Slot<T>(Option<BoxFuture<'static, T>>);
 
 /// Starts the task of a stream, and returns its messages with their prefixes.
 pub(super) fn responses(
-    broker: Broker,
+    consumer_groups: Arc<ConsumerGroups>,
+    (reader, throttle): (Reader, Throttle),
     stopping: CancellationToken,
     mut requests: Requests,
     answer: Arc<Answer>,
     share: Share,
 ) -> BoxStream<'static, Result<Bytes, Status>> {
     let context = Context {
-        broker,
+        reader,
+        throttle,
         answer,
         throttled: Arc::default(),
     };
@@ -59,7 +62,7 @@ pub(super) fn responses(
     tokio::spawn(async move {
         // A member whose join is dropped half-way expires.
         let joined = tokio::select! {
-            joined = Box::pin(hello::join(&context, &mut requests, &sender)) => joined,
+            joined = Box::pin(hello::join(&consumer_groups, &context, &mut requests, &sender)) => joined,
             () = stopping.cancelled() => Err(status(&Error::NotReady)),
         };
         match joined {

@@ -1,6 +1,6 @@
 //! The records of a member of a queue: one call for leases at a time, while it has credit.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kelda_proto::{
@@ -50,19 +50,13 @@ impl QueueFeed {
         if !self.taking.is_free() {
             return;
         }
-        let (
-            Context {
-                broker,
-                answer,
-                throttled,
-            },
-            caller,
-        ) = (context.clone(), caller.clone());
+        let (throttle, caller) = (context.throttle.clone(), caller.clone());
+        let (answer, throttled) = (Arc::clone(&context.answer), Arc::clone(&context.throttled));
         let (last_lease_id, topic) = self.last_lease.clone();
         self.taking.start(async move {
             // Before, since leases would run out meanwhile.
-            broker.pace_read(&topic, Cost::NextRead, &throttled).await;
-            let portion = broker.portion(&topic);
+            throttle.pace_read(&topic, Cost::NextRead, &throttled).await;
+            let portion = throttle.portion(&topic);
             let within =
                 |credit: i64, portion: u64| credit.min(portion.try_into().unwrap_or(i64::MAX));
             let credit = Credit {

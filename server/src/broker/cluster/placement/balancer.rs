@@ -1,23 +1,22 @@
 //! Looks after the balance, on the node that leads the catalog: at once when nodes come, go or are drained, as soon as
 //! moves end, and now and then for what changes slowly.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 
-use super::carry_out::Scope;
-use crate::broker::Broker;
+use super::{Placement, carry_out::Scope};
 
 /// Changes within this time are looked at together.
 const GATHER: Duration = Duration::from_millis(500);
 
 /// Runs until the broker ends; looks at everything every `interval`.
-pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
-    let mut catalog = broker.shared.catalog.watch();
-    let mut versions = broker.shared.reports.versions();
-    let mut loads = broker.shared.reports.loads();
-    let raft_group = broker.shared.catalog.group().clone();
-    let raft_groups = &broker.shared.raft_groups;
+pub(in crate::broker) async fn run(placement: Arc<Placement>, interval: Duration) {
+    let mut catalog = placement.catalog.watch();
+    let mut versions = placement.overviews.reports().versions();
+    let mut loads = placement.overviews.reports().loads();
+    let raft_group = placement.catalog.group().clone();
+    let raft_groups = &placement.raft_groups;
     let mut due = raft_groups.beat().next(interval);
     let mut rested = false;
     loop {
@@ -32,7 +31,7 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
         // Leaders and load move by themselves, above all while nodes restart: they are not chased.
         let scope = if is_due { Scope::All } else { Scope::Urgent };
         let asleep = raft_groups.asleep();
-        let balanced = check_balance(&broker, scope).await;
+        let balanced = check_balance(&placement, scope).await;
         let idle_in = asleep.filter(|_| balanced);
         let rest = async {
             if idle_in.is_none() {
@@ -57,23 +56,30 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
             // The look that was due had been put off, since there was nothing to do.
             due = raft_groups.beat().next(interval);
         }
-        let pause = GATHER.max(broker.directory().pause());
+        let pause = GATHER.max(placement.lookup.directory().pause());
         sleep_until(due.min(Instant::now() + pause)).await;
     }
 }
 
 /// Whether there was nothing to move, for this node: only the catalog's leader moves, once all have reported to it.
-async fn check_balance(broker: &Broker, scope: Scope) -> bool {
+async fn check_balance(placement: &Placement, scope: Scope) -> bool {
     // Whether this node really leads is asked only if there is something to do: it would keep the catalog awake.
-    let noted = broker.noted_overview().filter(|it| it.complete);
-    if noted.is_none_or(|overview| broker.is_balanced(&overview)) {
+    let noted = placement
+        .overviews
+        .noted_overview()
+        .filter(|it| it.complete);
+    if noted.is_none_or(|overview| placement.is_balanced(&overview)) {
         return true;
     }
-    let overview = broker.overview_here().await.filter(|it| it.complete);
+    let overview = placement
+        .overviews
+        .overview_here()
+        .await
+        .filter(|it| it.complete);
     let Some(overview) = overview else {
         return false;
     };
-    let begun = broker.begin_moves(&overview, scope).await;
+    let begun = placement.begin_moves(&overview, scope).await;
     tracing::debug!(moves = begun.len(), "checked the balance");
     for made in &begun {
         tracing::info!(

@@ -3,22 +3,18 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use kelda_proto::{
-    internal::v1::{
-        CatalogCommand,
-        catalog_command::{self as command, MoveReplicas, move_replicas},
-    },
+    internal::v1::catalog_command::{self as command, MoveReplicas, move_replicas},
     v1,
 };
 
-use super::{Overview, described, moving};
+use super::{Overview, Placement, described, moving};
 use crate::{
-    broker::{Broker, Error, cluster::status::count},
+    broker::{Error, catalog, contract::count},
     consensus::CatalogView,
     machine::{
         catalog::{Topic, TopicRange},
         placement::{self, Change, Move, Reason},
     },
-    telemetry::clock,
     types::{NodeId, PartitionNumber},
 };
 
@@ -46,13 +42,13 @@ impl Scope {
     }
 }
 
-impl Broker {
+impl Placement {
     /// Carries out what the plan begins with.
     pub async fn rebalance(&self) -> Result<v1::RebalanceResponse, Error> {
-        self.check_ready()?;
-        let overview = self.overview().await?;
+        self.readiness.check()?;
+        let overview = self.overviews.overview().await?;
         let moves = self.begin_moves(&overview, Scope::All).await;
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         Ok(v1::RebalanceResponse {
             moves,
             moving_partition_count: count(moving(&catalog, &overview)),
@@ -61,7 +57,7 @@ impl Broker {
 
     /// Whether there is nothing to move.
     pub(super) fn is_balanced(&self, overview: &Overview) -> bool {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         placement::plan(&self.cluster(&catalog, overview), 1).is_empty()
     }
 
@@ -71,7 +67,7 @@ impl Broker {
         overview: &Overview,
         scope: Scope,
     ) -> Vec<v1::AssignmentMove> {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         let cluster = self.cluster(&catalog, overview);
         let free_slots = MOVING_MAX.saturating_sub(moving(&catalog, overview));
         let plan = placement::plan(&cluster, MOVING_MAX + LEADERS_MAX);
@@ -120,7 +116,7 @@ impl Broker {
             } => {
                 // A silent node counts as alive for a while, but a move to it would only keep others waiting.
                 let mut added = after.iter().filter(|node| !before.contains(node));
-                if added.any(|node| self.shared.raft_groups.is_lost(*node)) {
+                if added.any(|node| self.raft_groups.is_lost(*node)) {
                     return false;
                 }
                 // Whoever has the log takes over without an election. If it does not, the group elects somebody.
@@ -147,15 +143,12 @@ impl Broker {
             before: ids(before),
             after: ids(after),
         }];
-        let command = CatalogCommand {
-            time_ms: clock::now_ms(),
-            command: Some(command::Command::MoveReplicas(MoveReplicas {
-                topic: topic.name.clone(),
-                topic_id: topic.id.0,
-                moves,
-            })),
-        };
-        match self.shared.catalog.change(&command).await {
+        let command = command::Command::MoveReplicas(MoveReplicas {
+            topic: topic.name.clone(),
+            topic_id: topic.id.0,
+            moves,
+        });
+        match catalog::commit(&self.catalog, command).await {
             Ok(_) => true,
             Err(error) => {
                 tracing::debug!(topic = topic.name, partition = partition.0, %error, "cannot move the partition yet");

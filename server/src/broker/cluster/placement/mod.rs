@@ -5,6 +5,7 @@
 
 mod balancer;
 mod carry_out;
+mod left_out;
 mod nodes;
 mod overview;
 mod replica_health;
@@ -16,35 +17,44 @@ mod wire;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Instant,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
 };
 
-use kelda_proto::v1;
+use kelda_proto::{internal::v1::ReplicaSet, v1};
+use watch::LastSent;
 
-use super::status::count;
 use crate::{
-    broker::{Broker, Error, blocking::run_blocking},
-    consensus::CatalogView,
+    broker::{
+        Error, blocking::run_blocking, cluster::liveness::NodeHealth, contract::count,
+        directory::lookup::TopicLookup, readiness::Readiness, route::Router,
+        to_the_end::ChangeRunner,
+    },
+    consensus::{CatalogGroup, CatalogView, Groups},
     machine::{
-        catalog::TopicRange,
+        catalog::{Node, TopicRange},
         placement::{self, Change, Move, Placer, Reason, Wanted},
     },
     types::{GroupId, NodeId, PartitionNumber, TopicId, lock::Locked as _},
 };
 
+pub use overview::Overviews;
 pub use watch::ClusterChanges;
 
 pub(in crate::broker) use balancer::run as balance;
-pub(in crate::broker) use overview::{CachedOverview, Overview, Reports};
+pub(in crate::broker) use nodes::from_catalog;
+pub(in crate::broker) use overview::Overview;
+pub(in crate::broker) use replica_health::{LaggingReplicas, closed};
 pub(in crate::broker) use reports::run as report;
-pub(in crate::broker) use watch::LastSent;
 
 /// Most moves of a plan that is shown.
 const PLAN_MOVES_MAX: usize = 1000;
 
+/// Longest wait for joining nodes, which can take replicas only afterwards.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// What placed the last topic: the next ones need no look at all partitions.
-pub(in crate::broker) struct RecentPlacer {
+struct RecentPlacer {
     placer: Placer,
     nodes: Vec<placement::Node>,
     made: Instant,
@@ -59,7 +69,49 @@ fn moving(catalog: &CatalogView, overview: &Overview) -> usize {
         .count()
 }
 
-impl Broker {
+/// Decides where replicas and leaders belong, and moves them there.
+pub struct Placement {
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+    lookup: Arc<TopicLookup>,
+    router: Arc<Router>,
+    health: NodeHealth,
+    readiness: Arc<Readiness>,
+    changes: ChangeRunner,
+    overviews: Overviews,
+    placer: Mutex<Option<RecentPlacer>>,
+    last_sent: LastSent,
+}
+
+impl Placement {
+    pub(in crate::broker) fn new(
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        lookup: Arc<TopicLookup>,
+        router: Arc<Router>,
+        health: NodeHealth,
+        readiness: Arc<Readiness>,
+        changes: ChangeRunner,
+    ) -> Self {
+        Self {
+            overviews: Overviews::new(catalog.clone(), raft_groups.clone(), Arc::clone(&lookup)),
+            placer: Mutex::default(),
+            last_sent: LastSent::default(),
+            catalog,
+            raft_groups,
+            lookup,
+            router,
+            health,
+            readiness,
+            changes,
+        }
+    }
+
+    /// The reports of the nodes.
+    pub fn overviews(&self) -> &Overviews {
+        &self.overviews
+    }
+
     /// The nodes as placement sees them.
     fn placement_nodes(&self, catalog: &CatalogView, overview: &Overview) -> Vec<placement::Node> {
         let nodes = catalog.present_nodes().map(|node| placement::Node {
@@ -67,7 +119,7 @@ impl Broker {
             rack: node.rack.clone(),
             draining: node.draining,
             alive: overview.alive.contains(&node.id),
-            far: self.shared.raft_groups.is_far(node.id),
+            far: self.raft_groups.is_far(node.id),
         });
         nodes.collect()
     }
@@ -97,29 +149,26 @@ impl Broker {
     }
 
     /// Chooses the replicas of new partitions; those of a topic that is there, or 0.
-    pub(in crate::broker) async fn place(
-        &self,
-        wanted: Wanted,
-    ) -> Result<Option<Vec<Vec<NodeId>>>, Error> {
+    async fn place(self: &Arc<Self>, wanted: Wanted) -> Result<Option<Vec<Vec<NodeId>>>, Error> {
         // A topic can be created while nobody knows who is alive: then all nodes are taken to be.
-        let overview = self.overview_soon().await.unwrap_or_else(|| {
-            let nodes = self.shared.catalog.view();
+        let overview = self.overviews.overview_soon().await.unwrap_or_else(|| {
+            let nodes = self.catalog.view();
             Arc::new(Overview::of_nodes(nodes.nodes().map(|node| node.id)))
         });
-        let broker = self.clone();
-        run_blocking(move || broker.place_now(&overview, wanted)).await
+        let placement = Arc::clone(self);
+        run_blocking(move || placement.place_now(&overview, wanted)).await
     }
 
     fn place_now(&self, overview: &Overview, wanted: Wanted) -> Option<Vec<Vec<NodeId>>> {
-        let mut last = self.shared.placer.locked();
-        let catalog = self.shared.catalog.view();
+        let mut last = self.placer.locked();
+        let catalog = self.catalog.view();
         let mut nodes = self.placement_nodes(&catalog, overview);
         for node in &mut nodes {
             // One that fell silent counts as alive for longer, since what it has stays. Nothing new would find a leader
             // there.
-            node.alive &= !self.shared.raft_groups.is_lost(node.id);
+            node.alive &= !self.raft_groups.is_lost(node.id);
         }
-        let is_recent = |last: &RecentPlacer| last.made.elapsed() < self.directory().pause();
+        let is_recent = |last: &RecentPlacer| last.made.elapsed() < self.lookup.directory().pause();
         // It may not know a topic that is there.
         let serves = |last: &RecentPlacer| wanted.topic == TopicId(0) && last.nodes == nodes;
         let recent = last.take().filter(|last| is_recent(last) && serves(last));
@@ -134,27 +183,60 @@ impl Broker {
         last.insert(recent).placer.place(wanted)
     }
 
+    /// Chooses the replicas of new partitions of a topic; 0: one that is new too.
+    pub(in crate::broker) async fn place_new(
+        self: &Arc<Self>,
+        topic: TopicId,
+        partition_count: i32,
+        replication_factor: i32,
+    ) -> Result<Vec<ReplicaSet>, Error> {
+        let size = |count: i32| usize::try_from(count).unwrap_or_default();
+        let wanted = Wanted {
+            topic,
+            partitions: size(partition_count),
+            replication_factor: size(replication_factor),
+        };
+        let placed = self.place(wanted).await?;
+        let placed = placed.ok_or_else(|| Error::NotEnoughNodes {
+            replication_factor,
+            nodes: self.catalog.view().present_nodes().count(),
+        })?;
+        let set = |replicas: Vec<NodeId>| ReplicaSet {
+            nodes: replicas.iter().map(|id| id.0).collect(),
+        };
+        Ok(placed.into_iter().map(set).collect())
+    }
+
+    /// Whoever sees a node in the list may ask for a replica on it at once.
+    pub(in crate::broker) async fn wait_for_joining_nodes(&self) {
+        let mut catalog = self.catalog.watch();
+        let joins = |node: &Node| !node.present && self.health.seems_alive(node.id);
+        let joined = catalog.wait_for(|catalog| !catalog.nodes().any(joins));
+        // Otherwise the others will do, or the caller hears that they are too few.
+        let _ = tokio::time::timeout(JOIN_TIMEOUT, joined).await;
+    }
+
     /// About how many moves a plan may have now.
     pub fn plan_moves_max(&self) -> usize {
-        let partitions = self.shared.catalog.view().partition_count();
+        let partitions = self.catalog.view().partition_count();
         partitions.min(PLAN_MOVES_MAX)
     }
 
     /// What would be moved, and how many partitions are moving.
     pub async fn assignment_plan(
-        &self,
+        self: &Arc<Self>,
         moves_max: usize,
     ) -> Result<v1::GetAssignmentPlanResponse, Error> {
-        self.check_ready()?;
-        let overview = self.overview().await?;
+        self.readiness.check()?;
+        let overview = self.overviews.overview().await?;
         let limit = match moves_max {
             0 => PLAN_MOVES_MAX,
             asked => asked.min(PLAN_MOVES_MAX),
         };
-        let broker = self.clone();
+        let placement = Arc::clone(self);
         run_blocking(move || {
-            let catalog = broker.shared.catalog.view();
-            let mut moves = placement::plan(&broker.cluster(&catalog, &overview), limit);
+            let catalog = placement.catalog.view();
+            let mut moves = placement::plan(&placement.cluster(&catalog, &overview), limit);
             moves.truncate(limit);
             v1::GetAssignmentPlanResponse {
                 moves: described(&catalog, &overview, &moves),

@@ -7,23 +7,23 @@ use std::{
 };
 
 use kelda_proto::{
-    internal::v1::{
-        CatalogCommand,
-        catalog_command::{self as command, DrainNode, RemoveNode},
-    },
+    internal::v1::catalog_command::{self as command, DrainNode, RemoveNode},
     v1,
 };
 use tokio::time::{Instant, sleep};
 
-use super::{Overview, carry_out::Scope, overview::Known};
+use super::{Overview, Placement, carry_out::Scope, overview::Known};
 use crate::{
-    broker::{Broker, Error, cluster::status::count},
-    consensus::{CatalogView, ChangeError, Changed},
+    broker::{
+        Error,
+        catalog::{self, wait_for_version},
+        contract::count,
+    },
+    consensus::{CatalogView, ChangeError},
     machine::{
         catalog::{Node, Rejection, TopicRange},
         placement,
     },
-    telemetry::clock,
     types::{NodeId, PartitionNumber},
 };
 
@@ -34,48 +34,32 @@ const CHECKS_MAX: usize = 3;
 /// Pause before another look.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-impl Broker {
+impl Placement {
     /// The nodes of the cluster in ascending order of id.
     pub async fn nodes(&self) -> Vec<v1::Node> {
-        let overview = self.overview_soon().await;
+        let overview = self.overviews.overview_soon().await;
         let overview = overview.unwrap_or_else(|| Arc::new(self.heard_overview()));
-        let mut nodes = described_nodes(&self.shared.catalog.view(), &overview);
+        let mut nodes = described_nodes(&self.catalog.view(), &overview);
         for node in &mut nodes {
             let id = NodeId(node.id);
             // Sooner than the catalog's leader tells.
-            node.alive = self.seems_alive(id);
-            node.ready = node.alive && self.seems_ready(id);
-            node.lacks_room = self.shared.raft_groups.peers().rooms().lacks(id);
+            node.alive = self.health.seems_alive(id);
+            node.ready = node.alive && self.health.seems_ready(id);
+            node.lacks_room = self.raft_groups.peers().rooms().lacks(id);
         }
         nodes
     }
 
     /// What this node knows of the others while nobody leads the catalog.
     pub(super) fn heard_overview(&self) -> Overview {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         let nodes = catalog.nodes().map(|node| node.id);
-        Overview::of_nodes(nodes.filter(|node| self.seems_alive(*node)))
-    }
-
-    /// This node, as far as it knows itself.
-    pub(in crate::broker) fn this_node(&self, catalog: &CatalogView) -> Option<v1::Node> {
-        let me = self.node();
-        let directory = self.directory();
-        let led = directory
-            .partitions()
-            .filter(|partition| partition.raft_group.may_lead());
-        Some(v1::Node {
-            alive: true,
-            ready: self.seems_ready(me),
-            replica_count: count(catalog.replicas_on(me)),
-            leader_count: count(led.count()),
-            ..from_catalog(catalog.node(me)?)
-        })
+        Overview::of_nodes(nodes.filter(|node| self.health.seems_alive(*node)))
     }
 
     /// Empties a node, or takes that back.
     pub async fn drain_node(&self, node: NodeId, undo: bool) -> Result<v1::Node, Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         self.known_node(node)?;
         if !undo {
             self.check_leave(node)?;
@@ -88,27 +72,27 @@ impl Broker {
 
     /// Removes a node. By force it is drained first: the answer says what is left on it, and it is removed once that is 0.
     pub async fn remove_node(
-        &self,
+        self: &Arc<Self>,
         node: NodeId,
         force: bool,
     ) -> Result<v1::RemoveNodeResponse, Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         let was_draining = self.known_node(node)?.draining;
-        let broker = self.clone();
+        let placement = Arc::clone(self);
         let removal = async move {
-            let removed = broker.remove(node, force).await;
-            let is_draining = broker.known_node(node).is_ok_and(|it| it.draining);
+            let removed = placement.remove(node, force).await;
+            let is_draining = placement.known_node(node).is_ok_and(|it| it.draining);
             if removed.is_err() && is_draining && !was_draining && !force {
                 // It was only to give its vote up, and stays.
-                broker.set_draining(node, false).await?;
+                placement.set_draining(node, false).await?;
             }
             removed
         };
-        self.to_the_end(removal).await
+        self.changes.to_the_end(removal).await
     }
 
     async fn remove(&self, node: NodeId, force: bool) -> Result<v1::RemoveNodeResponse, Error> {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         if catalog.nodes().count() == 1 {
             return Err(Error::LastNode { node });
         }
@@ -117,9 +101,9 @@ impl Broker {
         }
         for _ in 0..CHECKS_MAX {
             // Before the overview: what the node is given behind this version makes the catalog refuse.
-            let catalog = self.shared.catalog.view();
+            let catalog = self.catalog.view();
             // The catalog says where replicas go. What is still on its way from the node is seen by the leaders.
-            let overview = self.overview().await?;
+            let overview = self.overviews.overview().await?;
             let partitions = in_use(&catalog, &overview, node);
             if force && partitions > 0 {
                 return Ok(v1::RemoveNodeResponse {
@@ -139,7 +123,7 @@ impl Broker {
             }
         }
         // It is given partitions all the time.
-        let partitions = self.shared.catalog.view().replicas_on(node).max(1);
+        let partitions = self.catalog.view().replicas_on(node).max(1);
         Err(Error::NodeInUse { node, partitions })
     }
 
@@ -150,10 +134,14 @@ impl Broker {
             id: node.0,
             checked_version,
         });
-        match self.commit(remove).await {
-            Ok(changed) => self.see(changed.version).await.map(|()| true),
+        match catalog::commit(&self.catalog, remove).await {
+            Ok(changed) => wait_for_version(&self.catalog, changed.version)
+                .await
+                .map(|()| true),
             Err(ChangeError::Rejected(Rejection::NodeGivenPartitions { version })) => {
-                self.see(version).await.map(|()| false)
+                wait_for_version(&self.catalog, version)
+                    .await
+                    .map(|()| false)
             }
             Err(error) => Err(failed(node, error)),
         }
@@ -161,7 +149,7 @@ impl Broker {
 
     /// Waits until a node that is to go votes on the catalog no more, see `broker/maintenance/members.rs`.
     async fn take_vote(&self, node: NodeId) -> Result<(), Error> {
-        let raft_group = self.shared.catalog.group();
+        let raft_group = self.catalog.group();
         let deadline = Instant::now() + VOTE_TIMEOUT;
         while raft_group.members().voters.contains(&node) {
             if Instant::now() >= deadline {
@@ -174,12 +162,12 @@ impl Broker {
     }
 
     async fn replace_dead(&self, node: NodeId) -> Result<(), Error> {
-        let overview = self.overview().await?;
+        let overview = self.overviews.overview().await?;
         if overview.alive.contains(&node) {
             return Err(Error::NodeAlive { node });
         }
         self.check_leave(node)?;
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         for topic in catalog.topics_from(TopicRange::default()) {
             for (number, placed) in (0..).map(PartitionNumber).zip(&topic.partitions) {
                 let alive = placed
@@ -203,7 +191,7 @@ impl Broker {
 
     /// Checks that the other nodes are enough.
     fn check_leave(&self, node: NodeId) -> Result<(), Error> {
-        let catalog = self.shared.catalog.view();
+        let catalog = self.catalog.view();
         let others = catalog.present_nodes();
         let others = others.filter(|it| it.id != node && !it.draining);
         let nodes = others.count();
@@ -228,32 +216,14 @@ impl Broker {
     }
 
     async fn change_nodes(&self, node: NodeId, command: command::Command) -> Result<(), Error> {
-        let changed = self.commit(command).await;
+        let changed = catalog::commit(&self.catalog, command).await;
         let changed = changed.map_err(|error| failed(node, error))?;
         // Whoever asks this node next is to see it.
-        self.see(changed.version).await
-    }
-
-    pub(in crate::broker) async fn commit(
-        &self,
-        command: command::Command,
-    ) -> Result<Changed, ChangeError> {
-        let command = CatalogCommand {
-            time_ms: clock::now_ms(),
-            command: Some(command),
-        };
-        self.shared.catalog.change(&command).await
-    }
-
-    /// Waits until this node has a version of the catalog.
-    pub(in crate::broker) async fn see(&self, version: u64) -> Result<(), Error> {
-        let mut catalog = self.shared.catalog.watch();
-        let seen = catalog.wait_for(|catalog| catalog.version() >= version);
-        seen.await.map(|_| ()).map_err(|_| Error::NotReady)
+        wait_for_version(&self.catalog, changed.version).await
     }
 
     pub(super) fn known_node(&self, node: NodeId) -> Result<Node, Error> {
-        let known = self.shared.catalog.view().node(node).cloned();
+        let known = self.catalog.view().node(node).cloned();
         known.ok_or(Error::UnknownNode { node })
     }
 }
@@ -309,7 +279,7 @@ pub(super) fn described_nodes(catalog: &CatalogView, overview: &Overview) -> Vec
 }
 
 /// What the catalog knows of a node.
-fn from_catalog(node: &Node) -> v1::Node {
+pub(in crate::broker) fn from_catalog(node: &Node) -> v1::Node {
     // The catalog stores an empty text for what there is not.
     let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     v1::Node {

@@ -1,7 +1,8 @@
 //! How the replicas of partitions are: those that this node leads, as it sees them, and all, for those who ask.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -14,9 +15,8 @@ use tokio::time::Instant;
 use super::Overview;
 use crate::{
     broker::{
-        Broker,
+        directory::{Directory, NotOpen},
         partition::Partition,
-        topics::directory::{Directory, NotOpen},
     },
     machine::catalog::Partition as Placed,
     storage::Search,
@@ -121,7 +121,7 @@ async fn bytes_behind(partition: &Partition, matched: Option<LogIndex>) -> u64 {
 }
 
 /// The replicas that are to run here and do not, or are damaged.
-pub(super) fn closed(directory: &Directory, me: NodeId) -> Vec<ClosedReplica> {
+pub(in crate::broker) fn closed(directory: &Directory, me: NodeId) -> Vec<ClosedReplica> {
     let topics = directory.topics();
     let places = topics.flat_map(|handle| handle.topic.partitions.iter().zip(handle.slots()));
     let closed = places.filter_map(|(placed, slot)| {
@@ -196,12 +196,8 @@ fn replica(state: ReplicaState, node: NodeId, behind: Option<&Lagging>) -> v1::R
     }
 }
 
-impl Broker {
-    /// Replicas that are to run here and do not, or are damaged.
-    pub(in crate::broker) fn closed_replicas(&self) -> usize {
-        closed(&self.directory(), self.node()).len()
-    }
-}
-
 /// What is told of lagging replicas, by group.
 pub(super) type Lags = BTreeMap<GroupId, Vec<Lagging>>;
+
+/// The replicas that lacked records at the last check, of partitions that this node leads.
+pub(in crate::broker) type LaggingReplicas = Arc<Mutex<BTreeSet<(GroupId, NodeId)>>>;

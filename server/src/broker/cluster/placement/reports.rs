@@ -3,15 +3,19 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
     time::Duration,
 };
 
 use kelda_proto::internal::v1::{ClosedReplica, PartitionReport, ReportRequest};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::replica_health::{self, Lags, Watched};
+use super::{
+    Placement,
+    replica_health::{self, LaggingReplicas, Lags, Watched},
+};
 use crate::{
-    broker::{Broker, partition::Partition},
+    broker::{partition::Partition, peer::peer_client},
     consensus::Led,
     types::{GroupId, NodeId, lock::Locked as _},
 };
@@ -54,10 +58,14 @@ struct Measured {
 }
 
 /// Reports until the broker ends, at least every `interval`.
-pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
+pub(in crate::broker) async fn run(
+    placement: Arc<Placement>,
+    lagging_replicas: LaggingReplicas,
+    interval: Duration,
+) {
     let mut reporting = Reporting::default();
-    let mut directory = broker.shared.directory.clone();
-    let mut changes = broker.shared.raft_groups.changes();
+    let mut directory = placement.lookup.watch();
+    let mut changes = placement.raft_groups.changes();
     let mut due = Instant::now() + interval;
     loop {
         let pause = directory.borrow_and_update().pause();
@@ -66,8 +74,8 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
         if measure {
             due = Instant::now() + interval;
         }
-        let taken = reporting.report(&broker, measure).await;
-        let asleep = broker.shared.raft_groups.asleep();
+        let taken = reporting.report(&placement, measure).await;
+        let asleep = placement.raft_groups.asleep();
         let next = if taken {
             due
         } else {
@@ -82,15 +90,15 @@ pub(in crate::broker) async fn run(broker: Broker, interval: Duration) {
             },
             Ok(()) = changes.changed() => sleep(GATHER.max(pause)).await,
             () = sleep_until(next) => {}
-            () = broker.shared.raft_groups.rest(LAG_CHECK_INTERVAL, asleep) => reporting.check(&broker).await,
+            () = placement.raft_groups.rest(LAG_CHECK_INTERVAL, asleep) => reporting.check(&placement, &lagging_replicas).await,
         }
     }
 }
 
 impl Reporting {
     /// Looks how far the replicas of the partitions are that this node leads.
-    async fn check(&mut self, broker: &Broker) {
-        let directory = broker.directory();
+    async fn check(&mut self, placement: &Placement, lagging_replicas: &LaggingReplicas) {
+        let directory = placement.lookup.directory();
         self.lags.clear();
         let mut led = HashSet::new();
         for partition in directory.partitions() {
@@ -107,17 +115,17 @@ impl Reporting {
         let lags = self.lags.iter();
         let lagging =
             lags.flat_map(|(raft_group, all)| all.iter().map(|it| (*raft_group, it.node)));
-        *broker.shared.lagging_replicas.locked() = lagging.collect();
+        *lagging_replicas.locked() = lagging.collect();
     }
 
     /// Reports if there is something to tell. Returns whether the catalog's leader knows everything now.
-    async fn report(&mut self, broker: &Broker, measure: bool) -> bool {
-        let catalog = broker.shared.catalog.group();
+    async fn report(&mut self, placement: &Placement, measure: bool) -> bool {
+        let catalog = placement.catalog.group();
         let Some(to) = catalog.leader() else {
             self.reported = None;
             return false;
         };
-        let directory = broker.directory();
+        let directory = placement.lookup.directory();
         let led = directory
             .partitions()
             .filter_map(|it| Some((it, it.raft_group.led()?)));
@@ -129,7 +137,7 @@ impl Reporting {
             self.measured
                 .retain(|raft_group, _| led.contains(&raft_group.0));
         }
-        let closed = replica_health::closed(&directory, broker.node());
+        let closed = replica_health::closed(&directory, placement.raft_groups.node());
         let now = Reported {
             to: (to, catalog.term()),
             led: partitions
@@ -142,7 +150,7 @@ impl Reporting {
         if self.reported.as_ref() == Some(&now) && !measure {
             return true;
         }
-        let taken = send(broker, to, ReportRequest { partitions, closed }).await;
+        let taken = send(placement, to, ReportRequest { partitions, closed }).await;
         self.reported = taken.then_some(now);
         taken
     }
@@ -182,17 +190,17 @@ impl Reporting {
     }
 }
 
-async fn send(broker: &Broker, to: NodeId, report: ReportRequest) -> bool {
-    if to == broker.node() {
-        return !broker.take_report(to, &report).not_leader;
+async fn send(placement: &Placement, to: NodeId, report: ReportRequest) -> bool {
+    if to == placement.raft_groups.node() {
+        return !placement.overviews.take_report(to, &report).not_leader;
     }
-    let Ok(mut client) = broker.peer(to) else {
+    let Ok(mut client) = peer_client(&placement.raft_groups, to) else {
         return false;
     };
     let response = tokio::select! {
         response = timeout(RESPONSE_TIMEOUT, client.report(report)) => response,
         // A frozen leader must not hold up what the next one waits for.
-        () = broker.shared.catalog.group().leader_changed(Some(to)) => return false,
+        () = placement.catalog.group().leader_changed(Some(to)) => return false,
     };
     match response {
         Ok(Ok(response)) => {

@@ -2,13 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kelda_proto::{
-    internal::v1::{HandOverRequest, HandOverResponse},
-    rpc,
-};
+use kelda_proto::internal::v1::{HandOverRequest, HandOverResponse};
 
+use super::Placement;
 use crate::{
-    broker::{Broker, Error, partition::Partition, route::Ask},
+    broker::{Error, partition::Partition, route::LeaderCall},
     peers::{CallError, PeerClient},
     types::{NodeId, PartitionNumber, TopicId},
 };
@@ -25,8 +23,9 @@ struct HandOver<'a> {
     wait_max: Duration,
 }
 
-impl Ask for HandOver<'_> {
-    type Answer = ();
+impl LeaderCall for HandOver<'_> {
+    type Response = ();
+    type Handler = ();
 
     fn partition(&self) -> (&str, PartitionNumber) {
         (self.topic, self.partition)
@@ -40,11 +39,11 @@ impl Ask for HandOver<'_> {
         self.wait_max
     }
 
-    async fn here(&self, _: &Broker, partition: &Arc<Partition>) -> Result<(), Error> {
+    async fn local(&self, (): &(), partition: &Arc<Partition>) -> Result<(), Error> {
         partition.hand_over_to(self.to, self.wait_max).await
     }
 
-    async fn there(&self, mut client: PeerClient) -> Result<Result<(), rpc::Status>, CallError> {
+    async fn remote(&self, mut client: PeerClient) -> Result<Result<(), Error>, CallError> {
         let request = HandOverRequest {
             topic: self.topic.to_owned(),
             partition: self.partition.0,
@@ -52,7 +51,10 @@ impl Ask for HandOver<'_> {
             topic_id: self.topic_id.map(|id| id.0),
         };
         match client.hand_over(request).await {
-            Ok(response) => Ok(response.into_inner().error.map_or(Ok(()), Err)),
+            Ok(response) => Ok(match response.into_inner().error {
+                Some(error) => Err(Error::Remote(Box::new(error))),
+                None => Ok(()),
+            }),
             Err(status) => Err(CallError::from(&status)),
         }
     }
@@ -78,7 +80,7 @@ impl Partition {
     }
 }
 
-impl Broker {
+impl Placement {
     /// Makes a replica the leader, for a client.
     pub async fn transfer(
         &self,
@@ -87,7 +89,7 @@ impl Broker {
         partition: PartitionNumber,
         to: NodeId,
     ) -> Result<(), Error> {
-        self.check_ready()?;
+        self.readiness.check()?;
         self.transfer_leadership(topic, topic_id, partition, to, TRANSFER_TIMEOUT)
             .await
     }
@@ -101,7 +103,7 @@ impl Broker {
         to: NodeId,
         wait_max: Duration,
     ) -> Result<(), Error> {
-        let directory = self.directory();
+        let directory = self.lookup.directory();
         let handle = directory.topic_of(topic, topic_id)?;
         handle.slot(partition)?;
         self.known_node(to)?;
@@ -113,14 +115,18 @@ impl Broker {
                 node: to,
             });
         }
-        self.ask_leader(&HandOver {
-            topic,
-            topic_id,
-            partition,
-            to,
-            wait_max,
-        })
-        .await
+        self.router
+            .call_leader(
+                &(),
+                &HandOver {
+                    topic,
+                    topic_id,
+                    partition,
+                    to,
+                    wait_max,
+                },
+            )
+            .await
     }
 
     /// Hands a partition that this node leads over, for another node.
@@ -128,7 +134,7 @@ impl Broker {
         &self,
         request: &HandOverRequest,
     ) -> Result<HandOverResponse, Error> {
-        let directory = self.directory();
+        let directory = self.lookup.directory();
         let partition = directory
             .topic_of(&request.topic, request.topic_id.map(TopicId))?
             .partition(PartitionNumber(request.partition))?;

@@ -14,9 +14,9 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Overview, is_settled, nodes::described_nodes, overview::Known};
+use super::{Overview, Placement, is_settled, nodes::described_nodes, overview::Known};
 use crate::{
-    broker::{Broker, Liveness, topics::describe},
+    broker::{Liveness, contract::describe_topic},
     consensus::CatalogView,
     machine::catalog::{Partition, Topic, TopicRange},
     types::{GroupId, NodeId, lock::Locked as _},
@@ -28,25 +28,25 @@ const ELEMENTS_MAX: usize = 1000;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The overview that a stream was told last, while one remembers it.
-pub(in crate::broker) type LastSent = Mutex<Weak<Overview>>;
+pub(super) type LastSent = Mutex<Weak<Overview>>;
 
 /// The cluster as one client knows it.
 pub struct ClusterChanges {
-    broker: Broker,
+    placement: Arc<Placement>,
     catalog: watch::Receiver<CatalogView>,
     full_disks: watch::Receiver<BTreeSet<NodeId>>,
     gossip: Liveness,
     sent: Seen,
 }
 
-impl Broker {
+impl Placement {
     /// What a client will be told that knows nothing yet.
-    pub fn watch_cluster(&self) -> ClusterChanges {
+    pub fn watch_cluster(self: &Arc<Self>) -> ClusterChanges {
         ClusterChanges {
-            broker: self.clone(),
-            catalog: self.shared.catalog.watch(),
-            full_disks: self.shared.raft_groups.peers().rooms().watch(),
-            gossip: self.shared.liveness.clone(),
+            placement: Arc::clone(self),
+            catalog: self.catalog.watch(),
+            full_disks: self.raft_groups.peers().rooms().watch(),
+            gossip: self.health.gossip(),
             sent: Seen::default(),
         }
     }
@@ -55,9 +55,9 @@ impl Broker {
 impl ClusterChanges {
     /// The whole cluster, in as many messages as it takes.
     pub async fn state(&mut self) -> Vec<v1::ClusterUpdate> {
-        let overview = self.broker.overview_soon().await;
+        let overview = self.placement.overviews.overview_soon().await;
         // Without a leader of the catalog nobody tells of the others, but this node knows whom it hears.
-        let overview = overview.unwrap_or_else(|| Arc::new(self.broker.heard_overview()));
+        let overview = overview.unwrap_or_else(|| Arc::new(self.placement.heard_overview()));
         self.catalog.mark_unchanged();
         let state = self.update(Some(overview));
         if state.is_empty() {
@@ -72,14 +72,14 @@ impl ClusterChanges {
         loop {
             let wait = deadline.saturating_duration_since(Instant::now());
             let known = self.sent.overview.version;
-            let broker = self.broker.clone();
+            let placement = Arc::clone(&self.placement);
             let asked = async move {
-                let response = broker.ask_overview(known, wait).await;
+                let response = placement.overviews.ask_overview(known, wait).await;
                 if response.is_none() {
                     sleep(RETRY_INTERVAL).await;
                     // While another leader is elected, what the last one told stays as it was.
-                    let has_quorum = broker.shared.catalog.group().has_quorum();
-                    return (!has_quorum).then(|| broker.heard_overview());
+                    let has_quorum = placement.catalog.group().has_quorum();
+                    return (!has_quorum).then(|| placement.heard_overview());
                 }
                 response
             };
@@ -103,17 +103,19 @@ impl ClusterChanges {
 
     /// Version of the catalog.
     pub fn catalog_version(&self) -> u64 {
-        self.broker.shared.catalog.view().version()
+        self.placement.catalog.view().version()
     }
 
     fn update(&mut self, news: Option<Arc<Overview>>) -> Vec<v1::ClusterUpdate> {
-        let catalog = self.broker.shared.catalog.view();
+        let catalog = self.placement.catalog.view();
         let nodes = catalog.nodes().map(|node| node.id);
         let now = Seen {
-            unready: nodes.filter(|id| !self.broker.seems_ready(*id)).collect(),
+            unready: nodes
+                .filter(|id| !self.placement.health.seems_ready(*id))
+                .collect(),
             catalog,
             overview: match news {
-                Some(overview) => share(&self.broker.shared.last_sent, overview),
+                Some(overview) => share(&self.placement.last_sent, overview),
                 None => Arc::clone(&self.sent.overview),
             },
             lacking: self.full_disks.borrow_and_update().clone(),
@@ -193,8 +195,8 @@ impl Seen {
 
     fn add_topic(&self, topic: &Topic, before: &Self, chunks: &mut Chunks) {
         let known = before.catalog.topic(&topic.name);
-        if known.is_none_or(|known| describe(known) != describe(topic)) {
-            chunks.next().topics.push(describe(topic));
+        if known.is_none_or(|known| describe_topic(known) != describe_topic(topic)) {
+            chunks.next().topics.push(describe_topic(topic));
         }
         let mut known = known
             .into_iter()

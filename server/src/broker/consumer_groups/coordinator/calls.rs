@@ -20,8 +20,8 @@ use crate::{
     broker::{
         Error, Start,
         read::remote::{from_position, position},
-        route::Ask as _,
-        topics::demand::CATCH_UP_TIMEOUT,
+        route::LeaderCall as _,
+        timing::CATCH_UP_TIMEOUT,
     },
     machine::group::{Defaults, PartitionId, Refusal, selected},
 };
@@ -106,7 +106,7 @@ impl Running {
         let version = self
             .with_state(|state, _| state.group.catalog_version())
             .max(request.catalog_version);
-        let mut catalog = self.broker.shared.catalog.watch();
+        let mut catalog = self.context.catalog.watch();
         match timeout(
             CATCH_UP_TIMEOUT,
             catalog.wait_for(|it| it.version() >= version),
@@ -134,7 +134,7 @@ impl Running {
             });
             partitions.take(GROUP_PARTITIONS_MAX).collect()
         });
-        let starts = &self.broker.resolve_each(partitions, start).await?;
+        let starts = &self.reader.resolve_each(partitions, start).await?;
         let opened = self
             .change(|state, catalog| state.group.open(terms, Defaults { mode, starts }, catalog));
         // If it has succeeded, the rest of the call commits it.
@@ -168,7 +168,7 @@ impl Running {
             .iter_mut()
             .map(|it| it.position.get_or_insert_default());
         let positions = ids.into_iter().zip(positions).collect();
-        self.broker.measure_lag(positions, LAG_TIMEOUT).await;
+        self.reader.measure_lag(positions, LAG_TIMEOUT).await;
         described
             .group
             .get_or_insert_default()
@@ -176,7 +176,7 @@ impl Running {
             .clone_from(&self.name);
         Ok(DescribeGroupResponse {
             coordinator_partition,
-            coordinator_id: self.broker.node().0,
+            coordinator_id: self.context.raft_groups.node().0,
             ..described
         })
     }
@@ -217,12 +217,12 @@ impl Running {
         let start = match reset.target {
             Some(Target::Position(start)) => start,
             Some(Target::AgoMs(ago_ms)) => position(Start::Timestamp(
-                self.broker.wall_ms().saturating_sub(ago_ms),
+                self.context.wall_ms().saturating_sub(ago_ms),
             )),
             None => return Err(Error::invalid("target", "must be given")),
         };
         let partitions = self.call(|group, _| group.to_reset(reset)).await?;
-        let targets = self.broker.resolve_each(partitions, start).await?;
+        let targets = self.reader.resolve_each(partitions, start).await?;
         self.wait_for_dead_letters().await;
         let resets = self.call(|group, _| group.reset(reset, &targets)).await?;
         if !reset.dry_run {
@@ -243,7 +243,7 @@ impl Running {
                 .ok_or(Refusal::NotRead)
         });
         let (id, offsets) = (id.await?, [cancel.offset]);
-        let times = self.broker.pick(&cancel.topic, id, &offsets, |it| {
+        let times = self.reader.pick(&cancel.topic, id, &offsets, |it| {
             queue_fields(it.encoded).deliver_at_ms
         });
         let deliver_at_ms = times.await?.pop().flatten();

@@ -119,7 +119,7 @@ impl Driver<'_> {
     /// Runs until the consumer group is idle.
     async fn run(&mut self) -> Result<(), Error> {
         let running = self.running;
-        let mut catalog = running.broker.shared.catalog.watch();
+        let mut catalog = running.context.catalog.watch();
         let mut idle_at = Instant::now() + IDLE;
         let mut timer = pin!(sleep_until(idle_at));
         loop {
@@ -145,7 +145,7 @@ impl Driver<'_> {
                         return Ok(());
                     }
                     // On the beat, with all the others.
-                    idle_at = running.broker.shared.raft_groups.beat().next(IDLE);
+                    idle_at = running.context.raft_groups.beat().next(IDLE);
                 },
             }
         }
@@ -156,7 +156,7 @@ impl Driver<'_> {
         let (now, running) = (Instant::now(), self.running);
         state
             .group
-            .tick(|topic, number| running.broker.rack_of(topic, number));
+            .tick(|topic, number| running.context.rack_of(topic, number));
         self.feed.start(state);
         if self.writing.is_empty() && state.group.has_changes() {
             let lazy_write = *self.lazy_write.get_or_insert(now + LAZY);
@@ -202,7 +202,7 @@ impl Driver<'_> {
             written.map_err(|_| Error::Overloaded {
                 limit: "bytes of the coordinator",
             })?;
-            let metrics = running.broker.shared.metrics.groups();
+            let metrics = running.context.metrics.groups();
             metrics.count(&running.name, &counts);
             running.committed.send_modify(|writes| *writes += 1);
             Ok(())

@@ -171,7 +171,7 @@ impl Watch {
                 reader
             }
             None => {
-                let reader = Box::pin(running.broker.reader_of(&self.topic, self.id)).await?;
+                let reader = Box::pin(running.reader.reader_of(&self.topic, self.id)).await?;
                 tell(running, |group| group.set_unreachable(self.id, None));
                 reader
             }
@@ -191,7 +191,7 @@ impl Watch {
 }
 
 async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
-    let page = running.broker.page(&topic, id, from).await;
+    let page = running.reader.page(&topic, id, from).await;
     let found = page.map(|page| {
         page.records_from(from)
             .take(READ_RECORDS_MAX)
@@ -250,9 +250,11 @@ fn unless_deleted(group: &mut ConsumerGroup, id: PartitionId, error: &Error) -> 
 async fn write_dead_letters(running: &Running, id: PartitionId, dead: Vec<Dead>) {
     // Otherwise the next coordinator could deliver a record that has a dead letter.
     running.commit().await;
-    match running
-        .broker
-        .write_dead_letters(&running.name, &dead)
+    let writer = &running.context.dead_letters;
+    match writer
+        .write(&running.reader, &running.name, &dead, || {
+            running.context.wall_ms()
+        })
         .await
     {
         Ok(()) => {

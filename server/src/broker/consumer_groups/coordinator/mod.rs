@@ -5,11 +5,12 @@
 //! commits its changes. After any doubt about a commit the tenure ends, and with it all that was not committed.
 
 mod calls;
+pub(super) mod context;
 mod driver;
 mod feed;
 mod polls;
 mod running;
-pub(in crate::broker) mod survey;
+pub(super) mod survey;
 
 use std::{
     collections::HashMap,
@@ -17,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+use context::CoordinatorContext;
 use kelda_proto::{
     internal::v1::{
         CoordinateRequest, TableWrite, coordinate_request::Call, coordinate_response::Answer,
@@ -34,7 +36,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::creates;
 use crate::{
-    broker::{Broker, Error, log::Stopped, route::POLL_INTERVAL},
+    broker::{Error, log::Stopped, timing::POLL_INTERVAL},
     consensus::TableGroup,
     machine::group::{Refusal, summary},
     types::{NodeId, lock::Locked as _},
@@ -88,7 +90,7 @@ impl Coordinator {
     /// Answers a call. The caller has confirmed that this node leads.
     pub(super) async fn answer(
         &self,
-        broker: &Broker,
+        context: &Arc<CoordinatorContext>,
         request: &CoordinateRequest,
     ) -> Result<Option<Answer>, Error> {
         let tenure = self.tenure().await.ok_or(ASK_AGAIN)?;
@@ -97,9 +99,9 @@ impl Coordinator {
             .as_ref()
             .ok_or_else(|| Error::invalid("call", "must be given"))?;
         if let Call::List(list) = call {
-            return Ok(Some(Answer::List(tenure.list(broker, list))));
+            return Ok(Some(Answer::List(tenure.list(context, list))));
         }
-        let running = tenure.run(broker, &request.group, creates(call))?;
+        let running = tenure.run(context, &request.group, creates(call))?;
         // A call may be dropped anywhere: each change is whole, and the driver commits it.
         tokio::select! {
             answer = running.answer(request, call) => answer,
@@ -186,7 +188,7 @@ impl Tenure {
     /// The consumer group of a name; it begins to load if it does not run.
     fn run(
         self: &Arc<Self>,
-        broker: &Broker,
+        context: &Arc<CoordinatorContext>,
         name: &str,
         creates: bool,
     ) -> Result<Arc<Running>, Error> {
@@ -201,23 +203,22 @@ impl Tenure {
                 refusal: Refusal::Unknown,
             });
         }
-        // It outlives the client that has called first.
-        let running = Running::new(
-            broker.for_client(Arc::default()),
-            self.table.clone(),
-            name,
-            is_new,
-        )?;
+
+        let running = Running::new(Arc::clone(context), self.table.clone(), name, is_new)?;
         all.insert(name.to_owned(), Arc::clone(&running));
         drop(all);
         self.drivers.spawn_on(
             driver::drive(Arc::clone(self), Arc::clone(&running)),
-            &broker.shared.runtime,
+            &context.runtime,
         );
         Ok(running)
     }
 
-    fn list(self: &Arc<Self>, broker: &Broker, list: &ListGroupsRequest) -> ListGroupsResponse {
+    fn list(
+        self: &Arc<Self>,
+        context: &Arc<CoordinatorContext>,
+        list: &ListGroupsRequest,
+    ) -> ListGroupsResponse {
         let (mut page, mut bytes) = (ListGroupsResponse::default(), 0);
         for (name, rows) in self.table.table().groups(&list.prefix, &list.page_token) {
             if bytes >= LIST_BYTES || page.groups.len() >= list.page_size as usize {
@@ -237,7 +238,7 @@ impl Tenure {
         }
         // Members that died with the last coordinator expire only while their consumer group runs.
         for group in page.groups.iter().filter(|group| group.member_count > 0) {
-            let _ = self.run(broker, &group.name, false);
+            let _ = self.run(context, &group.name, false);
         }
         page
     }

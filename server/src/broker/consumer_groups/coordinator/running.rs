@@ -10,9 +10,9 @@ use tokio::{
     time::Instant,
 };
 
-use super::ASK_AGAIN;
+use super::{ASK_AGAIN, context::CoordinatorContext};
 use crate::{
-    broker::{Broker, Error},
+    broker::{Error, Reader},
     consensus::TableGroup,
     machine::{
         catalog::Catalog,
@@ -27,7 +27,9 @@ const PARTITIONS_EXTRA: usize = 8;
 /// See the module.
 pub(super) struct Running {
     pub(super) name: String,
-    pub(super) broker: Broker,
+    pub(super) context: Arc<CoordinatorContext>,
+    /// It takes its own turns at decompression, because it outlives the client that has called first.
+    pub(super) reader: Reader,
     table: TableGroup,
     started: Instant,
     state: Mutex<State>,
@@ -62,7 +64,7 @@ pub(super) struct State {
 
 impl Running {
     pub(super) fn new(
-        broker: Broker,
+        context: Arc<CoordinatorContext>,
         table: TableGroup,
         name: &str,
         is_new: bool,
@@ -73,14 +75,15 @@ impl Running {
         } else {
             NODE_PARTITIONS_MAX
         };
-        if broker.shared.consumer_groups.partitions.load(Relaxed) >= limit {
+        if context.partitions.load(Relaxed) >= limit {
             return Err(Error::Overloaded {
                 limit: "partitions of active consumer groups",
             });
         }
         Ok(Arc::new(Self {
             name: name.to_owned(),
-            broker,
+            reader: context.reader.for_client(Arc::default()),
+            context,
             table,
             started: Instant::now(),
             state: Mutex::default(),
@@ -96,7 +99,7 @@ impl Running {
     pub(super) fn now(&self) -> Now {
         Now {
             steady_ms: self.started.elapsed().as_millis() as i64,
-            wall_ms: self.broker.wall_ms(),
+            wall_ms: self.context.wall_ms(),
         }
     }
 
@@ -104,7 +107,7 @@ impl Running {
     pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
         let room = Room::beside(self.table.table().bytes());
         let mut state = self.state.locked();
-        let catalog = self.broker.catalog();
+        let catalog = self.context.catalog.view();
         state.group.advance(self.now(), room);
         let node_partitions = self.partitions().load(Relaxed);
         state.group.set_node_partitions(node_partitions);
@@ -186,7 +189,7 @@ impl Running {
     }
 
     fn partitions(&self) -> &AtomicUsize {
-        &self.broker.shared.consumer_groups.partitions
+        &self.context.partitions
     }
 }
 

@@ -6,9 +6,11 @@ use futures::{StreamExt as _, stream};
 use kelda_proto::{GROUPS_TOPIC, v1::GroupPosition};
 use tokio::time::{Instant, sleep};
 
-use super::{Coordinator, Running, Tenure, calls::LAG_TIMEOUT, driver::load};
+use super::{
+    Coordinator, Running, Tenure, calls::LAG_TIMEOUT, context::CoordinatorContext, driver::load,
+};
 use crate::{
-    broker::{Broker, consumer_groups::lag::Source},
+    broker::{directory::lookup::TopicLookup, read::lag::Source},
     machine::{
         group::{ConsumerGroup, Now, PartitionId, Room},
         table,
@@ -26,8 +28,8 @@ const GROUPS_AT_ONCE: usize = 8;
 type Seen = (GroupState, Vec<(PartitionId, GroupPosition)>);
 
 /// See the module.
-pub(in crate::broker) async fn run(broker: Broker) {
-    let metrics = &broker.shared.metrics;
+pub(in crate::broker) async fn run(context: Arc<CoordinatorContext>, lookup: Arc<TopicLookup>) {
+    let metrics = &context.metrics;
     metrics.instruments().observe_gauge(
         "kelda.coordinator.limit_bytes",
         "Largest size of the consumer groups in a partition of __groups, in bytes.",
@@ -36,13 +38,13 @@ pub(in crate::broker) async fn run(broker: Broker) {
     loop {
         metrics.groups().scraped().await;
         let started = Instant::now();
-        Box::pin(survey(&broker)).await;
+        Box::pin(survey(&context, &lookup)).await;
         sleep(started.elapsed().max(PAUSE_MIN)).await;
     }
 }
 
-async fn survey(broker: &Broker) {
-    let (metrics, tenures) = (broker.shared.metrics.groups(), tenures(broker));
+async fn survey(context: &Arc<CoordinatorContext>, lookup: &TopicLookup) {
+    let (metrics, tenures) = (context.metrics.groups(), tenures(lookup));
     metrics.set_table_bytes(
         tenures
             .iter()
@@ -71,14 +73,14 @@ async fn survey(broker: &Broker) {
         .collect();
     let measuring =
         stream::iter(named).for_each_concurrent(GROUPS_AT_ONCE, |(tenure, name)| async move {
-            metrics.set_state(&name, measure(broker, &tenure, &name).await);
+            metrics.set_state(&name, measure(context, &tenure, &name).await);
         });
     measuring.await;
 }
 
 /// Those that this node holds.
-fn tenures(broker: &Broker) -> Vec<(PartitionNumber, Arc<Tenure>)> {
-    let directory = broker.directory();
+fn tenures(lookup: &TopicLookup) -> Vec<(PartitionNumber, Arc<Tenure>)> {
+    let directory = lookup.directory();
     let slots = directory
         .topic(GROUPS_TOPIC)
         .map(|it| it.slots())
@@ -94,13 +96,18 @@ fn tenures(broker: &Broker) -> Vec<(PartitionNumber, Arc<Tenure>)> {
     held.collect()
 }
 
-async fn measure(broker: &Broker, tenure: &Arc<Tenure>, name: &str) -> Option<GroupState> {
-    let (state, mut positions) = inspect(broker, tenure, name).await?;
+async fn measure(
+    context: &Arc<CoordinatorContext>,
+    tenure: &Arc<Tenure>,
+    name: &str,
+) -> Option<GroupState> {
+    let (state, mut positions) = inspect(context, tenure, name).await?;
     let asked = positions
         .iter_mut()
         .map(|(id, position)| (*id, position))
         .collect();
-    broker
+    context
+        .reader
         .measure_lag_from(Source::QuietReplica, asked, LAG_TIMEOUT)
         .await;
     let lag = positions
@@ -114,7 +121,11 @@ async fn measure(broker: &Broker, tenure: &Arc<Tenure>, name: &str) -> Option<Gr
     Some(GroupState { lag, ..state })
 }
 
-async fn inspect(broker: &Broker, tenure: &Arc<Tenure>, name: &str) -> Option<Seen> {
+async fn inspect(
+    context: &Arc<CoordinatorContext>,
+    tenure: &Arc<Tenure>,
+    name: &str,
+) -> Option<Seen> {
     let is_loaded = |running: &Arc<Running>| *running.committed.borrow() > 0;
     let running = tenure.running.locked().get(name).cloned();
     if let Some(running) = running.filter(is_loaded) {
@@ -123,15 +134,15 @@ async fn inspect(broker: &Broker, tenure: &Arc<Tenure>, name: &str) -> Option<Se
     // A copy that is thrown away: an idle consumer group keeps no memory and writes nothing.
     let now = Now {
         steady_ms: 0,
-        wall_ms: broker.wall_ms(),
+        wall_ms: context.wall_ms(),
     };
     let mut group = load(tenure, name, now).await.ok()?;
     // Members and leases that the last coordinator has left expire, and dead letters are written, only while it runs.
     if !group.is_idle() {
-        let _ = tenure.run(broker, name, false);
+        let _ = tenure.run(context, name, false);
     }
     group.advance(now, Room::default());
-    group.follow(&broker.catalog());
+    group.follow(&context.catalog.view());
     see(&group)
 }
 

@@ -6,7 +6,7 @@
 mod format;
 mod redrive;
 mod store;
-mod write;
+pub(super) mod write;
 
 use std::ops::Range;
 
@@ -42,7 +42,7 @@ impl ConsumerGroupCaller {
         let Some(store) = self.store().await? else {
             return Ok(ListDeadLettersResponse::default());
         };
-        let portion = self.broker.portion(&store.topic.name);
+        let portion = self.throttle.portion(&store.topic.name);
         let wanted = Wanted {
             filter,
             letters_max: page_size.min(portion.records as usize),
@@ -117,9 +117,9 @@ impl ConsumerGroupCaller {
             records: letters.len() as u64,
             bytes: bytes as u64,
         };
-        self.broker
+        self.throttle
             .deliver(topic, amount)
-            .map_err(|exceeded| self.broker.refusal(exceeded))
+            .map_err(|exceeded| self.throttle.refusal(exceeded))
     }
 }
 

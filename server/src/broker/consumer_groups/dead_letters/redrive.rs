@@ -18,7 +18,7 @@ use super::{
     topic_name,
 };
 use crate::{
-    broker::{Broker, ConsumerGroupCaller, Content, Cost, Error, topics::directory::TopicHandle},
+    broker::{ConsumerGroupCaller, Content, Cost, Error, directory::TopicHandle},
     machine::{
         catalog::Topic,
         group::{REDRIVEN_RANGES_MAX, Refusal, join_ranges},
@@ -85,7 +85,7 @@ impl ConsumerGroupCaller {
         let store = self.store().await?;
         let target = match request.topic.as_str() {
             "" => None,
-            name => Some(self.broker.find_topic(name, None).await?),
+            name => Some(self.gateway.lookup.find_topic(name, None).await?),
         };
         let Some(store) = store else {
             return Ok(RedriveDeadLettersResponse::default());
@@ -112,7 +112,7 @@ impl ConsumerGroupCaller {
     async fn send_round(self, round: Round, from: TopicId, log_start: i64) -> Result<Sent, Error> {
         let sending = round
             .into_iter()
-            .map(|((_, partition), batch)| batch.send(&self.broker, partition));
+            .map(|((_, partition), batch)| batch.send(&self, partition));
         let (mut sent, mut ranges) = (Sent::default(), Vec::new());
         for produced in join_all(sending).await {
             match produced {
@@ -187,7 +187,8 @@ impl Step<'_> {
             None => {
                 let source = self
                     .caller
-                    .broker
+                    .gateway
+                    .lookup
                     .find_topic(&message.source_topic, None)
                     .await?;
                 (source, Some(PartitionNumber(message.source_partition)))
@@ -225,7 +226,7 @@ impl Step<'_> {
                 .clone()
                 .send_round(round, self.store.topic.id, self.store.log.start);
         // Records that are produced must be marked, also if the client has gone.
-        let sent = self.caller.broker.to_the_end(sending).await?;
+        let sent = self.caller.gateway.changes.to_the_end(sending).await?;
         self.store.redriven = sent.redriven;
         self.redriven_count += sent.count;
         // A quota only ends the step, so it must not hide another failure.
@@ -253,12 +254,18 @@ impl Batch {
     /// Returns its ranges when it is committed.
     async fn send(
         self,
-        broker: &Broker,
+        caller: &ConsumerGroupCaller,
         partition: Option<PartitionNumber>,
     ) -> Result<Vec<OffsetRange>, Error> {
         let content = Content::Records(self.records);
-        broker.admit(&self.topic.name, Cost::Produce(&content))?;
-        broker.append(&self.topic, partition, content).await?;
+        caller
+            .throttle
+            .admit(&self.topic.name, Cost::Produce(&content))?;
+        caller
+            .gateway
+            .dead_letters
+            .append(&self.topic, partition, content)
+            .await?;
         Ok(self.ranges)
     }
 }

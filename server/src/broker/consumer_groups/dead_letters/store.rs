@@ -15,7 +15,7 @@ use super::{
     topic_name,
 };
 use crate::{
-    broker::{Broker, ConsumerGroupCaller, Cost, Error, Page, topics::demand::CATCH_UP_TIMEOUT},
+    broker::{ConsumerGroupCaller, Cost, Error, Page, Reader, timing::CATCH_UP_TIMEOUT},
     machine::{catalog::Topic, group::PartitionId},
 };
 
@@ -28,7 +28,7 @@ const READ_RECORDS_MAX: usize = 256;
 
 /// See the module.
 pub(super) struct Store<'a> {
-    broker: &'a Broker,
+    reader: &'a Reader,
     pub(super) topic: Arc<Topic>,
     /// Start and end of the log.
     pub(super) log: Range<i64>,
@@ -59,15 +59,15 @@ pub(super) struct Scan {
 impl ConsumerGroupCaller {
     /// `None` if the topic is missing. Fails unless the consumer group is a queue, and the quotas allow a read.
     pub(super) async fn store(&self) -> Result<Option<Store<'_>>, Error> {
-        let (broker, name) = (&self.broker, topic_name(&self.group));
-        broker.admit(&name, Cost::FirstRead)?;
-        if broker.directory().topic(&name).is_err() {
+        let (lookup, name) = (&self.gateway.lookup, topic_name(&self.group));
+        self.throttle.admit(&name, Cost::FirstRead)?;
+        if lookup.directory().topic(&name).is_err() {
             // The coordinator may have created it just now.
-            timeout(CATCH_UP_TIMEOUT, broker.catch_up())
+            timeout(CATCH_UP_TIMEOUT, lookup.catch_up())
                 .await
                 .map_err(|_| Error::NotReady)?;
         }
-        let topic = match broker.find_topic(&name, None).await {
+        let topic = match lookup.find_topic(&name, None).await {
             Err(Error::UnknownTopic { .. }) => None,
             found => Some(Arc::clone(&found?.topic)),
         };
@@ -76,9 +76,9 @@ impl ConsumerGroupCaller {
             .await?;
         let Some(topic) = topic else { return Ok(None) };
         let question = Question::Start(StartPosition::default());
-        let log = Box::pin(broker.ask_log(&name, partition(&topic), question)).await?;
+        let log = Box::pin(self.reader.ask_log(&name, partition(&topic), question)).await?;
         Ok(Some(Store {
-            broker,
+            reader: &self.reader,
             topic,
             log: log.log_start_offset..log.end_offset,
             redriven,
@@ -146,7 +146,7 @@ impl Store<'_> {
                 break;
             }
             match self
-                .broker
+                .reader
                 .page(&self.topic.name, partition(&self.topic), scan.rest.start)
                 .await
             {
@@ -185,7 +185,7 @@ impl Store<'_> {
         let end = self.pending_from(end);
         if end > self.log.start {
             Box::pin(
-                self.broker
+                self.reader
                     .trim_at_leader(&self.topic, PARTITION, Some(end)),
             )
             .await?;

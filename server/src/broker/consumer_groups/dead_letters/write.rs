@@ -1,4 +1,4 @@
-//! Writes dead letters, for the coordinator.
+//! Writes dead letters for the coordinator, and redriven records for the gateway.
 
 use std::sync::Arc;
 
@@ -6,31 +6,59 @@ use kelda_proto::v1::{LogRecord, TopicConfig};
 
 use super::{PARTITION, format, topic_name};
 use crate::{
-    broker::{Acks, Broker, Content, Error, Produce, topics::directory::TopicHandle},
+    broker::{
+        Acks, Content, Error, Produce, Producer, Reader, TopicAdmin,
+        directory::{TopicHandle, lookup::TopicLookup},
+    },
     machine::{catalog::Topic, group::Dead},
+    middleware::Client,
     types::PartitionNumber,
 };
 
-impl Broker {
+/// Produces dead letters, and their records when they are redriven.
+pub(in crate::broker) struct DeadLetterWriter {
+    lookup: Arc<TopicLookup>,
+    topics: Arc<TopicAdmin>,
+    producer: Arc<Producer>,
+    /// Plain records are never decompressed, so they need no turn of a real client.
+    client: Arc<Client>,
+}
+
+impl DeadLetterWriter {
+    pub(in crate::broker) fn new(
+        lookup: Arc<TopicLookup>,
+        topics: Arc<TopicAdmin>,
+        producer: Arc<Producer>,
+    ) -> Self {
+        Self {
+            client: Arc::default(),
+            lookup,
+            topics,
+            producer,
+        }
+    }
+
     /// Returns when the dead letters of these ascending records of one partition are committed. After an error, some may be.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if one of the records is deleted, and those of a produce.
-    pub(in crate::broker::consumer_groups) async fn write_dead_letters(
+    pub(in crate::broker::consumer_groups) async fn write(
         &self,
+        reader: &Reader,
         group: &str,
         dead: &[Dead],
+        now_ms: impl FnOnce() -> i64,
     ) -> Result<(), Error> {
         let Some(first) = dead.first() else {
             return Ok(());
         };
         let handle = Box::pin(self.find_or_create(&topic_name(group))).await?;
         let offsets: Vec<_> = dead.iter().map(|it| it.offset).collect();
-        let records = self
+        let records = reader
             .pick(&first.topic, first.partition, &offsets, |it| it.decode())
             .await?;
         // All are checked first: otherwise each retry would write those before a refused one again.
-        for batch in batches(&handle, records, dead, self.wall_ms())? {
+        for batch in batches(&handle, records, dead, now_ms())? {
             self.append(&handle.topic, Some(PARTITION), Content::Records(batch))
                 .await?;
         }
@@ -38,7 +66,7 @@ impl Broker {
     }
 
     async fn find_or_create(&self, name: &str) -> Result<Arc<TopicHandle>, Error> {
-        match self.find_topic(name, None).await {
+        match self.lookup.find_topic(name, None).await {
             Err(Error::UnknownTopic { .. }) => {}
             found => return found,
         }
@@ -47,13 +75,20 @@ impl Broker {
             ..TopicConfig::default()
         };
         match self
-            .create_topic(name, 1, self.default_replication_factor(), for_ever, false)
+            .topics
+            .create_topic(
+                name,
+                1,
+                self.topics.default_replication_factor(),
+                for_ever,
+                false,
+            )
             .await
         {
             Ok(_) | Err(Error::TopicExists { .. }) => {}
             Err(error) => return Err(error),
         }
-        self.find_topic(name, None).await
+        self.lookup.find_topic(name, None).await
     }
 
     /// Produces, and waits for the commit.
@@ -72,7 +107,7 @@ impl Broker {
             session: None,
             expected_offset: None,
         };
-        Box::pin(self.begin_produce(call))
+        Box::pin(self.producer.begin_produce(call, &self.client))
             .await?
             .wait()
             .await

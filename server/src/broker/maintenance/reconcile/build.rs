@@ -7,7 +7,7 @@ use std::{
 
 use super::{Closed, Opener};
 use crate::{
-    broker::topics::directory::{Directory, NotOpen, Slot, TopicHandle},
+    broker::directory::{Directory, NotOpen, Slot, TopicHandle},
     machine::catalog::{Catalog, Topic, TopicRange},
     types::{GroupId, PartitionNumber},
 };

@@ -21,8 +21,8 @@ use tokio::{
 
 use crate::{
     broker::{
+        directory::{Directory, NotOpen, Slot, TopicHandle},
         partition::Partition,
-        topics::directory::{Directory, NotOpen, Slot, TopicHandle},
     },
     consensus::{CatalogView, Groups, OpenError, Standing},
     machine::catalog::Topic,
@@ -39,6 +39,7 @@ const LEAVE_AT_ONCE: usize = 32;
 const LEAVE_AGAIN: Duration = Duration::from_secs(1);
 
 mod build;
+mod machines;
 mod retries;
 mod unhealthy;
 
@@ -86,7 +87,7 @@ impl Opener {
         let opened = match is_here {
             Ok(true) => {
                 let runtime = self.runtime.clone();
-                Partition::open(
+                machines::open(
                     &self.raft_groups,
                     (topic, *number),
                     *raft_group,

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use super::{Closed, Names, Opener, Reconciler};
 use crate::{
     broker::{
+        directory::{Directory, NotOpen, Slot},
         partition::Partition,
-        topics::directory::{Directory, NotOpen, Slot},
     },
     types::{GroupId, PartitionNumber},
 };

@@ -5,6 +5,7 @@ use kelda_proto::{
     batch::crc32c,
     internal::v1::{BatchHeader, PartitionCommand, partition_command},
     limits::BATCH_RECORDS_MAX,
+    v1::Compression,
 };
 
 use crate::{
@@ -16,6 +17,8 @@ use crate::{
     types::Offset,
 };
 
+/// Uncompressed batches up to this size may be joined.
+const JOIN_BYTES_MAX: usize = 16 << 10;
 /// A joined batch is closed at this size.
 const JOINED_BYTES: usize = 128 << 10;
 
@@ -220,4 +223,13 @@ pub(super) fn fail(batches: Vec<Proposed>, error: &ProposeError) -> End {
     }
     batches.for_each(|it| it.fail(Failure::Propose(error.clone())));
     End::Answered(Vec::new())
+}
+
+impl Pending {
+    fn can_join(&self) -> bool {
+        self.session.is_none()
+            && self.expected_offset.is_none()
+            && self.batch.compression == Compression::None
+            && self.bytes() <= JOIN_BYTES_MAX
+    }
 }

@@ -4,81 +4,31 @@
 //! is, without waiting on purpose. A task runs only while there is something to propose. What the group refuses, since
 //! this node does not lead it any more, is forwarded in order.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Instant,
-};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use entry::Entry;
 use futures::stream::{FuturesUnordered, StreamExt};
-use kelda_proto::v1::Compression;
+use queue::{Queue, Queued};
+use refusals::Refusals;
 use tokio::sync::Notify;
 
 use super::{
     pending::{Key, Pending},
     wide::Pace,
 };
-use crate::{consensus::PartitionGroup, machine::times, telemetry::Span, types::lock::Locked as _};
-use entry::{End, Entry};
-use refusals::Refusals;
+use crate::{consensus::PartitionGroup, machine::times, types::lock::Locked as _};
+
+pub(in crate::broker) use refusals::Fallback;
 
 mod entry;
+mod queue;
 mod refusals;
 
-/// An entry is closed when it has this many bytes; a larger batch is an entry of its own.
-const ENTRY_BYTES: usize = 1 << 20;
-/// Most batches of an entry.
-const ENTRY_BATCHES_MAX: usize = 8192;
 /// Entries that may be on their way at a time.
 const ENTRIES_IN_FLIGHT: usize = 16;
 /// With an entry on its way, the next one waits until it has this many bytes, or until none is on its way: small
 /// records gain more from a common commit than they lose by waiting for the one before.
 const EAGER_BYTES: usize = 32 << 10;
-/// Uncompressed batches up to this size may be joined.
-const JOIN_BYTES_MAX: usize = 16 << 10;
-
-impl Pending {
-    fn bytes(&self) -> usize {
-        self.batch.records.len()
-    }
-
-    fn can_join(&self) -> bool {
-        self.session.is_none()
-            && self.expected_offset.is_none()
-            && self.batch.compression == Compression::None
-            && self.bytes() <= JOIN_BYTES_MAX
-    }
-}
-
-/// A batch in the queue.
-struct Queued {
-    pending: Pending,
-    /// The term in which it came. It is proposed in no other: the node that forwarded it may have given it up and sent
-    /// later ones to the next leader, and it must not follow them if this node is elected again.
-    term: u64,
-    since: Instant,
-    _waiting: Span,
-}
-
-impl Queued {
-    fn new(pending: Pending, term: u64) -> Self {
-        Self {
-            _waiting: pending.trace.span("wait in accumulator"),
-            since: Instant::now(),
-            pending,
-            term,
-        }
-    }
-}
-
-#[derive(Default)]
-struct Queue {
-    waiting: VecDeque<Queued>,
-    bytes: usize,
-    /// Whether a task proposes what waits.
-    busy: bool,
-    last_append_time_ms: i64,
-}
 
 struct Inner {
     raft_group: PartitionGroup,
@@ -120,9 +70,14 @@ impl Accumulator {
 
     /// Queues a batch that came in this term behind those before it. The queue is bounded by the permits that its
     /// batches hold.
-    pub(in crate::broker) fn submit(&self, pending: Pending, term: u64) {
+    pub(in crate::broker) fn submit(
+        &self,
+        pending: Pending,
+        term: u64,
+        fallback: &Arc<impl Fallback>,
+    ) {
         let wake = self.push([pending], term);
-        self.wake(wake, Pace::AtOnce);
+        self.wake(wake, Pace::AtOnce, fallback);
     }
 
     /// As [`Accumulator::submit`] for some batches, of which nothing comes before [`Accumulator::wake`] is called: what
@@ -143,12 +98,18 @@ impl Accumulator {
         }
     }
 
-    pub(in crate::broker) fn wake(&self, Wake { is_idle, is_eager }: Wake, pace: Pace<'_>) {
+    /// Starts the task that proposes, or wakes it. The task gives refused batches to `fallback`.
+    pub(in crate::broker) fn wake(
+        &self,
+        Wake { is_idle, is_eager }: Wake,
+        pace: Pace<'_>,
+        fallback: &Arc<impl Fallback>,
+    ) {
         if is_idle {
-            let inner = Arc::clone(&self.inner);
+            let (inner, fallback) = (Arc::clone(&self.inner), Arc::clone(fallback));
             let raft_group = self.inner.raft_group.group();
             let pace = pace.here(|| raft_group.members().voters.len() == 1);
-            pace.spawn(raft_group.runtime(), || inner.propose_all());
+            pace.spawn(raft_group.runtime(), || inner.propose_all(fallback));
         } else if is_eager {
             // Otherwise the task looks when its entry is answered. To wake it takes a system call.
             self.inner.more.notify_one();
@@ -163,7 +124,7 @@ impl Inner {
     }
 
     /// Proposes entries until nothing waits and nothing is on its way.
-    async fn propose_all(self: Arc<Self>) {
+    async fn propose_all(self: Arc<Self>, fallback: Arc<impl Fallback>) {
         let mut in_flight = FuturesUnordered::new();
         let mut refusals = Refusals::default();
         let raft_group = self.raft_group.group();
@@ -187,11 +148,11 @@ impl Inner {
                         let _span = span;
                         (number, entry::respond(raft_group, proposal, batches).await)
                     }),
-                    Err(error) => refusals.note(&self, number, entry::fail(batches, &error)),
+                    Err(error) => refusals.note(&self.queue, number, entry::fail(batches, &error)),
                 }
             }
             if in_flight.is_empty() {
-                refusals.take().settle(&self);
+                refusals.take().settle(&self.queue, &self.key, &fallback);
                 let mut queue = self.queue();
                 if queue.waiting.is_empty() {
                     queue.busy = false;
@@ -201,7 +162,7 @@ impl Inner {
             }
             // Both are safe to cancel: a notification that is not taken stays, and so does an unfinished proposal.
             tokio::select! {
-                Some((number, end)) = in_flight.next() => refusals.note(&self, number, end),
+                Some((number, end)) = in_flight.next() => refusals.note(&self.queue, number, end),
                 () = self.more.notified() => {}
             }
         }
@@ -230,36 +191,6 @@ impl Inner {
             .proposed(since.elapsed());
         let session_bytes_max = self.raft_group.session_bytes_max();
         Some(Entry::build(term, taken, append_time_ms, session_bytes_max))
-    }
-}
-
-impl Queue {
-    /// An entry's worth of batches, all of one term.
-    fn take(&mut self) -> Option<(u64, Vec<Pending>)> {
-        let term = self.waiting.front()?.term;
-        let mut taken = Vec::new();
-        let mut bytes = 0;
-        while let Some(next) = self.waiting.front() {
-            let full =
-                bytes + next.pending.bytes() > ENTRY_BYTES || taken.len() >= ENTRY_BATCHES_MAX;
-            if next.term != term || (!taken.is_empty() && full) {
-                break;
-            }
-            bytes += next.pending.bytes();
-            taken.extend(self.waiting.pop_front().map(|next| next.pending));
-        }
-        self.bytes -= bytes;
-        Some((term, taken))
-    }
-
-    /// All batches of this kind.
-    fn take_all(&mut self, is_meant: impl Fn(&Pending) -> bool) -> Vec<Pending> {
-        let waiting = std::mem::take(&mut self.waiting).into_iter();
-        let (taken, left): (Vec<_>, Vec<_>) = waiting.partition(|it| is_meant(&it.pending));
-        self.waiting = left.into();
-        let taken: Vec<_> = taken.into_iter().map(|it| it.pending).collect();
-        self.bytes -= taken.iter().map(Pending::bytes).sum::<usize>();
-        taken
     }
 }
 

@@ -1,12 +1,27 @@
 //! What the group refused, since this node does not lead it any more: it is forwarded, with all that waits behind it.
 
-use std::collections::HashSet;
-
-use super::{End, Inner};
-use crate::{
-    broker::produce::pending::{Failure, Pending},
-    consensus::ProposeError,
+use std::{
+    collections::HashSet,
+    sync::{Arc, Mutex},
 };
+
+use super::{entry::End, queue::Queue};
+use crate::{
+    broker::produce::pending::{Failure, Key, Pending},
+    consensus::ProposeError,
+    types::lock::Locked as _,
+};
+
+/// Takes over the batches that a Raft group has refused. The accumulator knows no more of routing than this.
+pub(in crate::broker) trait Fallback: Send + Sync + 'static {
+    /// Queues `refused`, and then the batches that `behind` returns. It MUST do both in one step, so that no later batch comes between.
+    fn forward_refused(
+        self: &Arc<Self>,
+        key: &Key,
+        refused: Vec<Pending>,
+        behind: impl FnOnce() -> Vec<Pending>,
+    );
+}
 
 /// Batches that were refused, while entries that were proposed with theirs are still on their way.
 #[derive(Default)]
@@ -32,7 +47,7 @@ impl Refusals {
     }
 
     /// Takes note of how an entry ended.
-    pub(super) fn note(&mut self, queue: &Inner, number: u64, end: End) {
+    pub(super) fn note(&mut self, queue: &Mutex<Queue>, number: u64, end: End) {
         match end {
             End::Answered(gaps) => {
                 self.taken = self.taken.max(Some(number));
@@ -58,7 +73,7 @@ impl Refusals {
                     batches.into_iter().partition(Pending::may_go_on);
                 if !failed.is_empty() {
                     // The node that forwarded them must not find one of them refused and a later one taken.
-                    let behind = queue.queue().take_all(|it| !it.may_go_on());
+                    let behind = queue.locked().take_all(|it| !it.may_go_on());
                     let failed = failed.into_iter().chain(behind);
                     failed.for_each(|it| it.fail(Failure::Propose(error.clone())));
                 }
@@ -78,7 +93,7 @@ impl Refusals {
     }
 
     /// Forwards what may be, with all that waits, and fails the rest. Nothing else is on its way.
-    pub(super) fn settle(self, queue: &Inner) {
+    pub(super) fn settle(self, queue: &Mutex<Queue>, key: &Key, fallback: &Arc<impl Fallback>) {
         let Some(error) = self.error else { return };
         // Sequences keep the order of a session. Without one, a batch must not end up behind a later one that was
         // taken: it is the client's to decide whether it is still wanted.
@@ -88,10 +103,9 @@ impl Refusals {
         let failed = failed.into_iter().map(|(_, batch)| batch);
         failed.for_each(|it| it.fail(failure.clone()));
         let kept: Vec<_> = kept.into_iter().map(|(_, batch)| batch).collect();
-        let broker = kept.first().and_then(|batch| batch.broker.clone());
-        if let Some(broker) = broker {
-            let behind = || queue.queue().take_all(Pending::may_go_on);
-            broker.forward_refused(&queue.key, kept, behind);
+        if !kept.is_empty() {
+            let behind = || queue.locked().take_all(Pending::may_go_on);
+            fallback.forward_refused(key, kept, behind);
         }
     }
 }

@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-use kelda_proto::{batch, v1::LogRecord};
+use kelda_proto::{
+    batch,
+    v1::{Compression, LogRecord},
+};
 use tokio::{
     sync::{Semaphore, oneshot},
     time::Instant,
 };
 
-use super::*;
+use super::{entry::End, *};
 use crate::{
-    broker::produce::pending::{Checked, Failure, Placed, ResponseReceiver},
+    broker::produce::pending::{Checked, Failure, Origin, Placed, ResponseReceiver},
     consensus::{Groups, ProposeError},
     peers::Peers,
     storage::{Config, Hooks, Storage},
@@ -27,6 +30,20 @@ async fn partition() -> (Storage, PartitionGroup) {
     let raft_groups = Groups::new(storage.clone(), peers);
     let raft_group = raft_groups.open_partition(GroupId(1), &founders).await;
     (storage, raft_group.expect("a new group opens"))
+}
+
+/// Batches from other nodes are never forwarded again.
+struct NoFallback;
+
+impl Fallback for NoFallback {
+    fn forward_refused(
+        self: &Arc<Self>,
+        _: &Key,
+        _: Vec<Pending>,
+        _: impl FnOnce() -> Vec<Pending>,
+    ) {
+        panic!("a batch from another node was forwarded");
+    }
 }
 
 fn key() -> Key {
@@ -61,7 +78,7 @@ fn pending() -> (Pending, ResponseReceiver) {
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + TIMEOUT,
-        broker: None,
+        origin: Origin::Node,
     };
     (pending, response)
 }
@@ -79,7 +96,7 @@ async fn what_came_in_an_earlier_term_is_refused_and_does_not_overtake() {
     let accumulator = Accumulator::new(raft_group, key());
     // Between the two, another node may have led and taken later batches.
     let ((before, refused), (after, taken)) = (pending(), pending());
-    accumulator.submit(before, earlier);
+    accumulator.submit(before, earlier, &Arc::new(NoFallback));
     let refused = responded(refused).await;
     assert!(
         matches!(
@@ -88,7 +105,7 @@ async fn what_came_in_an_earlier_term_is_refused_and_does_not_overtake() {
         ),
         "{refused:?}"
     );
-    accumulator.submit(after, now);
+    accumulator.submit(after, now, &Arc::new(NoFallback));
     let taken = responded(taken).await.map(|placed| placed.base_offset);
     assert_eq!(taken, Ok(Offset(0)));
 }
@@ -115,8 +132,10 @@ async fn a_refusal_takes_along_what_waits_behind_it() {
     let mut refused = Refusals::default();
     let number = refused.next_number();
     let error = ProposeError::NotLeader { leader: None };
-    refused.note(&inner, number, End::Refused(vec![first], error));
-    refused.take().settle(&inner);
+    refused.note(&inner.queue, number, End::Refused(vec![first], error));
+    refused
+        .take()
+        .settle(&inner.queue, &inner.key, &Arc::new(NoFallback));
     let failed = responses
         .iter_mut()
         .map(|response| response.try_recv().is_ok());

@@ -7,7 +7,7 @@
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
-    sync::{RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 use kelda_proto::{
@@ -15,22 +15,29 @@ use kelda_proto::{
     payload, rpc,
     v1::{self, ErrorReason},
 };
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep, timeout_at},
+};
 
 use super::{
+    accumulator::Fallback,
     pending::{Failure, Key, Pending, Placed},
     wide::Pace,
 };
 use crate::{
     broker::{
-        Broker, Error,
+        Error,
+        directory::lookup::TopicLookup,
         log::Log,
-        route::{POLL_INTERVAL, Place, is_passing, not_leader},
+        peer::{is_passing, not_leader, peer_client},
+        route::{Place, Router},
+        timing::POLL_INTERVAL,
     },
-    consensus::ProposeError,
+    consensus::{Groups, ProposeError},
     machine::catalog::Topic,
     peers::CallError,
-    telemetry::{Span, SpanKind},
+    telemetry::{Metrics, Span, SpanKind},
     types::{NodeId, Offset, PartitionNumber, lock::Shared as _},
 };
 
@@ -41,7 +48,7 @@ const REQUEST_BATCHES_MAX: usize = 4096;
 
 /// The queues of all partitions.
 #[derive(Default)]
-pub(in crate::broker) struct Forwarding(RwLock<Queues>);
+struct Forwarding(RwLock<Queues>);
 
 type Queues = HashMap<Key, VecDeque<Pending>>;
 
@@ -56,11 +63,38 @@ impl Forwarding {
     }
 }
 
-impl Broker {
+/// Sends each batch towards the leader of its partition: to the accumulator here, or to another node.
+pub(in crate::broker) struct Forwarder {
+    lookup: Arc<TopicLookup>,
+    router: Arc<Router>,
+    raft_groups: Groups,
+    metrics: Arc<Metrics>,
+    runtime: Handle,
+    forwarding: Forwarding,
+}
+
+impl Forwarder {
+    pub(in crate::broker) fn new(
+        lookup: Arc<TopicLookup>,
+        router: Arc<Router>,
+        raft_groups: Groups,
+        metrics: Arc<Metrics>,
+        runtime: Handle,
+    ) -> Self {
+        Self {
+            forwarding: Forwarding::default(),
+            lookup,
+            router,
+            raft_groups,
+            metrics,
+            runtime,
+        }
+    }
+
     /// Queues a batch behind those before it: in front of the partition's group if that is `here` and led here, or else
     /// among those that are forwarded. Either queue is bounded by the permits that its batches hold.
     pub(in crate::broker) fn enqueue(
-        &self,
+        self: &Arc<Self>,
         (topic, number): (&Topic, PartitionNumber),
         here: Option<&Log>,
         pending: Pending,
@@ -70,73 +104,45 @@ impl Broker {
         let led = here.map(|it| (it, it.raft_group.group().term(), it.may_lead()));
         // To the group also if it is not led any more while batches wait there: they are refused and forwarded together.
         let led = || led.filter(|(it, _, may_lead)| *may_lead || it.accumulator.is_busy());
-        let queues = self.shared.forwarding.read();
+        let queues = self.forwarding.read();
         let is_forwarded = !queues.is_empty() && queues.contains_key(&Key::new(topic, number));
         if !is_forwarded && let Some((log, term, _)) = led() {
             let wake = log.accumulator.push([pending], term);
             drop(queues);
-            log.accumulator.wake(wake, pace);
+            log.accumulator.wake(wake, pace, self);
             return;
         }
         drop(queues);
         let key = Key::new(topic, number);
-        let mut queues = self.shared.forwarding.write();
+        let mut queues = self.forwarding.write();
         if let Some(queue) = queues.get_mut(&key) {
             queue.push_back(pending);
         } else if let Some((log, term, _)) = led() {
             let wake = log.accumulator.push([pending], term);
             drop(queues);
-            log.accumulator.wake(wake, pace);
+            log.accumulator.wake(wake, pace, self);
         } else {
             queues.insert(key.clone(), VecDeque::from([pending]));
             drop(queues);
-            let broker = self.clone();
-            pace.spawn(&self.shared.runtime, || broker.forward_queue(key));
+            let forwarder = Arc::clone(self);
+            pace.spawn(&self.runtime, || forwarder.forward_queue(key));
         }
     }
 
-    /// Forwards what the group here has refused, and then what `behind` takes of what waits there, in one step: so that
-    /// no later batch comes between.
-    pub(in crate::broker) fn forward_refused(
-        &self,
-        key: &Key,
-        refused: Vec<Pending>,
-        behind: impl FnOnce() -> Vec<Pending>,
-    ) {
-        let mut queues = self.shared.forwarding.write();
-        let batches = refused.into_iter().chain(behind());
-        if let Some(queue) = queues.get_mut(key) {
-            // The partition was moved away and came back, as another one. Later batches may be gone by now, behind which
-            // only a session keeps its order.
-            let (kept, failed): (Vec<_>, Vec<_>) = batches.partition(|it| it.session.is_some());
-            queue.extend(kept);
-            drop(queues);
-            let failure = Failure::Propose(ProposeError::NotLeader { leader: None });
-            failed.into_iter().for_each(|it| it.fail(failure.clone()));
-            return;
-        }
-        queues.insert(key.clone(), batches.collect());
-        drop(queues);
-        let (broker, key) = (self.clone(), key.clone());
-        self.shared.runtime.spawn(async move {
-            // A leader that cannot hand over keeps its lead and refuses all the same.
-            sleep(POLL_INTERVAL).await;
-            broker.forward_queue(key).await;
-        });
-    }
-
-    async fn forward_queue(self, key: Key) {
+    async fn forward_queue(self: Arc<Self>, key: Key) {
         // What was taken from the queue and is to be tried again, before the rest of it.
         let mut batches: VecDeque<Pending> = VecDeque::new();
         loop {
             if batches.is_empty() {
-                batches = match self.shared.forwarding.take(&key) {
+                batches = match self.forwarding.take(&key) {
                     Some(batches) => batches,
                     None => return,
                 };
             }
             give_up_late_ones(&mut batches);
-            let place = self.place_of(&key.topic, Some(key.topic_id), key.number);
+            let place = self
+                .router
+                .place_of(&key.topic, Some(key.topic_id), key.number);
             match place.await {
                 Err(error) => fail_all(&mut batches, error),
                 Ok(Place::Here(partition)) => match partition.log() {
@@ -156,20 +162,20 @@ impl Broker {
     }
 
     /// Gives `batches` and the rest of their queue to the log here. Its lead must have been confirmed just now.
-    fn take_back(&self, key: &Key, log: &Log, mut batches: VecDeque<Pending>) {
+    fn take_back(self: &Arc<Self>, key: &Key, log: &Log, mut batches: VecDeque<Pending>) {
         let term = log.raft_group.group().term();
-        let mut queues = self.shared.forwarding.write();
+        let mut queues = self.forwarding.write();
         batches.extend(queues.remove(key).unwrap_or_default());
         let wake = log.accumulator.push(batches, term);
         drop(queues);
-        log.accumulator.wake(wake, Pace::AtOnce);
+        log.accumulator.wake(wake, Pace::AtOnce, self);
     }
 
     /// Fails what no leader can be found for from here, so that its clients go to another node at once.
     fn give_up_out_of_reach(&self, key: &Key, batches: &mut VecDeque<Pending>) {
-        let directory = self.directory();
+        let directory = self.lookup.directory();
         let topic = directory.topic_of(&key.topic, Some(key.topic_id));
-        if topic.is_ok_and(|topic| self.is_out_of_reach(topic, key.number)) {
+        if topic.is_ok_and(|topic| self.router.is_out_of_reach(topic, key.number)) {
             let failure = Failure::Propose(ProposeError::Indefinite);
             batches.drain(..).for_each(|it| it.fail(failure.clone()));
         }
@@ -190,7 +196,7 @@ impl Broker {
         };
         let deadline = batches.iter().map(|it| it.deadline).max();
         let deadline = deadline.unwrap_or_else(Instant::now);
-        let response = match self.peer(node) {
+        let response = match peer_client(&self.raft_groups, node) {
             // Either may be dropped: what becomes of the request is not known then, as after any lost answer.
             Ok(mut client) => tokio::select! {
                 response = timeout_at(deadline, client.forward(request)) => match response {
@@ -198,16 +204,16 @@ impl Broker {
                     Err(_) => Err(CallError::Lost("no answer in time".to_owned())),
                 },
                 // One that is frozen or cut off closes no connection.
-                () = self.succeeded(&key.topic, key.number, node) => {
+                () = self.router.succeeded(&key.topic, key.number, node) => {
                     Err(CallError::Lost("another node leads now".to_owned()))
                 }
-                () = self.shared.raft_groups.lose(node) => {
+                () = self.raft_groups.lose(node) => {
                     Err(CallError::Lost("the node is silent".to_owned()))
                 }
             },
             Err(error) => Err(error),
         };
-        self.shared.metrics.log().forwarded(began.elapsed());
+        self.metrics.log().forwarded(began.elapsed());
         for span in spans {
             if response.is_err() {
                 span.fail(&"the leader did not answer");
@@ -217,16 +223,46 @@ impl Broker {
             Ok(response) => {
                 let leader = settle(batches, response.into_inner());
                 if let Some(leader) = leader {
-                    self.not_led_by(&key.topic, key.number, node, leader);
+                    self.router.not_led_by(&key.topic, key.number, node, leader);
                 }
             }
-            Err(CallError::NotSent) => self.not_led_by(&key.topic, key.number, node, None),
+            Err(CallError::NotSent) => self.router.not_led_by(&key.topic, key.number, node, None),
             Err(CallError::Lost(detail)) => {
                 tracing::debug!(%node, topic = key.topic, partition = key.number.0, detail, "leader does not answer");
-                self.not_led_by(&key.topic, key.number, node, None);
+                self.router.not_led_by(&key.topic, key.number, node, None);
                 give_up_unknown_ones(batches);
             }
         }
+    }
+}
+
+impl Fallback for Forwarder {
+    fn forward_refused(
+        self: &Arc<Self>,
+        key: &Key,
+        refused: Vec<Pending>,
+        behind: impl FnOnce() -> Vec<Pending>,
+    ) {
+        let mut queues = self.forwarding.write();
+        let batches = refused.into_iter().chain(behind());
+        if let Some(queue) = queues.get_mut(key) {
+            // The partition was moved away and came back, as another one. Later batches may be gone by now, behind which
+            // only a session keeps its order.
+            let (kept, failed): (Vec<_>, Vec<_>) = batches.partition(|it| it.session.is_some());
+            queue.extend(kept);
+            drop(queues);
+            let failure = Failure::Propose(ProposeError::NotLeader { leader: None });
+            failed.into_iter().for_each(|it| it.fail(failure.clone()));
+            return;
+        }
+        queues.insert(key.clone(), batches.collect());
+        drop(queues);
+        let (forwarder, key) = (Arc::clone(self), key.clone());
+        self.runtime.spawn(async move {
+            // A leader that cannot hand over keeps its lead and refuses all the same.
+            sleep(POLL_INTERVAL).await;
+            forwarder.forward_queue(key).await;
+        });
     }
 }
 

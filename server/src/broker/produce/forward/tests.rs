@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::*;
 use crate::{
-    broker::produce::pending::{Checked, ResponseReceiver},
+    broker::produce::pending::{Checked, Origin, ResponseReceiver},
     middleware::reply::Reply,
 };
 
@@ -36,7 +36,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + Duration::from_secs(60),
-        broker: None,
+        origin: Origin::Node,
     };
     (pending, response)
 }

@@ -1,18 +1,14 @@
 //! What the catalog's leader was told of all partitions, and asking it.
 
+mod source;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
+    sync::{Mutex, MutexGuard},
 };
 
-use kelda_proto::internal::v1::{
-    GetOverviewRequest, GetOverviewResponse, ReportRequest, ReportResponse,
-};
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout, timeout_at},
-};
+use kelda_proto::internal::v1::ReportRequest;
+use tokio::sync::watch;
 
 use super::{
     is_settled,
@@ -20,24 +16,14 @@ use super::{
     stalled::{Moves, on_their_way},
 };
 use crate::{
-    broker::{Broker, Error, route::POLL_INTERVAL},
     consensus::CatalogView,
     machine::placement::Load,
     types::{COUNTER_MAX, GroupId, LogIndex, NodeId, lock::Locked as _},
 };
 
-/// How long a call may wait for what it can do without.
-const SOON: Duration = Duration::from_secs(1);
-/// How long an answer is good for others who ask, at least.
-const SHARED_FOR: Duration = Duration::from_millis(100);
-/// How often who is alive is looked at while somebody waits for a change.
-const ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the catalog's leader may take to answer.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest wait for a change that a node may ask for.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub use source::Overviews;
 
-/// What is known of nodes and partitions.
+/// The state of nodes and partitions, as reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::broker) struct Overview {
     pub(super) version: u64,
@@ -124,9 +110,6 @@ impl Overview {
         leaders
     }
 }
-
-/// What the catalog's leader said last, and when it was asked.
-pub(in crate::broker) type CachedOverview = tokio::sync::Mutex<Option<(Instant, Arc<Overview>)>>;
 
 /// The reports that came to this node, for while it leads the catalog.
 pub(in crate::broker) struct Reports {
@@ -277,189 +260,6 @@ impl Reports {
     /// Takes note of how far the partitions have come that are on their way, and says which get no further.
     fn stalled(&self, term: u64, catalog: &CatalogView, overview: &Overview) -> BTreeSet<GroupId> {
         self.lock(term).moves.check(on_their_way(catalog, overview))
-    }
-}
-
-impl Broker {
-    /// What this node knows as the catalog's leader; nothing if it does not lead, which takes a quorum to say: others may
-    /// have elected a leader while it slept, and moved everything.
-    pub(super) async fn overview_here(&self) -> Option<Overview> {
-        let leads = self.shared.catalog.group().confirm_lead().await;
-        leads.then(|| self.noted_overview()).flatten()
-    }
-
-    /// Version of what was reported to this node, while it has not noticed that another one leads the catalog.
-    fn noted_version(&self) -> Option<u64> {
-        let raft_group = self.shared.catalog.group();
-        if !raft_group.may_lead() {
-            return None;
-        }
-        let catalog = self.shared.catalog.view();
-        let mut alive = raft_group.present();
-        alive.retain(|node| catalog.node(*node).is_some());
-        let is_silent = |node: &NodeId| self.shared.raft_groups.is_lost(*node);
-        let silent = alive.iter().copied().filter(is_silent).collect();
-        self.shared
-            .reports
-            .note_alive(raft_group.term(), alive, silent);
-        Some(*self.shared.reports.version.borrow())
-    }
-
-    /// What was reported to this node, while it has not noticed that another one leads the catalog.
-    pub(super) fn noted_overview(&self) -> Option<Overview> {
-        self.noted_version()?;
-        let catalog = self.shared.catalog.view();
-        let term = self.shared.catalog.group().term();
-        let exists = |raft_group| catalog.partition_of_group(raft_group).is_some();
-        self.shared.reports.forget(term, exists);
-        let mut overview = self.shared.reports.overview(term);
-        overview.catalog_version = catalog.version();
-        overview.stalled = self.shared.reports.stalled(term, &catalog, &overview);
-        Some(overview)
-    }
-
-    /// Waits for a version of the catalog that has all that was acknowledged before this was called: its leader says
-    /// which. What is stored here does not tell: a node that comes back still knows the leader that it had, and not what
-    /// that one did meanwhile.
-    pub(in crate::broker) async fn newest_catalog(&self) -> u64 {
-        loop {
-            if let Some(version) = self.ask_catalog_version().await {
-                return version;
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    async fn ask_catalog_version(&self) -> Option<u64> {
-        let leader = self.shared.catalog.group().leader()?;
-        if leader == self.node() {
-            return self.catalog_version_here().await;
-        }
-        let mut client = self.peer(leader).ok()?;
-        let request = GetOverviewRequest {
-            only_catalog_version: true,
-            ..GetOverviewRequest::default()
-        };
-        let response = timeout(RESPONSE_TIMEOUT, client.get_overview(request)).await;
-        let response = response.ok()?.ok()?.into_inner();
-        (!response.not_leader).then_some(response.catalog_version)
-    }
-
-    /// Version of the catalog, if this node leads it.
-    async fn catalog_version_here(&self) -> Option<u64> {
-        let leads = self.shared.catalog.group().confirm_lead().await;
-        leads.then(|| self.shared.catalog.view().version())
-    }
-
-    /// What the catalog's leader knows, once all nodes that answer have reported to it.
-    pub(super) async fn overview(&self) -> Result<Overview, Error> {
-        let deadline = Instant::now() + RESPONSE_TIMEOUT;
-        loop {
-            let asked = self.ask_overview(0, Duration::ZERO);
-            let overview = timeout_at(deadline, asked).await.ok().flatten();
-            let has_leader = overview.is_some();
-            if let Some(overview) = overview.filter(|it| it.complete) {
-                return Ok(overview);
-            }
-            if Instant::now() + POLL_INTERVAL >= deadline {
-                return Err(if has_leader {
-                    Error::NotReady
-                } else {
-                    Error::NoCatalogLeader
-                });
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// The same for who can do without. Those who ask at the same time share one answer, since each has all partitions.
-    pub(in crate::broker) async fn overview_soon(&self) -> Option<Arc<Overview>> {
-        let came = Instant::now();
-        let asked = async {
-            let mut cached = self.shared.overview.lock().await;
-            let shared_for = SHARED_FOR.max(self.directory().pause());
-            if let Some((asked, overview)) = &*cached
-                && came.saturating_duration_since(*asked) < shared_for
-            {
-                return Some(Arc::clone(overview));
-            }
-            let now = Instant::now();
-            let overview = Arc::new(self.ask_overview(0, Duration::ZERO).await?);
-            *cached = Some((now, Arc::clone(&overview)));
-            Some(overview)
-        };
-        timeout(SOON, asked).await.ok()?
-    }
-
-    /// Asks the catalog's leader for a version other than `known`, for a while.
-    pub(super) async fn ask_overview(&self, known: u64, wait: Duration) -> Option<Overview> {
-        let raft_group = self.shared.catalog.group();
-        let leader = raft_group.leader()?;
-        if leader == self.node() {
-            return self.overview_other_than(known, wait).await;
-        }
-        let mut client = self.peer(leader).ok()?;
-        let request = GetOverviewRequest {
-            known_version: known,
-            wait_ms_max: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
-            only_catalog_version: false,
-        };
-        let response = tokio::select! {
-            response = timeout(wait + RESPONSE_TIMEOUT, client.get_overview(request)) => response,
-            // A frozen leader never answers, and the next one can be asked.
-            () = raft_group.leader_changed(Some(leader)) => return None,
-        };
-        let response = response.ok()?.ok()?.into_inner();
-        (!response.not_leader).then(|| response.into())
-    }
-
-    /// For another node: a version other than the one that it has, once there is one or its wait is over.
-    pub async fn overview_for(&self, request: &GetOverviewRequest) -> GetOverviewResponse {
-        if request.only_catalog_version {
-            let version = self.catalog_version_here().await;
-            return GetOverviewResponse {
-                not_leader: version.is_none(),
-                catalog_version: version.unwrap_or_default(),
-                ..GetOverviewResponse::default()
-            };
-        }
-        let wait = Duration::from_millis(u64::from(request.wait_ms_max.unsigned_abs()));
-        match self
-            .overview_other_than(request.known_version, wait.min(WAIT_MAX))
-            .await
-        {
-            None => GetOverviewResponse {
-                not_leader: true,
-                ..GetOverviewResponse::default()
-            },
-            Some(overview) => overview.into(),
-        }
-    }
-
-    async fn overview_other_than(&self, known: u64, wait: Duration) -> Option<Overview> {
-        let deadline = Instant::now() + wait;
-        let mut versions = self.shared.reports.versions();
-        loop {
-            versions.mark_unchanged();
-            // Only to see whether there is something to tell: asking the others each time would keep the catalog awake.
-            let version = self.noted_version()?;
-            if version != known || Instant::now() >= deadline {
-                return self.overview_here().await;
-            }
-            let pause = deadline.min(Instant::now() + ALIVE_INTERVAL);
-            // Whatever ends the pause, all is looked at again.
-            let _ = timeout_at(pause, versions.changed()).await;
-        }
-    }
-
-    /// Takes note of what another node leads, if this one leads the catalog.
-    pub fn take_report(&self, from: NodeId, report: &ReportRequest) -> ReportResponse {
-        let raft_group = self.shared.catalog.group();
-        let leads = raft_group.leader() == Some(self.node());
-        if leads {
-            self.shared.reports.note(raft_group.term(), from, report);
-        }
-        ReportResponse { not_leader: !leads }
     }
 }
 

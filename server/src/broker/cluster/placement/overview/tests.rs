@@ -1,5 +1,7 @@
 //! What the catalog's leader makes of reports.
 
+use std::{sync::Arc, time::Duration};
+
 use kelda_proto::internal::v1::{
     CatalogCommand, ClosedReplica, PartitionReport, ReplicaSet,
     catalog_command::{Command, CreateTopic, RegisterNode},

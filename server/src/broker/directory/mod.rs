@@ -3,6 +3,8 @@
 //! One task follows the catalog, see `broker/maintenance/reconcile/`. It opens the groups of new partitions and only then publishes a
 //! new directory, so whoever finds a partition can use it.
 
+pub(super) mod lookup;
+
 use std::{
     ops::Deref,
     sync::{
@@ -15,10 +17,12 @@ use std::{
 use rpds::HashTrieMapSync;
 use tokio::{sync::watch, time::sleep};
 
-use super::check_name;
 use crate::{
     broker::{Error, partition::Partition},
-    machine::{catalog::Topic, topic_config::Effective},
+    machine::{
+        catalog::Topic,
+        topic_config::{self, Effective},
+    },
     storage::Damage,
     types::{GroupId, NodeId, PartitionNumber, TopicId},
 };
@@ -45,7 +49,7 @@ pub(in crate::broker) struct TopicHandle {
     next_unkeyed: AtomicU32,
     /// How often a partition was looked at: the work of calls about many of them.
     #[cfg(test)]
-    slot_reads: std::sync::atomic::AtomicUsize,
+    pub(super) slot_reads: std::sync::atomic::AtomicUsize,
 }
 
 /// A partition that runs, or why it does not.
@@ -242,12 +246,8 @@ impl TopicHandle {
     }
 }
 
-#[cfg(test)]
-impl crate::broker::Broker {
-    /// How often a partition of a topic was looked at since this was asked last.
-    pub(crate) fn slot_reads(&self, topic: &str) -> usize {
-        let directory = self.directory();
-        let handle = directory.topic(topic).expect("it was created");
-        handle.slot_reads.swap(0, Ordering::Relaxed)
-    }
+pub(super) fn check_name(name: &str) -> Result<(), Error> {
+    topic_config::validate_name(name).map_err(|_| Error::InvalidTopicName {
+        topic: name.to_owned(),
+    })
 }

@@ -1,28 +1,81 @@
-//! Topics that are meant by their id. Once a topic was deleted and created again, offsets and sequences of the old one mean
+//! Finds topics in the directory, and waits while this node may be behind the catalog.
+//!
+//! A client may demand a topic by its id. Once a topic was deleted and created again, offsets and sequences of the old one mean
 //! nothing: whoever goes on with them must not reach the new one.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
 
-use super::directory::TopicHandle;
+use super::{Directory, Known};
 use crate::{
-    broker::{Broker, Error},
+    broker::{Error, catalog, directory::TopicHandle, timing::CATCH_UP_TIMEOUT},
+    consensus::{CatalogGroup, CatalogView, Groups},
     types::{PartitionNumber, TopicId},
 };
 
-/// How long this node may take to hear of a topic that a client knows already.
-pub(in crate::broker) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long after its start a node holds calls for records until it has the newest catalog: others find it within a second.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a topic may take to be opened that was just created.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Broker {
+/// This node's view of the topics.
+pub(in crate::broker) struct TopicLookup {
+    directory: watch::Receiver<Arc<Directory>>,
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+    /// Whether a current leader has confirmed the catalog here. Until then, the directory may lack the newest topics.
+    is_current: AtomicBool,
+    started: Instant,
+}
+
+impl TopicLookup {
+    pub(in crate::broker) fn new(
+        directory: watch::Receiver<Arc<Directory>>,
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        is_current: bool,
+    ) -> Self {
+        Self {
+            directory,
+            catalog,
+            raft_groups,
+            is_current: AtomicBool::new(is_current),
+            started: Instant::now(),
+        }
+    }
+
+    pub(in crate::broker) fn directory(&self) -> Known {
+        Known {
+            is_whole: self.is_current.load(Ordering::Relaxed),
+            directory: self.directory.borrow().clone(),
+        }
+    }
+
+    pub(in crate::broker) fn watch(&self) -> watch::Receiver<Arc<Directory>> {
+        self.directory.clone()
+    }
+
+    /// The catalog may be ahead of the directory.
+    pub(in crate::broker) fn catalog(&self) -> CatalogView {
+        self.catalog.view()
+    }
+
+    /// From now on, a topic that the directory lacks does not exist.
+    pub(in crate::broker) fn mark_current(&self) {
+        self.is_current.store(true, Ordering::Relaxed);
+    }
+
     /// The topic of a name, once it is open; only the one of this id, if the client demands one.
     pub(in crate::broker) async fn find_topic(
         &self,
@@ -39,9 +92,9 @@ impl Broker {
     }
 
     async fn find(&self, name: &str, id: Option<TopicId>) -> Result<Arc<TopicHandle>, Error> {
-        if !self.shared.has_catalog.load(Ordering::Relaxed) {
+        if !self.is_current.load(Ordering::Relaxed) {
             // The topic may have been deleted while this node was down. If nobody can say, it serves what it has.
-            let until = self.shared.started + START_TIMEOUT;
+            let until = self.started + START_TIMEOUT;
             if Instant::now() < until {
                 let _ = timeout_at(until, Box::pin(self.catch_up())).await;
             }
@@ -71,7 +124,7 @@ impl Broker {
 
     /// Waits, not for ever, until a topic is open or gone, as this node has heard.
     async fn opened(&self, name: &str) {
-        let mut directory = self.shared.directory.clone();
+        let mut directory = self.watch();
         let is_unopened = |it: &Arc<TopicHandle>| it.topic.unopened;
         let opened = directory.wait_for(|it| !it.topic(name).is_ok_and(is_unopened));
         // The caller looks what has become of it.
@@ -80,8 +133,8 @@ impl Broker {
 
     /// Waits until this node has carried out all changes of the catalog that were acknowledged before.
     pub(in crate::broker) async fn catch_up(&self) {
-        let version = self.newest_catalog().await;
-        let mut directory = self.shared.directory.clone();
+        let version = catalog::newest_version(&self.catalog, &self.raft_groups).await;
+        let mut directory = self.watch();
         // It ends with an error only when the follower has, as the broker then does.
         let _ = directory.wait_for(|it| it.version >= version).await;
     }

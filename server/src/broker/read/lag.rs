@@ -1,4 +1,4 @@
-//! What consumer groups need to know of the partitions that they read: lag, starts and racks.
+//! Measures the lag of consumer groups, and resolves their start positions.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,31 +9,21 @@ use kelda_proto::{
 };
 use tokio::time::timeout;
 
+use super::Reader;
 use crate::{
-    broker::{
-        Broker, Error,
-        partition::Partition,
-        read::remote::LEADERS_AT_ONCE,
-        route::{Ask as _, Place},
-    },
+    broker::{Error, partition::Partition, read::remote::LEADERS_AT_ONCE},
     machine::group::PartitionId,
-    types::{NodeId, PartitionNumber},
 };
 
 /// Who says where a log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(in crate::broker) enum Source {
     Leader,
     /// The replica here while it is quiet, since a question to the leader would wake the partition. It may be a moment behind.
     QuietReplica,
 }
 
-impl Broker {
-    /// The time that most nodes say, in milliseconds since the Unix epoch.
-    pub(super) fn wall_ms(&self) -> i64 {
-        self.shared.raft_groups.peers().clocks().now_ms()
-    }
-
+impl Reader {
     /// Asks the leaders where the logs end, and how long the records at these positions have waited. Those whose leader does
     /// not answer in time are left without `lag_ms`.
     pub async fn measure_lag(
@@ -45,7 +35,7 @@ impl Broker {
             .await;
     }
 
-    pub(super) async fn measure_lag_from(
+    pub(in crate::broker) async fn measure_lag_from(
         &self,
         source: Source,
         positions: Vec<(PartitionId, &mut GroupPosition)>,
@@ -63,9 +53,15 @@ impl Broker {
                 let question = Question::AppendTimeOffset(position.offset);
                 if let Ok(log) = self.ask_source(source, &position.topic, id, question).await {
                     fit(position, &log);
-                    let waited_ms = log
-                        .append_time_ms
-                        .map_or(0, |it| self.wall_ms().saturating_sub(it).max(0));
+                    let waited_ms = log.append_time_ms.map_or(0, |it| {
+                        self.path
+                            .raft_groups
+                            .peers()
+                            .clocks()
+                            .now_ms()
+                            .saturating_sub(it)
+                            .max(0)
+                    });
                     position.lag_ms = known_ms.or(Some(waited_ms));
                 }
             },
@@ -87,21 +83,22 @@ impl Broker {
                 question: Some(question),
                 ..ReadRequest::default()
             };
-            return request.here(self, &partition).await;
+            return self.read_from(&partition, &request).await;
         }
         self.ask_log(topic, id, question).await
     }
 
     fn quiet_replica(&self, topic: &str, id: PartitionId) -> Option<Arc<Partition>> {
-        let directory = self.directory();
+        let directory = self.path.lookup.directory();
         let handle = directory.topic_of(topic, Some(id.topic)).ok()?;
         let partition = handle.partition(id.number).ok()?;
-        (partition.raft_group.is_quiet() && handle.is_replica(id.number, self.node()))
-            .then(|| Arc::clone(partition))
+        (partition.raft_group.is_quiet()
+            && handle.is_replica(id.number, self.path.raft_groups.node()))
+        .then(|| Arc::clone(partition))
     }
 
     /// The offset that a start means in each of these partitions of named topics.
-    pub(super) async fn resolve_each(
+    pub(in crate::broker) async fn resolve_each(
         &self,
         partitions: Vec<(PartitionId, String)>,
         start: StartPosition,
@@ -115,28 +112,6 @@ impl Broker {
             ))
         });
         asking.buffered(LEADERS_AT_ONCE).try_collect().await
-    }
-
-    /// The rack of a partition's leader, as far as this node knows; empty if it has none.
-    pub(super) fn rack_of(&self, topic: &str, number: PartitionNumber) -> String {
-        let directory = self.directory();
-        let leader = directory.topic(topic).ok().and_then(|handle| {
-            match (handle.slot(number), self.place_elsewhere(handle, number)) {
-                (Ok(Ok(partition)), _) => partition.raft_group.leader(),
-                (_, Place::There(node)) => Some(node),
-                _ => None,
-            }
-        });
-        leader
-            .map(|node| self.rack_of_node(node))
-            .unwrap_or_default()
-    }
-
-    pub(super) fn rack_of_node(&self, node: NodeId) -> String {
-        self.catalog()
-            .node(node)
-            .map(|it| it.rack.clone())
-            .unwrap_or_default()
     }
 }
 

@@ -1,0 +1,73 @@
+//! The parts of the broker that coordinators use.
+
+use std::sync::{Arc, atomic::AtomicUsize};
+
+use tokio::runtime::Handle;
+
+use crate::{
+    broker::{Reader, consumer_groups::dead_letters::write::DeadLetterWriter, route::Router},
+    consensus::{CatalogGroup, CatalogView, Groups},
+    telemetry::Metrics,
+    types::{NodeId, PartitionNumber},
+};
+
+/// All coordinators of a node share one.
+pub(in crate::broker) struct CoordinatorContext {
+    pub(super) catalog: CatalogGroup,
+    pub(super) raft_groups: Groups,
+    pub(super) router: Arc<Router>,
+    pub(super) reader: Reader,
+    pub(super) dead_letters: Arc<DeadLetterWriter>,
+    pub(super) metrics: Arc<Metrics>,
+    /// Runs the drivers, which outlive the call that starts them.
+    pub(super) runtime: Handle,
+    /// Number of partitions of the consumer groups that run on this node.
+    pub(super) partitions: AtomicUsize,
+}
+
+impl CoordinatorContext {
+    pub(in crate::broker) fn new(
+        catalog: CatalogGroup,
+        raft_groups: Groups,
+        router: Arc<Router>,
+        reader: Reader,
+        dead_letters: Arc<DeadLetterWriter>,
+        metrics: Arc<Metrics>,
+        runtime: Handle,
+    ) -> Self {
+        Self {
+            partitions: AtomicUsize::new(0),
+            catalog,
+            raft_groups,
+            router,
+            reader,
+            dead_letters,
+            metrics,
+            runtime,
+        }
+    }
+
+    /// The time that most nodes agree on, in milliseconds since the Unix epoch.
+    pub(super) fn wall_ms(&self) -> i64 {
+        self.raft_groups.peers().clocks().now_ms()
+    }
+
+    /// The rack of a partition's leader, as far as this node knows; empty if it has none.
+    pub(super) fn rack_of(&self, topic: &str, number: PartitionNumber) -> String {
+        let leader = self.router.known_leader(topic, number);
+        leader
+            .map(|node| rack_of_node(&self.catalog.view(), node))
+            .unwrap_or_default()
+    }
+}
+
+/// Empty if the node has no rack, or is unknown.
+pub(in crate::broker::consumer_groups) fn rack_of_node(
+    catalog: &CatalogView,
+    node: NodeId,
+) -> String {
+    catalog
+        .node(node)
+        .map(|it| it.rack.clone())
+        .unwrap_or_default()
+}

@@ -1,0 +1,198 @@
+//! Builds the parts of the broker, and starts their background tasks.
+//!
+//! A part is given only parts that were built before it, so the dependencies cannot form a cycle.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+
+use super::{
+    Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader, Registrar,
+    Resources, Threads, TopicAdmin,
+    blocking::Decompression,
+    cluster::{gauges, liveness::NodeHealth, placement},
+    directory::{Directory, lookup::TopicLookup},
+    maintenance::{
+        self,
+        reconcile::{self, Opener},
+    },
+    produce::{capacity::Capacity, forward::Forwarder},
+    readiness::Readiness,
+    route::{Leaders, Router},
+    to_the_end::ChangeRunner,
+    topics,
+};
+use crate::consensus::{CatalogGroup, Groups};
+
+impl Broker {
+    /// Starts a broker on the current runtime, which from then on carries its coordinators, and waits until every partition
+    /// of the catalog is open or known to be broken. Its background tasks come with it.
+    pub async fn start(resources: Resources) -> (Self, JoinSet<()>) {
+        let Resources {
+            storage,
+            raft_groups,
+            catalog,
+            threads,
+            config,
+            ..
+        } = &resources;
+        let opener = Opener::new(raft_groups.clone());
+        let mut tasks = JoinSet::new();
+        let reconciler = (&mut tasks, &threads.metadata);
+        let directory = reconcile::follow(opener, catalog.watch(), storage, reconciler).await;
+        let interval = config.members_interval;
+        keep_raft_groups(
+            &mut tasks,
+            raft_groups,
+            catalog,
+            &directory,
+            threads,
+            interval,
+        );
+        let leaders = Arc::new(Leaders::default());
+        let broker = Self::build(&resources, directory.clone(), Arc::clone(&leaders));
+        gauges::register(&broker.status, &resources.metrics);
+        let retention = maintenance::retention::run(
+            directory,
+            (raft_groups.clone(), catalog.clone()),
+            leaders,
+            config.retention_interval,
+        );
+        tasks.spawn_on(retention, &threads.background);
+        let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone());
+        tasks.spawn_on(disk, &threads.background);
+        broker.spawn_tasks(&mut tasks, raft_groups, threads, config);
+        (broker, tasks)
+    }
+
+    // One argument a line would spread the graph over three screens.
+    #[rustfmt::skip]
+    fn build(
+        resources: &Resources,
+        directory: watch::Receiver<Arc<Directory>>,
+        leaders: Arc<Leaders>,
+    ) -> Self {
+        let Resources { storage, config, .. } = resources;
+        let catalog = || resources.catalog.clone();
+        let raft_groups = || resources.raft_groups.clone();
+        let metrics = || Arc::clone(&resources.metrics);
+        // A leader of the catalog has the current one, and is ready at once.
+        let leads = resources.catalog.group().leads();
+
+        let readiness = shared(Readiness::new(leads));
+        let lookup = shared(TopicLookup::new(directory, catalog(), raft_groups(), leads));
+        let router = shared(Router::new(lookup(), raft_groups(), readiness(), leaders));
+        let health = NodeHealth::new(resources.liveness.clone(), raft_groups(), readiness());
+        let changes = ChangeRunner::new(Handle::current());
+        let decompression = Decompression::default();
+
+        let quotas = Quotas::new(config.quotas.clone(), catalog(), readiness(), metrics());
+        let reader = Reader::new(
+            lookup(), router(), raft_groups(), readiness(), metrics(), decompression.clone(),
+        );
+        let forwarder =
+            Forwarder::new(lookup(), router(), raft_groups(), metrics(), Handle::current());
+        let capacity =
+            Capacity::new(config.in_flight_bytes_max, storage.clone(), raft_groups(), metrics());
+        let producer = shared(Producer::new(
+            lookup(), Arc::new(forwarder), capacity, reader.clone(), raft_groups(), readiness(),
+            metrics(), decompression,
+        ));
+        let placement = shared(Placement::new(
+            catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
+        ));
+        let topics = shared(TopicAdmin::new(
+            catalog(), lookup(), router(), placement(), reader.clone(), readiness(),
+            changes.clone(),
+        ));
+        let consumer_groups = ConsumerGroups::new(
+            catalog(), raft_groups(), lookup(), router(), reader.clone(), producer(), topics(),
+            readiness(), metrics(), changes,
+        );
+        let status = NodeStatus::new(
+            catalog(), raft_groups(), lookup(), readiness(), storage.clone(),
+            resources.start_time_ms, config.tells_cluster_id,
+        );
+        Self {
+            catalog: catalog(),
+            lookup: lookup(),
+            readiness: readiness(),
+            quotas: Arc::new(quotas),
+            reader,
+            producer: producer(),
+            placement: placement(),
+            topics: topics(),
+            consumer_groups: Arc::new(consumer_groups),
+            registrar: Arc::new(Registrar::new(catalog(), raft_groups())),
+            status: Arc::new(status),
+        }
+    }
+
+    fn spawn_tasks(
+        &self,
+        tasks: &mut JoinSet<()>,
+        raft_groups: &Groups,
+        threads: &Threads,
+        config: &Config,
+    ) {
+        let Threads {
+            metadata,
+            background,
+        } = threads;
+        let readiness = maintenance::readiness::keep(
+            Arc::clone(&self.readiness),
+            Arc::clone(&self.lookup),
+            self.catalog.clone(),
+            raft_groups.clone(),
+        );
+        tasks.spawn_on(readiness, metadata);
+        tasks.spawn_on(Arc::clone(&self.quotas).follow_catalog(), metadata);
+        let report = placement::report(
+            Arc::clone(&self.placement),
+            Arc::clone(self.status.lagging_replicas()),
+            config.load_report_interval,
+        );
+        tasks.spawn_on(report, metadata);
+        let balance = placement::balance(Arc::clone(&self.placement), config.rebalance_interval);
+        tasks.spawn_on(balance, background);
+        tasks.spawn_on(
+            topics::creating::finish(Arc::clone(&self.topics)),
+            background,
+        );
+        self.consumer_groups.spawn_tasks(tasks, background);
+        #[cfg(feature = "tomorrow")]
+        tasks.spawn(super::tomorrow::leave_notes(
+            self.catalog.clone(),
+            Arc::clone(&self.lookup),
+        ));
+    }
+}
+
+/// Returns a function that makes a new reference to `part`.
+fn shared<T>(part: T) -> impl Fn() -> Arc<T> {
+    let part = Arc::new(part);
+    move || Arc::clone(&part)
+}
+
+/// Keeps the groups of this node as they are to be.
+fn keep_raft_groups(
+    tasks: &mut JoinSet<()>,
+    raft_groups: &Groups,
+    catalog: &CatalogGroup,
+    directory: &watch::Receiver<Arc<Directory>>,
+    threads: &Threads,
+    check_interval: Duration,
+) {
+    let Threads {
+        metadata,
+        background,
+    } = threads;
+    let (catalog, raft_groups) = (|| catalog.clone(), || raft_groups.clone());
+    let keeping = maintenance::members::keep_catalog(catalog(), raft_groups(), check_interval);
+    tasks.spawn_on(keeping, background);
+    let keeping =
+        maintenance::members::keep_partitions(directory.clone(), raft_groups(), check_interval);
+    tasks.spawn_on(keeping, background);
+    let noticing = maintenance::members::notice_removal(catalog(), raft_groups().node());
+    tasks.spawn_on(noticing, metadata);
+}
