@@ -322,10 +322,13 @@ impl Router {
     }
 
     /// The partition of a call from another node, if this node leads it.
-    pub(super) async fn led_here(&self, call: &impl LeaderCall) -> Result<Arc<Partition>, Error> {
+    pub(super) async fn led_here(
+        &self,
+        (topic, number): (&str, PartitionNumber),
+        topic_id: Option<TopicId>,
+    ) -> Result<Arc<Partition>, Error> {
         self.readiness.check()?;
-        let (topic, number) = call.partition();
-        match self.place_of(topic, call.topic_id(), number).await? {
+        match self.place_of(topic, topic_id, number).await? {
             Place::Here(partition) => Ok(partition),
             Place::There(..) | Place::Nowhere => {
                 let directory = self.lookup.directory();

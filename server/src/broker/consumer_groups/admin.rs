@@ -1,17 +1,15 @@
 //! The calls of operators, and of readers that assign partitions themselves.
 
 use futures::future::try_join_all;
-use kelda_proto::{
-    internal::v1::{CoordinateRequest, coordinate_request::Call},
-    v1::{
-        CancelScheduledRequest, CommitOffsetsRequest, ConsumerGroup, DescribeGroupResponse,
-        FetchOffsetsRequest, FetchOffsetsResponse, ListGroupsRequest, ListGroupsResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
-    },
+use kelda_proto::v1::{
+    CancelScheduledRequest, CommitOffsetsRequest, ConsumerGroup, DeleteGroupRequest,
+    DescribeGroupRequest, DescribeGroupResponse, FetchOffsetsRequest, FetchOffsetsResponse,
+    ListGroupsRequest, ListGroupsResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+    UpdateGroupRequest, UpdateGroupResponse,
 };
 use tokio::time::Instant;
 
-use super::{ConsumerGroupCaller, ConsumerGroups, topic::PARTITIONS};
+use super::{ConsumerGroupCaller, ConsumerGroups, topic::PARTITIONS, wire::Header};
 use crate::broker::Error;
 
 impl ConsumerGroups {
@@ -22,17 +20,14 @@ impl ConsumerGroups {
             return Ok(ListGroupsResponse::default());
         }
         let asking = (0..PARTITIONS.cast_signed()).map(|partition| async move {
-            let request = CoordinateRequest {
-                partition,
-                call: Some(Call::List(list.clone())),
-                ..Default::default()
-            };
-            answer!(
-                List,
-                self.router
-                    .call_leader(&self.coordinators, &request)
-                    .await?
+            self.call(
+                Header {
+                    partition,
+                    ..Header::default()
+                },
+                list,
             )
+            .await
         });
         Ok(merge(try_join_all(asking).await?, list.page_size as usize))
     }
@@ -60,20 +55,17 @@ fn merge(pages: Vec<ListGroupsResponse>, size: usize) -> ListGroupsResponse {
 impl ConsumerGroupCaller {
     /// Members, assignment and lag.
     pub async fn describe(&self) -> Result<DescribeGroupResponse, Error> {
-        answer!(
-            Describe,
-            self.call(Call::Describe(Default::default())).await?
-        )
+        self.call(&DescribeGroupRequest::default()).await
     }
 
     /// Changes topics or configuration, pauses or resumes.
     pub async fn update(&self, change: UpdateGroupRequest) -> Result<UpdateGroupResponse, Error> {
-        answer!(Update, self.call(Call::Update(change)).await?)
+        self.call(&change).await
     }
 
     /// Deletes the consumer group.
     pub async fn delete(&self) -> Result<(), Error> {
-        self.call(Call::Delete(Default::default())).await.map(drop)
+        self.call(&DeleteGroupRequest::default()).await
     }
 
     /// Stores all offsets, or none.
@@ -88,7 +80,7 @@ impl ConsumerGroupCaller {
         {
             Some((_, error)) => Err(error),
             None => {
-                self.call(Call::Commit(commit)).await?;
+                self.call(&commit).await?;
                 self.gateway.metrics.groups().committed(started.elapsed());
                 Ok(())
             }
@@ -100,7 +92,7 @@ impl ConsumerGroupCaller {
         &self,
         fetch: FetchOffsetsRequest,
     ) -> Result<FetchOffsetsResponse, Error> {
-        answer!(Fetch, self.call(Call::Fetch(fetch)).await?)
+        self.call(&fetch).await
     }
 
     /// Moves the consumer group.
@@ -108,12 +100,12 @@ impl ConsumerGroupCaller {
         &self,
         reset: ResetOffsetsRequest,
     ) -> Result<ResetOffsetsResponse, Error> {
-        answer!(Reset, self.call(Call::Reset(reset)).await?)
+        self.call(&reset).await
     }
 
     /// Keeps a scheduled record from being delivered.
     pub async fn cancel_scheduled(&self, cancel: CancelScheduledRequest) -> Result<(), Error> {
-        self.call(Call::Cancel(cancel)).await.map(drop)
+        self.call(&cancel).await
     }
 }
 

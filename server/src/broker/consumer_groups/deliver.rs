@@ -4,19 +4,13 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use kelda_proto::{
-    internal::v1::{
-        GroupLease, GroupSubmit, GroupTake, LogStart, MemberStream, coordinate_request::Call,
-    },
-    v1::{
-        ConsumedRecord, Credit, GroupRecords, GroupThrottle, LogRecord, OffsetRange,
-        ReceiveResponse, SettleAction, Settlement, SubscribeRequest, SubscribeSettle,
-        ThrottleReason, subscribe_request::Message,
-    },
+    internal::v1::{GroupLease, GroupTake},
+    v1::{ConsumedRecord, Credit, GroupRecords, LogRecord, ReceiveResponse},
 };
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ConsumerGroupCaller, is_unreached};
+use super::{ConsumerGroupCaller, is_unreached, release::Release};
 use crate::{
     broker::Error,
     machine::group::PartitionId,
@@ -26,8 +20,6 @@ use crate::{
 
 /// Leases whose records are read at a time.
 const READS_AT_ONCE: usize = 4;
-/// After how long records are tried again that could not be read.
-const UNREAD_DELAY_MS: i64 = 1000;
 
 /// What a queue has for a client.
 #[derive(Debug, Default)]
@@ -40,105 +32,19 @@ pub struct Delivery {
     pub exceeded: Option<Exceeded>,
 }
 
-/// Records that go back to the queue.
-#[derive(Default)]
-pub(super) struct Unsent {
-    settlements: Vec<Settlement>,
-    log_starts: Vec<LogStart>,
-}
-
 /// Gives the leases of a cancelled call back.
-struct Cancelled<'a>(&'a ConsumerGroupCaller, Option<GroupSubmit>);
+struct Cancelled<'a>(&'a ConsumerGroupCaller, Option<Release>);
 
 impl Drop for Cancelled<'_> {
     fn drop(&mut self) {
-        if let Some(submit) = self.1.take() {
+        if let Some(release) = self.1.take() {
             let caller = self.0.clone();
             // It is one call, which has its timeouts.
             self.0
                 .gateway
                 .runtime
-                .spawn(async move { caller.give_back(submit).await });
+                .spawn(async move { caller.give_back(release).await });
         }
-    }
-}
-
-impl Unsent {
-    /// What to submit if the call that has got these leases is cancelled. Nothing for a member, which gets them again.
-    pub(super) fn if_cancelled(
-        member: Option<&MemberStream>,
-        leases: &[GroupLease],
-    ) -> Option<GroupSubmit> {
-        let mut unsent = Self::default();
-        for lease in leases.iter().filter(|_| member.is_none()) {
-            unsent.release(lease, 0, 0);
-        }
-        unsent.into_submit()
-    }
-
-    fn into_submit(self) -> Option<GroupSubmit> {
-        let settlements = Some(self.settlements).filter(|it| !it.is_empty())?;
-        let message = Some(Message::Settle(SubscribeSettle {
-            correlation_id: 0,
-            settlements,
-        }));
-        Some(GroupSubmit {
-            requests: vec![SubscribeRequest { message }],
-            log_starts: self.log_starts,
-        })
-    }
-
-    /// Submits the releases with `submit`, which says whether they are confirmed. If not, no part of their leases stays in
-    /// `sent`: an ack without ranges would also settle the records that the client has never seen.
-    async fn give_back<F: Future<Output = bool>>(
-        self,
-        sent: &mut Vec<GroupRecords>,
-        submit: impl FnOnce(GroupSubmit) -> F,
-    ) {
-        let shortened: Vec<_> = self.settlements.iter().map(|it| it.lease_id).collect();
-        if let Some(releases) = self.into_submit()
-            && !submit(releases).await
-        {
-            sent.retain(|it| !shortened.contains(&it.lease_id));
-        }
-    }
-
-    /// All of a lease but the first `sent` records.
-    fn release(&mut self, lease: &GroupLease, sent: usize, delay_ms: i64) {
-        self.settlements
-            .extend(lease.offsets.get(sent).map(|first| Settlement {
-                topic: lease.topic.clone(),
-                partition: lease.partition,
-                lease_id: lease.id,
-                ranges: vec![OffsetRange {
-                    start_offset: *first,
-                    end_offset: i64::MAX,
-                }],
-                action: SettleAction::Release.into(),
-                duration_ms: Some(delay_ms),
-                detail: String::new(),
-            }));
-    }
-
-    /// A lease whose records cannot be read. Returns what to tell the client, unless the coordinator will.
-    fn unread(&mut self, lease: &GroupLease, error: &Error) -> Option<GroupThrottle> {
-        if let Some(deleted) = error.deleted() {
-            self.log_starts.push(LogStart {
-                topic_id: lease.topic_id,
-                partition: lease.partition,
-                offset: deleted.end,
-            });
-            self.release(lease, 0, 0);
-            return None;
-        }
-        self.release(lease, 0, UNREAD_DELAY_MS);
-        Some(GroupThrottle {
-            reason: ThrottleReason::Unavailable.into(),
-            message: format!(
-                "partition {} of topic {} cannot be read within the lease: {error}",
-                lease.partition, lease.topic
-            ),
-        })
     }
 }
 
@@ -153,11 +59,11 @@ impl ConsumerGroupCaller {
         wait: Duration,
         budget: &Answer,
     ) -> Result<Delivery, Error> {
-        let taken = match self.call_waiting(Call::Take(take.clone()), wait).await {
-            Err(error) if is_unreached(&error) => self.call(Call::Take(take)).await,
+        let taken = match self.call_waiting(&take, wait).await {
+            Err(error) if is_unreached(&error) => self.call(&take).await,
             taken => taken,
         };
-        let taken = answer!(Take, taken?)?;
+        let taken = taken?;
         let mut delivery = Delivery {
             response: ReceiveResponse {
                 leases: Vec::new(),
@@ -169,7 +75,7 @@ impl ConsumerGroupCaller {
         };
         let mut cancelled = Cancelled(
             self,
-            Unsent::if_cancelled(self.member.as_ref(), &taken.leases),
+            Release::if_cancelled(self.member.as_ref(), &taken.leases),
         );
         Box::pin(self.fill(&mut delivery, taken.leases, budget)).await;
         cancelled.1.take();
@@ -195,17 +101,17 @@ impl ConsumerGroupCaller {
             }
         });
         let reads: Vec<_> = reads.buffered(READS_AT_ONCE).collect().await;
-        let (mut unsent, response) = (Unsent::default(), &mut delivery.response);
+        let (mut unsent, response) = (Release::default(), &mut delivery.response);
         for (read, lease) in reads {
             match read
                 .map(|(records, amount)| (records, self.throttle.deliver(&lease.topic, amount)))
             {
                 Ok((records, Ok(()))) => {
-                    unsent.release(&lease, records.records.len(), 0);
+                    unsent.add(&lease, records.records.len(), 0);
                     response.leases.push(records);
                 }
                 Ok((_, Err(exceeded))) => {
-                    unsent.release(&lease, 0, 0);
+                    unsent.add(&lease, 0, 0);
                     delivery.exceeded = Some(exceeded);
                 }
                 Err(error) => {
@@ -289,37 +195,11 @@ impl ConsumerGroupCaller {
     }
 
     /// Returns whether the coordinator has confirmed it.
-    async fn give_back(&self, submit: GroupSubmit) -> bool {
-        let submitted = self.call(Call::Submit(submit)).await;
-        if let Err(error) = &submitted {
+    async fn give_back(&self, release: Release) -> bool {
+        let released = self.call(&release).await;
+        if let Err(error) = &released {
             tracing::debug!(consumer_group = self.group, %error, "records that were not sent stay leased until their lease ends");
         }
-        submitted.is_ok()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_part_of_a_lease_is_sent_only_if_the_rest_was_given_back() {
-        for (is_confirmed, expected) in [(true, &[1, 2][..]), (false, &[2])] {
-            let (mut unsent, mut sent) = (Unsent::default(), Vec::new());
-            for (id, sent_count) in [(1, 1), (2, 2)] {
-                let lease = GroupLease {
-                    id,
-                    offsets: vec![0, 1],
-                    ..GroupLease::default()
-                };
-                unsent.release(&lease, sent_count, 0);
-                sent.push(GroupRecords {
-                    lease_id: id,
-                    ..GroupRecords::default()
-                });
-            }
-            unsent.give_back(&mut sent, async |_| is_confirmed).await;
-            assert_eq!(Vec::from_iter(sent.iter().map(|it| it.lease_id)), expected);
-        }
+        released.is_ok()
     }
 }

@@ -5,8 +5,7 @@ use std::{future::ready, time::Duration};
 use futures::{StreamExt as _, stream};
 use kelda_proto::{
     internal::v1::{
-        GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch, coordinate_request::Call,
-        read_request::Question,
+        GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch, read_request::Question,
     },
     v1::{
         GroupOffset, GroupOutcome, SubscribeRequest, SubscribeWelcome, subscribe_request::Message,
@@ -58,22 +57,21 @@ impl ConsumerGroupCaller {
         if description.rack.is_empty() {
             description.rack = rack_of_node(&gateway.catalog.view(), node);
         }
-        answer!(Join, self.call(Call::Join(join)).await?)
+        self.call(&join).await
     }
 
     /// Waits for news; the member's session lasts meanwhile. Fails if the coordinator cannot be reached for some seconds.
     pub async fn watch(&self, watch: GroupWatch) -> Result<GroupNews, Error> {
-        let answer = match self.call_waiting(Call::Watch(watch), WATCH_WAIT).await {
+        match self.call_waiting(&watch, WATCH_WAIT).await {
             // A call that has waited for long has no time left to look for the next coordinator.
-            Err(error) if is_unreached(&error) => self.call(Call::Watch(watch)).await,
-            answer => answer,
-        };
-        answer!(Watch, answer?)
+            Err(error) if is_unreached(&error) => self.call(&watch).await,
+            response => response,
+        }
     }
 
     /// Ends the member's stream.
     pub async fn leave(&self, leave: GroupLeave) -> Result<(), Error> {
-        self.call(Call::Leave(leave)).await.map(drop)
+        self.call(&leave).await
     }
 
     /// When a heartbeat is due next. Those of all streams are sent together, which costs an idle node least.
@@ -105,7 +103,7 @@ impl ConsumerGroupCaller {
                 message: Some(message),
             });
         }
-        let outcomes = answer!(Submit, self.call(Call::Submit(submit)).await?)?.outcomes;
+        let outcomes = self.call(&submit).await?.outcomes;
         let (metrics, elapsed) = (self.gateway.metrics.groups(), started.elapsed());
         (0..commits).for_each(|_| metrics.committed(elapsed));
         (0..settles).for_each(|_| metrics.settled(elapsed));

@@ -1,58 +1,41 @@
 //! Consumer groups. The node that a client calls is its *gateway*: it asks the coordinator what to deliver, and reads the records
 //! itself. The *coordinator* of a consumer group is the leader of one partition of the topic `__groups`.
 //!
-//! Start reading at [`ConsumerGroupCaller`] for the gateway, and at `coordinator/mod.rs` for the other side. The rules are in
-//! `machine/group`.
-
-/// The answer of this kind that a coordinator gave.
-macro_rules! answer {
-    ($kind:ident, $answer:expr) => {
-        match $answer {
-            Some(kelda_proto::internal::v1::coordinate_response::Answer::$kind(answer)) => {
-                Ok(answer)
-            }
-            _ => Err($crate::broker::Error::Internal {
-                detail: "the coordinator answered another call".to_owned(),
-            }),
-        }
-    };
-}
+//! Start reading at [`ConsumerGroupCaller`] for the gateway, and at `coordinator/mod.rs` for the other side.
+//! `wire.rs` lists the calls between them. The rules are in `machine/group`.
 
 mod admin;
 pub(super) mod coordinator;
 mod dead_letters;
 mod deliver;
-
 mod member;
-pub(super) mod topic;
+mod release;
+mod routed;
+mod topic;
+mod wire;
 
 use std::{sync::Arc, time::Duration};
 
-use coordinator::{Coordinator, context::CoordinatorContext, survey};
+use coordinator::{Coordinator, context::CoordinatorContext, dispatch::Serve, survey};
 use dead_letters::write::DeadLetterWriter;
 use kelda_proto::{
     GROUPS_TOPIC,
-    internal::v1::{
-        CoordinateRequest, MemberStream, coordinate_request::Call, coordinate_response::Answer,
-    },
+    internal::v1::{CoordinateRequest, MemberStream, coordinate_response::Answer},
     limits::GROUP_NAME_BYTES_MAX,
     partitioner::partition_for_key,
 };
+use routed::Routed;
 use tokio::{runtime::Handle, task::JoinSet};
 use topic::GroupsTopic;
+use wire::Header;
 
 use crate::{
     broker::{
-        Error, Producer, Reader, Throttle, TopicAdmin,
-        directory::lookup::TopicLookup,
-        partition::Partition,
-        readiness::Readiness,
-        route::{LeaderCall, Router},
-        to_the_end::ChangeRunner,
+        Error, Producer, Reader, Throttle, TopicAdmin, directory::lookup::TopicLookup,
+        readiness::Readiness, route::Router, to_the_end::ChangeRunner,
     },
     consensus::{CatalogGroup, Groups},
     machine::{group::Refusal, topic_config::validate_name},
-    peers::{CallError, PeerClient},
     telemetry::Metrics,
     types::PartitionNumber,
 };
@@ -164,8 +147,16 @@ impl ConsumerGroups {
         &self,
         request: &CoordinateRequest,
     ) -> Result<Option<Answer>, Error> {
-        request
-            .local(&self.coordinators, &self.router.led_here(request).await?)
+        let address = (GROUPS_TOPIC, PartitionNumber(request.partition));
+        let partition = self.router.led_here(address, None).await?;
+        Coordinator::of(&partition)?
+            .serve_wire(&self.coordinators, request)
+            .await
+    }
+
+    async fn call<C: Serve>(&self, header: Header<'_>, call: &C) -> Result<C::Response, Error> {
+        self.router
+            .call_leader(&self.coordinators, &Routed { header, call })
             .await
     }
 }
@@ -184,36 +175,25 @@ impl ConsumerGroupCaller {
         }
     }
 
-    async fn call(&self, call: Call) -> Result<Option<Answer>, Error> {
+    async fn call<C: Serve>(&self, call: &C) -> Result<C::Response, Error> {
         self.call_waiting(call, Duration::ZERO).await
     }
 
-    async fn call_waiting(&self, call: Call, wait: Duration) -> Result<Option<Answer>, Error> {
+    async fn call_waiting<C: Serve>(&self, call: &C, wait: Duration) -> Result<C::Response, Error> {
         let gateway = &self.gateway;
         // Boxed, as idle members wait here all the time.
-        if !Box::pin(gateway.topic.exists(creates(&call))).await? {
+        if !Box::pin(gateway.topic.exists(call.creates())).await? {
             return Err(self.refused(Refusal::Unknown));
         }
-        let request = CoordinateRequest {
+        let header = Header {
             partition: partition_for_key(self.group.as_bytes(), topic::PARTITIONS).cast_signed(),
-            group: self.group.clone(),
+            consumer_group: &self.group,
             catalog_version: gateway.catalog.view().version(),
-            member: self.member.clone(),
+            member: self.member.as_ref(),
             wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
-            call: Some(call),
         };
-        Box::pin(gateway.router.call_leader(&gateway.coordinators, &request)).await
+        Box::pin(gateway.call(header, call)).await
     }
-}
-
-/// Whether a call creates a consumer group that does not exist.
-fn creates(call: &Call) -> bool {
-    let terms = match call {
-        Call::Join(join) => &join.terms,
-        Call::Take(take) => &take.terms,
-        other => return matches!(other, Call::Commit(_)),
-    };
-    terms.as_ref().is_some_and(|terms| terms.topics.is_some())
 }
 
 /// Whether a call has failed because it did not reach the coordinator.
@@ -227,47 +207,4 @@ pub fn random() -> Result<u64, Error> {
         detail: format!("no random number: {error}"),
     });
     Ok(number?.max(1))
-}
-
-impl LeaderCall for CoordinateRequest {
-    type Response = Option<Answer>;
-    type Handler = Arc<CoordinatorContext>;
-
-    fn partition(&self) -> (&str, PartitionNumber) {
-        (GROUPS_TOPIC, PartitionNumber(self.partition))
-    }
-
-    fn wait_max(&self) -> Duration {
-        Duration::from_millis(self.wait_ms_max.into())
-    }
-
-    async fn local(
-        &self,
-        context: &Self::Handler,
-        partition: &Arc<Partition>,
-    ) -> Result<Self::Response, Error> {
-        let coordinator = partition
-            .machine::<Coordinator>()
-            .ok_or_else(|| Error::Internal {
-                detail: format!("topic {GROUPS_TOPIC} is an ordinary topic: delete it"),
-            });
-        coordinator?.answer(context, self).await
-    }
-
-    async fn remote(
-        &self,
-        mut client: PeerClient,
-    ) -> Result<Result<Self::Response, Error>, CallError> {
-        let answer = client.coordinate(self.clone()).await;
-        Ok(
-            match answer
-                .map_err(|status| CallError::from(&status))?
-                .into_inner()
-                .answer
-            {
-                Some(Answer::Error(error)) => Err(Error::Remote(Box::new(error))),
-                answer => Ok(answer),
-            },
-        )
-    }
 }

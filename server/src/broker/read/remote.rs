@@ -259,7 +259,10 @@ impl Reader {
 
     /// Answers another node, if this one leads the partition.
     pub async fn read_here(&self, request: &ReadRequest) -> Result<ReadResponse, Error> {
-        let partition = self.path.router.led_here(request).await?;
+        let router = &self.path.router;
+        let partition = router
+            .led_here(request.partition(), request.topic_id())
+            .await?;
         self.read_from(&partition, request).await
     }
 
@@ -340,7 +343,10 @@ impl Reader {
 
     /// Trims for another node, if this one leads the partition.
     pub async fn trim_here(&self, request: &TrimRequest) -> Result<TrimResponse, Error> {
-        let partition = self.path.router.led_here(request).await?;
+        let router = &self.path.router;
+        let partition = router
+            .led_here(request.partition(), request.topic_id())
+            .await?;
         let bounds = partition.log()?.trim_checked(request.before_offset).await?;
         Ok(TrimResponse {
             log_start_offset: bounds.log_start.into(),

@@ -1,253 +1,175 @@
-//! Carries out the calls to a consumer group. What a call needs from the logs, it asks for before it changes anything.
+//! The calls to one consumer group. A call that names topics first waits until this node knows them.
 
 use kelda_proto::{
-    batch::queue_fields,
     internal::v1::{
-        CoordinateRequest, GroupJoin, GroupSubmitted, GroupTerms, coordinate_request::Call,
-        coordinate_response::Answer,
+        GroupJoin, GroupLeave, GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch,
+        MemberStream, Redriven,
     },
-    limits::GROUP_PARTITIONS_MAX,
     v1::{
-        CancelScheduledRequest, ConsumerGroup, DescribeGroupResponse, FetchOffsetsResponse,
-        GroupMode, ResetOffsetsRequest, ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest,
-        UpdateGroupResponse, reset_offsets_request::Target,
+        CancelScheduledRequest, CommitOffsetsRequest, DeleteGroupRequest, DescribeGroupRequest,
+        FetchOffsetsRequest, FetchOffsetsResponse, GroupMode, ResetOffsetsRequest,
+        UpdateGroupRequest,
     },
 };
-use tokio::time::{Duration, timeout};
 
 use super::running::Running;
-use crate::{
-    broker::{
-        Error, Start,
-        read::remote::{from_position, position},
-        route::LeaderCall as _,
-        timing::CATCH_UP_TIMEOUT,
+use crate::broker::{
+    Error,
+    consumer_groups::{
+        release::Release,
+        wire::{CoordinatorCall, Header},
     },
-    machine::group::{Defaults, PartitionId, Refusal, selected},
 };
 
-/// How long the leaders of partitions may take to say where their logs end.
-pub(super) const LAG_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a deletion or a reset waits for dead letters to be written. The first of them has to create its topic.
-const DEAD_LETTERS_TIMEOUT: Duration = Duration::from_secs(4);
+/// A call to one consumer group.
+pub(super) trait ConsumerGroupCall: CoordinatorCall {
+    /// Whether it creates a consumer group that does not exist.
+    fn creates_consumer_group(&self) -> bool {
+        false
+    }
 
-impl Running {
-    pub(super) async fn answer(
+    /// Carries the call out. It MUST return only after its changes are committed, and may be dropped at any point.
+    fn apply(
         &self,
-        request: &CoordinateRequest,
-        call: &Call,
-    ) -> Result<Option<Answer>, Error> {
-        self.wait_for_write(1).await;
-        let member = request.member.as_ref();
-        Ok(match (call, member) {
-            (Call::Watch(watch), Some(member)) => Some(Answer::Watch(
-                self.watch(member, *watch, request.wait_max()).await?,
-            )),
-            // It would be woken for each ready record, take none, and never wait.
-            (Call::Take(take), _) if take.credit.is_none_or(|it| it.records.min(it.bytes) <= 0) => {
-                return Err(Error::invalid("credit", "must be above 0"));
-            }
-            (Call::Take(take), _) => {
-                if let Some(terms) = &take.terms {
-                    self.wait_for_catalog(request).await?;
-                    Box::pin(self.open(terms, GroupMode::Queue)).await?;
-                }
-                Some(Answer::Take(
-                    self.take(member, take, request.wait_max()).await?,
-                ))
-            }
-            (Call::Submit(submit), _) => {
-                let outcomes = self.call(|group, _| group.submit(member, submit)).await?;
-                Some(Answer::Submit(GroupSubmitted { outcomes }))
-            }
-            (Call::Leave(leave), Some(member)) => {
-                self.change(|state, _| state.group.leave(member, *leave));
-                self.commit().await;
-                None
-            }
-            // Boxed, so that the calls that wait for long stay small.
-            _ => Box::pin(self.answer_about_topics(request, call)).await?,
-        })
+        running: &Running,
+        header: Header<'_>,
+    ) -> impl Future<Output = Result<Self::Response, Error>> + Send;
+}
+
+impl ConsumerGroupCall for GroupJoin {
+    fn creates_consumer_group(&self) -> bool {
+        names_topics(self.terms.as_ref())
     }
 
-    async fn answer_about_topics(
-        &self,
-        request: &CoordinateRequest,
-        call: &Call,
-    ) -> Result<Option<Answer>, Error> {
-        self.wait_for_catalog(request).await?;
-        Ok(Some(match call {
-            Call::Join(join) => Answer::Join(self.join(join).await?),
-            Call::Describe(_) => Answer::Describe(self.describe(request.partition).await?),
-            Call::Update(change) => Answer::Update(self.update(change).await?),
-            Call::Reset(reset) => Answer::Reset(self.reset(reset).await?),
-            Call::Redriven(added) => {
-                Answer::Redriven(self.call(|group, _| group.add_redriven(added)).await?)
-            }
-            Call::Fetch(fetch) => {
-                let offsets = self.call(|group, _| group.offsets(&fetch.topic)).await?;
-                Answer::Fetch(FetchOffsetsResponse { offsets })
-            }
-            Call::Commit(commit) => {
-                let committed =
-                    self.call(|group, catalog| group.commit_offsets(&commit.offsets, catalog));
-                return committed.await.map(|()| None);
-            }
-            Call::Delete(_) => return self.delete().await.map(|()| None),
-            Call::Cancel(cancel) => return self.cancel(cancel).await.map(|()| None),
-            Call::Watch(_) | Call::Leave(_) | Call::Take(_) | Call::Submit(_) | Call::List(_) => {
-                return Err(Error::invalid("member", "must be given"));
-            }
-        }))
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.join(self).await
     }
+}
 
-    /// Waits until this node knows the topics that the caller or an earlier coordinator knew.
-    async fn wait_for_catalog(&self, request: &CoordinateRequest) -> Result<(), Error> {
-        let version = self
-            .with_state(|state, _| state.group.catalog_version())
-            .max(request.catalog_version);
-        let mut catalog = self.context.catalog.watch();
-        match timeout(
-            CATCH_UP_TIMEOUT,
-            catalog.wait_for(|it| it.version() >= version),
-        )
-        .await
-        {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(Error::NotReady),
-        }
-    }
-
-    async fn open(&self, terms: &GroupTerms, mode: GroupMode) -> Result<(), Error> {
-        let start = terms.start.unwrap_or_default();
-        let partitions = self.with_state(|state, catalog| {
-            let needs_starts =
-                !state.group.has_topics() && from_position(&start) != Start::Earliest;
-            let topics = terms
-                .topics
-                .iter()
-                .filter(|_| needs_starts)
-                .flat_map(|it| selected(it, catalog));
-            let partitions = topics.flat_map(|topic| {
-                let numbers = (0..).take(topic.partitions.len());
-                numbers.map(|number| (PartitionId::new(topic.id.0, number), topic.name.clone()))
-            });
-            partitions.take(GROUP_PARTITIONS_MAX).collect()
-        });
-        let starts = &self.reader.resolve_each(partitions, start).await?;
-        let opened = self
-            .change(|state, catalog| state.group.open(terms, Defaults { mode, starts }, catalog));
-        // If it has succeeded, the rest of the call commits it.
-        if opened.is_err() {
-            self.commit().await;
-        }
-        opened.map_err(|refusal| self.refused(refusal))
-    }
-
-    async fn join(&self, join: &GroupJoin) -> Result<SubscribeWelcome, Error> {
-        let mut terms = join.terms.clone().unwrap_or_default();
-        // An operator may have changed them since the member joined.
-        if join.resumes && self.with_state(|state, _| state.group.has_topics()) {
-            (terms.topics, terms.config) = (None, None);
-        }
-        self.open(&terms, GroupMode::Log).await?;
-        let member = join.member.clone().unwrap_or_default();
-        self.call(|group, _| group.join(member, join.resumes)).await
-    }
-
-    async fn describe(&self, coordinator_partition: i32) -> Result<DescribeGroupResponse, Error> {
-        let described = self.call(|group, _| {
-            Ok((
-                group.describe()?,
-                group.partitions().map(|it| it.0).collect::<Vec<_>>(),
-            ))
-        });
-        let (mut described, ids) = described.await?;
-        let positions = described
-            .partitions
-            .iter_mut()
-            .map(|it| it.position.get_or_insert_default());
-        let positions = ids.into_iter().zip(positions).collect();
-        self.reader.measure_lag(positions, LAG_TIMEOUT).await;
-        described
-            .group
-            .get_or_insert_default()
-            .name
-            .clone_from(&self.name);
-        Ok(DescribeGroupResponse {
-            coordinator_partition,
-            coordinator_id: self.context.raft_groups.node().0,
-            ..described
-        })
-    }
-
-    async fn update(&self, change: &UpdateGroupRequest) -> Result<UpdateGroupResponse, Error> {
-        let group = self
-            .call(|group, catalog| group.update(change, catalog).map(|()| group.summary()))
-            .await?;
-        Ok(UpdateGroupResponse {
-            group: Some(ConsumerGroup {
-                name: self.name.clone(),
-                ..group
-            }),
-        })
-    }
-
-    async fn delete(&self) -> Result<(), Error> {
-        self.wait_for_dead_letters().await;
-        self.call(|group, _| group.delete()).await?;
-        // Calls that wait for records must not get those of the next consumer group of this name.
-        self.offer.notify_waiters();
-        Ok(())
-    }
-
-    /// A reject is confirmed before its dead letter is written, so the caller's next call could be refused for it.
-    async fn wait_for_dead_letters(&self) {
-        let mut progress = self.progress.subscribe();
-        let written = async {
-            while self.with_state(|state, _| state.group.has_dead()) {
-                // It cannot fail, as `self` has the sender.
-                let _ = progress.changed().await;
-            }
-        };
-        let _ = timeout(DEAD_LETTERS_TIMEOUT, written).await;
-    }
-
-    async fn reset(&self, reset: &ResetOffsetsRequest) -> Result<ResetOffsetsResponse, Error> {
-        let start = match reset.target {
-            Some(Target::Position(start)) => start,
-            Some(Target::AgoMs(ago_ms)) => position(Start::Timestamp(
-                self.context.wall_ms().saturating_sub(ago_ms),
-            )),
-            None => return Err(Error::invalid("target", "must be given")),
-        };
-        let partitions = self.call(|group, _| group.to_reset(reset)).await?;
-        let targets = self.reader.resolve_each(partitions, start).await?;
-        self.wait_for_dead_letters().await;
-        let resets = self.call(|group, _| group.reset(reset, &targets)).await?;
-        if !reset.dry_run {
-            tracing::info!(
-                consumer_group = self.name,
-                partitions = resets.len(),
-                "offsets were reset"
-            );
-        }
-        Ok(ResetOffsetsResponse { resets })
-    }
-
-    async fn cancel(&self, cancel: &CancelScheduledRequest) -> Result<(), Error> {
-        let id = self.call(|group, _| {
-            group.check_mode(group.is_queue())?;
-            group
-                .find(&cancel.topic, cancel.partition)
-                .ok_or(Refusal::NotRead)
-        });
-        let (id, offsets) = (id.await?, [cancel.offset]);
-        let times = self.reader.pick(&cancel.topic, id, &offsets, |it| {
-            queue_fields(it.encoded).deliver_at_ms
-        });
-        let deliver_at_ms = times.await?.pop().flatten();
-        self.call(|group, _| group.cancel(id, cancel.offset, deliver_at_ms))
+impl ConsumerGroupCall for GroupWatch {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running
+            .watch(member(header)?, *self, header.wait_max())
             .await
     }
+}
+
+impl ConsumerGroupCall for GroupTake {
+    fn creates_consumer_group(&self) -> bool {
+        names_topics(self.terms.as_ref())
+    }
+
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        // It would be woken for each ready record, take none, and never wait.
+        if self.credit.is_none_or(|it| it.records.min(it.bytes) <= 0) {
+            return Err(Error::invalid("credit", "must be above 0"));
+        }
+        if let Some(terms) = &self.terms {
+            running.wait_for_catalog(header).await?;
+            // Boxed, so that this call stays small while it waits for records.
+            Box::pin(running.open(terms, GroupMode::Queue)).await?;
+        }
+        running.take(header.member, self, header.wait_max()).await
+    }
+}
+
+impl ConsumerGroupCall for GroupSubmit {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        let outcomes = running
+            .call(|group, _| group.submit(header.member, self))
+            .await?;
+        Ok(GroupSubmitted { outcomes })
+    }
+}
+
+impl ConsumerGroupCall for Release {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        GroupSubmit::from(self)
+            .apply(running, header)
+            .await
+            .map(drop)
+    }
+}
+
+impl ConsumerGroupCall for GroupLeave {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        let member = member(header)?;
+        running.change(|state, _| state.group.leave(member, *self));
+        running.commit().await;
+        Ok(())
+    }
+}
+
+impl ConsumerGroupCall for DescribeGroupRequest {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.describe(header.partition).await
+    }
+}
+
+impl ConsumerGroupCall for UpdateGroupRequest {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.update(self).await
+    }
+}
+
+impl ConsumerGroupCall for DeleteGroupRequest {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.delete().await
+    }
+}
+
+impl ConsumerGroupCall for CommitOffsetsRequest {
+    fn creates_consumer_group(&self) -> bool {
+        true
+    }
+
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running
+            .call(|group, catalog| group.commit_offsets(&self.offsets, catalog))
+            .await
+    }
+}
+
+impl ConsumerGroupCall for FetchOffsetsRequest {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        let offsets = running.call(|group, _| group.offsets(&self.topic)).await?;
+        Ok(FetchOffsetsResponse { offsets })
+    }
+}
+
+impl ConsumerGroupCall for ResetOffsetsRequest {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.reset(self).await
+    }
+}
+
+impl ConsumerGroupCall for CancelScheduledRequest {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.cancel(self).await
+    }
+}
+
+impl ConsumerGroupCall for Redriven {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.call(|group, _| group.add_redriven(self)).await
+    }
+}
+
+fn member(header: Header<'_>) -> Result<&MemberStream, Error> {
+    header
+        .member
+        .ok_or_else(|| Error::invalid("member", "must be given"))
+}
+
+fn names_topics(terms: Option<&GroupTerms>) -> bool {
+    terms.is_some_and(|terms| terms.topics.is_some())
 }

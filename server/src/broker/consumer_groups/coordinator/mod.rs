@@ -6,8 +6,10 @@
 
 mod calls;
 pub(super) mod context;
+pub(super) mod dispatch;
 mod driver;
 mod feed;
+mod operations;
 mod polls;
 mod running;
 pub(super) mod survey;
@@ -20,9 +22,8 @@ use std::{
 
 use context::CoordinatorContext;
 use kelda_proto::{
-    internal::v1::{
-        CoordinateRequest, TableWrite, coordinate_request::Call, coordinate_response::Answer,
-    },
+    GROUPS_TOPIC,
+    internal::v1::TableWrite,
     v1::{ConsumerGroup, ListGroupsRequest, ListGroupsResponse},
 };
 use prost::Message as _;
@@ -34,9 +35,8 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::creates;
 use crate::{
-    broker::{Error, log::Stopped, timing::POLL_INTERVAL},
+    broker::{Error, log::Stopped, partition::Partition, timing::POLL_INTERVAL},
     consensus::TableGroup,
     machine::group::{Refusal, summary},
     types::{NodeId, lock::Locked as _},
@@ -87,32 +87,20 @@ impl Coordinator {
         Self { tenure }
     }
 
-    /// Answers a call. The caller has confirmed that this node leads.
-    pub(super) async fn answer(
-        &self,
-        context: &Arc<CoordinatorContext>,
-        request: &CoordinateRequest,
-    ) -> Result<Option<Answer>, Error> {
-        let tenure = self.tenure().await.ok_or(ASK_AGAIN)?;
-        let call = request
-            .call
-            .as_ref()
-            .ok_or_else(|| Error::invalid("call", "must be given"))?;
-        if let Call::List(list) = call {
-            return Ok(Some(Answer::List(tenure.list(context, list))));
-        }
-        let running = tenure.run(context, &request.group, creates(call))?;
-        // A call may be dropped anywhere: each change is whole, and the driver commits it.
-        tokio::select! {
-            answer = running.answer(request, call) => answer,
-            error = running.ended() => Err(error),
-        }
+    /// The coordinator of a partition of `__groups`.
+    pub(super) fn of(partition: &Partition) -> Result<&Self, Error> {
+        partition.machine().ok_or_else(|| Error::Internal {
+            detail: format!("topic {GROUPS_TOPIC} is an ordinary topic: delete it"),
+        })
     }
 
-    async fn tenure(&self) -> Option<Arc<Tenure>> {
+    async fn tenure(&self) -> Result<Arc<Tenure>, Error> {
         let mut tenures = self.tenure.clone();
         let held = tenures.wait_for(|tenure| tenure.as_ref().is_some_and(|it| it.is_held()));
-        timeout(TENURE_TIMEOUT, held).await.ok()?.ok()?.clone()
+        let held = timeout(TENURE_TIMEOUT, held).await;
+        held.ok()
+            .and_then(|held| held.ok()?.clone())
+            .ok_or(ASK_AGAIN)
     }
 }
 

@@ -6,7 +6,7 @@ use kelda_proto::internal::v1::{GroupLeases, GroupNews, GroupTake, GroupWatch, M
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::running::{Running, State};
-use crate::broker::{Error, consumer_groups::deliver::Unsent};
+use crate::broker::{Error, consumer_groups::release::Release};
 
 /// A member hears of the progress of a queue at most this often.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -72,10 +72,12 @@ impl Running {
         let unsent = taken
             .as_ref()
             .ok()
-            .and_then(|it| Unsent::if_cancelled(member, &it.leases));
-        let cancelled = unsent
-            .as_ref()
-            .map(|unsent| OnEnd(self, move |state| _ = state.group.submit(None, unsent)));
+            .and_then(|it| Release::if_cancelled(member, &it.leases));
+        let cancelled = unsent.as_ref().map(|unsent| {
+            OnEnd(self, move |state| {
+                _ = state.group.submit(None, &unsent.into());
+            })
+        });
         self.commit().await;
         // It holds only references.
         std::mem::forget(cancelled);

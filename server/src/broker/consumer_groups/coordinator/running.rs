@@ -156,14 +156,14 @@ impl Running {
         let _ = self.committed.subscribe().wait_for(|it| *it >= write).await;
     }
 
-    /// Calls the machine, and returns its answer after the commit. A refusal waits, too: it may rest on a change.
+    /// Calls the machine, and returns its response after the commit. A refusal waits, too: it may rest on a change.
     pub(super) async fn call<T>(
         &self,
         work: impl FnOnce(&mut ConsumerGroup, &Catalog) -> Result<T, Refusal>,
     ) -> Result<T, Error> {
-        let answer = self.with_state(|state, catalog| work(&mut state.group, catalog));
+        let response = self.with_state(|state, catalog| work(&mut state.group, catalog));
         self.commit().await;
-        answer.map_err(|refusal| self.refused(refusal))
+        response.map_err(|refusal| self.refused(refusal))
     }
 
     /// Whether a caller has panicked in the middle of a change.

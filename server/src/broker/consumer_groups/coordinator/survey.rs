@@ -7,7 +7,8 @@ use kelda_proto::{GROUPS_TOPIC, v1::GroupPosition};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Coordinator, Running, Tenure, calls::LAG_TIMEOUT, context::CoordinatorContext, driver::load,
+    Coordinator, Running, Tenure, context::CoordinatorContext, driver::load,
+    operations::LAG_TIMEOUT,
 };
 use crate::{
     broker::{directory::lookup::TopicLookup, read::lag::Source},

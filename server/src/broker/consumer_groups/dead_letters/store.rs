@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use kelda_proto::{
-    internal::v1::{Redriven, coordinate_request::Call, read_request::Question},
+    internal::v1::{Redriven, read_request::Question},
     v1::{DeadLetter, DeadLetterFilter, DeadLetterReason, OffsetRange, StartPosition},
 };
 use prost::Message as _;
@@ -91,10 +91,8 @@ impl ConsumerGroupCaller {
         topic_id: u64,
         ranges: Vec<OffsetRange>,
     ) -> Result<Vec<OffsetRange>, Error> {
-        let all = self
-            .call(Call::Redriven(Redriven { topic_id, ranges }))
-            .await?;
-        Ok(answer!(Redriven, all)?.ranges)
+        let all = self.call(&Redriven { topic_id, ranges }).await?;
+        Ok(all.ranges)
     }
 }
 

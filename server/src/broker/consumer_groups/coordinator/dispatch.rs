@@ -1,0 +1,117 @@
+//! Hands a call to the part of the coordinator that serves it. The caller has confirmed that this node leads.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use kelda_proto::{
+    internal::v1::{CoordinateRequest, coordinate_request::Call, coordinate_response::Answer},
+    v1::{ListGroupsRequest, ListGroupsResponse},
+};
+
+use super::{Coordinator, calls::ConsumerGroupCall, context::CoordinatorContext};
+use crate::broker::{
+    Error,
+    consumer_groups::wire::{CoordinatorCall, Header},
+};
+
+/// A call that a coordinator serves. A call about one consumer group implements `ConsumerGroupCall` instead.
+pub(in crate::broker::consumer_groups) trait Serve:
+    CoordinatorCall
+{
+    /// Whether it creates a consumer group that does not exist.
+    fn creates(&self) -> bool;
+
+    fn serve(
+        &self,
+        coordinator: &Coordinator,
+        context: &Arc<CoordinatorContext>,
+        header: Header<'_>,
+    ) -> impl Future<Output = Result<Self::Response, Error>> + Send;
+}
+
+impl<C: ConsumerGroupCall> Serve for C {
+    fn creates(&self) -> bool {
+        self.creates_consumer_group()
+    }
+
+    async fn serve(
+        &self,
+        coordinator: &Coordinator,
+        context: &Arc<CoordinatorContext>,
+        header: Header<'_>,
+    ) -> Result<C::Response, Error> {
+        let tenure = coordinator.tenure().await?;
+        let running = tenure.run(context, header.consumer_group, self.creates())?;
+        let applying = async {
+            // The first write stands for loading the consumer group.
+            running.wait_for_write(1).await;
+            self.apply(&running, header).await
+        };
+        // A call may be dropped anywhere: each change is whole, and the driver commits it.
+        tokio::select! {
+            response = applying => response,
+            error = running.ended() => Err(error),
+        }
+    }
+}
+
+impl Serve for ListGroupsRequest {
+    fn creates(&self) -> bool {
+        false
+    }
+
+    async fn serve(
+        &self,
+        coordinator: &Coordinator,
+        context: &Arc<CoordinatorContext>,
+        _: Header<'_>,
+    ) -> Result<ListGroupsResponse, Error> {
+        Ok(coordinator.tenure().await?.list(context, self))
+    }
+}
+
+impl Coordinator {
+    /// Serves a call of another node.
+    pub(in crate::broker::consumer_groups) async fn serve_wire(
+        &self,
+        context: &Arc<CoordinatorContext>,
+        request: &CoordinateRequest,
+    ) -> Result<Option<Answer>, Error> {
+        let header = Header::from_wire(request);
+        let serving = match &request.call {
+            Some(Call::Join(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Watch(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Take(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Submit(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Leave(call)) => self.serve_boxed(context, header, call),
+            Some(Call::List(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Describe(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Update(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Delete(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Commit(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Fetch(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Reset(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Cancel(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Redriven(call)) => self.serve_boxed(context, header, call),
+            None => {
+                self.tenure().await?;
+                return Err(Error::invalid("call", "must be given"));
+            }
+        };
+        serving.await
+    }
+
+    /// The box keeps a call that waits for long from taking the memory of the largest call.
+    fn serve_boxed<'a, C: Serve>(
+        &'a self,
+        context: &'a Arc<CoordinatorContext>,
+        header: Header<'a>,
+        call: &'a C,
+    ) -> BoxFuture<'a, Result<Option<Answer>, Error>> {
+        Box::pin(async move {
+            call.serve(self, context, header)
+                .await
+                .map(C::response_to_wire)
+        })
+    }
+}

@@ -1,0 +1,190 @@
+//! The calls that take several steps. Each gets what it needs from the logs before it changes anything.
+
+use kelda_proto::{
+    batch::queue_fields,
+    internal::v1::{GroupJoin, GroupTerms},
+    limits::GROUP_PARTITIONS_MAX,
+    v1::{
+        CancelScheduledRequest, ConsumerGroup, DescribeGroupResponse, GroupMode,
+        ResetOffsetsRequest, ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest,
+        UpdateGroupResponse, reset_offsets_request::Target,
+    },
+};
+use tokio::time::{Duration, timeout};
+
+use super::running::Running;
+use crate::{
+    broker::{
+        Error, Start,
+        consumer_groups::wire::Header,
+        read::remote::{from_position, position},
+        timing::CATCH_UP_TIMEOUT,
+    },
+    machine::group::{Defaults, PartitionId, Refusal, selected},
+};
+
+/// How long the leaders of partitions may take to say where their logs end.
+pub(super) const LAG_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a deletion or a reset waits for dead letters to be written. The first of them has to create its topic.
+const DEAD_LETTERS_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl Running {
+    /// Waits until this node knows the topics that the caller or an earlier coordinator knew.
+    pub(super) async fn wait_for_catalog(&self, header: Header<'_>) -> Result<(), Error> {
+        let version = self
+            .with_state(|state, _| state.group.catalog_version())
+            .max(header.catalog_version);
+        let mut catalog = self.context.catalog.watch();
+        match timeout(
+            CATCH_UP_TIMEOUT,
+            catalog.wait_for(|it| it.version() >= version),
+        )
+        .await
+        {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Error::NotReady),
+        }
+    }
+
+    pub(super) async fn open(&self, terms: &GroupTerms, mode: GroupMode) -> Result<(), Error> {
+        let start = terms.start.unwrap_or_default();
+        let partitions = self.with_state(|state, catalog| {
+            let needs_starts =
+                !state.group.has_topics() && from_position(&start) != Start::Earliest;
+            let topics = terms
+                .topics
+                .iter()
+                .filter(|_| needs_starts)
+                .flat_map(|it| selected(it, catalog));
+            let partitions = topics.flat_map(|topic| {
+                let numbers = (0..).take(topic.partitions.len());
+                numbers.map(|number| (PartitionId::new(topic.id.0, number), topic.name.clone()))
+            });
+            partitions.take(GROUP_PARTITIONS_MAX).collect()
+        });
+        let starts = &self.reader.resolve_each(partitions, start).await?;
+        let opened = self
+            .change(|state, catalog| state.group.open(terms, Defaults { mode, starts }, catalog));
+        // If it has succeeded, the rest of the call commits it.
+        if opened.is_err() {
+            self.commit().await;
+        }
+        opened.map_err(|refusal| self.refused(refusal))
+    }
+
+    pub(super) async fn join(&self, join: &GroupJoin) -> Result<SubscribeWelcome, Error> {
+        let mut terms = join.terms.clone().unwrap_or_default();
+        // An operator may have changed them since the member joined.
+        if join.resumes && self.with_state(|state, _| state.group.has_topics()) {
+            (terms.topics, terms.config) = (None, None);
+        }
+        self.open(&terms, GroupMode::Log).await?;
+        let member = join.member.clone().unwrap_or_default();
+        self.call(|group, _| group.join(member, join.resumes)).await
+    }
+
+    pub(super) async fn describe(
+        &self,
+        coordinator_partition: i32,
+    ) -> Result<DescribeGroupResponse, Error> {
+        let described = self.call(|group, _| {
+            Ok((
+                group.describe()?,
+                group.partitions().map(|it| it.0).collect::<Vec<_>>(),
+            ))
+        });
+        let (mut described, ids) = described.await?;
+        let positions = described
+            .partitions
+            .iter_mut()
+            .map(|it| it.position.get_or_insert_default());
+        let positions = ids.into_iter().zip(positions).collect();
+        self.reader.measure_lag(positions, LAG_TIMEOUT).await;
+        described
+            .group
+            .get_or_insert_default()
+            .name
+            .clone_from(&self.name);
+        Ok(DescribeGroupResponse {
+            coordinator_partition,
+            coordinator_id: self.context.raft_groups.node().0,
+            ..described
+        })
+    }
+
+    pub(super) async fn update(
+        &self,
+        change: &UpdateGroupRequest,
+    ) -> Result<UpdateGroupResponse, Error> {
+        let group = self
+            .call(|group, catalog| group.update(change, catalog).map(|()| group.summary()))
+            .await?;
+        Ok(UpdateGroupResponse {
+            group: Some(ConsumerGroup {
+                name: self.name.clone(),
+                ..group
+            }),
+        })
+    }
+
+    pub(super) async fn delete(&self) -> Result<(), Error> {
+        self.wait_for_dead_letters().await;
+        self.call(|group, _| group.delete()).await?;
+        // Calls that wait for records must not get those of the next consumer group of this name.
+        self.offer.notify_waiters();
+        Ok(())
+    }
+
+    /// A reject is confirmed before its dead letter is written, so the caller's next call could be refused for it.
+    async fn wait_for_dead_letters(&self) {
+        let mut progress = self.progress.subscribe();
+        let written = async {
+            while self.with_state(|state, _| state.group.has_dead()) {
+                // It cannot fail, as `self` has the sender.
+                let _ = progress.changed().await;
+            }
+        };
+        let _ = timeout(DEAD_LETTERS_TIMEOUT, written).await;
+    }
+
+    pub(super) async fn reset(
+        &self,
+        reset: &ResetOffsetsRequest,
+    ) -> Result<ResetOffsetsResponse, Error> {
+        let start = match reset.target {
+            Some(Target::Position(start)) => start,
+            Some(Target::AgoMs(ago_ms)) => position(Start::Timestamp(
+                self.context.wall_ms().saturating_sub(ago_ms),
+            )),
+            None => return Err(Error::invalid("target", "must be given")),
+        };
+        let partitions = self.call(|group, _| group.to_reset(reset)).await?;
+        let targets = self.reader.resolve_each(partitions, start).await?;
+        self.wait_for_dead_letters().await;
+        let resets = self.call(|group, _| group.reset(reset, &targets)).await?;
+        if !reset.dry_run {
+            tracing::info!(
+                consumer_group = self.name,
+                partitions = resets.len(),
+                "offsets were reset"
+            );
+        }
+        Ok(ResetOffsetsResponse { resets })
+    }
+
+    pub(super) async fn cancel(&self, cancel: &CancelScheduledRequest) -> Result<(), Error> {
+        let id = self.call(|group, _| {
+            group.check_mode(group.is_queue())?;
+            group
+                .find(&cancel.topic, cancel.partition)
+                .ok_or(Refusal::NotRead)
+        });
+        let (id, offsets) = (id.await?, [cancel.offset]);
+        let times = self.reader.pick(&cancel.topic, id, &offsets, |it| {
+            queue_fields(it.encoded).deliver_at_ms
+        });
+        let deliver_at_ms = times.await?.pop().flatten();
+        self.call(|group, _| group.cancel(id, cancel.offset, deliver_at_ms))
+            .await
+    }
+}

@@ -1,0 +1,152 @@
+//! Ties each call to a coordinator to the type of its response, and converts both to the messages between nodes.
+//!
+//! A call to a coordinator on the same node is never converted.
+
+use std::time::Duration;
+
+use kelda_proto::{
+    internal::v1::{
+        CoordinateRequest, GroupJoin, GroupLeases, GroupLeave, GroupNews, GroupSubmit,
+        GroupSubmitted, GroupTake, GroupWatch, MemberStream, Redriven, coordinate_request::Call,
+        coordinate_response::Answer,
+    },
+    v1,
+};
+
+use super::release::Release;
+
+/// A call to a coordinator. It may be carried out twice.
+pub(super) trait CoordinatorCall: Sync {
+    type Response: Send;
+
+    fn to_wire(&self) -> Call;
+
+    fn response_to_wire(response: Self::Response) -> Option<Answer>;
+
+    /// `None` if the other node has sent the response of another call.
+    fn response_from_wire(response: Option<Answer>) -> Option<Self::Response>;
+}
+
+/// The fields that every call has; `CoordinateRequest` documents them.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Header<'a> {
+    pub(super) partition: i32,
+    pub(super) consumer_group: &'a str,
+    pub(super) catalog_version: u64,
+    pub(super) member: Option<&'a MemberStream>,
+    pub(super) wait_ms_max: u32,
+}
+
+/// Implements [`CoordinatorCall`] for a message of the `oneof`, whose response has the same name there or is absent.
+macro_rules! coordinator_call {
+    ($variant:ident: $call:ty => $response:ty) => {
+        impl CoordinatorCall for $call {
+            type Response = $response;
+
+            fn to_wire(&self) -> Call {
+                Call::$variant(self.to_owned())
+            }
+
+            fn response_to_wire(response: $response) -> Option<Answer> {
+                Some(Answer::$variant(response))
+            }
+
+            fn response_from_wire(response: Option<Answer>) -> Option<$response> {
+                match response? {
+                    Answer::$variant(response) => Some(response),
+                    _ => None,
+                }
+            }
+        }
+    };
+    ($variant:ident: $call:ty) => {
+        impl CoordinatorCall for $call {
+            type Response = ();
+
+            fn to_wire(&self) -> Call {
+                Call::$variant(self.to_owned())
+            }
+
+            fn response_to_wire((): ()) -> Option<Answer> {
+                None
+            }
+
+            fn response_from_wire(_: Option<Answer>) -> Option<()> {
+                Some(())
+            }
+        }
+    };
+}
+
+coordinator_call!(Join: GroupJoin => v1::SubscribeWelcome);
+coordinator_call!(Watch: GroupWatch => GroupNews);
+coordinator_call!(Take: GroupTake => GroupLeases);
+coordinator_call!(Submit: GroupSubmit => GroupSubmitted);
+coordinator_call!(Leave: GroupLeave);
+coordinator_call!(List: v1::ListGroupsRequest => v1::ListGroupsResponse);
+coordinator_call!(Describe: v1::DescribeGroupRequest => v1::DescribeGroupResponse);
+coordinator_call!(Update: v1::UpdateGroupRequest => v1::UpdateGroupResponse);
+coordinator_call!(Delete: v1::DeleteGroupRequest);
+coordinator_call!(Commit: v1::CommitOffsetsRequest);
+coordinator_call!(Fetch: v1::FetchOffsetsRequest => v1::FetchOffsetsResponse);
+coordinator_call!(Reset: v1::ResetOffsetsRequest => v1::ResetOffsetsResponse);
+coordinator_call!(Cancel: v1::CancelScheduledRequest);
+coordinator_call!(Redriven: Redriven => Redriven);
+
+// Between nodes a release is a submit, whose outcomes nobody needs.
+impl CoordinatorCall for Release {
+    type Response = ();
+
+    fn to_wire(&self) -> Call {
+        Call::Submit(self.into())
+    }
+
+    fn response_to_wire((): ()) -> Option<Answer> {
+        None
+    }
+
+    fn response_from_wire(_: Option<Answer>) -> Option<()> {
+        Some(())
+    }
+}
+
+impl From<&Release> for GroupSubmit {
+    fn from(release: &Release) -> Self {
+        let settle = v1::SubscribeSettle {
+            correlation_id: 0,
+            settlements: release.settlements.clone(),
+        };
+        let message = Some(v1::subscribe_request::Message::Settle(settle));
+        Self {
+            requests: vec![v1::SubscribeRequest { message }],
+            log_starts: release.log_starts.clone(),
+        }
+    }
+}
+
+impl<'a> Header<'a> {
+    pub(super) fn from_wire(request: &'a CoordinateRequest) -> Self {
+        Self {
+            partition: request.partition,
+            consumer_group: &request.group,
+            catalog_version: request.catalog_version,
+            member: request.member.as_ref(),
+            wait_ms_max: request.wait_ms_max,
+        }
+    }
+
+    pub(super) fn to_wire(self, call: &impl CoordinatorCall) -> CoordinateRequest {
+        CoordinateRequest {
+            partition: self.partition,
+            group: self.consumer_group.to_owned(),
+            catalog_version: self.catalog_version,
+            member: self.member.cloned(),
+            wait_ms_max: self.wait_ms_max,
+            call: Some(call.to_wire()),
+        }
+    }
+
+    pub(super) fn wait_max(self) -> Duration {
+        Duration::from_millis(self.wait_ms_max.into())
+    }
+}
