@@ -12,7 +12,7 @@ use crate::middleware::{Client, TURNS_MAX};
 /// than 3 MiB, at most as much as a whole batch. No setting counts it, so it must stay small.
 const DECOMPRESSED_AT_ONCE: usize = 5;
 
-// However much one client has to decompress, there is room for others.
+// However much one client has to decompress, permits remain for others.
 const _: () = assert!(TURNS_MAX < DECOMPRESSED_AT_ONCE);
 
 // The help of `--answer-bytes` and `docs/configuration.md` name this sum.

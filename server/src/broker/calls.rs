@@ -1,4 +1,4 @@
-//! What the verbs take and give: the contract's messages, checked and with the room's own types.
+//! The arguments and results of the verbs: the contract's messages, checked and with this module's own types.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ pub struct Produce {
     pub topic_id: Option<TopicId>,
 }
 
-/// Where one partition's share of a produce is.
+/// The position of one partition's batch of a produce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionProduced {
     /// Partition.
@@ -85,7 +85,7 @@ pub struct PartitionProduced {
 /// What a produce did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Produced {
-    /// Shares in ascending order of partition.
+    /// Batches in ascending order of partition.
     pub partitions: Vec<PartitionProduced>,
     /// What was waited for.
     pub acks: Acks,
@@ -207,7 +207,7 @@ pub struct Fetched {
     pub from: Offset,
     /// Batches from the one that holds the wanted offset.
     pub batches: Vec<ReadBatch>,
-    /// Room that was taken for the answer.
+    /// Memory that is reserved for the response.
     pub permit: Room,
     /// Bounds of the partition.
     pub bounds: Bounds,

@@ -15,7 +15,7 @@ use crate::{
     types::{Offset, PartitionNumber},
 };
 
-/// How long a trim may take: a replica that is needed for it may have no room for the records in front of it.
+/// How long a trim may take: a replica that is needed for it may have no free space for the records in front of it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The records of a partition that runs on this node.

@@ -75,9 +75,9 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Config {
     /// Bytes of produced records that may be in flight in this node; further produces wait.
     pub in_flight_bytes_max: usize,
-    /// How often old records are looked for.
+    /// Interval of the retention check.
     pub retention_interval: Duration,
-    /// How often the node that leads the catalog looks whether partitions and leaders are evenly spread.
+    /// How often the node that leads the catalog checks whether partitions and leaders are evenly spread.
     pub rebalance_interval: Duration,
     /// How often nodes report their load to it.
     pub load_report_interval: Duration,
@@ -128,7 +128,7 @@ pub struct Resources {
 pub struct Threads {
     /// Carries news of topics, nodes and leaders.
     pub metadata: Handle,
-    /// Looks after retention, balance and members of groups.
+    /// Maintains retention, balance and the members of Raft groups.
     pub background: Handle,
 }
 

@@ -1,4 +1,4 @@
-//! The composition root: the one file that knows every room. Starts a node, and stops it in order.
+//! The composition root: the one file that knows every module. Starts a node, and stops it in order.
 
 mod addresses;
 mod bootstrap;

@@ -19,10 +19,10 @@ use crate::{
     types::NodeId,
 };
 
-/// What the last look at all partitions has found, and when it began.
+/// The start time and result of the last scan.
 type LastScan = Arc<Mutex<Option<(Instant, Scan)>>>;
 
-/// What takes a look at all partitions.
+/// The figures that need a scan of all partitions.
 #[derive(Clone)]
 struct Scan {
     node: Option<v1::Node>,
@@ -72,7 +72,7 @@ impl NodeStatus {
 
     /// Status of this node, and of the cluster as it sees it.
     pub async fn get(self: &Arc<Self>) -> Result<v1::GetStatusResponse, Error> {
-        // Before the look, so that what it finds is not older.
+        // Before the scan, so that its result is not older.
         let ready = self.readiness.is_ready();
         let found = self.scan_partitions().await?;
         let catalog = self.catalog.view();
@@ -104,7 +104,7 @@ impl NodeStatus {
         })
     }
 
-    /// Looks at all partitions. Those who ask meanwhile share the next look: each takes long if there are thousands, and
+    /// Scans all partitions. Callers that come meanwhile share the next scan: each takes long if there are thousands, and
     /// other calls would wait for it.
     async fn scan_partitions(self: &Arc<Self>) -> Result<Scan, Error> {
         let came = Instant::now();
@@ -121,7 +121,7 @@ impl NodeStatus {
                 node: status.this_node(&status.catalog.view()),
                 leaderless_partitions: status.leaderless_partitions(),
             };
-            // Also if who asked has gone: the next look begins when this one has ended.
+            // Even if the caller has gone: the next scan begins when this one has ended.
             *last = Some((begun, found.clone()));
             found
         };

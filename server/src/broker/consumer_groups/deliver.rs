@@ -24,7 +24,7 @@ const READS_AT_ONCE: usize = 4;
 /// What a queue has for a client.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    /// The records have taken room for the answer, and are counted for quotas.
+    /// The records have reserved memory for the response, and are counted for quotas.
     pub response: ReceiveResponse,
     /// Id and topic of the last lease, whether it is in the response or was given back.
     pub last_lease: Option<(u64, String)>,

@@ -127,7 +127,7 @@ impl TopicLookup {
         let mut directory = self.watch();
         let is_unopened = |it: &Arc<TopicHandle>| it.topic.unopened;
         let opened = directory.wait_for(|it| !it.topic(name).is_ok_and(is_unopened));
-        // The caller looks what has become of it.
+        // The caller checks the outcome.
         let _ = timeout(OPEN_TIMEOUT, opened).await;
     }
 

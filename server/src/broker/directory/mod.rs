@@ -27,7 +27,7 @@ use crate::{
     types::{GroupId, NodeId, PartitionNumber, TopicId},
 };
 
-/// Between two looks at all partitions, for each of them: some twenty times what a look takes.
+/// Pause between two scans of all partitions, per partition: about twenty times the cost of a scan.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(50);
 
 /// Topics and their partitions as of one version of the catalog. A clone shares them with the original.
@@ -47,7 +47,7 @@ pub(in crate::broker) struct TopicHandle {
     /// By number.
     partitions: Vec<Slot>,
     next_unkeyed: AtomicU32,
-    /// How often a partition was looked at: the work of calls about many of them.
+    /// Number of reads of a slot: the work of calls about many of them.
     #[cfg(test)]
     pub(super) slot_reads: std::sync::atomic::AtomicUsize,
 }
@@ -66,8 +66,8 @@ pub(in crate::broker) enum NotOpen {
     Elsewhere,
 }
 
-/// Waits for another directory and then for its [`Directory::pause`], for who looks at all of it. Returns whether there may be
-/// more. If this is dropped, the caller has to look anyway.
+/// Waits for another directory and then for its [`Directory::pause`], for a task that scans all of it. Returns whether there may be
+/// more. If this is dropped, the caller has to scan anyway.
 pub(in crate::broker) async fn changed(directory: &mut watch::Receiver<Arc<Directory>>) -> bool {
     let goes_on = directory.changed().await.is_ok();
     let pause = directory.borrow().pause();
@@ -76,7 +76,7 @@ pub(in crate::broker) async fn changed(directory: &mut watch::Receiver<Arc<Direc
 }
 
 impl Directory {
-    /// How long a look at all partitions is good for. With one for each change, the time to create topics would grow with
+    /// A scan of all partitions is valid for this long. With one for each change, the time to create topics would grow with
     /// the square of their number.
     pub(in crate::broker) fn pause(&self) -> Duration {
         PAUSE_PER_PARTITION * u32::try_from(self.partition_count).unwrap_or(u32::MAX)

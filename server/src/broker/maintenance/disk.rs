@@ -1,4 +1,4 @@
-//! The free-space floor: with less room no records are taken, because a full disk would stop the node.
+//! The free-space floor: with less free space no records are taken, because a full disk would stop the node.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use tokio::time::sleep_until;
 
 use crate::{consensus::Groups, storage::Storage};
 
-/// How often the disk is looked at though no records come: others may fill it, and make room.
+/// The disk is checked even if no records come, because other programs may fill it or free space.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The same while there is no room.
+/// The same while space is short.
 const SHORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps the other nodes told whether there is room here.
+/// Tells the other nodes whether this disk has free space.
 pub(in crate::broker) async fn watch(storage: Storage, raft_groups: Groups) {
     let mut is_short = storage.is_short();
     loop {

@@ -32,7 +32,7 @@ use crate::{
 const CATALOG_VOTERS_MAX: usize = 5;
 /// When a step that is not the last is followed by the next.
 const NEXT_STEP: Duration = Duration::from_millis(200);
-/// How often to look whether this node leads a group by now whose members are to change.
+/// How often to check whether this node leads a group by now whose members are to change.
 const MAY_LEAD: Duration = Duration::from_secs(1);
 /// Partitions' groups that make a step at a time.
 const STEPS_AT_ONCE: usize = 64;
@@ -41,7 +41,7 @@ const GRACE: Duration = Duration::from_secs(60);
 /// How long a node that was removed still gets the catalog, so that it hears of that.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// Keeps the members of the catalog's group, and looks every `look_again` although nothing changed: nodes may have gone
+/// Keeps the members of the catalog's group, and checks every `check_interval` although nothing changed: nodes may have gone
 /// silent.
 pub(in crate::broker) async fn keep_catalog(
     catalog: CatalogGroup,
@@ -104,7 +104,7 @@ async fn raise_protocol(catalog: &CatalogGroup, view: &CatalogView) -> bool {
     raised.is_ok()
 }
 
-/// Keeps the members of the partitions' groups, and looks every `look_again` although nothing changed.
+/// Keeps the members of the partitions' groups, and checks every `check_interval` although nothing changed.
 pub(in crate::broker) async fn keep_partitions(
     directory: watch::Receiver<Arc<Directory>>,
     raft_groups: Groups,
@@ -158,7 +158,7 @@ impl Keeper {
                     Err(_) => self.under_way.clear(),
                 },
                 () = wait => {
-                    // With room left, all have had their turn.
+                    // With capacity left, all have had their turn.
                     if self.steps.len() < STEPS_AT_ONCE {
                         self.had_turn.clear();
                     }

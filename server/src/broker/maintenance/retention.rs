@@ -20,10 +20,10 @@ use crate::{
     types::Offset,
 };
 
-/// How often the clock is looked at while nothing else changes.
+/// How often the clock is checked while nothing else changes.
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
-/// What a look has found.
+/// The result of a check.
 #[derive(Clone, Copy, Debug)]
 struct Outlook {
     /// No records were deleted, and nothing failed.
@@ -60,8 +60,8 @@ struct Known {
     outlook: Outlook,
 }
 
-/// Looks for old records, and for a catalog whose log has grown, every `interval`. While all groups of this node are asleep
-/// nothing changes but the time, and until that makes a batch too old nothing is looked at twice.
+/// Checks for old records, and for a catalog whose log has grown, every `interval`. While all groups of this node are asleep
+/// nothing changes but the time, and until that makes a batch too old nothing is checked twice.
 pub(in crate::broker) async fn run(
     mut directory: watch::Receiver<Arc<Directory>>,
     (raft_groups, catalog): (Groups, CatalogGroup),

@@ -37,13 +37,13 @@ impl Capacity {
         }
     }
 
-    /// Waits for room in flight.
+    /// Waits until the in-flight budget has `bytes` free.
     pub(super) async fn acquire_permit(
         &self,
         bytes: u32,
         origin: Origin,
     ) -> Result<OwnedSemaphorePermit, Error> {
-        // What other nodes forward waits for room of its own: otherwise two nodes that forward to each other would wait
+        // Forwarded batches have a budget of their own: otherwise two nodes that forward to each other would wait
         // for each other's.
         let (permits, budget) = match origin {
             Origin::Client => (&self.in_flight, Budget::InFlight),
@@ -55,7 +55,7 @@ impl Capacity {
         permit.map_err(|_| Error::NotReady)
     }
 
-    /// Refuses records for partitions that are led here, if there is no room for them on this disk, or on those of so many
+    /// Refuses records for partitions that are led here, if there is no free space on this disk, or on those of so many
     /// replicas that they could not be committed.
     pub(super) fn check_free_space<'p>(
         &self,

@@ -175,7 +175,7 @@ impl Producer {
             &mut contexts,
         )
         .await?;
-        // Only once: by the leader's clock, a forwarded share could be refused after the others are stored.
+        // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
         if origin == Origin::Client {
             let now_ms = || self.raft_groups.peers().clocks().now_ms();
             validate::check_queue_times(&batches, &topic.config, now_ms)?;
@@ -368,7 +368,7 @@ impl Target {
 impl PendingProduce {
     /// Waits until the records are as safe as `acks` says.
     ///
-    /// An error of one partition's share does not undo the others: see [`Error::InPart`].
+    /// An error of one partition's batch does not undo the others: see [`Error::InPart`].
     pub async fn wait(self) -> Result<Produced, Error> {
         let has_others = self.batches.len() > 1;
         let mut partitions = Vec::with_capacity(self.batches.len());

@@ -79,12 +79,12 @@ pub(in crate::broker) struct Pending {
     pub(in crate::broker) session: Option<SessionStamp>,
     pub(in crate::broker) expected_offset: Option<i64>,
     pub(in crate::broker) response: oneshot::Sender<Result<Placed, Failure>>,
-    /// Room in the node's memory, given back when the batch is answered. A small batch that was joined is there twice
+    /// Its part of the in-flight budget, held until the response. A small batch that was joined is there twice
     /// until then: it may have to be forwarded.
     pub(in crate::broker) permit: Arc<OwnedSemaphorePermit>,
     /// Where its spans go.
     pub(in crate::broker) trace: Trace,
-    /// Until when a leader is looked for.
+    /// The search for a leader ends at this time.
     pub(in crate::broker) deadline: Instant,
     pub(in crate::broker) origin: Origin,
 }

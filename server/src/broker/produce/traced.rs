@@ -10,7 +10,7 @@ use crate::telemetry::{LINKS_MAX, Metrics, Span, Trace, trace_context::TRACEPARE
 #[derive(Default)]
 pub(super) struct Contexts {
     root: Trace,
-    /// Records that are still looked at.
+    /// Number of records that are still to be inspected.
     left: usize,
     found: Vec<Trace>,
 }
@@ -28,7 +28,7 @@ impl Contexts {
         }
     }
 
-    /// Looks at the next record of a packed batch.
+    /// Inspects the next record of a packed batch.
     pub(super) fn see_encoded(&mut self, record: &[u8]) {
         if self.left > 0 {
             self.note(header_of(record, TRACEPARENT));

@@ -12,25 +12,25 @@ use crate::broker::timing::ROUTE_TIMEOUT;
 
 /// A produce for more partitions is wide.
 const NARROW_MAX: usize = 256;
-/// Tasks of wide produces that have a turn at a time: their entries make a commit of a few milliseconds.
+/// Tasks of wide produces that hold a permit at a time: their entries make a commit of a few milliseconds.
 const PERMITS: usize = 32;
-/// A task that takes longer waits for a leader or a slow link. It goes on, and the next one gets its turn.
+/// A task that takes longer waits for a leader or a slow link. It goes on, and the next one gets its permit.
 const HOLD_MAX: Duration = Duration::from_millis(20);
 /// The same for a partition with one replica. It waits only for this node, which more tasks would make slower still.
 const LONE_HOLD_MAX: Duration = Duration::from_millis(500);
-/// After this long a task starts without a turn, so that it has time left to find a leader.
+/// After this long a task starts without a permit, so that it has time left to find a leader.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 const _: () = assert!(WAIT_MAX.as_millis() * 2 <= ROUTE_TIMEOUT.as_millis());
 
-/// The turns that all wide produces of a node share.
+/// Paces the wide produces of a node.
 pub(in crate::broker) struct Pacer(Arc<Semaphore>);
 
 /// When the tasks of a produce start.
 #[derive(Clone, Copy)]
 pub(in crate::broker) enum Pace<'a> {
     AtOnce,
-    /// With the longest time of a turn.
+    /// With the longest time that a task holds its permit.
     Paced(&'a Pacer, Duration),
 }
 
@@ -41,7 +41,7 @@ impl Default for Pacer {
 }
 
 impl Pacer {
-    /// Starts all tasks now and from now on: a node that stops has no time for turns.
+    /// Starts all tasks now and from now on: a node that stops has no time for pacing.
     pub(in crate::broker) fn end(&self) {
         self.0.close();
     }

@@ -224,8 +224,8 @@ impl Reader {
         self.path.decompression.run(&self.client, work).await
     }
 
-    /// Reads from one partition, waiting for records if there are none. What it finds has taken room for the answer;
-    /// what it waits for has not.
+    /// Reads from one partition, waiting for records if there are none. It reserves memory for the response when it reads,
+    /// not while it waits.
     pub async fn fetch(&self, call: &Fetch, budget: &Answer) -> Result<Fetched, Error> {
         let started = Instant::now();
         let topic = &self

@@ -27,7 +27,7 @@ use crate::{
 /// How long to wait for a further partition to get its leader: longer than most elections take. However many there are, all
 /// get as long as they need while one after the other has one.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
-/// After how long another node looks after a topic that is not open yet.
+/// After how long another node finishes a topic that is not open yet.
 const FINISH_AFTER: Duration = Duration::from_secs(10);
 
 impl TopicAdmin {
@@ -141,7 +141,7 @@ impl TopicAdmin {
                     partition: *first,
                 });
             }
-            // Thousands take a while to look at.
+            // A scan of thousands takes a while.
             let soonest = Instant::now() + begun.elapsed() * 10;
             let raft_group = &partition.raft_group;
             // One that has a leader already waits for signs of life.

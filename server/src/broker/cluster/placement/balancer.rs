@@ -1,4 +1,4 @@
-//! Looks after the balance, on the node that leads the catalog: at once when nodes come, go or are drained, as soon as
+//! Maintains the balance, on the node that leads the catalog: at once when nodes come, go or are drained, as soon as
 //! moves end, and now and then for what changes slowly.
 
 use std::{sync::Arc, time::Duration};
@@ -7,10 +7,10 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Placement, carry_out::Scope};
 
-/// Changes within this time are looked at together.
+/// Changes within this time are checked together.
 const GATHER: Duration = Duration::from_millis(500);
 
-/// Runs until the broker ends; looks at everything every `interval`.
+/// Runs until the broker ends; checks everything every `interval`.
 pub(in crate::broker) async fn run(placement: Arc<Placement>, interval: Duration) {
     let mut catalog = placement.catalog.watch();
     let mut versions = placement.overviews.reports().versions();
@@ -42,7 +42,7 @@ pub(in crate::broker) async fn run(placement: Arc<Placement>, interval: Duration
                 _ = loads.changed() => sleep_until(raft_groups.beat().next(interval)).await,
             }
         };
-        // Each only tells that something has changed, and all of it is looked at then.
+        // Each only tells that something has changed, and all of it is checked then.
         rested = tokio::select! {
             changed = catalog.changed() => if changed.is_err() { return } else { false },
             changed = versions.changed() => if changed.is_err() { return } else { false },
@@ -53,7 +53,7 @@ pub(in crate::broker) async fn run(placement: Arc<Placement>, interval: Duration
             continue;
         }
         if idle_in.is_some() {
-            // The look that was due had been put off, since there was nothing to do.
+            // The check that was due had been put off, since there was nothing to do.
             due = raft_groups.beat().next(interval);
         }
         let pause = GATHER.max(placement.lookup.directory().pause());

@@ -61,7 +61,7 @@ impl Placement {
         placement::plan(&self.cluster(&catalog, overview), 1).is_empty()
     }
 
-    /// Begins as many moves as there is room for, at most one of each partition. What fails is planned again.
+    /// Begins as many moves as the limits allow, at most one of each partition. What fails is planned again.
     pub(super) async fn begin_moves(
         &self,
         overview: &Overview,

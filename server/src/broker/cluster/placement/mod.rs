@@ -1,6 +1,6 @@
 //! Where partitions are, and moving them: what `machine::placement` decides, with what nodes report, carried out.
 //!
-//! Every node tells the catalog's leader what it leads (`reports.rs`), which keeps it (`overview/`) and looks after the
+//! Every node tells the catalog's leader what it leads (`reports.rs`), which keeps it (`overview/`) and maintains the
 //! balance (`balancer.rs`). Any node can ask it for what it knows, and so takes any of the calls.
 
 mod balancer;
@@ -53,7 +53,7 @@ const PLAN_MOVES_MAX: usize = 1000;
 /// Longest wait for joining nodes, which can take replicas only afterwards.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What placed the last topic: the next ones need no look at all partitions.
+/// The placer of the last topic. It saves the next topics a scan of all partitions.
 struct RecentPlacer {
     placer: Placer,
     nodes: Vec<placement::Node>,

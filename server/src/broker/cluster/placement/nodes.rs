@@ -29,9 +29,9 @@ use crate::{
 
 /// How long a node that is to go may take to give its vote on the catalog up.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often it is looked at what a node holds, while it is given partitions meanwhile.
+/// Most attempts to remove a node that is given partitions meanwhile.
 const CHECKS_MAX: usize = 3;
-/// Pause before another look.
+/// Pause before another check.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Placement {

@@ -65,7 +65,7 @@ struct Goal {
 }
 
 impl Watched {
-    /// Looks at a partition that this node leads. Returns the replicas that have lacked records for long.
+    /// Checks a partition that this node leads. Returns the replicas that have lacked records for long.
     pub(super) async fn check(&mut self, partition: &Partition) -> Vec<Lagging> {
         let raft_group = &partition.raft_group;
         let Some((end, members)) = raft_group.replication() else {

@@ -24,7 +24,7 @@ use crate::{
 const GATHER: Duration = Duration::from_millis(200);
 /// When a report that was not taken is sent again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How often to look whether all replicas have their records, while there is a partition that does not sleep.
+/// How often to check whether all replicas have their records, while there is a partition that does not sleep.
 const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the catalog's leader may take to answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ struct Reporting {
     /// Bytes that had come in when the load was last measured.
     measured: HashMap<GroupId, Measured>,
     watched: Watched,
-    /// What was found at the last look.
+    /// The result of the last check.
     lags: Lags,
     reported: Option<Reported>,
 }
@@ -81,7 +81,7 @@ pub(in crate::broker) async fn run(
         } else {
             due.min(Instant::now() + RETRY_INTERVAL)
         };
-        // All only tell that something may be different, and all of it is looked at then.
+        // All only tell that something may be different, and all of it is checked then.
         tokio::select! {
             biased;
             changed = directory.changed() => match changed {
@@ -96,7 +96,7 @@ pub(in crate::broker) async fn run(
 }
 
 impl Reporting {
-    /// Looks how far the replicas of the partitions are that this node leads.
+    /// Checks how far the replicas of the partitions are that this node leads.
     async fn check(&mut self, placement: &Placement, lagging_replicas: &LaggingReplicas) {
         let directory = placement.lookup.directory();
         self.lags.clear();

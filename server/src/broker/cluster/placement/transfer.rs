@@ -94,7 +94,7 @@ impl Placement {
             .await
     }
 
-    /// Makes a replica the leader, at most for `patience`.
+    /// Makes a replica the leader, at most for `wait_max`.
     pub(super) async fn transfer_leadership(
         &self,
         topic: &str,

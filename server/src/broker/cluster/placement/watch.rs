@@ -157,7 +157,7 @@ fn is_same(one: &Overview, other: &Overview) -> bool {
 struct Seen {
     catalog: CatalogView,
     overview: Arc<Overview>,
-    /// Nodes that lack room.
+    /// Nodes that lack free space.
     lacking: BTreeSet<NodeId>,
     /// Nodes that cannot serve.
     unready: BTreeSet<NodeId>,

@@ -151,7 +151,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Starts what is to be done, and says when to look again.
+    /// Starts what is to be done, and says when to check again.
     fn step(&mut self, state: &mut State) -> Option<Instant> {
         let (now, running) = (Instant::now(), self.running);
         state

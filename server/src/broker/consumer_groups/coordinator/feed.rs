@@ -180,7 +180,7 @@ impl Watch {
         tell(running, |group| {
             group.observe(self.id, bounds.log_start.into()..bounds.end.into());
         });
-        // Deleted records must give up their keys and their room in the window.
+        // Deleted records must give up their keys and their place in the window.
         let more = More {
             log_start: Some(bounds.log_start),
             ..More::behind(bounds.end)

@@ -166,7 +166,7 @@ impl Tenure {
     }
 
     fn is_held(&self) -> bool {
-        // This node may have lost the lead and won it again before anybody looked.
+        // This node may have lost the lead and won it again since the last check.
         if self.table.group().term() != self.term {
             self.ended.cancel();
         }

@@ -98,7 +98,7 @@ impl ConsumerGroupCaller {
         let redriven: i64 = store.redriven.iter().map(overlap).sum();
         store.trim(end).await?;
         if redriven > 0 {
-            // This only saves room at the coordinator, and the next redrive does it, too.
+            // This only saves memory at the coordinator, and the next redrive does it, too.
             let _ = self.add_redriven(store.topic.id.0, vec![below(end)]).await;
         }
         Ok(PurgeDeadLettersResponse {

@@ -193,7 +193,7 @@ impl Store<'_> {
 }
 
 impl Scan {
-    /// Takes or skips a dead letter. False if there is no room for it.
+    /// Takes or skips a dead letter. False if it does not fit.
     fn add(&mut self, mut letter: Letter, wanted: &Wanted) -> bool {
         if !selects(&wanted.filter, &letter.message) {
             self.skipped.push(letter.message.offset);

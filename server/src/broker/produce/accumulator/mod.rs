@@ -111,7 +111,7 @@ impl Accumulator {
             let pace = pace.here(|| raft_group.members().voters.len() == 1);
             pace.spawn(raft_group.runtime(), || inner.propose_all(fallback));
         } else if is_eager {
-            // Otherwise the task looks when its entry is answered. To wake it takes a system call.
+            // Otherwise the task checks the queue when its entry has its response. To wake it takes a system call.
             self.inner.more.notify_one();
         }
     }

@@ -24,7 +24,7 @@ use crate::{
 const SOON: Duration = Duration::from_secs(1);
 /// How long an answer is good for others who ask, at least.
 const SHARED_FOR: Duration = Duration::from_millis(100);
-/// How often who is alive is looked at while somebody waits for a change.
+/// Interval of the liveness check while a caller waits for a change.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest wait for a change that a node may ask for.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -116,7 +116,7 @@ impl Overviews {
         }
     }
 
-    /// The same for who can do without. Those who ask at the same time share one answer, since each has all partitions.
+    /// The same for callers that can do without it. Concurrent callers share one response, since each lists all partitions.
     pub(in crate::broker) async fn overview_soon(&self) -> Option<Arc<Overview>> {
         let came = Instant::now();
         let asked = async {
@@ -195,7 +195,7 @@ impl Overviews {
                 return self.overview_here().await;
             }
             let pause = deadline.min(Instant::now() + ALIVE_INTERVAL);
-            // Whatever ends the pause, all is looked at again.
+            // Whatever ends the pause, everything is checked again.
             let _ = timeout_at(pause, versions.changed()).await;
         }
     }
