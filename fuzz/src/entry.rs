@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use kelda_proto::batch::crc32c;
-use kelda_server::storage::codec::{FIXED_BYTES, decode_entry};
-use kelda_server::storage::{Entry, EntryId, EntryKind, Part};
-use kelda_server::types::{GroupId, LogIndex, NodeId};
+use kelda_storage::codec::{FIXED_BYTES, decode_entry};
+use kelda_storage::{Entry, EntryId, EntryKind, Part};
+use kelda_types::{GroupId, LogIndex, NodeId};
 
 use super::pieces;
 

@@ -1,5 +1,9 @@
 //! Commands and states as they are stored.
 
+use kelda_machine::catalog::{Catalog, TopicRange};
+use kelda_machine::group::{ConsumerGroup, Defaults, Found, Now, PartitionId, Room, summary};
+use kelda_machine::partition::Partition;
+use kelda_machine::table::Table;
 use kelda_proto::internal::v1::partition_command::Command;
 use kelda_proto::internal::v1::{
     CatalogCommand, CatalogNode, CatalogPartition, CatalogState, CatalogTopic, GroupLeave,
@@ -7,13 +11,7 @@ use kelda_proto::internal::v1::{
     PartitionSnapshot, StoredMember, TableRow, TableWrite, group_row::Row,
 };
 use kelda_proto::v1::{Credit, GroupMode, GroupTopics, ResetOffsetsRequest};
-use kelda_server::machine::catalog::{Catalog, TopicRange};
-use kelda_server::machine::group::{
-    ConsumerGroup, Defaults, Found, Now, PartitionId, Room, summary,
-};
-use kelda_server::machine::partition::Partition;
-use kelda_server::machine::table::Table;
-use kelda_server::types::LogIndex;
+use kelda_types::LogIndex;
 use prost::Message as _;
 
 use super::{decode, pieces};

@@ -1,8 +1,8 @@
 //! Requests of clients.
 
+use kelda_machine::topic_config::{Effective, merge, validate, validate_name};
 use kelda_proto::partitioner::partition_for_key;
 use kelda_proto::v1::{self, TopicConfig, produce_request::Payload};
-use kelda_server::machine::topic_config::{Effective, merge, validate, validate_name};
 
 use super::batch::check_batch;
 use super::decode;

@@ -24,12 +24,6 @@ use crate::{
 /// Bytes of entries that one replication or apply step reads.
 const STEP_BYTES: usize = 2 << 20;
 
-impl From<storage::Error> for io::Error {
-    fn from(error: storage::Error) -> Self {
-        Self::other(error)
-    }
-}
-
 /// The snapshot that the state machine built last, for the purge that follows it.
 pub(super) type SnapshotSlot = Arc<Mutex<Option<Bytes>>>;
 

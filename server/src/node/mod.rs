@@ -452,7 +452,7 @@ async fn open_storage(
             log.committed(commit.entries, commit.bytes, commit.duration);
             log.synced(commit.sync_duration);
         }),
-        ..Hooks::default()
+        ..Hooks::exiting(crate::telemetry::logging::end)
     };
     let (config, writers) = (config.storage(), config.writers());
     let open = move || {

@@ -78,7 +78,12 @@ pub enum Error {
 }
 
 /// Crates whose level a bare level sets.
-const OWN_CRATES: [&str; 3] = ["kelda_server", "kelda_client", "kelda"];
+const OWN_CRATES: [&str; 3] = [SERVER_CRATE, "kelda_client", "kelda"];
+const SERVER_CRATE: &str = "kelda_server";
+
+/// The storage is a crate of its own, but a filter treats it as a module of the server.
+const STORAGE_CRATE: &str = "kelda_storage";
+const STORAGE_MODULE: &str = "kelda_server::storage";
 
 /// Rooms that a filter may name without their crate.
 const ROOMS: [&str; 11] = [
@@ -201,16 +206,25 @@ fn parse(filter: &str) -> Result<Targets, Error> {
                 if target.is_empty() || !target.chars().all(is_path) {
                     return Err(bad());
                 }
-                let level = level(text)?;
-                targets = if ROOMS.contains(&target) {
-                    targets.with_target(format!("kelda_server::{target}"), level)
-                } else {
-                    targets.with_target(target, level)
-                };
+                targets = targets.with_target(module_path(target), level(text)?);
             }
         }
     }
+    let level_of = |name| targets.iter().find(|(target, _)| *target == name);
+    if let (None, Some((_, level))) = (level_of(STORAGE_CRATE), level_of(SERVER_CRATE)) {
+        targets = targets.with_target(STORAGE_CRATE, level);
+    }
     Ok(targets)
+}
+
+/// The path under which the module that a filter names writes its lines.
+fn module_path(target: &str) -> String {
+    let path = if ROOMS.contains(&target) {
+        format!("{SERVER_CRATE}::{target}")
+    } else {
+        target.to_owned()
+    };
+    path.replacen(STORAGE_MODULE, STORAGE_CRATE, 1)
 }
 
 #[cfg(test)]
@@ -222,8 +236,8 @@ mod tests {
     #[test]
     fn an_empty_filter_is_quiet() {
         let targets = parse("").unwrap();
-        assert!(targets.would_enable("kelda_server::storage", &Level::INFO));
-        assert!(!targets.would_enable("kelda_server::storage", &Level::DEBUG));
+        assert!(targets.would_enable("kelda_storage", &Level::INFO));
+        assert!(!targets.would_enable("kelda_storage", &Level::DEBUG));
         assert!(!targets.would_enable("openraft::core", &Level::INFO));
         assert!(!targets.would_enable("openraft::core", &Level::WARN));
         assert!(targets.would_enable("openraft::core", &Level::ERROR));
@@ -246,7 +260,7 @@ mod tests {
     #[test]
     fn a_level_means_kelda_and_a_room_means_that_room() {
         let targets = parse("info, storage=debug,h2=info").unwrap();
-        assert!(targets.would_enable("kelda_server::storage::writer", &Level::DEBUG));
+        assert!(targets.would_enable("kelda_storage::writer", &Level::DEBUG));
         assert!(!targets.would_enable("kelda_server::rpc", &Level::DEBUG));
         assert!(targets.would_enable("h2::codec", &Level::INFO));
         let targets = parse("debug").unwrap();
@@ -255,6 +269,32 @@ mod tests {
         let targets = parse("off").unwrap();
         assert!(!targets.would_enable("kelda_server::rpc", &Level::ERROR));
         assert!(!targets.would_enable("h2::codec", &Level::ERROR));
+    }
+
+    #[test]
+    fn a_filter_treats_the_storage_as_a_module_of_the_server() {
+        let debugs = |filter| {
+            parse(filter)
+                .unwrap()
+                .would_enable("kelda_storage::writer", &Level::DEBUG)
+        };
+        for filter in [
+            "debug",
+            "kelda_server=debug",
+            "storage=debug,warn",
+            "storage=debug,kelda_server=warn",
+            "kelda_server::storage::writer=debug",
+            "kelda_storage=debug",
+        ] {
+            assert!(debugs(filter), "{filter}");
+        }
+        for filter in [
+            "kelda=debug",
+            "storage=warn,debug",
+            "kelda_server::storage::open=debug",
+        ] {
+            assert!(!debugs(filter), "{filter}");
+        }
     }
 
     #[test]

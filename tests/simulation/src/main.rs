@@ -12,7 +12,7 @@
 #[path = "../../support/checker/mod.rs"]
 mod checker;
 mod client;
-#[path = "../../../server/src/storage/tests/disk.rs"]
+#[path = "../../../server/storage/src/tests/disk.rs"]
 mod disk;
 mod healing;
 mod invariants;

@@ -9,7 +9,7 @@ use std::{
 const BINARY: &str = "KELDA_TEST_BINARY";
 
 /// What the binary is built from.
-const SOURCES: [&str; 4] = ["server/src", "cli/src", "clients/rust/src", "proto"];
+const SOURCES: [&str; 4] = ["server", "cli/src", "clients/rust/src", "proto"];
 
 /// The binary to test.
 pub(super) fn kelda() -> PathBuf {

@@ -1,0 +1,413 @@
+//! The catalog machine: which nodes, topics and partitions there are. Ids are counted up and never given twice.
+
+mod description;
+mod nodes;
+mod quotas;
+mod raising;
+mod recent;
+mod replicas;
+mod stored;
+mod topics;
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use kelda_proto::internal::v1::{CatalogCommand, MachineKind, catalog_command::Command};
+use kelda_proto::v1::TopicConfig;
+use kelda_types::{GroupId, NodeId, PartitionNumber, TopicId, quota};
+use recent::Recent;
+use rpds::RedBlackTreeMapSync;
+
+use super::protocol::FIRST;
+
+pub use description::{
+    ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX, validate_node, validate_node_name, validate_rack,
+};
+
+// A catalog that is full to all limits still fits into one message between nodes, which a node that is far behind needs.
+
+/// Most topics of a cluster.
+pub const TOPICS_MAX: usize = 50_000;
+/// Most partitions of all topics together.
+pub const CLUSTER_PARTITIONS_MAX: usize = 100_000;
+/// Most nodes of a cluster.
+pub const NODES_MAX: usize = 1_000;
+/// Most quotas of a cluster.
+pub const QUOTAS_MAX: usize = 2_000;
+/// Most replicas of a partition.
+pub const REPLICAS_MAX: usize = 5;
+
+/// Everything that the whole cluster knows. A clone shares its topics with the original, and costs nothing for them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Catalog {
+    cluster_id: String,
+    nodes: BTreeMap<NodeId, Node>,
+    topics: RedBlackTreeMapSync<Arc<str>, Arc<Topic>>,
+    /// Topic and number of each partition.
+    groups: RedBlackTreeMapSync<GroupId, (Arc<str>, PartitionNumber)>,
+    recent: Recent,
+    /// Rates per second.
+    quotas: Arc<BTreeMap<quota::Key, i64>>,
+    next_node_id: u64,
+    next_topic_id: u64,
+    next_group_id: u64,
+    version: u64,
+    /// Version of the protocol that the cluster speaks.
+    protocol: u32,
+}
+
+/// A node of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// Id.
+    pub id: NodeId,
+    /// Name.
+    pub name: String,
+    /// Address for clients, host:port.
+    pub address: String,
+    /// Software version.
+    pub version: String,
+    /// Address for other nodes, host:port.
+    pub peer_address: String,
+    /// Where it stands; empty: not said.
+    pub rack: String,
+    /// Whether it is to be drained.
+    pub draining: bool,
+    /// What it was known by when it joined; empty: it had none.
+    pub token: String,
+    /// Version of the catalog that gave it a partition last; 0: none did.
+    pub given_version: u64,
+    /// Whether it has come since it joined: nobody else has shown that it exists.
+    pub present: bool,
+    /// Latest version of the protocol that it knows; 0: the first.
+    pub protocol: u32,
+}
+
+/// A topic.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Topic {
+    /// Id: a topic that was deleted and created again has another one.
+    pub id: TopicId,
+    /// Name.
+    pub name: String,
+    /// Configuration: only what was set.
+    pub config: TopicConfig,
+    /// When it was created, by the proposer's clock.
+    pub create_time_ms: i64,
+    /// Partitions; the position is the number.
+    pub partitions: Vec<Partition>,
+    /// Replicas that each of them is to have.
+    pub replication_factor: u32,
+    /// Whether it was created and not opened yet: its partitions may lack leaders, and it takes no records.
+    pub unopened: bool,
+    /// State machine of its partitions: a `MachineKind`, or a number that only a later version knows.
+    pub machine: i32,
+}
+
+/// A partition of a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Partition {
+    /// Its Raft group.
+    pub group: GroupId,
+    /// Where it is, or is to be. Its Raft group knows who its members are now.
+    pub replicas: Vec<NodeId>,
+    /// Where it was created: these nodes found its group, with these members.
+    pub founders: Vec<NodeId>,
+}
+
+/// Which topics to go through, in ascending order of name.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TopicRange<'a> {
+    /// Only names that start with this.
+    pub prefix: &'a str,
+    /// Only names behind this one; empty: all.
+    pub after: &'a str,
+}
+
+/// What a command changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The cluster has an id.
+    ClusterFounded,
+    /// A node is known, or known anew.
+    NodeRegistered {
+        /// Its id.
+        id: NodeId,
+    },
+    /// There is a new topic.
+    TopicCreated {
+        /// Its id.
+        topic: TopicId,
+    },
+    /// A new topic takes records.
+    TopicOpened,
+    /// A topic has another configuration.
+    TopicUpdated,
+    /// A topic is gone.
+    TopicDeleted {
+        /// Groups of its partitions: nothing refers to them any more.
+        groups: Vec<GroupId>,
+    },
+    /// A topic has more partitions.
+    PartitionsAdded,
+    /// Partitions are to be on other nodes.
+    ReplicasMoved,
+    /// A node is to be drained, or no more.
+    NodeDrained,
+    /// A node is gone.
+    NodeRemoved,
+    /// The cluster speaks a later version of the protocol.
+    ProtocolRaised,
+    /// A quota was set or deleted.
+    QuotasChanged,
+    /// Somebody has left a note.
+    #[cfg(feature = "tomorrow")]
+    Noted,
+    /// Nothing: the catalog was already as the command wants it.
+    Unchanged,
+}
+
+/// Why a command changed nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// The name is taken.
+    #[error("a topic with this name already exists")]
+    TopicExists,
+    /// There is no such topic.
+    #[error("the topic does not exist")]
+    UnknownTopic,
+    /// A node id that was never given, or of a node that was removed.
+    #[error("the node does not exist")]
+    UnknownNode,
+    /// Somebody else added partitions.
+    #[error("the topic now has {partition_count} partitions")]
+    PartitionCountChanged {
+        /// Partitions that it has.
+        partition_count: u32,
+    },
+    /// Somebody else moved a partition.
+    #[error(
+        "the replicas of partition {partition} have changed: read them again, and repeat the change if it is still wanted"
+    )]
+    ReplicasChanged {
+        /// The partition.
+        partition: PartitionNumber,
+    },
+    /// The node holds data.
+    #[error("{partitions} partitions have replicas on the node: drain it first")]
+    NodeInUse {
+        /// How many.
+        partitions: usize,
+    },
+    /// Somebody gave the node a partition since it was looked at.
+    #[error("the node received partitions in version {version}: read the state again")]
+    NodeGivenPartitions {
+        /// The version of the catalog that did so last.
+        version: u64,
+    },
+    /// Without it there is no cluster.
+    #[error("the node is the last one of the cluster")]
+    LastNode,
+    /// Some node would not understand it.
+    #[error("not all nodes support protocol version {protocol}: start the newest kelda on each")]
+    ProtocolTooNew {
+        /// The version that it needs.
+        protocol: u32,
+    },
+    /// The node would not understand the others.
+    #[error(
+        "the cluster uses protocol version {protocol}: start this node with the newest kelda of the cluster"
+    )]
+    NodeTooOld {
+        /// The version that the cluster speaks.
+        protocol: u32,
+    },
+    /// The cluster is full.
+    #[error("the cluster's limit of {limit} is reached")]
+    LimitReached {
+        /// The limit.
+        limit: usize,
+    },
+    /// The command is not one that a broker proposes.
+    #[error("malformed command: {0}")]
+    Malformed(&'static str),
+}
+
+impl Topic {
+    /// Whether its partitions are logs of records.
+    pub fn has_records(&self) -> bool {
+        matches!(
+            MachineKind::try_from(self.machine),
+            Ok(MachineKind::Log | MachineKind::Unspecified)
+        )
+    }
+
+    /// Returns a partition.
+    pub fn partition(&self, number: PartitionNumber) -> Option<&Partition> {
+        self.partitions.get(number.index())
+    }
+}
+
+impl Default for Catalog {
+    fn default() -> Self {
+        Self {
+            cluster_id: String::new(),
+            nodes: BTreeMap::new(),
+            topics: RedBlackTreeMapSync::default(),
+            groups: RedBlackTreeMapSync::default(),
+            recent: Recent::default(),
+            quotas: Arc::default(),
+            next_node_id: 1,
+            next_topic_id: 1,
+            // 0 is the catalog's own group.
+            next_group_id: 1,
+            version: 0,
+            protocol: FIRST,
+        }
+    }
+}
+
+impl Catalog {
+    /// Makes an empty catalog.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Counts the changes so far.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Id of the cluster; empty before it is founded.
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    /// Returns a topic.
+    pub fn topic(&self, name: &str) -> Option<&Topic> {
+        self.shared_topic(name).map(Arc::as_ref)
+    }
+
+    /// Returns a topic that can be kept.
+    pub fn shared_topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.topics.get(name)
+    }
+
+    /// Goes through topics in ascending order of name.
+    pub fn topics_from<'a>(
+        &'a self,
+        range: TopicRange<'a>,
+    ) -> impl Iterator<Item = &'a Arc<Topic>> + use<'a> {
+        let start = if range.after >= range.prefix && !range.after.is_empty() {
+            Bound::Excluded(range.after)
+        } else {
+            Bound::Included(range.prefix)
+        };
+        self.topics
+            .range::<str, _>((start, Bound::Unbounded))
+            .map(|(_, topic)| topic)
+            .take_while(move |topic| topic.name.starts_with(range.prefix))
+    }
+
+    /// Goes through the nodes in ascending order of id.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values()
+    }
+
+    /// Goes through the nodes that have come: the others cannot be given anything.
+    pub fn present_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.nodes().filter(|node| node.present)
+    }
+
+    /// Returns a node.
+    pub fn node(&self, id: NodeId) -> Option<&Node> {
+        self.nodes.get(&id)
+    }
+
+    /// Number of topics.
+    pub fn topic_count(&self) -> usize {
+        self.topics.size()
+    }
+
+    /// Number of partitions of all topics.
+    pub fn partition_count(&self) -> usize {
+        self.groups.size()
+    }
+
+    /// Topic and number of the partition that a group belongs to.
+    pub fn partition_of_group(&self, group: GroupId) -> Option<(&str, PartitionNumber)> {
+        self.groups
+            .get(&group)
+            .map(|(topic, partition)| (topic.as_ref(), *partition))
+    }
+
+    /// Replicas of the partition that a group belongs to.
+    pub fn replicas_of_group(&self, group: GroupId) -> Option<&[NodeId]> {
+        let (topic, partition) = self.groups.get(&group)?;
+        let topic = self.topics.get(topic)?;
+        Some(&topic.partition(*partition)?.replicas)
+    }
+
+    /// The id that the next node gets; all below it were given out.
+    pub fn next_node(&self) -> NodeId {
+        NodeId(self.next_node_id)
+    }
+
+    /// The group that the next partition gets; all below it were given out.
+    pub fn next_group(&self) -> GroupId {
+        GroupId(self.next_group_id)
+    }
+
+    /// Applies a command.
+    ///
+    /// # Errors
+    /// Says why the command changed nothing.
+    pub fn apply(&mut self, command: &CatalogCommand) -> Result<Change, Rejection> {
+        self.check_protocol(command)?;
+        let change = match &command.command {
+            None => Err(Rejection::Malformed("no command")),
+            Some(Command::FoundCluster(found)) => self.found(&found.cluster_id),
+            Some(Command::RegisterNode(register)) => self.register(register),
+            Some(Command::CreateTopic(create)) => self.create(create, command.time_ms),
+            Some(Command::OpenTopic(open)) => self.open(open),
+            Some(Command::UpdateTopic(update)) => self.update(update),
+            Some(Command::DeleteTopic(delete)) => self.delete(delete),
+            Some(Command::AddPartitions(add)) => self.add_partitions(add),
+            Some(Command::MoveReplicas(moves)) => self.move_replicas(moves),
+            Some(Command::DrainNode(drain)) => self.drain(drain),
+            Some(Command::RemoveNode(remove)) => self.remove(remove),
+            Some(Command::RaiseProtocol(raise)) => self.raise(raise),
+            Some(Command::SetQuota(quota)) => self.set_quota(quota),
+            Some(Command::DeleteQuota(key)) => self.delete_quota(key),
+            #[cfg(feature = "tomorrow")]
+            Some(Command::Note(_)) => Ok(Change::Noted),
+        }?;
+        if change != Change::Unchanged {
+            self.version += 1;
+        }
+        Ok(change)
+    }
+
+    fn found(&mut self, cluster_id: &str) -> Result<Change, Rejection> {
+        if cluster_id.is_empty() {
+            return Err(Rejection::Malformed("empty cluster id"));
+        }
+        if !self.cluster_id.is_empty() {
+            return Ok(Change::Unchanged);
+        }
+        cluster_id.clone_into(&mut self.cluster_id);
+        Ok(Change::ClusterFounded)
+    }
+}
+
+fn limited(count: usize, limit: usize) -> Result<(), Rejection> {
+    if count > limit {
+        Err(Rejection::LimitReached { limit })
+    } else {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

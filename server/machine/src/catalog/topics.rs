@@ -1,0 +1,171 @@
+//! Commands that create, change and delete topics.
+
+use std::sync::Arc;
+
+use kelda_proto::{
+    internal::v1::{
+        ReplicaSet,
+        catalog_command::{AddPartitions, CreateTopic, DeleteTopic, OpenTopic, UpdateTopic},
+    },
+    limits::PARTITIONS_MAX,
+};
+use kelda_types::{GroupId, NodeId, PartitionNumber, TopicId};
+
+use super::{
+    CLUSTER_PARTITIONS_MAX, Catalog, Change, Partition, Rejection, TOPICS_MAX, Topic, limited,
+};
+use crate::topic_config::{self, validate_name};
+
+impl Catalog {
+    pub(super) fn create(
+        &mut self,
+        create: &CreateTopic,
+        time_ms: i64,
+    ) -> Result<Change, Rejection> {
+        validate_name(&create.name).map_err(Rejection::Malformed)?;
+        if self.topics.contains_key(create.name.as_str()) {
+            return Err(Rejection::TopicExists);
+        }
+        limited(self.topics.size() + 1, TOPICS_MAX)?;
+        self.check_partitions(0, &create.partitions)?;
+        let id = TopicId(self.next_topic_id);
+        self.next_topic_id += 1;
+        let mut topic = Topic {
+            id,
+            name: create.name.clone(),
+            config: create.config.unwrap_or_default(),
+            create_time_ms: time_ms,
+            partitions: Vec::new(),
+            replication_factor: replication_factor(create.partitions.first()),
+            unopened: true,
+            machine: create.machine,
+        };
+        let name: Arc<str> = create.name.as_str().into();
+        self.grow(&name, &mut topic, &create.partitions);
+        self.put_topic(name, topic);
+        Ok(Change::TopicCreated { topic: id })
+    }
+
+    pub(super) fn open(&mut self, open: &OpenTopic) -> Result<Change, Rejection> {
+        let (name, topic) = self.find(&open.name, open.topic_id)?;
+        if !topic.unopened {
+            return Ok(Change::Unchanged);
+        }
+        let (name, mut topic) = (Arc::clone(name), topic.as_ref().clone());
+        topic.unopened = false;
+        self.put_topic(name, topic);
+        Ok(Change::TopicOpened)
+    }
+
+    pub(super) fn update(&mut self, update: &UpdateTopic) -> Result<Change, Rejection> {
+        let (name, topic) = self.find(&update.name, update.topic_id)?;
+        let new = update.config.unwrap_or_default();
+        let config = topic_config::merge(&topic.config, &new, &update.update_mask)
+            .map_err(|_| Rejection::Malformed("invalid configuration or mask"))?;
+        let replication_factor = match update.replication_factor {
+            0 => topic.replication_factor,
+            asked => asked,
+        };
+        let grows = !update.partitions.is_empty();
+        if grows {
+            self.check_growth(topic, update.partition_count_before, &update.partitions)?;
+        } else if topic.config == config && topic.replication_factor == replication_factor {
+            return Ok(Change::Unchanged);
+        }
+        let (name, mut topic) = (Arc::clone(name), topic.as_ref().clone());
+        topic.config = config;
+        topic.replication_factor = replication_factor;
+        if grows {
+            self.grow(&name, &mut topic, &update.partitions);
+        }
+        self.put_topic(name, topic);
+        Ok(Change::TopicUpdated)
+    }
+
+    pub(super) fn delete(&mut self, delete: &DeleteTopic) -> Result<Change, Rejection> {
+        let (_, topic) = self.find(&delete.name, delete.topic_id)?;
+        if delete.only_unopened && !topic.unopened {
+            return Ok(Change::Unchanged);
+        }
+        let groups: Vec<GroupId> = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.group)
+            .collect();
+        self.remove_topic(&delete.name);
+        self.delete_quotas_of(&delete.name);
+        for group in &groups {
+            self.groups.remove_mut(group);
+        }
+        Ok(Change::TopicDeleted { groups })
+    }
+
+    pub(super) fn add_partitions(&mut self, add: &AddPartitions) -> Result<Change, Rejection> {
+        let (name, topic) = self.find(&add.name, add.topic_id)?;
+        self.check_growth(topic, add.partition_count_before, &add.partitions)?;
+        let name = Arc::clone(name);
+        let mut topic = topic.as_ref().clone();
+        self.grow(&name, &mut topic, &add.partitions);
+        self.put_topic(name, topic);
+        Ok(Change::PartitionsAdded)
+    }
+
+    /// The topic that a command means, and not another one that was given its name since.
+    pub(super) fn find(&self, name: &str, id: u64) -> Result<(&Arc<str>, &Arc<Topic>), Rejection> {
+        let found = self.topics.get_key_value(name);
+        found
+            .filter(|(_, topic)| topic.id == TopicId(id))
+            .ok_or(Rejection::UnknownTopic)
+    }
+
+    /// Checks partitions that a topic shall get, which had `before` when they were placed.
+    fn check_growth(
+        &self,
+        topic: &Topic,
+        before: u32,
+        added: &[ReplicaSet],
+    ) -> Result<(), Rejection> {
+        let count = topic.partitions.len();
+        if usize::try_from(before) != Ok(count) {
+            let partition_count = u32::try_from(count).unwrap_or(u32::MAX);
+            return Err(Rejection::PartitionCountChanged { partition_count });
+        }
+        self.check_partitions(count, added)
+    }
+
+    /// Checks partitions that a topic with `before` partitions shall get.
+    fn check_partitions(&self, before: usize, added: &[ReplicaSet]) -> Result<(), Rejection> {
+        if added.is_empty() {
+            return Err(Rejection::Malformed("no partitions"));
+        }
+        limited(before + added.len(), PARTITIONS_MAX)?;
+        limited(self.groups.size() + added.len(), CLUSTER_PARTITIONS_MAX)?;
+        for set in added {
+            self.check_replicas(&set.nodes)?;
+        }
+        Ok(())
+    }
+
+    /// Gives groups to checked partitions and adds them to the topic.
+    fn grow(&mut self, name: &Arc<str>, topic: &mut Topic, added: &[ReplicaSet]) {
+        for (number, set) in (0..).skip(topic.partitions.len()).zip(added) {
+            let group = GroupId(self.next_group_id);
+            self.next_group_id += 1;
+            let number = PartitionNumber(number);
+            self.groups.insert_mut(group, (Arc::clone(name), number));
+            let replicas: Vec<NodeId> = set.nodes.iter().copied().map(NodeId).collect();
+            self.give(&replicas);
+            topic.partitions.push(Partition {
+                group,
+                founders: replicas.clone(),
+                replicas,
+            });
+        }
+    }
+}
+
+/// As many replicas as the first partition has.
+fn replication_factor(first: Option<&ReplicaSet>) -> u32 {
+    let count = first.map_or(0, |set| set.nodes.len());
+    u32::try_from(count).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,346 @@
+//! One consumer group: members, who owns which partition, offsets, and the unsettled records of a queue.
+//!
+//! Only its coordinator runs it. The log carries the rows that it has changed ([`ConsumerGroup::changes`]), and the next
+//! coordinator goes on from these. So the caller MUST NOT tell anybody what a method has returned before the changes up to then
+//! are committed. Times, connections and the ends of logs are not stored.
+//!
+//! Start reading at `members.rs` and `assign.rs` for the mode LOG, and at `queue.rs` and `leases.rs` for the others.
+
+mod assign;
+mod dead;
+mod intake;
+mod leases;
+mod members;
+mod offsets;
+mod queue;
+mod rows;
+mod settings;
+mod submit;
+#[cfg(test)]
+mod tests;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use dead::{Dead, Death, REDRIVEN_RANGES_MAX, join_ranges};
+pub use intake::Found;
+use kelda_proto::{
+    internal::v1::{GroupSettings, Redriven, StoredPosition},
+    v1::{GroupCounts, GroupGap, GroupMode},
+};
+use kelda_types::{PartitionNumber, TopicId};
+pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
+use members::Member;
+use queue::Queue;
+use rows::Key;
+pub use rows::summary;
+pub use settings::{Defaults, selected};
+pub use views::most_lagging;
+
+use super::table;
+
+/// After a change of the coordinator, sessions and leases last at least this long, as nobody could renew them meanwhile.
+const GRACE_MS: i64 = 5000;
+
+/// Most partitions of all consumer groups that run on a node. Each takes memory, in a queue some kilobytes.
+pub const NODE_PARTITIONS_MAX: usize = 400_000;
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct ConsumerGroup {
+    now: Now,
+    room: Room,
+    /// Whether its node has [`NODE_PARTITIONS_MAX`].
+    is_node_full: bool,
+    /// Without a mode, the consumer group does not exist.
+    settings: GroupSettings,
+    epoch: u64,
+    lease_id: u64,
+    counts: GroupCounts,
+    members: BTreeMap<String, Member>,
+    partitions: BTreeMap<PartitionId, Partition>,
+    /// When each partition that is being revoked moves without consent.
+    revoking: BTreeMap<PartitionId, i64>,
+    balance: Balance,
+    /// Why partitions of its topics are left out, if some are.
+    left_out: Option<Refusal>,
+    queue: Queue,
+    /// The partition of the last lease: they take turns.
+    last_leased: PartitionId,
+    /// Those that no member has heard of.
+    gaps: Vec<GroupGap>,
+    /// A bit for each of the last records that were acked or died, set for the dead.
+    deaths: u128,
+    /// Why dead letters cannot be written.
+    dead_letter_failure: Option<String>,
+    redriven: Redriven,
+    changed: BTreeSet<Key>,
+    revisions: Revisions,
+    progress: Option<views::Progress>,
+}
+
+/// The time, in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// Of a clock that never jumps, from any start.
+    pub steady_ms: i64,
+    /// Since the Unix epoch.
+    pub wall_ms: i64,
+}
+
+/// How much room the table has left. Less needed rows are refused first, so that all consumer groups can go on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Room {
+    /// Enough for everything.
+    #[default]
+    Plenty,
+    /// Scheduled and blocked records count towards the window of their partition.
+    Little,
+    /// Windows are small, and no consumer groups or partitions are added.
+    Full,
+}
+
+/// A partition of a topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PartitionId {
+    /// Topic.
+    pub topic: TopicId,
+    /// Partition.
+    pub number: PartitionNumber,
+}
+
+/// Numbers that change when a part of the state does, for those who wait for that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Revisions {
+    /// The members, their streams, or their partitions.
+    pub members: u64,
+    /// Which partitions there are.
+    pub partitions: u64,
+    /// Positions, lag and throttles of a queue.
+    pub progress: u64,
+}
+
+/// Why a consumer group does not do what it is asked. The message follows its name.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages say it")]
+pub enum Refusal {
+    #[error("does not exist: list the consumer groups, or create it by consuming a topic")]
+    Unknown,
+    #[error(
+        "has the mode {0}, which cannot change, and this call needs another: use another consumer group"
+    )]
+    OtherMode(GroupMode),
+    #[error("does not exist, and has a configuration only as a queue: name a queue mode")]
+    NoMode,
+    #[error(
+        "reads other topics: leave the topics out, change those of the consumer group, or use another name"
+    )]
+    OtherTopics,
+    #[error("has no topics yet: name them")]
+    NoTopics,
+    #[error("does not read this topic and partition: describe it to see which it reads")]
+    NotRead,
+    #[error(
+        "has members or leases: stop its members, and wait until their sessions and leases end"
+    )]
+    Active,
+    #[error(
+        "has dead letters that are not written yet: describe it to see why, or force a reset to drop them"
+    )]
+    DeadLettersUnwritten,
+    #[error("has ended the session of this stream, because {0}: subscribe again")]
+    SessionEnded(&'static str),
+    #[error(
+        "has another member with this instance id: stop this one, and give each process its own id"
+    )]
+    Fenced,
+    #[error(
+        "does not let this member own the partition in this epoch: stop processing its records"
+    )]
+    StaleEpoch,
+    #[error("has not leased the record to this caller, or the lease has ended: stop processing it")]
+    LeaseLost,
+    #[error("cannot cancel the record: it has no deliver_at_ms, or that time has come")]
+    NotScheduled,
+    #[error("would exceed the limit of {limit} {what}: use fewer, or delete some first")]
+    Limit { what: &'static str, limit: usize },
+}
+
+#[derive(Clone, Debug, Default)]
+struct Partition {
+    topic: String,
+    stored: StoredPosition,
+    /// Of its log, as far as a queue has seen.
+    end: i64,
+    /// Why a queue cannot read it.
+    failure: Option<String>,
+    /// Whether its leader does not answer. Then its records are not leased, as no gateway could read them.
+    is_unreachable: bool,
+}
+
+/// Why partitions may have to move.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Balance {
+    #[default]
+    Even,
+    /// A rebalance goes on: partitions were given up.
+    Freed,
+    /// Members or partitions have changed.
+    Changed,
+}
+
+impl Refusal {
+    /// The table has no room.
+    pub const NO_ROOM: Self = Self::Limit {
+        what: "bytes for the consumer groups of its coordinator",
+        limit: table::BYTES_MAX,
+    };
+    /// The node has no room.
+    pub const NODE_FULL: Self = Self::Limit {
+        what: "partitions for the active consumer groups of a node",
+        limit: NODE_PARTITIONS_MAX,
+    };
+}
+
+impl Room {
+    /// The room in a table of this size.
+    pub fn beside(table_bytes: usize) -> Self {
+        match table_bytes * 4 / table::BYTES_MAX {
+            0 | 1 => Self::Plenty,
+            2 => Self::Little,
+            _ => Self::Full,
+        }
+    }
+}
+
+impl PartitionId {
+    /// From the fields of a message.
+    pub fn new(topic_id: u64, partition: i32) -> Self {
+        Self {
+            topic: TopicId(topic_id),
+            number: PartitionNumber(partition),
+        }
+    }
+}
+
+impl ConsumerGroup {
+    /// Sets the time and the room for the calls that follow. Ends the leases and delays that are over.
+    pub fn advance(&mut self, now: Now, room: Room) {
+        (self.now, self.room) = (now, room);
+        self.end_timers();
+    }
+
+    /// Says how many partitions the consumer groups on its node have, for the calls that follow.
+    pub fn set_node_partitions(&mut self, count: usize) {
+        self.is_node_full = count >= NODE_PARTITIONS_MAX;
+    }
+
+    /// Removes members and takes partitions whose time is over, and rebalances: once for all calls since the last tick.
+    /// `rack_of` says where a partition is led.
+    pub fn tick(&mut self, rack_of: impl Fn(&str, PartitionNumber) -> String) {
+        self.expire_members();
+        self.rebalance(&rack_of);
+    }
+
+    /// Milliseconds until something ends by itself; `None`: nothing does.
+    pub fn next_deadline_ms(&self) -> Option<i64> {
+        let sessions = self.members.values().filter_map(Member::expires_ms);
+        let timer = self.queue.first_timer().map(|(until_ms, _)| until_ms);
+        let steady = sessions.chain(self.revoking.values().copied()).chain(timer);
+        let scheduled = self.queue.first_scheduled();
+        let scheduled = scheduled.map(|(due_ms, _)| due_ms.saturating_sub(self.now.wall_ms));
+        let left = steady.map(|until_ms| until_ms - self.now.steady_ms);
+        Some(left.chain(scheduled).min()?.max(0))
+    }
+
+    /// Whether it was created, and not deleted.
+    pub fn exists(&self) -> bool {
+        self.settings.mode() != GroupMode::Unspecified
+    }
+
+    /// Whether it has one of the queue modes.
+    pub fn is_queue(&self) -> bool {
+        matches!(
+            self.settings.mode(),
+            GroupMode::Queue | GroupMode::QueueByKey
+        )
+    }
+
+    /// Whether nothing is to be done until the next call, so that its rows can stand for it.
+    pub fn is_idle(&self) -> bool {
+        let is_busy = self.queue.first_timer().is_some() || self.has_dead();
+        self.members.is_empty() && !is_busy && !self.has_changes()
+    }
+
+    /// See [`Revisions`].
+    pub fn revisions(&self) -> Revisions {
+        self.revisions
+    }
+
+    /// Its partitions with the names of their topics.
+    pub fn partitions(&self) -> impl ExactSizeIterator<Item = (PartitionId, &str)> {
+        self.partitions
+            .iter()
+            .map(|(id, it)| (*id, it.topic.as_str()))
+    }
+
+    /// The partition that a client means, if the consumer group reads it.
+    pub fn find(&self, topic: &str, partition: i32) -> Option<PartitionId> {
+        let id = PartitionId::new(*self.settings.topic_ids.get(topic)?, partition);
+        self.partitions.contains_key(&id).then_some(id)
+    }
+
+    /// The row of a partition that it has, to change it.
+    fn position_mut(&mut self, id: PartitionId) -> &mut StoredPosition {
+        self.changed.insert(Key::Position(id));
+        &mut self
+            .partitions
+            .get_mut(&id)
+            .expect("the caller has found it")
+            .stored
+    }
+
+    fn counts_mut(&mut self) -> &mut GroupCounts {
+        self.changed.insert(Key::Counters);
+        &mut self.counts
+    }
+
+    fn next_epoch(&mut self) -> u64 {
+        self.changed.insert(Key::Counters);
+        self.epoch += 1;
+        self.epoch
+    }
+
+    /// A number to count on from, which is above all that were counted from an earlier time, and below 2^53.
+    fn fresh_counter(&self) -> u64 {
+        self.now.wall_ms.clamp(1, 1 << 42).cast_unsigned() * 1000
+    }
+
+    fn check_exists(&self) -> Result<(), Refusal> {
+        if self.exists() {
+            Ok(())
+        } else {
+            Err(Refusal::Unknown)
+        }
+    }
+
+    /// Fails unless it exists and its mode `fits`.
+    pub fn check_mode(&self, fits: bool) -> Result<(), Refusal> {
+        self.check_exists()?;
+        if fits {
+            Ok(())
+        } else {
+            Err(Refusal::OtherMode(self.settings.mode()))
+        }
+    }
+
+    fn check_inactive(&self) -> Result<(), Refusal> {
+        if !self.members.is_empty() || self.queue.has_leases() {
+            Err(Refusal::Active)
+        } else if self.has_dead() {
+            Err(Refusal::DeadLettersUnwritten)
+        } else {
+            Ok(())
+        }
+    }
+}

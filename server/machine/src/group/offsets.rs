@@ -1,0 +1,171 @@
+//! Offsets: committed by members or by readers of their own, and reset by operators.
+
+use kelda_proto::v1::{GroupMode, GroupOffset, OffsetReset, ResetOffsetsRequest};
+
+use super::{ConsumerGroup, PartitionId, Refusal, Room, rows::is_counter, selected};
+use crate::catalog::Catalog;
+
+/// Metadata that an offset may have in a table without room.
+const METADATA_BYTES_MIN: usize = 32;
+
+impl ConsumerGroup {
+    /// Fails if the metadata of these offsets would take room that is not there.
+    pub(super) fn check_metadata(&self, offsets: &[GroupOffset]) -> Result<(), Refusal> {
+        let grows = |offset: &GroupOffset| {
+            let id = self.find(&offset.topic, offset.partition);
+            let old = id.map_or(0, |id| self.partitions[&id].stored.metadata.len());
+            offset.metadata.len() > old.max(METADATA_BYTES_MIN)
+        };
+        if self.room == Room::Full && offsets.iter().any(grows) {
+            Err(Refusal::NO_ROOM)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether the member owns the partition.
+    pub(super) fn commit(&mut self, member: &str, offset: &GroupOffset) -> bool {
+        let owned = self.owned(member, (&offset.topic, offset.partition), offset.epoch);
+        let Some(id) = owned.filter(|_| is_counter(offset.offset)) else {
+            return false;
+        };
+        // A call that was given up may still come after a later one.
+        if self.partitions[&id].stored.offset <= Some(offset.offset) {
+            self.store_offset(id, offset.offset, &offset.metadata);
+        }
+        true
+    }
+
+    /// Stores all offsets or none, without a member. Creates the consumer group if it does not exist.
+    pub fn commit_offsets(
+        &mut self,
+        offsets: &[GroupOffset],
+        catalog: &Catalog,
+    ) -> Result<(), Refusal> {
+        if self.exists() {
+            self.check_mode(!self.is_queue())?;
+            self.check_inactive()?;
+        }
+        // Before anything is created.
+        if !offsets.iter().all(|it| can_be_stored(it, catalog)) {
+            return Err(Refusal::NotRead);
+        }
+        self.check_metadata(offsets)?;
+        let find_all = |group: &Self| {
+            let found = offsets.iter().map(|it| group.find(&it.topic, it.partition));
+            found.collect::<Option<Vec<_>>>()
+        };
+        if !self.has_topics() && find_all(self).is_none() {
+            let mut topics = self.topics_with_offsets();
+            topics
+                .names
+                .extend(offsets.iter().map(|it| it.topic.clone()));
+            let topics = selected(&topics, catalog);
+            self.check_room_for(&topics)?;
+            self.create(GroupMode::Log);
+            self.follow_topics(&topics, catalog);
+        }
+        let ids =
+            find_all(self).ok_or_else(|| self.left_out.clone().unwrap_or(Refusal::NotRead))?;
+        for (id, offset) in ids.into_iter().zip(offsets) {
+            self.store_offset(id, offset.offset, &offset.metadata);
+        }
+        Ok(())
+    }
+
+    fn store_offset(&mut self, id: PartitionId, offset: i64, metadata: &str) {
+        let old = &self.partitions[&id].stored;
+        if old.offset != Some(offset) || old.metadata != metadata {
+            let position = self.position_mut(id);
+            (position.offset, position.metadata) = (Some(offset), metadata.to_owned());
+        }
+    }
+
+    /// The stored offsets of a topic; of all if it is empty.
+    pub fn offsets(&self, topic: &str) -> Result<Vec<GroupOffset>, Refusal> {
+        self.check_mode(!self.is_queue())?;
+        let partitions = self
+            .partitions
+            .values()
+            .filter(|it| topic.is_empty() || it.topic == topic);
+        let offsets = partitions.filter_map(|it| {
+            Some(GroupOffset {
+                offset: it.stored.offset?,
+                topic: it.topic.clone(),
+                partition: it.stored.partition,
+                epoch: 0,
+                metadata: it.stored.metadata.clone(),
+            })
+        });
+        Ok(offsets.collect())
+    }
+
+    /// The partitions that a reset means, with the names of their topics.
+    pub fn to_reset(
+        &self,
+        reset: &ResetOffsetsRequest,
+    ) -> Result<Vec<(PartitionId, String)>, Refusal> {
+        self.check_exists()?;
+        let find = |number| self.find(&reset.topic, number).ok_or(Refusal::NotRead);
+        if !reset.partitions.is_empty() {
+            let named = reset.partitions.iter();
+            return named
+                .map(|number| Ok((find(*number)?, reset.topic.clone())))
+                .collect();
+        }
+        if !reset.topic.is_empty() {
+            find(0)?;
+        }
+        let meant = self
+            .partitions()
+            .filter(|(_, topic)| reset.topic.is_empty() || reset.topic == *topic);
+        Ok(meant.map(|(id, topic)| (id, topic.to_owned())).collect())
+    }
+
+    /// Moves to these offsets, in those of the partitions that it still has.
+    pub fn reset(
+        &mut self,
+        reset: &ResetOffsetsRequest,
+        targets: &[(PartitionId, i64)],
+    ) -> Result<Vec<OffsetReset>, Refusal> {
+        self.check_exists()?;
+        if !reset.dry_run && !reset.force {
+            self.check_inactive()?;
+        }
+        let mut resets = Vec::new();
+        for (id, offset) in targets.iter().copied() {
+            let Some(partition) = self.partitions.get(&id) else {
+                continue;
+            };
+            resets.push(OffsetReset {
+                topic: partition.topic.clone(),
+                partition: id.number.0,
+                from_offset: self
+                    .queue
+                    .oldest(id)
+                    .map(|(offset, _)| offset)
+                    .or(partition.stored.offset),
+                to_offset: offset,
+            });
+            if !reset.dry_run {
+                self.queue.clear(id);
+                self.store_offset(id, offset, "");
+                self.note_unread(id);
+            }
+        }
+        if !reset.dry_run {
+            for id in self.member_ids() {
+                self.release_leases(self.members[&id].stored.epoch);
+                self.remove_member(&id);
+            }
+        }
+        Ok(resets)
+    }
+}
+
+fn can_be_stored(offset: &GroupOffset, catalog: &Catalog) -> bool {
+    let topic = catalog.topic(&offset.topic);
+    let topic = topic.filter(|it| it.has_records() && !it.unopened);
+    let partition = topic.and_then(|it| it.partition(offset.partition.into()));
+    partition.is_some() && is_counter(offset.offset)
+}

@@ -1,0 +1,264 @@
+//! A coordinator without a runtime.
+
+use std::fmt::Debug;
+
+use kelda_proto::internal::v1::{LogStart, TableWrite};
+
+use super::*;
+use crate::{
+    group::queue::{At, Record, State, Tally},
+    table::{Rows, Table},
+};
+
+pub(super) struct Rig {
+    pub(super) group: ConsumerGroup,
+    pub(super) catalog: Catalog,
+    pub(super) now: Now,
+    pub(super) room: Room,
+    table: Table,
+}
+
+impl Rig {
+    /// With the topic "t", and no consumer group yet.
+    pub(super) fn empty(partitions: i32) -> Self {
+        let mut rig = Self {
+            group: ConsumerGroup::default(),
+            catalog: catalog(1, &[("t", 1, partitions)]),
+            now: Now {
+                steady_ms: 0,
+                wall_ms: 1 << 40,
+            },
+            room: Room::Plenty,
+            table: Table::default(),
+        };
+        rig.pass(0);
+        rig
+    }
+
+    /// With a consumer group of all topics that start with "t".
+    pub(super) fn new(mode: GroupMode, partitions: i32) -> Self {
+        let mut rig = Self::empty(partitions);
+        rig.open(&terms(mode)).unwrap();
+        rig.commit();
+        rig
+    }
+
+    pub(super) fn open(&mut self, terms: &GroupTerms) -> Result<(), Refusal> {
+        let defaults = Defaults {
+            mode: GroupMode::Log,
+            starts: &[],
+        };
+        self.group.open(terms, defaults, &self.catalog)
+    }
+
+    pub(super) fn update(&mut self, config: Option<QueueConfig>, paused: Option<bool>) {
+        let change = UpdateGroupRequest {
+            config,
+            paused,
+            ..Default::default()
+        };
+        self.group.update(&change, &self.catalog).unwrap();
+    }
+
+    pub(super) fn set_topics(&mut self, topics: &[Topic]) {
+        self.catalog = catalog(self.catalog.version() + 1, topics);
+        self.group.follow(&self.catalog);
+    }
+
+    pub(super) fn pass(&mut self, ms: i64) {
+        self.now.steady_ms += ms;
+        self.now.wall_ms += ms;
+        self.group.advance(self.now, self.room);
+    }
+
+    /// Adds a member that stays connected.
+    pub(super) fn connect(&mut self, id: &str, session: u64) -> MemberStream {
+        let stream = stream(id, session);
+        self.group.join(member(&stream), false).unwrap();
+        self.group.begin_watch(&stream, false).unwrap();
+        stream
+    }
+
+    pub(super) fn submit(
+        &mut self,
+        stream: Option<&MemberStream>,
+        message: Message,
+    ) -> Result<GroupOutcome, Refusal> {
+        let submit = GroupSubmit {
+            requests: vec![SubscribeRequest {
+                message: Some(message),
+            }],
+            log_starts: Vec::new(),
+        };
+        Ok(self.group.submit(stream, &submit)?.remove(0))
+    }
+
+    /// A gateway says where the first partition of a topic starts.
+    pub(super) fn find_trimmed(&mut self, topic_id: u64, offset: i64) {
+        let submit = GroupSubmit {
+            requests: Vec::new(),
+            log_starts: vec![LogStart {
+                topic_id,
+                partition: 0,
+                offset,
+            }],
+        };
+        self.group.submit(None, &submit).unwrap();
+    }
+
+    pub(super) fn throttles(&self) -> Vec<ThrottleReason> {
+        self.group
+            .throttles()
+            .iter()
+            .map(|it| it.reason())
+            .collect()
+    }
+
+    pub(super) fn rows(&self) -> Rows {
+        self.table.rows("group").cloned().unwrap_or_default()
+    }
+
+    /// Writes the changes. Then the rows must give the same state by any clock, and nothing more is to be written.
+    pub(super) fn commit(&mut self) {
+        self.group.tick(rack_of);
+        let write = TableWrite {
+            group: "group".to_owned(),
+            rows: self.group.changes(),
+        };
+        self.table.apply(&write).unwrap();
+        let wall_ms = self.now.wall_ms + (write.rows.len() as i64 % 3 - 1) * HOUR_MS;
+        let mut restored = ConsumerGroup::restore(
+            &self.rows(),
+            Now {
+                steady_ms: 7,
+                wall_ms,
+            },
+            1,
+        )
+        .unwrap();
+        for group in [&mut restored, &mut self.group] {
+            group.follow(&self.catalog);
+            group.tick(rack_of);
+            assert_eq!(group.changes(), [], "nothing has happened");
+        }
+        assert_eq!(lasting(&restored), lasting(&self.group));
+        assert_eq!(summary(&self.rows()), self.group.summary());
+    }
+
+    /// Loses what is not committed. The caller lets it follow a catalog.
+    pub(super) fn take_over(&mut self, clock_ahead_ms: i64) {
+        self.now = Now {
+            steady_ms: 0,
+            wall_ms: self.now.wall_ms + clock_ahead_ms,
+        };
+        let revision = self.group.revisions().members + (1 << 32);
+        self.group = ConsumerGroup::restore(&self.rows(), self.now, revision).unwrap();
+    }
+
+    /// Ends all members and leases, and deletes the consumer group, which must leave no row.
+    pub(super) fn delete(&mut self) {
+        self.group
+            .member_ids()
+            .iter()
+            .for_each(|id| self.group.remove_member(id));
+        self.pass(HOUR_MS);
+        let dead: Vec<_> = self.group.dead(PartitionId::default()).collect();
+        if !dead.is_empty() {
+            assert_eq!(self.group.delete(), Err(Refusal::DeadLettersUnwritten));
+            self.group.dead_letters_written(Ok(&dead));
+        }
+        self.group.delete().unwrap();
+        self.commit();
+        assert_eq!(self.table, Table::default());
+        assert!(self.group.is_idle() && !self.group.exists());
+    }
+}
+
+pub(super) fn records(group: &ConsumerGroup) -> Vec<(At, Record)> {
+    let all = group
+        .partitions()
+        .flat_map(|(id, _)| group.queue.range(id, 0..i64::MAX));
+    all.map(|(at, record)| (at, record.clone())).collect()
+}
+
+/// All that must outlast a coordinator, except for the ends of leases and delays.
+fn lasting(group: &ConsumerGroup) -> impl PartialEq + Debug {
+    let mut records = records(group);
+    for (_, record) in &mut records {
+        if let State::Leased { until_ms, .. } | State::Delayed { until_ms } = &mut record.state {
+            *until_ms = 0;
+        }
+    }
+    (
+        (&group.settings, &group.redriven),
+        (
+            group.exists().then_some((group.epoch, group.lease_id)),
+            group.counts,
+            group.deaths,
+        ),
+        Vec::from_iter(
+            group
+                .members
+                .values()
+                .map(|it| (&it.stored, &it.partitions)),
+        ),
+        Vec::from_iter(group.partitions.values().map(|it| (&it.topic, &it.stored))),
+        Vec::from_iter(group.revoking.keys()),
+        records,
+    )
+}
+
+/// Indexes and tallies must say what a search of the records finds.
+pub(super) fn check_indexes(group: &ConsumerGroup) {
+    let (queue, records) = (&group.queue, records(group));
+    assert_eq!(queue.len(), records.len());
+    let (mut timers, mut scheduled, mut dead, mut ready) = (vec![], vec![], vec![], vec![]);
+    let mut emptied = queue.clone();
+    for (id, _) in group.partitions() {
+        let mut tally = Tally::default();
+        for (at, record) in records.iter().filter(|(at, _)| at.0 == id) {
+            match record.state {
+                State::Cancelled => {}
+                State::Blocked => tally.blocked += 1,
+                State::Scheduled => {
+                    tally.scheduled += 1;
+                    scheduled.push((record.due_ms, *at));
+                }
+                State::Ready => {
+                    tally.ready += 1;
+                    tally.ready_bytes += i64::from(record.size_bytes);
+                    ready.push(*at);
+                }
+                State::Leased { lease, until_ms } => {
+                    tally.leased += 1;
+                    timers.push((until_ms, *at));
+                    assert_eq!(queue.held_in(lease, id, at.1..at.1 + 1), [*at]);
+                }
+                State::Delayed { until_ms } => {
+                    tally.delayed += 1;
+                    timers.push((until_ms, *at));
+                }
+                State::Dead(_) => {
+                    tally.dead += 1;
+                    dead.push(*at);
+                }
+            }
+        }
+        assert_eq!(queue.tally(id), tally);
+        assert_eq!(
+            queue.first_ready(id),
+            ready.iter().copied().find(|at| at.0 == id)
+        );
+        emptied.clear(id);
+    }
+    assert_eq!(queue.ready_count(), ready.len());
+    assert_eq!(queue.first_timer(), timers.into_iter().min());
+    assert_eq!(queue.first_scheduled(), scheduled.into_iter().min());
+    assert_eq!(Vec::from_iter(queue.dead()), dead);
+    emptied.changed.clear();
+    assert_eq!(
+        format!("{emptied:?}"),
+        format!("{:?}", Queue::default()),
+        "an index has more than the records"
+    );
+}

@@ -1,0 +1,397 @@
+//! The partition machine: gives offsets to appended batches, knows repeats, and moves the log's start.
+//!
+//! ```text
+//!            log_start            next_offset
+//!    forgotten   |   readable          |  next batch
+//!   -------------+---------------------+------------->  offsets
+//! ```
+//!
+//! A snapshot holds the whole state: whoever starts from one and applies the commands behind it ends in the same
+//! state, with the same outcomes, as whoever applied all of them. Retention rests on that.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kelda_proto::internal::v1::partition_command::{Append, Command};
+use kelda_proto::internal::v1::partition_state::Fall;
+use kelda_proto::internal::v1::{
+    BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend, SessionState,
+};
+use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
+
+use super::sessions::Sessions;
+use super::{Invalid, ensure, times};
+
+/// The most that one step of the clock counts for how long sessions are idle: a clock that jumps must not end them.
+const ACTIVE_STEP_MAX_MS: i64 = 60 * 60 * 1000;
+
+/// State of a partition: everything that decides over the next append.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Partition {
+    /// No number in it is negative, `log_start_offset <= next_offset`, and neither offsets nor bytes exceed [`COUNTER_MAX`].
+    state: PartitionState,
+    sessions: Sessions,
+}
+
+/// What a command changed.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Effects {
+    /// What became of each batch of the command, in its order.
+    pub outcomes: Vec<Outcome>,
+    /// Where the accepted batches are, in ascending order.
+    pub rows: Vec<OffsetRow>,
+    /// Sessions that changed, by id, each at most once; `None` was forgotten.
+    pub sessions: Vec<(String, Option<SessionState>)>,
+    /// Whether the log's start is another one than before.
+    pub log_start_moved: bool,
+}
+
+/// What became of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It was appended.
+    Appended {
+        /// Offset of its first record.
+        base_offset: Offset,
+        /// When it was appended.
+        append_time_ms: i64,
+    },
+    /// It had been appended before, and nothing was now.
+    Duplicate {
+        /// Offset that its first record got then.
+        base_offset: Offset,
+        /// Number of records that were appended then.
+        record_count: u32,
+        /// When it was appended.
+        append_time_ms: i64,
+    },
+    /// It was not appended and changed nothing.
+    Rejected(Rejection),
+}
+
+/// Why a batch was not appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// The batch expected another offset.
+    #[error("the next offset is {next_offset}: read the records in between, then decide")]
+    UnexpectedOffset {
+        /// Offset that the next record gets.
+        next_offset: Offset,
+    },
+    /// The session was taken over.
+    #[error("a producer with epoch {current_epoch} took over this session: stop this producer")]
+    Fenced {
+        /// Epoch of the session now.
+        current_epoch: i32,
+    },
+    /// An append of the session is missing before this one.
+    #[error("the session's next sequence is {expected_sequence}: send the missing appends first")]
+    SequenceOutOfOrder {
+        /// Sequence that the session must send next; 0 of a session that is not known, or no longer.
+        expected_sequence: i64,
+    },
+    /// A repeat older than the appends remembered: it is known to be appended, but no longer where.
+    #[error("the append is in the log, but too old for its offset to be known")]
+    DuplicateForgotten {
+        /// Newest sequence of the session.
+        last_sequence: i64,
+    },
+    /// The command is not one that a broker proposes: no records, a negative sequence, an empty session id, parts
+    /// that do not match the batches, or more than the offsets or byte counts can number.
+    #[error("the batch is malformed")]
+    Malformed,
+}
+
+impl Partition {
+    /// Makes an empty partition.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Takes over a stored state and its sessions.
+    ///
+    /// # Errors
+    /// If the state contradicts itself.
+    pub fn restore(
+        state: PartitionState,
+        sessions: impl IntoIterator<Item = (String, SessionState)>,
+    ) -> Result<Self, Invalid> {
+        ensure(
+            0 <= state.log_start_offset && state.log_start_offset <= state.next_offset,
+            "offsets of a partition are not in order",
+        )?;
+        ensure(
+            state.next_offset.cast_unsigned() <= COUNTER_MAX && state.end_bytes <= COUNTER_MAX,
+            "counter of a partition out of range",
+        )?;
+        ensure(
+            state.append_time_ms >= 0 && state.max_timestamp_ms >= 0,
+            "negative time in a partition",
+        )?;
+        let falls = state.falls.iter().map(|fall| fall.offset);
+        ensure(
+            state.falls.len() <= times::FALLS_MAX
+                && falls.clone().is_sorted()
+                && falls
+                    .clone()
+                    .all(|at| (0..=state.next_offset).contains(&at)),
+            "falls of a clock are not in order",
+        )?;
+        let sessions = Sessions::restore(&state, sessions)?;
+        Ok(Self { state, sessions })
+    }
+
+    /// Takes over a snapshot; see [`Partition::restore`].
+    ///
+    /// # Errors
+    /// If the snapshot contradicts itself.
+    pub fn from_snapshot(snapshot: PartitionSnapshot) -> Result<Self, Invalid> {
+        Self::restore(snapshot.state.unwrap_or_default(), snapshot.sessions)
+    }
+
+    /// Returns the whole state.
+    pub fn snapshot(&self) -> PartitionSnapshot {
+        let session = |(id, session): (&Arc<str>, &SessionState)| (id.to_string(), session.clone());
+        PartitionSnapshot {
+            state: Some(self.state.clone()),
+            sessions: self.sessions.iter().map(session).collect(),
+        }
+    }
+
+    /// Returns the state without the sessions.
+    pub fn state(&self) -> PartitionState {
+        self.state.clone()
+    }
+
+    /// Append time of the newest batch.
+    pub fn append_time_ms(&self) -> i64 {
+        self.state.append_time_ms
+    }
+
+    /// The first batch that was appended at `time_ms` or later, as it seems at `now_ms`.
+    pub fn appended_since(&self, time_ms: i64, now_ms: i64) -> Since {
+        times::appended_since(&self.state.falls, time_ms, now_ms)
+    }
+
+    /// The first batch with which the highest timestamp reaches `time_ms`, as it seems at `now_ms`.
+    pub fn timestamp_since(&self, time_ms: i64, now_ms: i64) -> Since {
+        times::timestamp_since(&self.state.falls, time_ms, now_ms)
+    }
+
+    /// When a batch was appended, as it seems at `now_ms`.
+    pub fn appended_at(&self, row: &OffsetRow, now_ms: i64) -> i64 {
+        times::appended_at(
+            &self.state.falls,
+            row.base_offset,
+            row.append_time_ms,
+            now_ms,
+        )
+    }
+
+    /// Offset that the next record gets.
+    pub fn next_offset(&self) -> Offset {
+        offset(self.state.next_offset)
+    }
+
+    /// Oldest offset that readers may see.
+    pub fn log_start(&self) -> Offset {
+        offset(self.state.log_start_offset)
+    }
+
+    /// Bytes of all batches ever accepted.
+    pub fn end_bytes(&self) -> u64 {
+        self.state.end_bytes
+    }
+
+    /// Number of sessions.
+    pub fn session_count(&self) -> usize {
+        self.sessions.count()
+    }
+
+    /// Memory that the sessions take, about.
+    pub fn session_bytes(&self) -> u64 {
+        self.sessions.bytes()
+    }
+
+    /// Newest sequence of a session, if it is known with this epoch.
+    pub fn last_sequence(&self, session: &str, epoch: i32) -> Option<i64> {
+        self.sessions
+            .get(session)
+            .filter(|state| state.epoch == epoch)
+            .map(|state| state.last_sequence)
+    }
+
+    /// The epoch that a session has reached.
+    pub fn session_epoch(&self, session: &str) -> Option<i32> {
+        self.sessions.get(session).map(|state| state.epoch)
+    }
+
+    /// Applies the command of the entry at `index`. `part_bytes` is the size of each of the entry's parts.
+    pub fn apply(
+        &mut self,
+        index: LogIndex,
+        command: &PartitionCommand,
+        part_bytes: &[u64],
+    ) -> Effects {
+        match &command.command {
+            Some(Command::Append(append)) => self.append(index, append, part_bytes),
+            Some(Command::Trim(trim)) => self.trim(trim.log_start_offset),
+            #[cfg(feature = "tomorrow")]
+            Some(Command::Note(_)) => Effects::default(),
+            None => Effects::default(),
+        }
+    }
+
+    fn append(&mut self, index: LogIndex, append: &Append, part_bytes: &[u64]) -> Effects {
+        let mut effects = Effects::default();
+        if part_bytes.len() != append.batches.len() {
+            let malformed = Outcome::Rejected(Rejection::Malformed);
+            effects.outcomes = vec![malformed; append.batches.len()];
+            return effects;
+        }
+        let now_ms = self.tick(append.append_time_ms);
+        let active_ms = self.state.active_ms;
+        let mut changed: BTreeSet<Arc<str>> = self.sessions.expire(active_ms).into_iter().collect();
+        for (part, (batch, bytes)) in (0..).zip(append.batches.iter().zip(part_bytes)) {
+            let outcome = match self.accept(batch, *bytes) {
+                Err(rejection) => Outcome::Rejected(rejection),
+                Ok(Some(first)) => Outcome::Duplicate {
+                    base_offset: offset(first.base_offset),
+                    record_count: first.record_count,
+                    append_time_ms: first.append_time_ms,
+                },
+                Ok(None) => {
+                    let row = self.row(index, part, batch.record_count);
+                    changed.extend(self.remember(batch, &row));
+                    effects.rows.push(row);
+                    Outcome::Appended {
+                        base_offset: row.base_offset,
+                        append_time_ms: now_ms,
+                    }
+                }
+            };
+            effects.outcomes.push(outcome);
+        }
+        if let Some(bytes_max) = append.session_bytes_max {
+            changed.extend(self.sessions.shrink(bytes_max, active_ms));
+        }
+        effects.sessions = changed
+            .into_iter()
+            .map(|id| (id.to_string(), self.sessions.get(&id).cloned()))
+            .collect();
+        effects
+    }
+
+    /// Takes a leader's clock for the time of the batches that follow, and returns that time.
+    fn tick(&mut self, clock_ms: i64) -> i64 {
+        let state = &mut self.state;
+        let newest = state.append_time_ms;
+        let mut now_ms = times::next(newest, clock_ms);
+        if now_ms < newest {
+            if state.falls.len() < times::FALLS_MAX {
+                let timestamp_ms = state.max_timestamp_ms.min(now_ms);
+                state.falls.push(Fall {
+                    offset: state.next_offset,
+                    append_time_before_ms: newest,
+                    append_time_ms: now_ms,
+                    timestamp_before_ms: state.max_timestamp_ms,
+                    timestamp_ms,
+                });
+                state.max_timestamp_ms = timestamp_ms;
+            } else {
+                now_ms = newest;
+            }
+        }
+        let step = now_ms.saturating_sub(newest).clamp(0, ACTIVE_STEP_MAX_MS);
+        state.active_ms = state.active_ms.saturating_add(step);
+        state.append_time_ms = now_ms;
+        now_ms
+    }
+
+    /// Moves the state behind the batch, or says that it is a repeat.
+    fn accept(
+        &mut self,
+        batch: &BatchHeader,
+        bytes: u64,
+    ) -> Result<Option<RecentAppend>, Rejection> {
+        let next_offset = self
+            .state
+            .next_offset
+            .checked_add(i64::from(batch.record_count))
+            .filter(|next| batch.record_count > 0 && next.cast_unsigned() <= COUNTER_MAX)
+            .ok_or(Rejection::Malformed)?;
+        let end_bytes = self
+            .state
+            .end_bytes
+            .checked_add(bytes)
+            .filter(|end| *end <= COUNTER_MAX)
+            .ok_or(Rejection::Malformed)?;
+
+        // The session comes first: a repeat is a repeat even if its expected offset is long taken, by itself.
+        if let Some(stamp) = &batch.session
+            && let Some(first) = self.sessions.check(stamp)?
+        {
+            return Ok(Some(first));
+        }
+        if let Some(expected) = batch.expected_offset
+            && expected != self.state.next_offset
+        {
+            let next_offset = self.next_offset();
+            return Err(Rejection::UnexpectedOffset { next_offset });
+        }
+        let state = &mut self.state;
+        state.next_offset = next_offset;
+        state.end_bytes = end_bytes;
+        state.max_timestamp_ms = state.max_timestamp_ms.max(batch.max_timestamp_ms);
+        Ok(None)
+    }
+
+    /// Describes the batch that was accepted last.
+    fn row(&self, index: LogIndex, part: u32, record_count: u32) -> OffsetRow {
+        OffsetRow {
+            base_offset: offset(self.state.next_offset - i64::from(record_count)),
+            record_count,
+            index,
+            part,
+            append_time_ms: self.state.append_time_ms,
+            max_timestamp_ms: self.state.max_timestamp_ms,
+            end_bytes: self.state.end_bytes,
+        }
+    }
+
+    /// Remembers an accepted batch in its session. Returns the ids of the sessions that changed.
+    fn remember(&mut self, batch: &BatchHeader, row: &OffsetRow) -> Vec<Arc<str>> {
+        let Some(stamp) = &batch.session else {
+            return Vec::new();
+        };
+        let append = RecentAppend {
+            base_offset: row.base_offset.0.cast_signed(),
+            record_count: row.record_count,
+            append_time_ms: row.append_time_ms,
+        };
+        let forgotten = self.sessions.remember(stamp, append, self.state.active_ms);
+        let id: Arc<str> = stamp.id.as_str().into();
+        forgotten.into_iter().chain([id]).collect()
+    }
+
+    fn trim(&mut self, log_start_offset: i64) -> Effects {
+        let before = self.state.log_start_offset;
+        self.state.log_start_offset = log_start_offset.clamp(before, self.state.next_offset);
+        if self.state.log_start_offset == self.state.next_offset {
+            // They tell how to take the times of records that are there.
+            self.state.falls.clear();
+        }
+        Effects {
+            log_start_moved: self.state.log_start_offset != before,
+            ..Effects::default()
+        }
+    }
+}
+
+/// Stored offsets are never negative: see [`Partition::restore`].
+fn offset(stored: i64) -> Offset {
+    Offset(stored.cast_unsigned())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,88 @@
+//! The rows that changed since the last checkpoint, in memory.
+//!
+//! Each row keeps all its versions until then, so a reader needs only a number to see a snapshot, and holds no lock while it
+//! waits for the disk.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::RwLock;
+
+use bytes::Bytes;
+use kelda_types::lock::Shared as _;
+
+use super::Order;
+use crate::keys::Table;
+
+/// A value, or `None` for a row that was deleted.
+pub(super) type Value = Option<Bytes>;
+
+/// The versions of a row, ascending, each with the number of its transaction.
+type Versions = Vec<(u64, Value)>;
+
+#[derive(Default)]
+pub(super) struct Memtable(RwLock<[BTreeMap<Bytes, Versions>; Table::COUNT]>);
+
+fn visible(versions: &Versions, version: u64) -> Option<&Value> {
+    let end = versions.partition_point(|(made, _)| *made <= version);
+    versions[..end].last().map(|(_, value)| value)
+}
+
+impl Memtable {
+    /// Sets a row in the newest version. Returns whether that version had not set it before.
+    pub(super) fn set(&self, version: u64, table: Table, key: &Bytes, value: Value) -> bool {
+        let mut tables = self.0.writing();
+        let versions = tables[table as usize].entry(key.clone()).or_default();
+        let replaced = versions.pop_if(|(made, _)| *made == version);
+        versions.push((version, value));
+        replaced.is_none()
+    }
+
+    /// Takes back what the newest version did to a row.
+    pub(super) fn undo(&self, version: u64, table: Table, key: &[u8]) {
+        if let Some(versions) = self.0.writing()[table as usize].get_mut(key) {
+            versions.pop_if(|(made, _)| *made == version);
+        }
+    }
+
+    /// A row as of a version; `None` if it has not changed.
+    pub(super) fn get(&self, version: u64, table: Table, key: &[u8]) -> Option<Value> {
+        visible(self.0.reading()[table as usize].get(key)?, version).cloned()
+    }
+
+    /// The changed rows of `[from, to)` as of a version.
+    pub(super) fn rows<'m>(
+        &'m self,
+        version: u64,
+        table: Table,
+        from: &'m [u8],
+        to: &'m [u8],
+        order: Order,
+    ) -> impl Iterator<Item = (Bytes, Value)> + 'm {
+        let mut passed: Option<Bytes> = None;
+        std::iter::from_fn(move || {
+            let range = match (passed.as_deref(), order) {
+                _ if from >= to => return None,
+                (None, _) => (Bound::Included(from), Bound::Excluded(to)),
+                (Some(key), Order::Ascending) => (Bound::Excluded(key), Bound::Excluded(to)),
+                (Some(key), Order::Descending) => (Bound::Included(from), Bound::Excluded(key)),
+            };
+            let tables = self.0.reading();
+            let rows = tables[table as usize].range::<[u8], _>(range);
+            let mut rows = rows.filter_map(|(key, all)| Some((key, visible(all, version)?)));
+            let (key, value) = match order {
+                Order::Ascending => rows.next(),
+                Order::Descending => rows.next_back(),
+            }?;
+            passed = Some(key.clone());
+            Some((key.clone(), value.clone()))
+        })
+    }
+
+    /// All changed rows of a table as of a version, ascending.
+    pub(super) fn table(&self, version: u64, table: Table) -> Vec<(Bytes, Value)> {
+        let tables = self.0.reading();
+        let rows = tables[table as usize].iter();
+        rows.filter_map(|(key, all)| Some((key.clone(), visible(all, version)?.clone())))
+            .collect()
+    }
+}

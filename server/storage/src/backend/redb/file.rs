@@ -1,0 +1,156 @@
+//! The file under the database: a block of it that cannot be read costs whoever reads it, and nobody else.
+//!
+//! redb refuses everything after the first error of its file, for good. After a failed write or sync that is right. But one
+//! block says nothing of the others, so such an error is kept from redb where that can be done: in a transaction that only
+//! reads it unwinds to [`reading`], since nothing is half done there. One that writes has to be given up, and the database
+//! opened again.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::io;
+use std::ops::Bound;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use kelda_types::lock::Locked as _;
+use redb::{BackendError, StorageBackend};
+
+use crate::Error;
+use crate::directory::File;
+
+thread_local! {
+    /// Whether the transaction that this thread works on only reads.
+    static READS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// What unwinds.
+struct Unreadable(io::Error);
+
+/// Runs a read of a transaction that writes nothing, also on a file that cannot be read everywhere.
+pub(super) fn reading<T>(read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    let before = READS.replace(true);
+    let result = guarded(read);
+    READS.set(before);
+    result
+}
+
+/// Runs `work` and turns a panic within redb, which a damaged file can cause, into an error.
+pub(crate) fn guarded<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    // Whoever wrote to a database does not write to it again before it is opened anew.
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(caught(panic)))
+}
+
+fn caught(panic: Box<dyn Any + Send>) -> Error {
+    let panic = match panic.downcast::<Unreadable>() {
+        Ok(unreadable) => return Error::unreadable(unreadable.0),
+        Err(panic) => panic,
+    };
+    let text = panic
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or_else(|| panic.downcast_ref::<&str>().copied());
+    Error::damaged(text.unwrap_or("redb panicked"))
+}
+
+/// The file of a database. Clones share it.
+#[derive(Clone, Debug)]
+pub(super) struct DatabaseFile(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    file: File,
+    /// A write or a sync failed.
+    failed: AtomicBool,
+    /// Shared with other files.
+    sync_time: Arc<Mutex<Duration>>,
+}
+
+impl DatabaseFile {
+    pub(super) fn new(file: File, sync_time: Arc<Mutex<Duration>>) -> Self {
+        Self(Arc::new(Shared {
+            file,
+            failed: AtomicBool::new(false),
+            sync_time,
+        }))
+    }
+
+    /// Makes an error of redb final if a write or a sync has failed: what is on the disk is not known any more.
+    pub(super) fn judge(&self, error: Error) -> Error {
+        match self.0.failed.load(Ordering::Acquire) {
+            true => error.into_failed(),
+            false => error,
+        }
+    }
+
+    fn written<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        if result.is_err() {
+            self.0.failed.store(true, Ordering::Release);
+        }
+        result
+    }
+}
+
+impl StorageBackend for DatabaseFile {
+    fn len(&self) -> io::Result<u64> {
+        self.0.file.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.file.read(offset, out).map_err(|error| {
+            if READS.get() {
+                // Not a panic: nothing is said about it, and no lock is held here.
+                resume_unwind(Box::new(Unreadable(error)));
+            }
+            error
+        })
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.written(self.0.file.set_len(length))
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        let began = Instant::now();
+        let synced = self.0.file.sync_data();
+        *self.0.sync_time.locked() += began.elapsed();
+        self.written(synced)
+    }
+
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.written(self.0.file.write(offset, bytes))
+    }
+
+    fn close(&self) -> io::Result<()> {
+        self.0.file.close()
+    }
+
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
+        self.0.file.try_lock_range(start, end)
+    }
+
+    fn try_lock_shared_range(
+        &self,
+        start: Bound<u64>,
+        end: Bound<u64>,
+    ) -> Result<bool, BackendError> {
+        self.0.file.try_lock_shared_range(start, end)
+    }
+
+    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.0.file.lock_range(start, end)
+    }
+
+    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.0.file.lock_shared_range(start, end)
+    }
+
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.0.file.unlock_range(start, end)
+    }
+
+    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
+        self.0.file.query_lock_range(start, end)
+    }
+}

@@ -1,0 +1,162 @@
+//! redb's transactions as views of the tables.
+
+use std::ops::ControlFlow;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, TableHandle as _, WriteTransaction};
+
+use super::file::reading;
+use super::{definition, storage_error, table_error};
+use crate::Error;
+use crate::backend::{Order, Read, Visit};
+use crate::keys::Table;
+
+type ReadTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
+
+/// What was committed when it began.
+pub(in crate::backend) struct Snapshot {
+    /// Those that were read: opening one is not free.
+    tables: [OnceLock<ReadTable>; Table::COUNT],
+    transaction: ReadTransaction,
+}
+
+impl Snapshot {
+    pub(super) fn new(transaction: ReadTransaction) -> Self {
+        Self {
+            tables: Default::default(),
+            transaction,
+        }
+    }
+
+    /// Names of the tables that were made.
+    pub(in crate::backend) fn tables(&self) -> Result<Vec<String>, Error> {
+        reading(|| {
+            let tables = self.transaction.list_tables().map_err(storage_error)?;
+            Ok(tables.map(|table| table.name().to_owned()).collect())
+        })
+    }
+
+    fn open(&self, table: Table) -> Result<&ReadTable, Error> {
+        let slot = &self.tables[table as usize];
+        if let Some(open) = slot.get() {
+            return Ok(open);
+        }
+        let open = self.transaction.open_table(definition(table));
+        let open = open.map_err(table_error)?;
+        Ok(slot.get_or_init(|| open))
+    }
+}
+
+impl Read for Snapshot {
+    fn get(&self, table: Table, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
+        // Each by itself: what was read before it is as good as ever.
+        reading(|| {
+            let value = ReadableTable::get(self.open(table)?, key).map_err(storage_error)?;
+            Ok(value.map(|value| visit(value.value())).is_some())
+        })
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        order: Order,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        // An empty or turned range panics in redb.
+        if from >= to {
+            return Ok(());
+        }
+        reading(|| {
+            let rows = ReadableTable::range(self.open(table)?, from..to);
+            let mut rows = rows.map_err(storage_error)?;
+            loop {
+                let row = match order {
+                    Order::Ascending => rows.next(),
+                    Order::Descending => rows.next_back(),
+                };
+                let Some(row) = row else { return Ok(()) };
+                let (key, value) = row.map_err(storage_error)?;
+                if let ControlFlow::Break(()) = visit(key.value(), value.value()) {
+                    return Ok(());
+                }
+            }
+        })
+    }
+}
+
+type WriteTable<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
+
+/// A write transaction with the tables it has touched.
+pub(in crate::backend) struct Changes<'t> {
+    transaction: &'t WriteTransaction,
+    tables: [Option<WriteTable<'t>>; Table::COUNT],
+    /// Where values of several pieces are joined. redb's `insert_reserve` fills the place with zeros twice before it
+    /// hands it out; joining in memory that stays in the processor's cache is cheaper.
+    joined: Vec<u8>,
+}
+
+impl<'t> Changes<'t> {
+    pub(super) fn new(transaction: &'t WriteTransaction) -> Changes<'t> {
+        Changes {
+            transaction,
+            tables: Default::default(),
+            joined: Vec::new(),
+        }
+    }
+
+    fn open(&mut self, table: Table) -> Result<&mut WriteTable<'t>, Error> {
+        match &mut self.tables[table as usize] {
+            Some(open) => Ok(open),
+            slot => {
+                let open = self.transaction.open_table(definition(table));
+                Ok(slot.insert(open.map_err(table_error)?))
+            }
+        }
+    }
+
+    /// Makes a table empty, or makes it.
+    pub(in crate::backend) fn clear(&mut self, table: Table) -> Result<(), Error> {
+        self.tables[table as usize] = None;
+        let deleted = self.transaction.delete_table(definition(table));
+        deleted.map_err(table_error)?;
+        self.open(table).map(drop)
+    }
+
+    /// Sets the row under `key`, or with `None` deletes it. Returns whether there was one.
+    pub(in crate::backend) fn set(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<bool, Error> {
+        let open = self.open(table)?;
+        let old = match value {
+            Some(value) => open.insert(key, value),
+            None => open.remove(key),
+        };
+        Ok(old.map_err(storage_error)?.is_some())
+    }
+
+    /// Sets the row under `key` to `pieces`, back to back.
+    pub(in crate::backend) fn put(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        pieces: &[Bytes],
+    ) -> Result<(), Error> {
+        if let [one] = pieces {
+            return self.set(table, key, Some(one)).map(drop);
+        }
+        let mut joined = std::mem::take(&mut self.joined);
+        joined.clear();
+        pieces
+            .iter()
+            .for_each(|piece| joined.extend_from_slice(piece));
+        self.set(table, key, Some(&joined))?;
+        self.joined = joined;
+        Ok(())
+    }
+}

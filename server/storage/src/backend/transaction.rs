@@ -1,0 +1,329 @@
+//! A transaction: changes in memory that only it sees, until the engine has made them durable.
+
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use kelda_types::LogIndex;
+
+use super::extents::{self, Extent};
+use super::journal::Change;
+use super::memtable::Value;
+use super::view::View;
+use super::volumes::{Usage, VolumeId};
+use super::{Order, Read, Visit, all, first};
+use crate::keys::{self, Meta, Place, Table};
+use crate::{Error, reader, rows};
+
+/// Chunks by key, each in pieces.
+pub(super) type Chunks = BTreeMap<Vec<u8>, Vec<Bytes>>;
+
+/// Reads see what it wrote. Dropping it takes everything back.
+pub(crate) struct Transaction {
+    pub(super) view: View,
+    /// The rows that it set in the memtable, each once.
+    changed: Vec<(Table, Bytes)>,
+    /// Chunks for the active volume: they are too large to be written twice.
+    pub(super) chunks: Chunks,
+    /// Rows of [`Table::Volumes`] that it has changed and not put yet: a checkpoint changes one for each of its extents.
+    usage: BTreeMap<VolumeId, Option<Usage>>,
+    /// Whether rows of a log became dead.
+    pub(super) frees: bool,
+}
+
+impl Transaction {
+    pub(super) fn after(view: &View) -> Self {
+        let mut view = view.clone();
+        view.version += 1;
+        Self {
+            view,
+            changed: Vec::new(),
+            chunks: Chunks::new(),
+            usage: BTreeMap::new(),
+            frees: false,
+        }
+    }
+
+    /// Puts what it has held back. To be called after the last change.
+    pub(super) fn settle(&mut self) {
+        for (volume, usage) in std::mem::take(&mut self.usage) {
+            if let Some(usage) = usage {
+                self.put(Table::Volumes, &volume.key(), &[&usage.encode(volume)]);
+            }
+        }
+    }
+
+    /// The rows that it changed, without the chunks.
+    pub(super) fn changes(&self) -> Vec<Change> {
+        let View {
+            memtable, version, ..
+        } = &self.view;
+        let changes = self.changed.iter().map(|(table, key)| {
+            let value = memtable.get(*version, *table, key).flatten();
+            (*table, key.clone(), value)
+        });
+        changes.collect()
+    }
+
+    /// Leaves its rows in the memtable.
+    pub(super) fn keep(mut self) {
+        self.changed.clear();
+    }
+
+    pub(super) fn set(&mut self, table: Table, key: Bytes, value: Value) {
+        let View {
+            memtable, version, ..
+        } = &self.view;
+        if memtable.set(*version, table, &key, value) {
+            self.changed.push((table, key));
+        }
+    }
+
+    /// Sets the row under `key` to `pieces`, back to back.
+    pub(crate) fn put(&mut self, table: Table, key: &[u8], pieces: &[&[u8]]) {
+        let key = Bytes::copy_from_slice(key);
+        self.set(table, key, Some(pieces.concat().into()));
+    }
+
+    /// Sets a row of [`Table::Meta`], with its seal.
+    pub(crate) fn put_meta(&mut self, place: Place, kind: Meta, body: &[u8]) {
+        let key = keys::meta(place, kind);
+        let seal = rows::seal(Table::Meta, &key, body);
+        self.put(Table::Meta, &key, &[&seal, body]);
+    }
+
+    /// As [`Transaction::put`] for a chunk, without a copy.
+    pub(crate) fn put_chunk(&mut self, key: &[u8], pieces: Vec<Bytes>) {
+        if Table::Chunks.place_in_volumes(key).is_some() {
+            self.chunks.insert(key.to_vec(), pieces);
+        } else {
+            self.put(Table::Chunks, key, &[&pieces.concat()]);
+        }
+    }
+
+    /// Deletes the row under `key` of a table that is not of the logs.
+    pub(crate) fn delete(&mut self, table: Table, key: &[u8]) {
+        self.set(table, Bytes::copy_from_slice(key), None);
+    }
+
+    /// Deletes the entries from `from` on.
+    pub(crate) fn truncate(&mut self, place: Place, from: LogIndex) -> Result<(), Error> {
+        let (low, high) = (keys::head(place, from), keys::place_end(place));
+        for table in [Table::Heads, Table::Chunks] {
+            self.delete_while(table, (&low, &high), |_, _| true)?;
+        }
+        while let Some(last) = Extent::floor(self, Table::Heads, place, u64::MAX)?
+            && last.last >= from.0
+        {
+            self.replace_extent(Some(last), last.truncated(from.0))?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the entries up to and with `upto`, and their offset rows.
+    pub(crate) fn purge(&mut self, place: Place, upto: LogIndex) -> Result<(), Error> {
+        let (low, high) = (keys::place(place), keys::place_end(place));
+        for table in [Table::Heads, Table::Chunks, Table::Offsets] {
+            self.delete_while(table, (&low, &high), |key, value| {
+                extents::index_of(table, key, value).is_none_or(|index| index <= upto.0)
+            })?;
+        }
+        for table in [Table::Heads, Table::Offsets] {
+            let (mut low, high) = (extents::start(table, place), extents::end(table, place));
+            while let Some((key, value)) =
+                first(self, Table::Extents, &low, &high, Order::Ascending)?
+            {
+                // Nobody knows what a damaged one covers, so it stays.
+                if let Ok(extent) = Extent::decode(table, place, &key, &value) {
+                    if extent.first_index > upto.0 {
+                        break;
+                    }
+                    self.replace_extent(Some(extent), extent.purged(upto.0))?;
+                }
+                low = [&key[..], &[0]].concat();
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes that a place has lost its last writes with a volume. The mark keeps that file until the place is deleted: it
+    /// may have the only copy of its records.
+    pub(super) fn mark_lost(&mut self, place: Place, volume: VolumeId) -> Result<(), Error> {
+        self.release_lost(place)?;
+        self.put_meta(place, Meta::Lost, &volume.key());
+        self.change_usage(volume, |usage| usage.extents += 1)
+    }
+
+    fn release_lost(&mut self, place: Place) -> Result<(), Error> {
+        let mark = match reader::meta(self, place, Meta::Lost) {
+            Err(Error::CorruptRow { .. }) => None,
+            mark => mark?,
+        };
+        let Some(volume) = mark.and_then(|mark| mark.first_chunk().copied()) else {
+            return Ok(());
+        };
+        self.frees = true;
+        self.change_usage(VolumeId(u64::from_be_bytes(volume)), |usage| {
+            usage.extents = usage.extents.saturating_sub(1);
+        })
+    }
+
+    /// Deletes every row of a place, also those that are damaged.
+    pub(crate) fn delete_place(&mut self, place: Place) -> Result<(), Error> {
+        self.release_lost(place)?;
+        for table in [Table::Heads, Table::Offsets] {
+            let (low, high) = (extents::start(table, place), extents::end(table, place));
+            for (key, value) in all(self, Table::Extents, &low, &high)? {
+                let extent = Extent::decode(table, place, &key, &value);
+                self.replace_extent(extent.ok(), None)?;
+            }
+        }
+        let (low, high) = (keys::place(place), keys::place_end(place));
+        for table in Table::OF_PLACES {
+            self.delete_while(table, (&low, &high), |_, _| true)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the first rows of a range that are in the memtable or the metadata database.
+    fn delete_while(
+        &mut self,
+        table: Table,
+        range: (&[u8], &[u8]),
+        goes: impl Fn(&[u8], &[u8]) -> bool,
+    ) -> Result<(), Error> {
+        let mut going = Vec::new();
+        self.view
+            .scan_unrouted(table, range, Order::Ascending, &mut |key, value| {
+                if !goes(key, value) {
+                    return ControlFlow::Break(());
+                }
+                going.push(Bytes::copy_from_slice(key));
+                ControlFlow::Continue(())
+            })?;
+        for key in going {
+            self.frees |= table.place_in_volumes(&key).is_some();
+            self.set(table, key, None);
+        }
+        Ok(())
+    }
+
+    /// Adds an extent, to the one before it if they share their volume.
+    pub(super) fn insert_extent(&mut self, extent: Extent) -> Result<(), Error> {
+        let before = match Extent::floor(self, extent.table, extent.place, extent.last) {
+            // It costs the rows that it covers, and not these.
+            Err(Error::CorruptRow { .. }) => None,
+            before => before?,
+        };
+        match before {
+            // Rows were put again without a truncation: the newer ones count.
+            Some(before) if before.last >= extent.first => {
+                self.replace_extent(Some(before), before.truncated(extent.first))?;
+                self.insert_extent(extent)
+            }
+            Some(before) if before.volume == extent.volume => {
+                self.replace_extent(Some(before), Some(before.joined(extent)))
+            }
+            _ => self.replace_extent(None, Some(extent)),
+        }
+    }
+
+    /// Changes an extent, and with it the digest of its place and the usage of its volume.
+    pub(super) fn replace_extent(
+        &mut self,
+        old: Option<Extent>,
+        new: Option<Extent>,
+    ) -> Result<(), Error> {
+        let is_same_row = old.map(|it| it.first) == new.map(|it| it.first);
+        if !is_same_row {
+            self.count_extent(old, new)?;
+        }
+        if let Some(old) = old {
+            self.frees = true;
+            if !is_same_row {
+                self.delete(Table::Extents, &old.key());
+            }
+            self.change_usage(old.volume, |usage| {
+                usage.extents = usage.extents.saturating_sub(1);
+                usage.live = usage.live.saturating_sub(old.bytes);
+            })?;
+        }
+        if let Some(new) = new {
+            self.put(Table::Extents, &new.key(), &[&new.encode()]);
+            self.change_usage(new.volume, |usage| {
+                usage.extents += 1;
+                usage.live = usage.live.saturating_add(new.bytes);
+            })?;
+        }
+        Ok(())
+    }
+
+    fn count_extent(&mut self, old: Option<Extent>, new: Option<Extent>) -> Result<(), Error> {
+        let [gone, come] = [old, new].map(|it| it.map(|extent| extents::mark(&extent.key())));
+        let Some(Extent { place, .. }) = old.or(new) else {
+            return Ok(());
+        };
+        let mut digest = match reader::digest(self, place, Meta::ExtentDigest) {
+            // It stays damaged, and keeps the group from being opened again.
+            Err(Error::CorruptRow { .. }) => return Ok(()),
+            digest => digest?,
+        };
+        gone.inspect(|mark| digest.remove(mark));
+        come.inspect(|mark| digest.add(mark));
+        self.put_meta(place, Meta::ExtentDigest, &digest.encode());
+        Ok(())
+    }
+
+    pub(super) fn change_usage(
+        &mut self,
+        volume: VolumeId,
+        change: impl FnOnce(&mut Usage),
+    ) -> Result<(), Error> {
+        let usage = match self.usage.entry(volume) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Usage::of(&self.view, volume)?),
+        };
+        if let Some(usage) = usage {
+            change(usage);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        for (table, key) in &self.changed {
+            self.view.memtable.undo(self.view.version, *table, key);
+        }
+    }
+}
+
+impl Read for Transaction {
+    fn get(&self, table: Table, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
+        match self.chunks.get(key).filter(|_| table == Table::Chunks) {
+            Some(pieces) => visit(&pieces.concat()),
+            None => return self.view.get(table, key, visit),
+        }
+        Ok(true)
+    }
+
+    fn scan(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        order: Order,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        if table != Table::Chunks || !self.chunks.contains_key(from) {
+            return self.view.scan(table, from, to, order, visit);
+        }
+        let mut chunks = self.chunks.range(from.to_vec()..to.to_vec());
+        let visit = |(key, pieces): (&Vec<u8>, &Vec<Bytes>)| visit(key, &pieces.concat());
+        let _ = match order {
+            Order::Ascending => chunks.try_for_each(visit),
+            Order::Descending => chunks.rev().try_for_each(visit),
+        };
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! What the writers of a node share.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use kelda_types::lock::Locked as _;
+use tokio::sync::watch;
+
+use super::backend::{self, Backend};
+use super::keys::{NOTES_KEY, Table};
+use super::types::Hooks;
+use super::{Error, rows};
+
+pub(super) struct Common {
+    pub(super) hooks: Hooks,
+    /// See [`Storage::damages`](super::Storage::damages).
+    pub(super) damages: watch::Sender<u64>,
+    /// For each writer, its transactions that are durable.
+    ages: Box<[AtomicU64]>,
+    /// Number of the notes that were taken last. Any writer may take them, so the number tells the newest.
+    notes_taken: Mutex<u64>,
+    /// The newest notes that there were at the start.
+    pub(super) stored_notes: Vec<u8>,
+}
+
+impl Common {
+    /// For writers on these files.
+    pub(super) fn new(hooks: Hooks, backends: &[&Backend]) -> Arc<Self> {
+        let notes = backends.iter().filter_map(|backend| stored_notes(backend));
+        let (number, stored_notes) = notes.max().unwrap_or_default();
+        Arc::new(Self {
+            hooks,
+            damages: watch::Sender::default(),
+            ages: backends.iter().map(|it| it.age().into()).collect(),
+            notes_taken: Mutex::new(number),
+            stored_notes,
+        })
+    }
+
+    fn ages(&self) -> impl Iterator<Item = u64> {
+        self.ages.iter().map(|age| age.load(Ordering::Acquire))
+    }
+
+    /// Transactions that are durable, of all writers and all processes that ever wrote here.
+    pub(super) fn age(&self) -> u64 {
+        self.ages().sum()
+    }
+
+    pub(super) fn set_age(&self, writer: usize, age: u64) {
+        self.ages[writer].store(age, Ordering::Release);
+    }
+
+    /// The body of the row of the ages. One writer needs none.
+    pub(super) fn ages_row(&self) -> Option<Vec<u8>> {
+        (self.ages.len() > 1).then(|| self.ages().flat_map(u64::to_be_bytes).collect())
+    }
+
+    /// The body of the row of the notes, if there are new ones.
+    pub(super) fn take_notes(&self) -> Option<Vec<u8>> {
+        let mut taken = self.notes_taken.locked();
+        let notes = (self.hooks.notes)()?;
+        *taken += 1;
+        Some([&taken.to_be_bytes()[..], &notes].concat())
+    }
+}
+
+/// The verified body of a row of [`Table::Format`].
+pub(super) fn format_row(backend: &Backend, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let row = backend.read(|view| backend::get(view, Table::Format, key))?;
+    let body = |row: Vec<u8>| rows::unseal(Table::Format, key, &row).map(<[u8]>::to_vec);
+    row.map(|row| body(row).ok_or_else(|| Error::damaged("a row fails its checksum")))
+        .transpose()
+}
+
+fn stored_notes(backend: &Backend) -> Option<(u64, Vec<u8>)> {
+    let row = format_row(backend, NOTES_KEY).unwrap_or_else(|_| {
+        tracing::warn!(
+            "the stored notes about other nodes are damaged: this node collects them again"
+        );
+        None
+    })?;
+    let (number, notes) = row.split_first_chunk()?;
+    Some((u64::from_be_bytes(*number), notes.to_vec()))
+}

@@ -1,0 +1,304 @@
+//! One writer of a node, as its groups see it: its queue, its files and its thread.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread::JoinHandle;
+
+use bytes::Bytes;
+use kelda_types::{GroupId, lock::Locked as _};
+
+use super::backend::{Backend, Engine, guarded};
+use super::common::Common;
+use super::keys::Place;
+use super::open::{self, Opened};
+use super::queue::{Change, Operation, Queue};
+use super::tail::{Group, Tail};
+use super::types::{Config, Done};
+use super::writer::Writer;
+use super::{Error, OpenError, reader};
+
+/// What handles and the writer thread share.
+pub(super) struct Shared {
+    pub(super) backend: Arc<Backend>,
+    pub(super) queue: Queue,
+    pub(super) config: Config,
+    pub(super) common: Arc<Common>,
+    groups: Mutex<Groups>,
+    /// Memory of the tails of all groups.
+    pub(super) tail_used: Arc<AtomicUsize>,
+    /// The error that ended storage.
+    pub(super) failure: OnceLock<Error>,
+    /// There is no thread: a simulation writes step by step, and reads run on the task that asks.
+    pub(super) stepped: bool,
+}
+
+impl Shared {
+    /// See [`Storage::group`](super::Storage::group).
+    pub(super) fn group(&self, id: GroupId) -> Arc<Group> {
+        let mut groups = self.groups.locked();
+        let Groups { open, places } = &mut *groups;
+        let known = open.get(&id).filter(|group| !group.is_over());
+        known.cloned().unwrap_or_else(|| {
+            let before = open.get(&id);
+            let place = before.map(|group| group.place_now());
+            let place = place.or_else(|| places.get(&id).copied());
+            let place = place.or_else(|| Place::first(id));
+            let group = Group::new(
+                id,
+                place.unwrap_or(Place::NONE),
+                self.tail_used.clone(),
+                self.common.damages.clone(),
+            );
+            if place.is_none() {
+                // No catalog gives this number out.
+                group.with(Tail::delete);
+            }
+            if before.is_some() {
+                // The handle before may have left a deletion in the queue.
+                group.with(Tail::assume_pending);
+            }
+            if let Some(damage) = before.and_then(|group| group.damage_now()) {
+                group.note(damage);
+            }
+            let group = Arc::new(group);
+            open.insert(id, group.clone());
+            group
+        })
+    }
+
+    /// Ends storage after an error of the disk: tells the process, once, then everybody who waits in the queue. Gives
+    /// back what they were told.
+    pub(super) fn fail(&self, error: Error) -> Error {
+        let error = error.into_failed();
+        let first = self.failure.set(error.clone()).is_ok();
+        let rest = self.queue.fail(error.clone());
+        if first {
+            (self.common.hooks.on_fatal)(&error);
+        }
+        for operation in rest {
+            operation.finish(Err(error.clone()));
+        }
+        error
+    }
+}
+
+/// What every handle holds; when the last one goes, the writer ends.
+pub(super) struct Handle {
+    pub(super) shared: Arc<Shared>,
+    writer: Mutex<Option<JoinHandle<Result<(), Error>>>>,
+    closed: AtomicBool,
+    /// Held as long as the database is open, see `open.rs`.
+    lock: Option<File>,
+}
+
+/// Groups that have a handle, and where groups are that were deleted before.
+#[derive(Default)]
+struct Groups {
+    open: HashMap<GroupId, Arc<Group>>,
+    places: HashMap<GroupId, Place>,
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        self.shared.queue.close(Error::Closed);
+    }
+}
+
+impl Handle {
+    /// Fails once it was closed or the disk failed.
+    pub(super) fn check_open(&self) -> Result<(), Error> {
+        if let Some(error) = self.shared.failure.get() {
+            return Err(error.clone());
+        }
+        if self.closed.load(Ordering::Acquire) {
+            return Err(Error::Closed);
+        }
+        Ok(())
+    }
+
+    /// Queues a change of `group`. `prepare` changes what is in memory, in the same order as the queue; it may refuse.
+    /// If this fails, `done` was told.
+    pub(super) async fn submit(
+        &self,
+        target: Option<(Arc<Group>, Change)>,
+        bytes: usize,
+        done: Option<Done>,
+        prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let queue = &self.shared.queue;
+        let room = match queue.reserve(bytes).await {
+            Ok(room) => room,
+            Err(error) => {
+                if let Some(done) = done {
+                    done(Err(error.clone()));
+                }
+                return Err(error);
+            }
+        };
+        let mut operation = Operation {
+            change: None,
+            sequence: 0,
+            bytes,
+            done,
+            _room: room,
+        };
+        let pushed = match target {
+            None => queue.push(operation),
+            Some((group, change)) => group.clone().with(|tail| {
+                let sequence = tail.next_sequence();
+                let refusal = group.refusal().filter(|_| !change.deletes());
+                let prepared = refusal
+                    .map_or(Ok(()), |error| Err(error.clone()))
+                    .and_then(|()| tail.check(group.id))
+                    .and_then(|()| prepare(tail, &change, sequence));
+                operation.sequence = sequence;
+                operation.change = Some((group, change));
+                match prepared {
+                    Ok(()) => queue.push(operation),
+                    Err(error) => Err(Box::new((operation, error))),
+                }
+            }),
+        };
+        pushed.map_err(|refused| {
+            let (operation, error) = *refused;
+            operation.finish(Err(error.clone()));
+            error
+        })
+    }
+
+    /// As [`Handle::submit`], and waits until the change is durable.
+    pub(super) async fn submit_durable(
+        &self,
+        target: Option<(Arc<Group>, Change)>,
+        bytes: usize,
+        prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (told, durable) = tokio::sync::oneshot::channel();
+        let done: Done = Box::new(move |result| {
+            // Nobody waits any more if the caller went away.
+            let _ = told.send(result);
+        });
+        self.submit(target, bytes, Some(done), prepare).await?;
+        durable.await.unwrap_or(Err(Error::Closed))
+    }
+
+    pub(super) async fn flush(&self) -> Result<(), Error> {
+        self.submit_durable(None, 0, |_, _, _| Ok(())).await
+    }
+
+    /// Waits for the writer thread to end. Blocks.
+    fn join(&self) -> Result<(), Error> {
+        let writer = {
+            let mut writer = self.writer.locked();
+            writer.take().ok_or(Error::Closed)?
+        };
+        let result = writer
+            .join()
+            .unwrap_or_else(|_| Err(Error::damaged("the writer panicked")));
+        if let Some(lock) = &self.lock {
+            // Dropping it would do, but a clone of this handle may live on.
+            let _ = lock.unlock();
+        }
+        result
+    }
+}
+
+impl Shared {
+    /// The writer of this `number` among those of the node. With `stepped` there is no thread.
+    pub(super) fn writer(
+        engine: Engine,
+        config: Config,
+        (common, number): (Arc<Common>, usize),
+        stepped: bool,
+    ) -> Result<Writer, OpenError> {
+        let path = open::shown_path(&config);
+        let backend = engine.backend().clone();
+        let places = backend.read(reader::places);
+        let places = places.map_err(|error| open::corrupt(&path, &error))?;
+        let places = places.into_iter().map(|it| (it.group(), it)).collect();
+        let shared = Arc::new(Shared {
+            backend,
+            queue: Queue::new(),
+            config,
+            common,
+            groups: Mutex::new(Groups {
+                open: HashMap::new(),
+                places,
+            }),
+            tail_used: Arc::default(),
+            failure: OnceLock::new(),
+            stepped,
+        });
+        Ok(Writer::new(engine, shared, number))
+    }
+}
+
+impl Handle {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        writer: Option<JoinHandle<Result<(), Error>>>,
+        lock: Option<File>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            shared,
+            writer: Mutex::new(writer),
+            closed: AtomicBool::new(false),
+            lock,
+        })
+    }
+
+    /// Starts the thread of a writer.
+    pub(super) fn start(
+        opened: Opened,
+        config: Config,
+        common: (Arc<Common>, usize),
+    ) -> Result<Arc<Self>, OpenError> {
+        let path = open::shown_path(&config);
+        let writer = Shared::writer(opened.engine, config, common, false)?;
+        let shared = writer.shared().clone();
+        let thread = std::thread::Builder::new()
+            .name("kelda-writer".to_owned())
+            .spawn(move || writer.run_guarded())
+            .map_err(|source| OpenError::Io { path, source })?;
+        Ok(Self::new(shared, Some(thread), opened.lock))
+    }
+
+    /// Deletes everything of a group, and then saves `vote`.
+    pub(super) async fn delete(&self, id: GroupId, vote: Option<Bytes>) -> Result<(), Error> {
+        self.check_open()?;
+        let group = {
+            let groups = self.shared.groups.locked();
+            // Also one that takes no more writes: whoever reads it is to hear that it is deleted.
+            let open = groups.open.get(&id);
+            open.filter(|group| group.with(|tail| tail.check(id)).is_ok())
+                .cloned()
+        };
+        let group = group.unwrap_or_else(|| self.shared.group(id));
+        let place = group.place;
+        let target = Some((group, Change::Delete { vote }));
+        let deleted = self.submit_durable(target, 0, |tail, _, _| {
+            tail.delete();
+            Ok(())
+        });
+        deleted.await?;
+        // Whoever does not wait for this is not missed: the group itself knows that it is over.
+        let mut groups = self.shared.groups.locked();
+        if groups.open.get(&id).is_some_and(|open| open.place == place) {
+            groups.open.remove(&id);
+            groups.places.insert(id, place.next());
+        }
+        Ok(())
+    }
+
+    /// Writes what waits, ends the thread and closes the files.
+    pub(super) async fn close(self: Arc<Self>) -> Result<(), Error> {
+        if self.closed.swap(true, Ordering::AcqRel) {
+            return Err(Error::Closed);
+        }
+        self.shared.queue.close(Error::Closed);
+        let joined = tokio::task::spawn_blocking(move || guarded(|| self.join()));
+        joined.await.unwrap_or(Err(Error::Closed))
+    }
+}

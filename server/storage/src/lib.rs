@@ -1,0 +1,52 @@
+//! Storage: the logs and states of all groups of a node, in redb files that a writer thread owns.
+//!
+//! Everything that a group writes goes through its writer's bounded, ordered queue; the thread takes what is waiting, makes one
+//! transaction, commits it (fsync), then fires every callback. The server never sees redb. Start reading at
+//! [`Storage`], then `writer/` and `backend/`. The byte layout is drawn in `docs/storage-format.md`.
+
+mod backend;
+pub mod codec;
+mod common;
+mod directory;
+mod error;
+mod founder;
+mod group;
+mod handle;
+mod keys;
+mod layout;
+mod marker;
+mod open;
+mod queue;
+mod reader;
+mod reserve;
+mod room;
+mod rows;
+#[cfg(feature = "simulation")]
+mod steps;
+mod store;
+mod tail;
+mod token;
+mod types;
+mod writer;
+mod writers;
+
+#[cfg(test)]
+mod tests;
+
+pub use directory::{Directory, File};
+pub use error::{Damage, Error, OpenError, RECOVERY};
+pub use founder::{delete_founder, read_founder, write_founder};
+pub use group::GroupStore;
+pub use marker::{Marker, read_marker, retire, write_marker};
+#[cfg(feature = "simulation")]
+pub use steps::{Mistake, Steps};
+pub use store::Storage;
+pub use token::{delete_token, read_token, write_token};
+pub use types::{
+    Applied, BatchRead, CommitReport, Config, Done, Entry, EntryHead, EntryId, EntryKind,
+    GroupState, Hooks, Part, Search, Statistics, Status,
+};
+pub use writers::{WRITERS_MAX, Writers};
+
+/// Version of everything on disk: the marker, the tables and the entries. The ones before it were never released.
+pub const FORMAT_VERSION: u32 = 6;

@@ -1,0 +1,45 @@
+//! Reading a group from a view of the tables. Everything that comes out was verified. An answer ends in front of what is
+//! missing or wrong, and is an error if that comes first.
+
+mod log;
+mod offsets;
+mod state;
+
+pub(super) use log::{entries, head, heads};
+pub(super) use offsets::{batches, batches_of, find};
+pub(super) use state::{Bounds, bounds, digest, leader_ends, meta, meta_id, places, state};
+
+use kelda_types::LogIndex;
+
+use super::Error;
+use super::keys::Place;
+
+/// Items up to the first that is damaged; its error, if there are none.
+pub(super) fn up_to_damage<T>(
+    items: impl IntoIterator<Item = Result<T, Error>>,
+) -> Result<Vec<T>, Error> {
+    let mut found = Vec::new();
+    for item in items {
+        match item {
+            Ok(item) => found.push(item),
+            Err(error) if error.is_corrupt() && !found.is_empty() => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(found)
+}
+
+pub(super) fn corrupt(place: Place, index: LogIndex) -> Error {
+    let group = place.group();
+    Error::Corrupt { group, index }
+}
+
+pub(super) fn missing(place: Place, index: LogIndex) -> Error {
+    let group = place.group();
+    Error::Missing { group, index }
+}
+
+pub(super) fn corrupt_row(place: Place, row: &'static str) -> Error {
+    let group = place.group();
+    Error::CorruptRow { group, row }
+}

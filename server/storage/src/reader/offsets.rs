@@ -1,0 +1,222 @@
+//! Reading batches by offset, and searching the offset rows.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use kelda_types::{LogIndex, Offset, OffsetRow};
+
+use super::{Bounds, bounds, corrupt, corrupt_row, log, missing, up_to_damage};
+use crate::Error;
+use crate::backend::{self, Order, Read};
+use crate::codec::{self, Head, Malformed};
+use crate::keys::{self, Place, Table};
+use crate::rows;
+use crate::types::{BatchRead, Search};
+
+/// Most offset rows fetched by one scan.
+const ROWS_MAX: usize = 8192;
+
+/// Batches from the one that contains `from`, or the first behind it, with bases below `to`; at least one if there is
+/// one, at most about `bytes_max`.
+pub(crate) fn batches(
+    view: &dyn Read,
+    place: Place,
+    from: Offset,
+    to: Offset,
+    bytes_max: usize,
+) -> Result<Vec<BatchRead>, Error> {
+    let Some(first) = find(view, place, Search::Contains(from))? else {
+        return Ok(Vec::new());
+    };
+    let mut wanted: Vec<OffsetRow> = Vec::new();
+    let mut failed = None;
+    let Some(block) = floor(view, place, first.base_offset)? else {
+        return Err(corrupt_row(place, OFFSETS));
+    };
+    let low = keys::offset(place, block.base);
+    let high = keys::offset(place, to);
+    let scanned = view.scan(
+        Table::Offsets,
+        &low,
+        &high,
+        Order::Ascending,
+        &mut |key, value| {
+            let rows = match decode_block(place, key, value) {
+                Ok(block) => block.rows,
+                Err(error) => {
+                    failed = Some(error);
+                    return ControlFlow::Break(());
+                }
+            };
+            for row in rows {
+                if row.base_offset < first.base_offset {
+                    continue;
+                }
+                if wanted
+                    .last()
+                    .is_some_and(|last| last.end_offset() != row.base_offset)
+                {
+                    failed = Some(corrupt_row(place, OFFSETS));
+                    return ControlFlow::Break(());
+                }
+                let bytes = row.end_bytes.saturating_sub(first.end_bytes);
+                if row.base_offset >= to
+                    || wanted.len() >= ROWS_MAX
+                    || !wanted.is_empty() && bytes > bytes_max as u64
+                {
+                    return ControlFlow::Break(());
+                }
+                wanted.push(row);
+            }
+            ControlFlow::Continue(())
+        },
+    );
+    if wanted.is_empty() {
+        scanned?;
+        failed.map_or(Ok(()), Err)?;
+    }
+    batches_of(view, place, &wanted, bytes_max)
+}
+
+/// The batches of `rows`, as many as fit in about `bytes_max`, at least one.
+pub(crate) fn batches_of(
+    view: &dyn Read,
+    place: Place,
+    rows: &[OffsetRow],
+    bytes_max: usize,
+) -> Result<Vec<BatchRead>, Error> {
+    let bounds = bounds(view, place)?;
+    let mut open: Option<(Head, Bytes)> = None;
+    // Purged since the row was read: what is found so far still holds.
+    let there = rows.iter().take_while(|row| bounds.holds(row.index));
+    let read = there.map(|row| {
+        let (head, encoded) = match open.take() {
+            Some((head, encoded)) if head.id.index == row.index => (head, encoded),
+            _ => entry_of(view, place, row.index)?,
+        };
+        let part = head.part(&encoded, row.part as usize);
+        let part = part.map_err(|Malformed(_)| corrupt(place, row.index))?;
+        let batch = BatchRead {
+            row: *row,
+            header: head.header.clone(),
+            part,
+        };
+        open = Some((head, encoded));
+        Ok(batch)
+    });
+    let (mut is_next, mut bytes) = (false, 0);
+    up_to_damage(read.take_while(|batch| {
+        let is_first = !std::mem::replace(&mut is_next, true);
+        bytes += batch.as_ref().map_or(0, |batch| batch.part.bytes.len());
+        is_first || bytes <= bytes_max
+    }))
+}
+
+fn entry_of(view: &dyn Read, place: Place, index: LogIndex) -> Result<(Head, Bytes), Error> {
+    let front = backend::get(view, Table::Heads, &keys::head(place, index))?;
+    let front = front.ok_or_else(|| missing(place, index))?;
+    let encoded = log::whole(view, place, index, front)?;
+    let head = codec::decode_head(place.group(), index, &encoded);
+    let head = head.map_err(|Malformed(_)| corrupt(place, index))?;
+    Ok((head, encoded))
+}
+
+/// Name of a row of the offsets table in errors.
+const OFFSETS: &str = "an offset row";
+
+/// Offset rows that stand in one row of the table.
+struct Block {
+    base: Offset,
+    /// At least one.
+    rows: Vec<OffsetRow>,
+}
+
+fn decode_block(place: Place, key: &[u8], value: &[u8]) -> Result<Block, Error> {
+    let decode = || {
+        let base = Offset(keys::second(key)?);
+        let rows = rows::decode_block(base, rows::unseal(Table::Offsets, key, value)?)?;
+        (!rows.is_empty()).then_some(Block { base, rows })
+    };
+    decode().ok_or_else(|| corrupt_row(place, OFFSETS))
+}
+
+/// The last block that begins at or below `offset`.
+fn floor(view: &dyn Read, place: Place, offset: Offset) -> Result<Option<Block>, Error> {
+    let low = keys::place(place);
+    let at = keys::offset(place, offset);
+    // The smallest key above `at`.
+    let high = [&at[..], &[0]].concat();
+    first_block(view, place, &low, &high, Order::Descending)
+}
+
+fn first_block(
+    view: &dyn Read,
+    place: Place,
+    from: &[u8],
+    to: &[u8],
+    order: Order,
+) -> Result<Option<Block>, Error> {
+    let mut found = None;
+    view.scan(Table::Offsets, from, to, order, &mut |key, value| {
+        found = Some(decode_block(place, key, value));
+        ControlFlow::Break(())
+    })?;
+    found.transpose()
+}
+
+/// The first row that matches, by bisection of the offsets: every field of a row is monotone in its base offset.
+pub(crate) fn find(
+    view: &dyn Read,
+    place: Place,
+    search: Search,
+) -> Result<Option<OffsetRow>, Error> {
+    let Bounds { purged, last } = bounds(view, place)?;
+    if last.is_none() {
+        return Ok(None);
+    }
+    let matches = |row: &OffsetRow| {
+        purged.is_none_or(|purged| purged.index < row.index) && search.matches(row)
+    };
+    if let Search::Contains(offset) = search
+        && let Some(block) = floor(view, place, offset)?
+        && let Some(row) = block.rows.into_iter().find(|row| row.end_offset() > offset)
+        && matches(&row)
+    {
+        // It is where it belongs: what is damaged elsewhere does not matter.
+        return Ok(Some(row));
+    }
+    let (low, high) = (keys::place(place), keys::place_end(place));
+    let Some(first) = first_block(view, place, &low, &high, Order::Ascending)? else {
+        return Ok(None);
+    };
+    if matches(&first.rows[0]) {
+        return Ok(Some(first.rows[0]));
+    }
+    let Some(last) = first_block(view, place, &low, &high, Order::Descending)? else {
+        return Err(corrupt_row(place, OFFSETS));
+    };
+    // Blocks at or below `below` begin with a row that does not match; those at or above `above`, with one that does.
+    let mut below = first.base.0;
+    let mut above = last.base.0.saturating_add(1);
+    let mut behind = first;
+    let mut candidate = None;
+    while below + 1 < above {
+        let middle = below + (above - below) / 2;
+        let Some(block) = floor(view, place, Offset(middle))? else {
+            return Err(corrupt_row(place, OFFSETS));
+        };
+        if matches(&block.rows[0]) {
+            above = block.base.0;
+            candidate = Some(block.rows[0]);
+        } else {
+            below = middle;
+            behind = block;
+        }
+    }
+    let end = behind.rows.last().map(OffsetRow::end_offset);
+    let within = behind.rows.into_iter().find(matches);
+    match (within, candidate) {
+        (None, Some(next)) if end != Some(next.base_offset) => Err(corrupt_row(place, OFFSETS)),
+        (within, candidate) => Ok(within.or(candidate)),
+    }
+}

@@ -1,0 +1,154 @@
+//! The room's front door: one storage a node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use kelda_types::GroupId;
+use tokio::sync::watch;
+
+use super::common::Common;
+use super::group::GroupStore;
+use super::handle::Handle;
+use super::open::{self, Opened};
+use super::room::Room;
+use super::types::{Config, Hooks};
+use super::writers::{self, Writers};
+use super::{Directory, Error, OpenError, reader};
+
+/// The logs and states of all groups of a node. Cheap to clone; everything ends with [`Storage::close`], or when the
+/// last clone and the last [`GroupStore`] are dropped.
+#[derive(Clone)]
+pub struct Storage {
+    /// One for each writer; at least one.
+    pub(super) handles: Arc<[Arc<Handle>]>,
+    pub(super) room: Arc<Room>,
+    common: Arc<Common>,
+    age_at_start: u64,
+}
+
+impl Storage {
+    /// Opens the storage in `config.data_dir`, creating it with one writer if the directory is empty. Blocks.
+    pub fn open(config: Config, hooks: Hooks) -> Result<Storage, OpenError> {
+        Storage::open_with(config, &Writers::default(), hooks)
+    }
+
+    /// As [`Storage::open`], with these writers.
+    pub fn open_with(
+        config: Config,
+        writers: &Writers,
+        hooks: Hooks,
+    ) -> Result<Storage, OpenError> {
+        Storage::start(writers::open(config, writers)?, hooks)
+    }
+
+    /// Opens the storage on custom files, for simulations. `config.data_dir` is not touched. Blocks.
+    pub fn open_on(
+        directory: impl Directory,
+        config: Config,
+        hooks: Hooks,
+    ) -> Result<Storage, OpenError> {
+        let engine = open::open_on(Box::new(directory), &config)?;
+        Storage::start(vec![(config, Opened { engine, lock: None })], hooks)
+    }
+
+    fn start(writers: Vec<(Config, Opened)>, hooks: Hooks) -> Result<Storage, OpenError> {
+        let backends = writers.iter().map(|(_, it)| it.engine.backend().as_ref());
+        let common = Common::new(hooks, &backends.collect::<Vec<_>>());
+        let handles = writers.into_iter().enumerate();
+        let handles = handles.map(|(number, (config, opened))| {
+            Handle::start(opened, config, (Arc::clone(&common), number))
+        });
+        let handles = handles.collect::<Result<_, _>>()?;
+        Ok(Storage::of(handles, common))
+    }
+
+    pub(super) fn of(handles: Arc<[Arc<Handle>]>, common: Arc<Common>) -> Storage {
+        Storage {
+            handles,
+            room: Arc::new(Room::new()),
+            age_at_start: common.age(),
+            common,
+        }
+    }
+
+    fn handle(&self, group: GroupId) -> &Arc<Handle> {
+        &self.handles[group.among(self.handles.len())]
+    }
+
+    /// Every group that has any row, ascending. Blocks.
+    pub fn groups(&self) -> Result<Vec<GroupId>, Error> {
+        let mut groups = Vec::new();
+        for handle in self.handles.iter() {
+            handle.check_open()?;
+            let places = handle.shared.backend.read(reader::places)?;
+            groups.extend(places.into_iter().map(|place| place.group()));
+        }
+        groups.sort_unstable();
+        Ok(groups)
+    }
+
+    /// Number of transactions that had ever been durable here when it was opened. Whatever was promised or acknowledged
+    /// is in one, so a directory that has fewer than it had was put back to an older state.
+    pub fn age_at_start(&self) -> u64 {
+        self.age_at_start
+    }
+
+    /// The notes that were written last before it was opened, see [`Hooks::notes`]; empty if there are none, or they cannot
+    /// be read: a node serves without them, too.
+    pub fn notes(&self) -> Vec<u8> {
+        self.common.stored_notes.clone()
+    }
+
+    /// A handle of one group, which need not exist yet. All handles of one group share what is in memory, unless it takes
+    /// no more writes: then new ones begin with what is on the disk.
+    pub fn group(&self, id: GroupId) -> GroupStore {
+        let handle = self.handle(id);
+        GroupStore::new(Arc::clone(handle), handle.shared.group(id))
+    }
+
+    /// Changes when something of a group is found damaged that was not known to be: see [`GroupStore::damage`].
+    pub fn damages(&self) -> watch::Receiver<u64> {
+        self.common.damages.subscribe()
+    }
+
+    /// Deletes everything of a group. Handles of it give [`Error::Deleted`] from the call on; when this returns,
+    /// [`Storage::group`] gives an empty one. The room on the disk comes back step by step, also after a restart.
+    pub async fn delete_group(&self, id: GroupId) -> Result<(), Error> {
+        self.handle(id).delete(id, None).await
+    }
+
+    /// As [`Storage::delete_group`], but for the vote, which becomes this one: there is no moment without either.
+    pub async fn empty_group(&self, id: GroupId, vote: Bytes) -> Result<(), Error> {
+        self.handle(id).delete(id, Some(vote)).await
+    }
+
+    /// Waits until everything submitted before, [`GroupStore::apply`] included, is durable.
+    pub async fn flush(&self) -> Result<(), Error> {
+        // One after the other: notes that a later one takes meanwhile are written before it answers.
+        for handle in self.handles.iter() {
+            handle.check_open()?;
+            handle.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Writes what waits, ends the writer threads and closes the files. Everything after gives [`Error::Closed`].
+    pub async fn close(&self) -> Result<(), Error> {
+        let closing = self.handles.iter().cloned().map(Handle::close);
+        join_all(closing).await.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+impl Storage {
+    /// Waits until the writers have freed all the space that they would, or have failed.
+    pub(super) async fn reclaimed(&self) {
+        let reclaims = || self.handles.iter().any(|it| it.shared.backend.reclaims());
+        // The second comes after what follows the first.
+        let _ = self.flush().await;
+        while self.flush().await.is_ok() && reclaims() {
+            tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+        }
+    }
+}

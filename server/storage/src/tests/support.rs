@@ -1,0 +1,214 @@
+//! What the tests of storage share.
+
+use std::path::Path;
+use std::sync::{Arc, mpsc};
+
+use bytes::Bytes;
+use kelda_types::{GroupId, LogIndex, NodeId, Offset, OffsetRow};
+use tokio::sync::oneshot;
+
+use super::disk::{Disk, Image};
+use crate::codec::crc32c;
+use crate::{
+    Applied, Config, Done, Entry, EntryId, EntryKind, Error, GroupStore, Hooks, Part, Storage,
+};
+
+pub(super) const GROUP: GroupId = GroupId(7);
+
+pub(super) fn config(data_dir: Option<&Path>) -> Config {
+    Config {
+        data_dir: data_dir.map(Path::to_owned),
+        free_floor_bytes: 1 << 20,
+        tail_bytes: 1 << 20,
+        cache_bytes: 8 << 20,
+        volume_bytes: 256 << 20,
+    }
+}
+
+/// Hooks that let the test process live.
+pub(super) fn hooks() -> Hooks {
+    Hooks {
+        on_fatal: Arc::new(|error| panic!("storage failed: {error}")),
+        ..Hooks::default()
+    }
+}
+
+/// A storage whose rows stay in the memtable, and one that seals a volume after nearly every transaction.
+pub(super) fn both() -> [Storage; 2] {
+    [256 << 20, 2000].map(|volume_bytes| {
+        let config = Config {
+            volume_bytes,
+            ..config(None)
+        };
+        Storage::open(config, hooks()).unwrap()
+    })
+}
+
+/// A storage with volumes of this size, which reads from the disk.
+pub(super) fn open_on(disk: &Disk, volume_bytes: u64) -> Storage {
+    let config = Config {
+        volume_bytes,
+        cache_bytes: 0,
+        ..config(None)
+    };
+    Storage::open_on(disk.clone(), config, hooks()).unwrap()
+}
+
+/// The files that have the middle of an entry's first part, and where.
+pub(super) fn find(image: &Image, entry: &Entry) -> Vec<(String, usize)> {
+    let bytes = &entry.parts[0].bytes;
+    let block = &bytes[bytes.len() / 2..][..32];
+    let found = image.iter().filter_map(|(name, file)| {
+        let mut blocks = file.windows(block.len());
+        let at = blocks.position(|it| it[0] == block[0] && it == block)?;
+        Some((name.clone(), at))
+    });
+    found.collect()
+}
+
+/// Holds the writer until the result is dropped.
+pub(super) async fn hold_writer(storage: &Storage) -> mpsc::SyncSender<()> {
+    let ((held, is_held), (release, released)) = (oneshot::channel(), mpsc::sync_channel(0));
+    let hold = Box::new(move |_| {
+        let _ = held.send(());
+        let _ = released.recv();
+    });
+    let submitted = storage.handles[0].submit(None, 0, Some(hold), |_, _, _| Ok(()));
+    submitted.await.unwrap();
+    is_held.await.unwrap();
+    release
+}
+
+/// Makes one transaction of all that `work` submits before it first waits.
+pub(super) async fn in_one_transaction<T>(storage: &Storage, work: impl Future<Output = T>) -> T {
+    let held = hold_writer(storage).await;
+    let mut work = std::pin::pin!(work);
+    assert!(futures::poll!(&mut work).is_pending());
+    drop(held);
+    work.await
+}
+
+/// Appends entries of one part each, one transaction for each, and applies them.
+pub(super) async fn fill(group: &GroupStore, written: &[Entry]) {
+    for entry in written.chunks(1) {
+        append(group, entry.to_vec()).await.unwrap();
+        let first = entry[0].id.index.0 * entry[0].parts.len() as u64;
+        let applied = applied("state", rows(first, entry));
+        group.apply(applied).await.unwrap();
+    }
+}
+
+/// Asserts that a group has these entries and no others, by index and by offset, on the disk.
+pub(super) async fn assert_holds(group: &GroupStore, written: &[Entry]) {
+    let start = group.load().await.unwrap().purged;
+    let start = start.map_or(0, |purged| purged.index.0 + 1);
+    group.forget();
+    let read = group.read(index(start), END, usize::MAX).await.unwrap();
+    assert!(read == written, "{} of {}", read.len(), written.len());
+    let batches = group.read_batches(Offset(0), Offset(u64::MAX), usize::MAX);
+    let batches = batches.await.unwrap();
+    let parts = written.iter().flat_map(|entry| &entry.parts);
+    assert!(batches.iter().map(|batch| &batch.part).eq(parts));
+}
+
+pub(super) fn id(term: u64, index: u64) -> EntryId {
+    EntryId {
+        term,
+        leader: NodeId(1),
+        index: LogIndex(index),
+    }
+}
+
+pub(super) fn part(bytes: impl Into<Bytes>) -> Part {
+    let bytes = bytes.into();
+    Part {
+        crc32c: crc32c(&bytes),
+        bytes,
+    }
+}
+
+/// Bytes that differ from place to place and from seed to seed.
+pub(super) fn payload(seed: u64, length: usize) -> Vec<u8> {
+    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+    let mut bytes = Vec::with_capacity(length + 8);
+    while bytes.len() < length {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        bytes.extend_from_slice(&state.to_be_bytes());
+    }
+    bytes.truncate(length);
+    bytes
+}
+
+/// A command whose parts have these lengths.
+pub(super) fn entry(term: u64, index: u64, lengths: &[usize]) -> Entry {
+    let seed = term * 1_000_003 + index;
+    let parts = lengths
+        .iter()
+        .zip(seed..)
+        .map(|(length, seed)| part(payload(seed, *length)));
+    Entry {
+        id: id(term, index),
+        kind: EntryKind::Command,
+        header: Bytes::from(format!("header {term} {index}")),
+        parts: parts.collect(),
+    }
+}
+
+pub(super) fn entries(term: u64, indexes: std::ops::Range<u64>, lengths: &[usize]) -> Vec<Entry> {
+    indexes.map(|index| entry(term, index, lengths)).collect()
+}
+
+/// A callback and what it is told.
+pub(super) fn done() -> (Done, oneshot::Receiver<Result<(), Error>>) {
+    let (told, result) = oneshot::channel();
+    let done = move |result| {
+        let _ = told.send(result);
+    };
+    (Box::new(done), result)
+}
+
+/// Appends and waits until it is durable.
+pub(super) async fn append(group: &GroupStore, entries: Vec<Entry>) -> Result<(), Error> {
+    let (done, result) = done();
+    group.append(entries, done).await?;
+    result.await.unwrap()
+}
+
+/// The offset row of each part of `entries`, ten records a part, as the state machine would make them.
+pub(super) fn rows(first: u64, entries: &[Entry]) -> Vec<OffsetRow> {
+    let mut base = first * 10;
+    let mut rows = Vec::new();
+    for entry in entries {
+        for part in 0..entry.parts.len() {
+            let batch = base / 10;
+            rows.push(OffsetRow {
+                base_offset: Offset(base),
+                record_count: 10,
+                index: entry.id.index,
+                part: part as u32,
+                append_time_ms: 1000 + batch as i64,
+                max_timestamp_ms: 2000 + batch as i64 / 2,
+                end_bytes: (batch + 1) * 100,
+            });
+            base += 10;
+        }
+    }
+    rows
+}
+
+pub(super) fn applied(state: &str, rows: Vec<OffsetRow>) -> Applied {
+    Applied {
+        state: Bytes::copy_from_slice(state.as_bytes()),
+        rows,
+        state_rows: Vec::new(),
+    }
+}
+
+pub(super) fn index(index: u64) -> LogIndex {
+    LogIndex(index)
+}
+
+/// The end of every range.
+pub(super) const END: LogIndex = LogIndex(u64::MAX);
