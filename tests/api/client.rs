@@ -1,7 +1,5 @@
 //! The Rust client against a real node.
 
-mod support;
-
 use std::{
     cell::Cell,
     collections::{BTreeMap, HashMap},

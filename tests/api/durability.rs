@@ -1,7 +1,5 @@
 //! What was acknowledged is there after a restart, in order.
 
-mod support;
-
 use support::{TestNode, config};
 
 #[tokio::test]

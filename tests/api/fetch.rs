@@ -1,7 +1,5 @@
 //! Fetch: the long poll.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use kelda_proto::{

@@ -1,7 +1,5 @@
 //! Offsets of partitions: found by time, and what deleting records leaves of them.
 
-mod support;
-
 use kelda_proto::{
     payload,
     v1::{

@@ -1,7 +1,5 @@
 //! Producing: what is acknowledged, where it goes, and what is stored.
 
-mod support;
-
 use std::collections::{BTreeMap, HashMap};
 
 use kelda_proto::{

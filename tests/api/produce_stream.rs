@@ -1,7 +1,5 @@
 //! Produce streams: order, acks, errors, and the end.
 
-mod support;
-
 use std::collections::BTreeSet;
 
 use kelda_proto::{

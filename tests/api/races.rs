@@ -1,7 +1,5 @@
 //! Calls that compete: for a name, for a number of partitions, and with the end of a topic.
 
-mod support;
-
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;

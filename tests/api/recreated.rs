@@ -1,7 +1,5 @@
 //! A topic that is deleted and created again is another topic: whoever goes on with offsets of the old one hears so.
 
-mod support;
-
 use std::time::Duration;
 
 use kelda_client::{Client, Event, Options, ProducerOptions, Retry};

@@ -1,7 +1,5 @@
 //! Retention: old records go by age and by size, and nothing else goes with them.
 
-mod support;
-
 use std::time::Duration;
 
 use kelda_proto::{

@@ -1,7 +1,5 @@
 //! Producer sessions: repeats are harmless, whatever happened in between.
 
-mod support;
-
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};

@@ -1,7 +1,5 @@
 //! Topics: their life and their configuration.
 
-mod support;
-
 use kelda_proto::{
     payload,
     v1::{

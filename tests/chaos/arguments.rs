@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
 
-use crate::{faults::Kind, group_faults::Kind as GroupKind};
+use support::{faults::Kind, group_faults::Kind as GroupKind};
 
 /// The command line.
 pub(crate) struct Arguments {

@@ -5,10 +5,8 @@ use std::{thread, time::Instant};
 use serde_json::{Value as Json, json};
 
 use super::{arguments::Arguments, report};
-use crate::{
-    group_faults::{self, Kind, Outcome},
-    machine::Machine,
-};
+use crate::machine::Machine;
+use support::group_faults::{self, Kind, Outcome};
 
 /// Longest rebalance.
 const REBALANCE_MS_MAX: u64 = 3000;
@@ -66,7 +64,7 @@ pub(crate) fn run(machine: &Machine, arguments: &Arguments) -> anyhow::Result<bo
     let kinds: Vec<Json> = runs.iter().map(Run::json).collect();
     let json = json!({ "command": command, "machine": machine, "kinds": kinds, "faults": faults });
     print!("{text}");
-    report::save(&arguments.results, "chaos-groups", json, &text)?;
+    report::save(&arguments.results, "chaos-groups", json)?;
     Ok(faults.is_empty())
 }
 

@@ -4,43 +4,33 @@
 //! they say, times the factor. Exit code 1 means that something was lost, or that a fault was never really there.
 //! The word `groups` stands for all faults of consumer groups, which have a report of their own.
 
-mod support;
-
-#[path = "cluster/faults/mod.rs"]
-mod faults;
-#[path = "cluster/group_faults/mod.rs"]
-mod group_faults;
 /// As the benchmarks describe it.
-#[allow(unused_imports, reason = "its tests are run with the benchmarks")]
-#[path = "../bench/src/machine.rs"]
+#[path = "../../bench/src/machine.rs"]
 mod machine;
 
-mod chaos {
-    pub(crate) mod arguments;
-    pub(crate) mod groups;
-    pub(crate) mod report;
-    pub(crate) mod tally;
-}
+mod arguments;
+mod groups;
+mod report;
+mod tally;
 
 use std::{panic::AssertUnwindSafe, process::ExitCode, time::Instant};
 
 use futures::FutureExt as _;
 
-use chaos::{arguments::Arguments, report::Report, tally::Tally};
-use faults::{Kind, Outcome, Stage};
+use arguments::Arguments;
+use report::Report;
+use support::{
+    faults::{Kind, Outcome, Stage},
+    group_faults,
+};
+use tally::Tally;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> anyhow::Result<ExitCode> {
     group_faults::serve_as_member().await;
-    let mut arguments = std::env::args().skip(1);
-    // It is built with all other tests, and called with what is meant for them.
-    if arguments.next().as_deref() != Some("inject-faults") {
-        println!("the long run of faults is `make chaos`");
-        return Ok(ExitCode::SUCCESS);
-    }
-    let arguments = Arguments::parse(arguments)?;
+    let arguments = Arguments::parse(std::env::args().skip(1))?;
     let machine = machine::describe(&std::env::temp_dir())?;
-    let groups_hold = arguments.group_kinds.is_empty() || chaos::groups::run(&machine, &arguments)?;
+    let groups_hold = arguments.group_kinds.is_empty() || groups::run(&machine, &arguments)?;
     let mut report = Report::new(machine, &arguments);
     for kind in &arguments.kinds {
         let tally = run(*kind, arguments.count(*kind)).await;
@@ -68,7 +58,7 @@ async fn run(kind: Kind, count: u32) -> Tally {
         // What never recovers panics, and says why on standard error. The other kinds are still worth a try.
         match ended.catch_unwind().await {
             Ok(Some(outcome)) => tally.add(outcome),
-            Ok(None) => tally.fail(chaos::report::UNFIT),
+            Ok(None) => tally.fail(report::UNFIT),
             Err(_) => tally.fail("a cluster did not recover: standard error says how"),
         }
         if tally.has_failed() {

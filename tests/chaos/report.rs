@@ -1,4 +1,4 @@
-//! The report: a table for people, JSON for programs.
+//! The report: a table on the terminal, and JSON in a file.
 
 use std::{fs, path::Path, process::Command};
 
@@ -6,7 +6,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value as Json, json};
 
 use super::{arguments::Arguments, tally::Tally};
-use crate::{faults::Kind, machine::Machine};
+use crate::machine::Machine;
+use support::faults::Kind;
 
 /// Longest gap in seconds that a share of the faults of a kind may leave.
 const GOALS: [(Kind, &str, f64, f64); 3] = [
@@ -44,9 +45,8 @@ impl Report {
         self.tallies.iter().flat_map(Tally::faults).collect()
     }
 
-    /// Writes both forms, named by date.
     pub(crate) fn write(&self, directory: &Path) -> anyhow::Result<()> {
-        save(directory, "chaos", self.json(), &self.markdown())
+        save(directory, "chaos", self.json())
     }
 
     fn json(&self) -> Json {
@@ -92,16 +92,13 @@ impl Report {
     }
 }
 
-/// Writes both forms of a report, named by date.
-pub(super) fn save(directory: &Path, name: &str, mut json: Json, text: &str) -> anyhow::Result<()> {
+/// Writes a report over that of the last run.
+pub(super) fn save(directory: &Path, name: &str, mut json: Json) -> anyhow::Result<()> {
     fs::create_dir_all(directory).context("cannot make the directory of --results")?;
-    let date = today()?;
-    let file = directory.join(format!("{date}-{name}"));
     json["name"] = name.into();
-    json["date"] = date.into();
+    json["date"] = today()?.into();
     let json = serde_json::to_string_pretty(&json)? + "\n";
-    fs::write(file.with_extension("json"), json).context("cannot write to --results")?;
-    fs::write(file.with_extension("md"), text).context("cannot write to --results")
+    fs::write(directory.join(format!("{name}.json")), json).context("cannot write to --results")
 }
 
 /// A machine, as a list.
@@ -139,7 +136,7 @@ fn row(tally: &Tally) -> String {
     )
 }
 
-/// The date in UTC, from the system's own program: it is a file's name, not a measurement.
+/// The date in UTC, from the system's own program.
 fn today() -> anyhow::Result<String> {
     let output = Command::new("date").args(["-u", "+%F"]).output();
     let output = output.context("cannot run date")?;

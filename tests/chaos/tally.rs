@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Value as Json, json};
 
-use crate::faults::{Kind, Operations, Outcome};
+use support::faults::{Kind, Operations, Outcome};
 
 /// Least share of operations outside of faults that must succeed, or the run says nothing.
 const OK_MIN: f64 = 0.9;

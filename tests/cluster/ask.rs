@@ -12,7 +12,7 @@ use kelda_proto::{
 };
 use tonic::{Request, Status};
 
-use crate::support::{cluster::Cluster, connect, pages, record, wait::eventually};
+use support::{cluster::Cluster, connect, pages, record, wait::eventually};
 
 /// A topic of one partition, so that the sum of all terms is its own.
 pub(super) const TOPIC: &str = "orders";

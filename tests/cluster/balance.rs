@@ -10,7 +10,7 @@ use kelda_proto::v1::{
 };
 use tonic::Code;
 
-use crate::support::{
+use support::{
     cluster::{
         Cluster,
         operator::{at_rest, node_is, nodes, places, service, settled},

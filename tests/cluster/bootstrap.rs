@@ -6,7 +6,7 @@ use kelda_proto::v1::{
     GetStatusRequest, ListNodesRequest, cluster_service_client::ClusterServiceClient,
 };
 
-use crate::support::{
+use support::{
     PATIENCE,
     cluster::{Cluster, Options, Ports},
     connect,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::{Cluster, Options, Ports, operator::settled},
     wait::eventually,
 };
@@ -86,6 +86,7 @@ async fn produce_goes_on_when_its_node_is_killed_and_when_the_next_one_freezes()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn produce_goes_on_when_its_node_is_cut_off_from_it_and_from_all_others() {
     let Some(mut cluster) = Cluster::start_apart(3).await else {
         return;
@@ -103,6 +104,7 @@ async fn produce_goes_on_when_its_node_is_cut_off_from_it_and_from_all_others() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn produce_goes_on_when_its_node_is_cut_off_from_the_others_only() {
     let Some(mut cluster) = Cluster::start_apart(3).await else {
         return;

@@ -14,7 +14,7 @@ use kelda_proto::{
 use kelda_server::telemetry::clock;
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::{
         Clock, Cluster, Options, Ports,
         operator::{places, settled, transfer},

@@ -8,7 +8,7 @@ use kelda_proto::v1::{
 };
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::Cluster,
     connect,
     wait::{eventually, soon},

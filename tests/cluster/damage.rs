@@ -15,7 +15,7 @@ use kelda_proto::{
 };
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::{
         Cluster, Damage,
         operator::{places, settled, transfer},

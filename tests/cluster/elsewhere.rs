@@ -8,7 +8,7 @@ use kelda_proto::{
     },
 };
 
-use crate::support::{
+use support::{
     cluster::{Cluster, Ports},
     connect,
     wait::eventually,

@@ -22,7 +22,7 @@ use kelda_proto::{
 use tonic::Request;
 
 use super::ask::{self, TOPIC};
-use crate::support::{cluster::Cluster, connect, wait::eventually};
+use support::{cluster::Cluster, connect, wait::eventually};
 
 /// Several times as long as followers wait for a heartbeat.
 const FLOOD: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use kelda_proto::{
     },
 };
 
-use crate::support::{cluster::Cluster, connect};
+use support::{cluster::Cluster, connect};
 
 fn record(value: String) -> LogRecord {
     LogRecord {

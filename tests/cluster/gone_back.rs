@@ -4,7 +4,7 @@
 use kelda_server::storage::{read_marker, write_marker};
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::{Cluster, Node, Options, Ports},
     wait::eventually,
 };

@@ -9,7 +9,7 @@ use kelda_proto::v1::{
 use kelda_server::config::Config;
 
 use super::bootstrap::{QUICK, quick};
-use crate::support::{
+use support::{
     TestNode,
     cluster::{Cluster, Options, Ports, key_file},
     config, connect, pages,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::group_faults::{Kind, Plan, run, serve_as_member};
+use support::group_faults::{Kind, Plan, run, serve_as_member};
 
 /// Injects a fault, and asserts that no rule is broken.
 async fn survive(kind: Kind, rounds: u32) {
@@ -47,6 +47,7 @@ async fn a_member_that_was_frozen_past_its_lease_can_neither_ack_nor_commit() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: make test-all"]
 async fn a_member_whose_node_is_cut_off_loses_its_records_to_the_others() {
     survive(Kind::CutGateway, 1).await;
 }

@@ -16,7 +16,7 @@ use kelda_proto::{
 use tonic::Code;
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     appender::{Appender, hello, outcome},
     cluster::{
         Cluster,

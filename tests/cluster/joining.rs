@@ -16,7 +16,7 @@ use super::{
     ask::{self, TOPIC},
     bootstrap::QUICK,
 };
-use crate::support::{
+use support::{
     cluster::{Cluster, key_file},
     connect,
     wait::eventually,

@@ -1,36 +1,31 @@
 //! Several nodes as processes of their own: they form a cluster, any of them takes any call, and whatever happens to
 //! them loses nothing.
 
-mod support;
-
-mod cluster {
-    mod ask;
-    mod balance;
-    mod bootstrap;
-    mod clients;
-    mod clocks;
-    mod creating;
-    mod damage;
-    mod elsewhere;
-    mod faults;
-    mod floods;
-    mod forming;
-    mod gone_back;
-    mod gossip;
-    mod group_faults;
-    mod group_survival;
-    mod handing_over;
-    mod joining;
-    mod minority;
-    mod moving;
-    mod out_of_touch;
-    mod partitions;
-    mod placement;
-    mod quiet;
-    mod recreated;
-    mod refusals;
-    mod room;
-    mod sessions;
-    mod strangers;
-    mod survival;
-}
+mod ask;
+mod balance;
+mod bootstrap;
+mod clients;
+mod clocks;
+mod creating;
+mod damage;
+mod elsewhere;
+mod floods;
+mod forming;
+mod gone_back;
+mod gossip;
+mod group_survival;
+mod handing_over;
+mod joining;
+mod minority;
+mod moving;
+mod out_of_touch;
+mod partitions;
+mod placement;
+mod quiet;
+mod recreated;
+mod refusals;
+mod rolling;
+mod room;
+mod sessions;
+mod strangers;
+mod survival;

@@ -14,7 +14,7 @@ use kelda_proto::v1::{
 use tonic::Status;
 
 use super::ask::{self, TOPIC};
-use crate::support::{cluster::Cluster, connect, pages, wait::eventually};
+use support::{cluster::Cluster, connect, pages, wait::eventually};
 
 /// A node looks for a leader for five seconds, and then says that there is none. The rest is for a busy machine.
 const REFUSED_WITHIN: Duration = Duration::from_secs(10);

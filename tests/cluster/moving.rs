@@ -9,7 +9,7 @@ use kelda_proto::{
     },
 };
 
-use crate::support::{
+use support::{
     cluster::{Cluster, Settings, Workload},
     connect,
     reader::{Reader, follow},

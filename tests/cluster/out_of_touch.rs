@@ -9,7 +9,7 @@ use super::{
     ask::{self, TOPIC},
     partitions::catalog_leader,
 };
-use crate::support::{
+use support::{
     cluster::{
         Cluster,
         operator::{at_rest, nodes, remove, settled},
@@ -71,6 +71,7 @@ async fn assert_ends_alone(cluster: &mut Cluster, alone: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_consumer_of_a_node_that_is_cut_off_goes_on_at_another() {
     let Some(mut cluster) = Cluster::start_apart(3).await else {
         return;

@@ -7,7 +7,7 @@ use kelda_proto::v1::{GetAssignmentPlanRequest, GetStatusRequest};
 use tonic::Code;
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::{Cluster, operator::service},
     pages,
     wait::eventually,
@@ -44,6 +44,7 @@ async fn assert_agree(cluster: &Cluster, expected: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_leader_that_is_cut_off_refuses_writes_and_shows_nothing_that_is_not_committed() {
     let Some(mut cluster) = three_apart().await else {
         return;
@@ -99,6 +100,7 @@ pub(super) async fn catalog_leader(cluster: &Cluster, not: Option<usize>) -> usi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_catalog_leader_that_was_deposed_in_its_sleep_plans_nothing() {
     let Some(mut cluster) = three_apart().await else {
         return;
@@ -121,6 +123,7 @@ async fn a_catalog_leader_that_was_deposed_in_its_sleep_plans_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn calls_of_followers_do_not_wait_for_a_leader_that_is_cut_off_once_there_is_another() {
     let Some(mut cluster) = three_apart().await else {
         return;
@@ -184,12 +187,14 @@ async fn assert_replaced_without_disturbance(cut: impl Fn(&mut Cluster, usize, u
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_leader_that_nobody_hears_is_replaced_and_comes_back_without_disturbance() {
     assert_replaced_without_disturbance(|cluster, old, other| cluster.network().cut(old, other))
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_leader_that_hears_nobody_is_replaced_and_comes_back_without_disturbance() {
     assert_replaced_without_disturbance(|cluster, old, other| cluster.network().cut(other, old))
         .await;

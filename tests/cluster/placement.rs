@@ -14,7 +14,7 @@ use kelda_proto::{
 use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt as _;
 
-use crate::support::{
+use support::{
     cluster::{
         Cluster,
         operator::{drain, node_is, nodes, places, remove, service, settled, transfer},

@@ -8,7 +8,7 @@ use kelda_proto::v1::{
 };
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::{Cluster, Settings, Workload},
     connect, pages,
     wait::eventually,

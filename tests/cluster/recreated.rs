@@ -6,7 +6,7 @@ use kelda_proto::v1::{
 };
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::Cluster,
     connect,
     reader::{Reader, follow},

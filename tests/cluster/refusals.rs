@@ -5,7 +5,7 @@ use std::process::Stdio;
 use kelda_proto::v1::{CreateTopicRequest, ErrorReason, topic_service_client::TopicServiceClient};
 use tonic::Code;
 
-use crate::support::{
+use support::{
     assert_refused,
     cluster::{Cluster, Options, Ports},
     connect,

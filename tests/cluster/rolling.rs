@@ -1,7 +1,5 @@
 //! The next version comes into a cluster of this one, node by node, and goes again.
 
-mod support;
-
 use support::{cluster::Cluster, wait::eventually};
 
 /// Restarts a node as the build of today or of tomorrow.

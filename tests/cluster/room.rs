@@ -12,7 +12,7 @@ use kelda_proto::{
 use tonic::{Code, Status};
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     assert_refused,
     cluster::{
         Cluster,
@@ -145,6 +145,7 @@ async fn produce_much(address: SocketAddr) -> Option<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_follower_whose_disk_fills_up_lives_and_comes_back_once_records_are_deleted() {
     let mut cluster = Cluster::empty();
     let Some(_disk) = cluster

@@ -6,7 +6,7 @@ use kelda_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::support::{
+use support::{
     appender::{Appender, hello, outcome},
     assert_refused,
     cluster::Cluster,

@@ -17,7 +17,7 @@ use kelda_proto::{
 use tonic::{Code, Request, Status};
 
 use super::ask::{self, TOPIC};
-use crate::support::{
+use support::{
     cluster::Cluster,
     connect, pages,
     wait::{eventually, soon},

@@ -9,11 +9,13 @@ use kelda_proto::v1::{
 use tokio::net::TcpStream;
 use tonic::{Code, Request};
 
-use super::{
-    ask::{self, TOPIC},
+use super::ask::{self, TOPIC};
+use support::{
+    cluster::Cluster,
+    connect,
     faults::{Kind, Stage},
+    wait::eventually,
 };
-use crate::support::{cluster::Cluster, connect, wait::eventually};
 
 /// Injects a fault some times, and asserts that nothing was lost.
 async fn survive(kind: Kind, count: u32) {
@@ -46,21 +48,25 @@ async fn a_leader_that_is_frozen_under_load_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_leader_that_is_cut_off_under_load_loses_nothing() {
     survive(Kind::CutLeader, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_follower_that_is_cut_off_under_load_loses_nothing() {
     survive(Kind::CutMinority, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_leader_that_is_not_heard_under_load_loses_nothing() {
     survive(Kind::MuteLeader, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn a_leader_that_hears_nobody_under_load_loses_nothing() {
     survive(Kind::DeafenLeader, 1).await;
 }

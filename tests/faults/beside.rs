@@ -9,14 +9,12 @@ use kelda_proto::v1::{ProduceRequest, produce_service_client::ProduceServiceClie
 use tokio::{runtime::Builder, task::spawn_blocking};
 
 use super::overload::assert_healthy;
-use crate::{
-    attacks::{Attack, HONEST_TOPIC, REST_MAX, SLOWER_MAX, WHOLE, until_rest},
-    support::{
-        cluster::Cluster,
-        connect,
-        orders::{self, Orders},
-        pages,
-    },
+use crate::attacks::{Attack, HONEST_TOPIC, REST_MAX, SLOWER_MAX, WHOLE, until_rest};
+use support::{
+    cluster::Cluster,
+    connect,
+    orders::{self, Orders},
+    pages,
 };
 
 /// Calls of the honest client during an attack.

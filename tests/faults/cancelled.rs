@@ -23,7 +23,7 @@ use super::{
     overload::assert_healthy,
     requests::{BETWEEN_NODES, PARTITIONS, SPARE, TOPIC, calls, framed, messages},
 };
-use crate::support::{cluster::Ports, config, connect, panics, record, wait::eventually};
+use support::{cluster::Ports, config, connect, panics, record, wait::eventually};
 
 const NODES: u64 = 3;
 /// By then a call has begun all that it does; those that follow something go on for ever.

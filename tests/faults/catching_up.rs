@@ -20,7 +20,7 @@ use kelda_server::{
 };
 use tokio::{sync::watch, time::sleep};
 
-use crate::support::{
+use support::{
     PATIENCE,
     cluster::{Direction, Proxy},
     wait::{eventually, soon},

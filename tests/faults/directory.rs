@@ -12,7 +12,7 @@ use kelda_server::{
     storage::OpenError,
 };
 
-use crate::support::{
+use support::{
     TestNode, config, files,
     orders::{Orders, TOPIC},
     panics,

@@ -14,7 +14,7 @@ use kelda_proto::{
 use kelda_server::config::Config;
 use tonic::{Code, Status, transport::Channel};
 
-use crate::support::{
+use support::{
     TestNode, assert_refused, config,
     disk::SmallDisk,
     orders::{self, Orders, TOPIC},
@@ -148,6 +148,7 @@ async fn assert_filled(node: &TestNode, from: i64, acknowledged: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs root: make test-all"]
 async fn a_disk_that_fills_up_is_never_full_and_has_room_again_once_records_are_deleted() {
     let Some(disk) = SmallDisk::mount(64 * MIB) else {
         return;
@@ -197,6 +198,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "needs root: make test-all"]
 async fn on_a_full_disk_the_process_ends_and_what_was_acknowledged_is_there() {
     let Some(disk) = SmallDisk::mount(16 * MIB) else {
         return;
@@ -226,6 +228,7 @@ async fn on_a_full_disk_the_process_ends_and_what_was_acknowledged_is_there() {
 }
 
 #[tokio::test]
+#[ignore = "needs root: make test-all"]
 async fn on_a_disk_that_others_have_filled_a_node_starts_and_serves_what_it_has() {
     let Some(disk) = SmallDisk::mount(64 * MIB) else {
         return;
@@ -252,7 +255,7 @@ async fn on_a_disk_that_others_have_filled_a_node_starts_and_serves_what_it_has(
             topic: TOPIC.to_owned(),
             ..Default::default()
         };
-        let mut consume = crate::support::consume_service(&process.channel);
+        let mut consume = support::consume_service(&process.channel);
         let fetched = consume.fetch(fetch).await.expect("fetched").into_inner();
         assert_eq!(fetched.records.len(), 1);
         let mut produce = ProduceServiceClient::new(process.channel.clone());

@@ -4,7 +4,7 @@ use kelda_proto::{payload, v1::ProduceRequest};
 use kelda_server::config::Config;
 use tokio::task::JoinSet;
 
-use crate::support::{TestNode, config, record, wait::soon};
+use support::{TestNode, config, record, wait::soon};
 
 /// The least that a node takes.
 const IN_FLIGHT_BYTES: usize = 32 << 20;

@@ -13,7 +13,7 @@ use kelda_proto::{
 use tonic::transport::Channel;
 
 use super::requests::{TOPIC, framed};
-use crate::support::{record, wait::eventually};
+use support::{record, wait::eventually};
 
 const QUEUE: &str = "workers";
 /// A consumer group in LOG mode, which comes and goes.

@@ -10,7 +10,7 @@ use kelda_proto::{
     },
 };
 
-use crate::support::{cluster::Cluster, connect, record, wait::soon};
+use support::{cluster::Cluster, connect, record, wait::soon};
 
 const TOPIC: &str = "orders";
 /// Of each kind; each carries a megabyte.

@@ -1,28 +1,26 @@
 //! What can go wrong around a node: directories, ports, disks, overload, and peers that do not speak its language.
 
-mod support;
-
-#[path = "../bench/src/attacks/mod.rs"]
+#[path = "../../bench/src/attacks/mod.rs"]
 mod attacks;
 
-mod faults {
-    mod beside;
-    mod cancelled;
-    mod catching_up;
-    mod directory;
-    mod disk;
-    mod given_back;
-    mod group_requests;
-    mod idle_streams;
-    mod overload;
-    mod receiving;
-    mod requests;
-    mod successors;
-    mod syncs;
-    mod transport;
-    mod unread;
-    mod unreadable;
-}
+mod beside;
+mod cancelled;
+mod catching_up;
+mod crashes;
+mod directory;
+mod disk;
+mod given_back;
+mod group_requests;
+mod idle_streams;
+mod overload;
+mod receiving;
+mod requests;
+mod storage_files;
+mod successors;
+mod syncs;
+mod transport;
+mod unread;
+mod unreadable;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a node in a process of its own, which the other tests start"]

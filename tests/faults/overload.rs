@@ -17,7 +17,7 @@ use tonic_health::pb::{
 use tonic_types::StatusExt as _;
 
 use super::transport::{PRODUCE, begin, plain_connection, status};
-use crate::support::{
+use support::{
     PATIENCE, TestNode, config, connect,
     orders::{self, Orders, TOPIC},
     refusals::{assert_invalid_fields, assert_refusal},

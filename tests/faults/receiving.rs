@@ -14,7 +14,7 @@ use super::{
     overload::{assert_healthy, assert_overloaded},
     transport::{PRODUCE, PRODUCE_STREAM, begin, plain_connection, status},
 };
-use crate::support::{
+use support::{
     PATIENCE, TestNode, assert_refused, config,
     orders::{self, Orders, TOPIC},
     record,

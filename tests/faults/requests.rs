@@ -13,7 +13,7 @@ use prost::Message;
 use prost_types::FileDescriptorSet;
 
 use super::group_requests::{about_groups, is_about_groups};
-use crate::support::record;
+use support::record;
 
 pub(super) const TOPIC: &str = "orders";
 /// Those of the topic. Each has a replica on every node.

@@ -1,8 +1,6 @@
 //! A file that was cut or changed while its node was stopped: the node refuses to start, or serves what is right
 //! and says DATA_LOSS about the rest. It never serves anything else, never forgets silently, and never panics.
 
-mod support;
-
 use std::{collections::BTreeMap, fs};
 
 use futures::{StreamExt as _, stream};
@@ -24,12 +22,6 @@ const CUTS: u64 = 12;
 const FLIPS: u64 = 60;
 /// Processes at a time.
 const AT_ONCE: usize = 4;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a node in a process of its own, which the other tests start"]
-async fn node_process() {
-    process::serve().await;
-}
 
 /// Numbers that look random and are the same in every run.
 struct Random(u64);

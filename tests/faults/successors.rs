@@ -8,7 +8,7 @@ use kelda_server::{
 use tokio::sync::watch;
 
 use super::catching_up::{Node, keep_pulse, node};
-use crate::support::{PATIENCE, wait::eventually};
+use support::{PATIENCE, wait::eventually};
 
 const LEADER: NodeId = NodeId(1);
 const SOUND: NodeId = NodeId(2);

@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::calls;
+use support::calls;
 
 use kelda_server::{
     storage::{FORMAT_VERSION, Marker, write_founder, write_marker, write_token},
@@ -43,7 +43,7 @@ fn who_a_node_is_survives_a_power_cut_once_it_is_written() {
     let directory = parent.join("data");
     fs::create_dir(&directory).expect("made");
     let wrote = Command::new(std::env::current_exe().expect("this binary"))
-        .args(["faults::syncs::writes_who_it_is", "--exact", "--ignored"])
+        .args(["syncs::writes_who_it_is", "--exact", "--ignored"])
         .env(DIRECTORY, &directory)
         .env("LD_PRELOAD", &library)
         .env("SYNCS", &log)

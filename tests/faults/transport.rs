@@ -16,7 +16,7 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use crate::support::{
+use support::{
     PATIENCE, TestNode, assert_refused,
     orders::{self, Orders, TOPIC},
     refusals::{assert_invalid_fields, assert_refusal},

@@ -17,7 +17,7 @@ use super::{
     receiving::resident_bytes,
     transport::{CONSUME, FETCH, begin, framed},
 };
-use crate::support::{
+use support::{
     PATIENCE, TestNode, assert_refused, config,
     orders::{Orders, packed},
 };

@@ -9,7 +9,7 @@ use kelda_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::support::{
+use support::{
     TestNode, assert_refused, calls, config, files,
     process::{self, NodeProcess, Start},
     record,

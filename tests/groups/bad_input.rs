@@ -14,7 +14,7 @@ use super::{
     calls::*,
     member::{Member, hello},
 };
-use crate::support::{panics, refusals::assert_invalid_fields};
+use support::{panics, refusals::assert_invalid_fields};
 
 /// A field, how to set it, and its lowest and highest value.
 type Bounds<T> = (&'static str, fn(&mut T, i32), i32, i32);

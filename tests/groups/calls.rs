@@ -12,7 +12,7 @@ use kelda_proto::{
 use tonic::{Status, transport::Channel};
 
 use super::member::{HOUR_MS, Member, hello};
-use crate::support::{TestNode, assert_refused, record, wait::eventually};
+use support::{TestNode, assert_refused, record, wait::eventually};
 
 pub(super) const TOPIC: &str = "orders";
 pub(super) const GROUP: &str = "workers";

@@ -16,7 +16,7 @@ use super::{
     },
     member::{HOUR_MS, hello},
 };
-use crate::support::{self, cluster::Cluster, wait::soon};
+use support::{self, cluster::Cluster, wait::soon};
 
 /// A member whose handlers wait for the test's verdicts.
 struct Worker {

@@ -11,7 +11,7 @@ use super::calls::{
     Group, TOPIC, assert_fails, counts, delete_topic, keyed, numbered, patient, produce, start,
     stored, whole,
 };
-use crate::support::{TestNode, record};
+use support::{TestNode, record};
 
 pub(super) const DEAD: &str = "workers.dlq";
 

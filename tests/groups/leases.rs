@@ -13,7 +13,7 @@ use super::{
     calls::*,
     member::{HOUR_MS, Member, hello},
 };
-use crate::support::wait::{eventually, soon};
+use support::wait::{eventually, soon};
 
 #[tokio::test]
 async fn two_unary_calls_are_enough_for_a_worker() {

@@ -18,7 +18,7 @@ use super::{
     calls::*,
     member::{Member, hello},
 };
-use crate::support::{TestNode, config, connect, wait::soon};
+use support::{TestNode, config, connect, wait::soon};
 
 #[tokio::test]
 async fn a_full_window_is_told_again_and_again_and_any_ack_makes_room() {

@@ -15,7 +15,7 @@ use super::{
     calls::*,
     member::{Member, hello},
 };
-use crate::support::record;
+use support::record;
 
 #[tokio::test]
 async fn three_consumer_groups_read_one_topic_in_three_modes_at_once() {

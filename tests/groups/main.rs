@@ -1,24 +1,20 @@
 //! Consumer groups and queues, as their contract describes them.
 
-mod support;
-
-mod groups {
-    mod assignment;
-    mod bad_input;
-    mod calls;
-    mod client;
-    mod dead_letters;
-    mod keys;
-    mod leases;
-    mod limits;
-    mod log;
-    mod member;
-    mod nodes;
-    mod operators;
-    mod poison;
-    mod redrive;
-    mod scheduled;
-    mod sessions;
-    mod storage;
-    mod topics;
-}
+mod assignment;
+mod bad_input;
+mod calls;
+mod client;
+mod dead_letters;
+mod keys;
+mod leases;
+mod limits;
+mod log;
+mod member;
+mod nodes;
+mod operators;
+mod poison;
+mod redrive;
+mod scheduled;
+mod sessions;
+mod storage;
+mod topics;

@@ -8,7 +8,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
 
 use super::calls::{GROUP, TOPIC, named};
-use crate::support::{consume_service, wait::soon};
+use support::{consume_service, wait::soon};
 
 /// A timeout that no test outlives.
 pub(super) const HOUR_MS: i32 = 3_600_000;

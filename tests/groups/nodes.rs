@@ -17,7 +17,7 @@ use super::{
     member::{HOUR_MS, Member, hello},
     storage::{PARTITIONS, outgrow_log, purges},
 };
-use crate::support::{
+use support::{
     cluster::{Cluster, operator},
     connect,
     wait::eventually,

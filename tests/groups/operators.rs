@@ -18,7 +18,7 @@ use super::{
     dead_letters::peek,
     member::{HOUR_MS, Member, hello},
 };
-use crate::support::wait::{eventually, soon};
+use support::wait::{eventually, soon};
 
 async fn list(group: &Group, prefix: &str, page_size: i32) -> Vec<String> {
     let mut request = v1::ListGroupsRequest {

@@ -12,7 +12,7 @@ use super::{
     calls::*,
     member::{Member, hello},
 };
-use crate::support::{TestNode, record, wait::eventually};
+use support::{TestNode, record, wait::eventually};
 
 const DEAD: &str = "workers.dlq";
 

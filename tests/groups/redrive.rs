@@ -16,7 +16,7 @@ use super::{
         with_headers,
     },
 };
-use crate::support::{TestNode, record, wait::eventually};
+use support::{TestNode, record, wait::eventually};
 
 const TARGET: &str = "again";
 

@@ -19,7 +19,7 @@ use super::{
     calls::*,
     member::{HOUR_MS, Member, hello},
 };
-use crate::support::{cluster::Proxy, connect, wait::soon};
+use support::{cluster::Proxy, connect, wait::soon};
 
 #[tokio::test]
 async fn a_resumed_owner_keeps_its_epoch_and_starts_at_its_commit() {

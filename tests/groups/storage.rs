@@ -16,7 +16,7 @@ use super::{
     calls::*,
     member::{HOUR_MS, Member, hello},
 };
-use crate::support::{
+use support::{
     cluster::{Cluster, Node},
     connect,
     wait::{eventually, soon},

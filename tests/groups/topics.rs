@@ -13,7 +13,7 @@ use super::{
     calls::*,
     member::{Member, hello},
 };
-use crate::support::TestNode;
+use support::TestNode;
 
 #[tokio::test]
 async fn later_topics_and_partitions_are_read_from_their_first_record() {

@@ -34,7 +34,7 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, metadata::MetadataMap, transport::Server};
 
-use crate::support::{
+use support::{
     cluster::{Cluster, Node, Options, Ports},
     connect, record,
     wait::{eventually, soon},

@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::{
 };
 
 use super::collector::{Collector, id, one_record, pair, pairs, produces, sampled, with_parent};
-use crate::support::{
+use support::{
     cluster::{Cluster, Node, Options, Ports},
     pages,
     wait::eventually,

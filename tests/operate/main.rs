@@ -1,14 +1,10 @@
 //! What operators use: quotas, caps between nodes, traces, metrics.
 
-mod support;
-
-mod operate {
-    mod collector;
-    mod export;
-    mod metrics;
-    mod peer_caps;
-    mod profiles;
-    mod quotas;
-    mod starting;
-    mod traces;
-}
+mod collector;
+mod export;
+mod metrics;
+mod peer_caps;
+mod profiles;
+mod quotas;
+mod starting;
+mod traces;

@@ -11,7 +11,7 @@ use kelda_proto::internal::v1::{
 };
 use tonic::{Request, Streaming, metadata::MetadataMap, transport::Channel};
 
-use crate::support::{
+use support::{
     cluster::{Cluster, operator},
     connect,
     pages::metric,

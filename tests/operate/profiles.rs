@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 use tonic::body::Body;
 
-use crate::support::{
+use support::{
     TestNode,
     cluster::{Cluster, Node, Options, Ports},
     config,

@@ -7,7 +7,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{
+use support::{
     cluster::{Cluster, Options, Ports},
     pages,
     wait::{eventually, soon},

@@ -9,7 +9,7 @@ use kelda_proto::{
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 
 use super::collector::{Collector, Span, TOPIC, one_record, produces, sampled, with_parent};
-use crate::support::{
+use support::{
     appender::{Appender, hello},
     cluster::Cluster,
     connect, consume_service,

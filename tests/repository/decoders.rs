@@ -2,7 +2,7 @@
 //!
 //! Random bytes are seldom a message, so most inputs are made of fields, nested as in an encoded message.
 
-#[path = "../fuzz/src/lib.rs"]
+#[path = "../../fuzz/src/lib.rs"]
 #[allow(unreachable_pub, reason = "the fuzz targets use it as a library")]
 mod checks;
 

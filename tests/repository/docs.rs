@@ -9,6 +9,7 @@ use std::{
 use kelda_proto::{DESCRIPTORS, v1::ErrorReason};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use support::root;
 use tonic::Code;
 
 const HEAD: &str = "# Errors
@@ -79,7 +80,7 @@ fn the_table_of_errors_is_that_of_the_contract() {
         )
         .expect("a string");
     }
-    let path = Path::new("docs/errors.md");
+    let path = &root().join("docs/errors.md");
     let written = fs::read_to_string(path).unwrap_or_default();
     if written != text {
         fs::write(path, &text).expect("the docs can be written");
@@ -97,18 +98,25 @@ const ROOTS: [&str; 2] = ["", "server/src"];
 
 /// The documents for readers of today. Decisions tell of files as they were.
 fn documents() -> Vec<PathBuf> {
-    let docs = fs::read_dir("docs").expect("there are docs");
+    let docs = fs::read_dir(root().join("docs")).expect("there are docs");
     let docs = docs.map(|entry| entry.expect("it can be read").path());
     let pages = docs.filter(|path| path.extension().is_some_and(|it| it == "md"));
     let top = ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"];
-    top.map(PathBuf::from).into_iter().chain(pages).collect()
+    top.map(|name| root().join(name))
+        .into_iter()
+        .chain(pages)
+        .collect()
 }
 
 /// Whether code in a sentence is the path of a file or directory of this repository.
 fn is_path(code: &str) -> bool {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-./".contains(letter);
     let ending = Path::new(code).extension().and_then(|it| it.to_str());
-    let in_a_room = |room: &str| ROOTS.iter().any(|root| Path::new(root).join(room).is_dir());
+    let in_a_room = |room: &str| {
+        ROOTS
+            .iter()
+            .any(|base| root().join(base).join(room).is_dir())
+    };
     code.starts_with(|first: char| first.is_ascii_alphanumeric())
         && code.chars().all(is_plain)
         && (code.ends_with('/')
@@ -120,9 +128,9 @@ fn is_path(code: &str) -> bool {
 
 /// The file that a path means. One that follows another may begin in any directory of that one: `a/b.rs`, `c.rs`.
 fn find(path: &str, previous: &Path) -> Option<PathBuf> {
-    let roots = ROOTS.into_iter().map(Path::new);
+    let roots = ROOTS.into_iter().map(|base| root().join(base));
     let mut files = roots
-        .chain(previous.ancestors())
+        .chain(previous.ancestors().map(Path::to_owned))
         .map(|root| root.join(path));
     files.find(|file| file.exists())
 }

@@ -13,15 +13,15 @@ use tonic::{Status, Streaming, transport::Channel};
 use super::{TestNode, wait::soon};
 
 /// An open stream that has been welcomed.
-pub(crate) struct Appender {
-    pub(crate) welcome: ProduceWelcome,
+pub struct Appender {
+    pub welcome: ProduceWelcome,
     /// `None` once this side is closed.
     requests: Option<mpsc::Sender<ProduceStreamRequest>>,
     answers: Streaming<ProduceStreamResponse>,
 }
 
 /// A hello without a session.
-pub(crate) fn hello(topic: &str) -> ProduceHello {
+pub fn hello(topic: &str) -> ProduceHello {
     ProduceHello {
         topic: topic.to_owned(),
         ..ProduceHello::default()
@@ -29,11 +29,11 @@ pub(crate) fn hello(topic: &str) -> ProduceHello {
 }
 
 impl Appender {
-    pub(crate) async fn open(node: &TestNode, hello: ProduceHello) -> Result<Self, Status> {
+    pub async fn open(node: &TestNode, hello: ProduceHello) -> Result<Self, Status> {
         Self::open_on(node.produce(), hello).await
     }
 
-    pub(crate) async fn open_on(
+    pub async fn open_on(
         mut service: ProduceServiceClient<Channel>,
         hello: ProduceHello,
     ) -> Result<Self, Status> {
@@ -59,7 +59,7 @@ impl Appender {
     }
 
     /// Sends an append, and does not wait for its ack.
-    pub(crate) async fn send(&self, append: ProduceAppend) {
+    pub async fn send(&self, append: ProduceAppend) {
         let message = Some(Message::Append(append));
         let requests = self.requests.as_ref().expect("not closed yet");
         let sent = requests.send(ProduceStreamRequest { message });
@@ -69,26 +69,26 @@ impl Appender {
     }
 
     /// Sends an append while no other is under way, and waits for its ack.
-    pub(crate) async fn ack_of(&mut self, append: ProduceAppend) -> ProduceAck {
+    pub async fn ack_of(&mut self, append: ProduceAppend) -> ProduceAck {
         self.send(append).await;
         let ack = self.ack().await.expect("the stream is open");
         ack.expect("an ack")
     }
 
     /// Says that no more appends follow.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.requests = None;
     }
 
     /// Whether the next answer tells of a quota.
-    pub(crate) async fn is_throttled(&mut self) -> bool {
+    pub async fn is_throttled(&mut self) -> bool {
         let answer = soon("an answer", self.answers.message()).await;
         let answer = answer.expect("the stream is open").expect("an answer");
         matches!(answer.message, Some(Answer::Throttled(_)))
     }
 
     /// The next ack; `None` if the stream ended with OK.
-    pub(crate) async fn ack(&mut self) -> Result<Option<ProduceAck>, Status> {
+    pub async fn ack(&mut self) -> Result<Option<ProduceAck>, Status> {
         let answer = soon("an ack", async {
             loop {
                 match self.answers.message().await {
@@ -106,7 +106,7 @@ impl Appender {
 }
 
 /// The answer in an ack, or why there is none.
-pub(crate) fn outcome(ack: ProduceAck) -> Result<ProduceResponse, ErrorReason> {
+pub fn outcome(ack: ProduceAck) -> Result<ProduceResponse, ErrorReason> {
     match ack.result.expect("an ack has a result") {
         produce_ack::Result::Ok(response) => Ok(response),
         produce_ack::Result::Error(error) => Err(ErrorReason::of(&error)),

@@ -6,9 +6,9 @@ use std::{
 };
 
 /// Builds it in a directory. `LD_PRELOAD` loads it; see `calls.c` for what it heeds.
-pub(crate) fn library(directory: &Path) -> PathBuf {
+pub fn library(directory: &Path) -> PathBuf {
     let library = directory.join("calls.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/calls.c");
+    let source = crate::root().join("tests/support/calls.c");
     let compiled = Command::new("cc")
         .args(["-shared", "-fPIC", "-o"])
         .args([&library, &source])

@@ -11,14 +11,14 @@ use std::{
 const FILLING: &str = "filling";
 
 /// A small disk, or nothing where this user may not mount one.
-pub(crate) struct SmallDisk {
+pub struct SmallDisk {
     /// Outlives the mount.
     _parent: Option<tempfile::TempDir>,
     path: PathBuf,
 }
 
 impl SmallDisk {
-    pub(crate) fn mount(bytes: u64) -> Option<Self> {
+    pub fn mount(bytes: u64) -> Option<Self> {
         let parent = tempfile::tempdir().expect("a directory");
         let mut disk = Self::mount_on(&parent.path().join("disk"), bytes)?;
         disk._parent = Some(parent);
@@ -26,7 +26,7 @@ impl SmallDisk {
     }
 
     /// The same in a place that is still to be made.
-    pub(crate) fn mount_on(path: &Path, bytes: u64) -> Option<Self> {
+    pub fn mount_on(path: &Path, bytes: u64) -> Option<Self> {
         fs::create_dir(path).expect("created");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "kelda-test"])
@@ -38,16 +38,16 @@ impl SmallDisk {
                 path: path.to_owned(),
             });
         }
-        println!("skipped: this user cannot mount a small disk");
+        crate::skip("this user cannot mount a small disk");
         None
     }
 
-    pub(crate) fn data_dir(&self) -> PathBuf {
+    pub fn data_dir(&self) -> PathBuf {
         self.path.join("data")
     }
 
     /// Leaves no room, as a program would that fills it.
-    pub(crate) fn fill(&self) {
+    pub fn fill(&self) {
         let mut file = fs::File::create(self.path.join(FILLING)).expect("created");
         for bytes in [1 << 20, 4096, 1] {
             while file.write_all(&vec![1; bytes]).is_ok() {}
@@ -55,7 +55,7 @@ impl SmallDisk {
     }
 
     /// Takes back what [`SmallDisk::fill`] did.
-    pub(crate) fn empty(&self) {
+    pub fn empty(&self) {
         fs::remove_file(self.path.join(FILLING)).expect("deleted");
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 /// The volumes, oldest first.
-pub(crate) fn volumes(directory: &Path) -> Vec<PathBuf> {
+pub fn volumes(directory: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(directory).expect("listed");
     let files = files.map(|file| file.expect("a file"));
     let volumes = files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"volume-"));
@@ -16,7 +16,7 @@ pub(crate) fn volumes(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// The first volume that has these bytes, and all their places in it.
-pub(crate) fn find(directory: &Path, bytes: &[u8]) -> (PathBuf, Vec<usize>) {
+pub fn find(directory: &Path, bytes: &[u8]) -> (PathBuf, Vec<usize>) {
     let found = volumes(directory).into_iter().find_map(|volume| {
         let file = fs::read(&volume).expect("read");
         let places = file.windows(bytes.len()).enumerate();

@@ -1,20 +1,21 @@
-//! A real node in this process, reached over real gRPC.
-#![allow(dead_code, reason = "each test binary uses some of it")]
+//! What the tests share: a real node in this process, reached over real gRPC; clusters of processes, faults, and checkers.
 
-pub(crate) mod appender;
-pub(crate) mod calls;
-pub(crate) mod checker;
-pub(crate) mod cluster;
-pub(crate) mod disk;
-pub(crate) mod files;
-pub(crate) mod orders;
-pub(crate) mod pages;
-pub(crate) mod panics;
-pub(crate) mod process;
-pub(crate) mod queue;
-pub(crate) mod reader;
-pub(crate) mod refusals;
-pub(crate) mod wait;
+pub mod appender;
+pub mod calls;
+pub mod checker;
+pub mod cluster;
+pub mod disk;
+pub mod faults;
+pub mod files;
+pub mod group_faults;
+pub mod orders;
+pub mod pages;
+pub mod panics;
+pub mod process;
+pub mod queue;
+pub mod reader;
+pub mod refusals;
+pub mod wait;
 
 use std::{net::SocketAddr, path::Path, time::Duration};
 
@@ -31,23 +32,29 @@ use tonic::{Code, Status, transport::Channel};
 use tonic_types::StatusExt as _;
 
 /// How long a condition may take to come true.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The root of the repository.
+pub fn root() -> &'static Path {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    tests.parent().expect("the tests are in the repository")
+}
 
 /// Says why a test does nothing on this machine. With `CI=true` that is a failure.
-pub(crate) fn skip(reason: &str) {
+pub fn skip(reason: &str) {
     let is_ci = std::env::var("CI").is_ok_and(|it| it == "true");
     assert!(!is_ci, "the test cannot run: {reason}");
     println!("skipped: {reason}");
 }
 
 /// A node and a channel to it.
-pub(crate) struct TestNode {
-    pub(crate) node: Node,
-    pub(crate) channel: Channel,
+pub struct TestNode {
+    pub node: Node,
+    pub channel: Channel,
 }
 
 /// The configuration of a node in `directory`, or in memory.
-pub(crate) fn config(directory: Option<&Path>) -> Config {
+pub fn config(directory: Option<&Path>) -> Config {
     Config {
         port: 0,
         workers: 2,
@@ -59,40 +66,40 @@ pub(crate) fn config(directory: Option<&Path>) -> Config {
 }
 
 impl TestNode {
-    pub(crate) async fn start(config: Config) -> Self {
+    pub async fn start(config: Config) -> Self {
         panics::watch();
         let node = Node::start(config).await.expect("the node starts");
         let channel = connect(node.address()).await;
         Self { node, channel }
     }
 
-    pub(crate) async fn ephemeral() -> Self {
+    pub async fn ephemeral() -> Self {
         Self::start(config(None)).await
     }
 
     /// Stops the node and starts it again with another configuration, most often the same one.
-    pub(crate) async fn restart(self, config: Config) -> Self {
+    pub async fn restart(self, config: Config) -> Self {
         self.node.shutdown().await;
         Self::start(config).await
     }
 
-    pub(crate) fn produce(&self) -> ProduceServiceClient<Channel> {
+    pub fn produce(&self) -> ProduceServiceClient<Channel> {
         ProduceServiceClient::new(self.channel.clone()).max_encoding_message_size(64 << 20)
     }
 
-    pub(crate) fn consume(&self) -> ConsumeServiceClient<Channel> {
+    pub fn consume(&self) -> ConsumeServiceClient<Channel> {
         consume_service(&self.channel)
     }
 
-    pub(crate) fn topics(&self) -> TopicServiceClient<Channel> {
+    pub fn topics(&self) -> TopicServiceClient<Channel> {
         TopicServiceClient::new(self.channel.clone())
     }
 
-    pub(crate) fn cluster(&self) -> ClusterServiceClient<Channel> {
+    pub fn cluster(&self) -> ClusterServiceClient<Channel> {
         ClusterServiceClient::new(self.channel.clone())
     }
 
-    pub(crate) async fn create_topic(&self, name: &str, partition_count: i32) -> v1::Topic {
+    pub async fn create_topic(&self, name: &str, partition_count: i32) -> v1::Topic {
         let request = v1::CreateTopicRequest {
             name: name.to_owned(),
             partition_count,
@@ -107,7 +114,7 @@ impl TestNode {
     }
 
     /// Produces values without keys to partition 0 and answers the first offset.
-    pub(crate) async fn produce_values(&self, topic: &str, values: &[&str]) -> i64 {
+    pub async fn produce_values(&self, topic: &str, values: &[&str]) -> i64 {
         let request = v1::ProduceRequest {
             topic: topic.to_owned(),
             partition: Some(0),
@@ -125,7 +132,7 @@ impl TestNode {
     }
 
     /// Produces one batch of records with these timestamps.
-    pub(crate) async fn produce_at(&self, topic: &str, partition: i32, times: &[i64]) {
+    pub async fn produce_at(&self, topic: &str, partition: i32, times: &[i64]) {
         let at = |timestamp_ms: &i64| v1::LogRecord {
             timestamp_ms: Some(*timestamp_ms),
             ..record("x")
@@ -140,7 +147,7 @@ impl TestNode {
     }
 
     /// All values of a partition from an offset.
-    pub(crate) async fn values(&self, topic: &str, partition: i32, mut offset: i64) -> Vec<String> {
+    pub async fn values(&self, topic: &str, partition: i32, mut offset: i64) -> Vec<String> {
         let mut values = Vec::new();
         loop {
             let request = v1::FetchRequest {
@@ -173,11 +180,11 @@ impl TestNode {
     }
 }
 
-pub(crate) fn consume_service(channel: &Channel) -> ConsumeServiceClient<Channel> {
+pub fn consume_service(channel: &Channel) -> ConsumeServiceClient<Channel> {
     ConsumeServiceClient::new(channel.clone()).max_decoding_message_size(64 << 20)
 }
 
-pub(crate) async fn connect(address: SocketAddr) -> Channel {
+pub async fn connect(address: SocketAddr) -> Channel {
     let endpoint =
         tonic::transport::Endpoint::from_shared(format!("http://{address}")).expect("an address");
     endpoint
@@ -186,7 +193,7 @@ pub(crate) async fn connect(address: SocketAddr) -> Channel {
         .expect("the node accepts connections")
 }
 
-pub(crate) fn record(value: &str) -> v1::LogRecord {
+pub fn record(value: &str) -> v1::LogRecord {
     v1::LogRecord {
         value: Some(value.to_owned().into()),
         ..Default::default()
@@ -194,7 +201,7 @@ pub(crate) fn record(value: &str) -> v1::LogRecord {
 }
 
 /// Asserts code and reason of a refusal and returns the metadata of its ErrorInfo.
-pub(crate) fn assert_refused(
+pub fn assert_refused(
     status: &Status,
     code: Code,
     reason: v1::ErrorReason,

@@ -11,32 +11,32 @@ use super::{TestNode, wait::soon};
 
 /// What came back.
 #[derive(Debug)]
-pub(crate) struct Page {
-    pub(crate) status: u16,
+pub struct Page {
+    pub status: u16,
     /// Names in lower case.
-    pub(crate) headers: Vec<(String, String)>,
-    pub(crate) body: Vec<u8>,
+    pub headers: Vec<(String, String)>,
+    pub body: Vec<u8>,
 }
 
 impl Page {
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         let mut headers = self.headers.iter();
         headers
             .find(|(given, _)| given == name)
             .map(|(_, value)| value.as_str())
     }
 
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
 impl TestNode {
-    pub(crate) async fn get(&self, path: &str) -> Page {
+    pub async fn get(&self, path: &str) -> Page {
         get(self.node.address(), path).await
     }
 
-    pub(crate) async fn post(&self, path: &str, content_type: &str, body: &[u8]) -> Page {
+    pub async fn post(&self, path: &str, content_type: &str, body: &[u8]) -> Page {
         let mut request = format!(
             "POST {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-type: {content_type}\r\n\
              content-length: {}\r\n\r\n",
@@ -48,19 +48,19 @@ impl TestNode {
     }
 
     /// A value of `/metrics`, by the name of its series with labels if it has some.
-    pub(crate) async fn metric(&self, series: &str) -> Option<f64> {
+    pub async fn metric(&self, series: &str) -> Option<f64> {
         metric(self.node.address(), series).await
     }
 }
 
 /// A page of a node, wherever it runs.
-pub(crate) async fn get(node: SocketAddr, path: &str) -> Page {
+pub async fn get(node: SocketAddr, path: &str) -> Page {
     let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     exchange(node, head.as_bytes()).await
 }
 
 /// A value of `/metrics` of a node, as [`TestNode::metric`].
-pub(crate) async fn metric(node: SocketAddr, series: &str) -> Option<f64> {
+pub async fn metric(node: SocketAddr, series: &str) -> Option<f64> {
     let text = get(node, "/metrics").await.text();
     let value = text
         .lines()
@@ -68,7 +68,7 @@ pub(crate) async fn metric(node: SocketAddr, series: &str) -> Option<f64> {
     Some(value.parse().expect("a metric is a number"))
 }
 
-pub(crate) async fn exchange(address: SocketAddr, request: &[u8]) -> Page {
+pub async fn exchange(address: SocketAddr, request: &[u8]) -> Page {
     soon("an HTTP answer", async {
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(request).await.expect("sent");

@@ -8,7 +8,7 @@ use std::{
 static SEEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// Begins to watch, once for the process.
-pub(crate) fn watch() {
+pub fn watch() {
     static WATCH: Once = Once::new();
     WATCH.call_once(|| {
         let before = panic::take_hook();
@@ -30,7 +30,7 @@ pub(crate) fn watch() {
 }
 
 /// Asserts that the product has not panicked.
-pub(crate) fn assert_none() {
+pub fn assert_none() {
     let seen = SEEN.lock().unwrap_or_else(PoisonError::into_inner);
     assert!(seen.is_empty(), "panics: {seen:#?}");
 }

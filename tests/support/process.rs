@@ -23,7 +23,7 @@ const STARTED: &str = "node-process started ";
 const REFUSED: &str = "node-process refused ";
 
 /// What the child does: serves until its standard input ends. Returns at once in a process that is not a child.
-pub(crate) async fn serve() {
+pub async fn serve() {
     let (Ok(data_dir), Ok(floor)) = (std::env::var(DATA_DIR), std::env::var(FLOOR_BYTES)) else {
         return;
     };
@@ -48,7 +48,7 @@ pub(crate) async fn serve() {
 }
 
 /// How a start went.
-pub(crate) enum Start {
+pub enum Start {
     Serves(NodeProcess),
     /// It refused to start, with this message.
     Refused(String),
@@ -58,7 +58,7 @@ pub(crate) enum Start {
 
 /// How a process ended.
 #[derive(Debug)]
-pub(crate) struct Ended {
+pub struct Ended {
     status: ExitStatus,
     log: String,
 }
@@ -78,12 +78,12 @@ impl Ended {
     }
 
     /// Whether it was stopped in order.
-    pub(crate) fn in_order(&self) -> bool {
+    pub fn in_order(&self) -> bool {
         self.status.success()
     }
 
     /// Whether storage ended it, since it cannot write (`EX_IOERR`), or a damaged file did within redb.
-    pub(crate) fn by_storage(&self) -> bool {
+    pub fn by_storage(&self) -> bool {
         const SIGABRT: i32 = 6;
         let aborted = self.status.signal() == Some(SIGABRT);
         self.status.code() == Some(74) || (aborted && self.log.contains(PANIC_IN_CLEANUP))
@@ -91,21 +91,21 @@ impl Ended {
 }
 
 /// A running child.
-pub(crate) struct NodeProcess {
+pub struct NodeProcess {
     child: Child,
     input: Option<ChildStdin>,
     log: File,
-    pub(crate) address: SocketAddr,
-    pub(crate) channel: Channel,
+    pub address: SocketAddr,
+    pub channel: Channel,
 }
 
 /// Starts a node on a directory.
-pub(crate) async fn start(data_dir: &Path, floor_bytes: u64) -> Start {
+pub async fn start(data_dir: &Path, floor_bytes: u64) -> Start {
     start_with(data_dir, floor_bytes, []).await
 }
 
 /// As [`start`], with more variables in its environment.
-pub(crate) async fn start_with<const N: usize>(
+pub async fn start_with<const N: usize>(
     data_dir: &Path,
     floor_bytes: u64,
     environment: [(&str, &OsStr); N],
@@ -152,7 +152,7 @@ pub(crate) async fn start_with<const N: usize>(
 
 impl NodeProcess {
     /// Kills it and returns its log, for the message of a test that has failed.
-    pub(crate) fn kill(mut self) -> String {
+    pub fn kill(mut self) -> String {
         // It may have ended by itself.
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -160,13 +160,13 @@ impl NodeProcess {
     }
 
     /// Stops it in order, unless it has ended by itself.
-    pub(crate) async fn stop(mut self) -> Ended {
+    pub async fn stop(mut self) -> Ended {
         drop(self.input.take());
         self.end().await
     }
 
     /// Waits until it ends by itself.
-    pub(crate) async fn end(mut self) -> Ended {
+    pub async fn end(mut self) -> Ended {
         let input = self.input.take();
         let mut child = self.child;
         let wait = tokio::task::spawn_blocking(move || child.wait());

@@ -7,7 +7,7 @@ use super::wait::eventually;
 
 const TOPIC: &str = "orders";
 
-pub(crate) fn topics() -> Option<v1::GroupTopics> {
+pub fn topics() -> Option<v1::GroupTopics> {
     Some(v1::GroupTopics {
         names: vec![TOPIC.to_owned()],
         prefix: String::new(),
@@ -15,7 +15,7 @@ pub(crate) fn topics() -> Option<v1::GroupTopics> {
 }
 
 /// Stores offsets for the partitions from 0 on.
-pub(crate) async fn commit(channel: &Channel, group: &str, offsets: &[i64]) -> Result<(), Status> {
+pub async fn commit(channel: &Channel, group: &str, offsets: &[i64]) -> Result<(), Status> {
     let offsets = (0..)
         .zip(offsets)
         .map(|(partition, offset)| v1::GroupOffset {
@@ -35,7 +35,7 @@ pub(crate) async fn commit(channel: &Channel, group: &str, offsets: &[i64]) -> R
 }
 
 /// Leases one record of a queue whose retries come at once, and whose first dead letter trips its breaker.
-pub(crate) async fn receive(channel: &Channel, group: &str) -> v1::GroupRecords {
+pub async fn receive(channel: &Channel, group: &str) -> v1::GroupRecords {
     let config = v1::QueueConfig {
         lease_ms: Some(3_600_000),
         retry_delay_ms: Some(0),
@@ -57,7 +57,7 @@ pub(crate) async fn receive(channel: &Channel, group: &str) -> v1::GroupRecords 
     .await
 }
 
-pub(crate) async fn settle(
+pub async fn settle(
     channel: &Channel,
     group: &str,
     lease: &v1::GroupRecords,

@@ -9,7 +9,7 @@ use tonic::{Status, Streaming, transport::Channel};
 use super::wait::soon;
 
 /// Follows a topic from its start, with a short heartbeat.
-pub(crate) fn follow(topic: &str) -> ConsumeRequest {
+pub fn follow(topic: &str) -> ConsumeRequest {
     ConsumeRequest {
         topic: topic.to_owned(),
         follow: true,
@@ -19,7 +19,7 @@ pub(crate) fn follow(topic: &str) -> ConsumeRequest {
 }
 
 /// Reads a topic from its start to its end.
-pub(crate) fn to_end(topic: &str) -> ConsumeRequest {
+pub fn to_end(topic: &str) -> ConsumeRequest {
     ConsumeRequest {
         follow: false,
         ..follow(topic)
@@ -27,26 +27,26 @@ pub(crate) fn to_end(topic: &str) -> ConsumeRequest {
 }
 
 /// A start.
-pub(crate) fn start(position: Position) -> Option<StartPosition> {
+pub fn start(position: Position) -> Option<StartPosition> {
     Some(StartPosition {
         position: Some(position),
     })
 }
 
 /// Partition, next offset and end offset.
-pub(crate) fn positions(positions: &[PartitionPosition]) -> Vec<(i32, i64, i64)> {
+pub fn positions(positions: &[PartitionPosition]) -> Vec<(i32, i64, i64)> {
     let tuple = |at: &PartitionPosition| (at.partition, at.next_offset, at.end_offset);
     positions.iter().map(tuple).collect()
 }
 
 /// An open stream.
-pub(crate) struct Reader {
-    pub(crate) started: ConsumeStarted,
+pub struct Reader {
+    pub started: ConsumeStarted,
     stream: Streaming<ConsumeResponse>,
 }
 
 impl Reader {
-    pub(crate) async fn open(channel: &Channel, request: ConsumeRequest) -> Result<Self, Status> {
+    pub async fn open(channel: &Channel, request: ConsumeRequest) -> Result<Self, Status> {
         let opening = async {
             let mut service = super::consume_service(channel);
             let mut stream = service.consume(request).await?.into_inner();
@@ -60,13 +60,13 @@ impl Reader {
     }
 
     /// The next event; `None` if the stream ended with OK.
-    pub(crate) async fn event(&mut self) -> Result<Option<Event>, Status> {
+    pub async fn event(&mut self) -> Result<Option<Event>, Status> {
         let message = soon("an event", self.stream.message()).await?;
         Ok(message.map(|message| message.event.expect("an event is given")))
     }
 
     /// The next event that is no heartbeat.
-    pub(crate) async fn news(&mut self) -> Result<Option<Event>, Status> {
+    pub async fn news(&mut self) -> Result<Option<Event>, Status> {
         loop {
             match self.event().await? {
                 Some(Event::Heartbeat(_)) => {}
@@ -76,7 +76,7 @@ impl Reader {
     }
 
     /// The next records.
-    pub(crate) async fn records(&mut self) -> ConsumeRecords {
+    pub async fn records(&mut self) -> ConsumeRecords {
         match self.news().await {
             Ok(Some(Event::Records(records))) => records,
             other => panic!("not records: {other:?}"),
@@ -84,13 +84,13 @@ impl Reader {
     }
 
     /// Values of the next records.
-    pub(crate) async fn values(&mut self) -> Vec<String> {
+    pub async fn values(&mut self) -> Vec<String> {
         values(&self.records().await)
     }
 }
 
 /// Values of records that came decoded.
-pub(crate) fn values(records: &ConsumeRecords) -> Vec<String> {
+pub fn values(records: &ConsumeRecords) -> Vec<String> {
     let value = |record: &kelda_proto::v1::ConsumedRecord| {
         let value = record
             .record
@@ -102,7 +102,7 @@ pub(crate) fn values(records: &ConsumeRecords) -> Vec<String> {
 }
 
 /// Asks for packed batches.
-pub(crate) fn packed(request: ConsumeRequest) -> ConsumeRequest {
+pub fn packed(request: ConsumeRequest) -> ConsumeRequest {
     ConsumeRequest {
         format: RecordFormat::Batches.into(),
         ..request

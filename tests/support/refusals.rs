@@ -9,7 +9,7 @@ use tonic_types::StatusExt as _;
 use super::assert_refused;
 
 /// Asserts code, reason and exactly this metadata, and that the message gives this advice.
-pub(crate) fn assert_refusal(
+pub fn assert_refusal(
     status: &Status,
     code: Code,
     reason: v1::ErrorReason,
@@ -24,7 +24,7 @@ pub(crate) fn assert_refusal(
 }
 
 /// As [`assert_refusal`], of an error inside a stream.
-pub(crate) fn assert_error_item(
+pub fn assert_error_item(
     error: &rpc::Status,
     code: Code,
     reason: v1::ErrorReason,
@@ -38,7 +38,7 @@ pub(crate) fn assert_error_item(
 }
 
 /// Asserts that exactly these fields are named as invalid, and that the message says what each must be.
-pub(crate) fn assert_invalid_fields(status: &Status, fields: &[&str]) {
+pub fn assert_invalid_fields(status: &Status, fields: &[&str]) {
     let metadata = assert_refused(status, Code::InvalidArgument, v1::ErrorReason::InvalidField);
     assert_eq!(metadata, owned(&[("fields", &fields.join(","))]));
     let details = status

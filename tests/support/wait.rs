@@ -8,7 +8,7 @@ use super::PATIENCE;
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// The output of a future that must end soon.
-pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
+pub async fn soon<F: Future>(what: &str, future: F) -> F::Output {
     match tokio::time::timeout(PATIENCE, future).await {
         Ok(output) => output,
         Err(_) => panic!("not within {PATIENCE:?}: {what}"),
@@ -16,7 +16,7 @@ pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
 }
 
 /// Looks until there is something to see.
-pub(crate) async fn eventually<T, F>(what: &str, look: impl FnMut() -> F) -> T
+pub async fn eventually<T, F>(what: &str, look: impl FnMut() -> F) -> T
 where
     F: Future<Output = Option<T>>,
 {
@@ -24,11 +24,7 @@ where
 }
 
 /// The same for something that takes `time` by design.
-pub(crate) async fn eventually_after<T, F>(
-    time: Duration,
-    what: &str,
-    mut look: impl FnMut() -> F,
-) -> T
+pub async fn eventually_after<T, F>(time: Duration, what: &str, mut look: impl FnMut() -> F) -> T
 where
     F: Future<Output = Option<T>>,
 {

@@ -9,7 +9,7 @@ use kelda_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::support::{
+use support::{
     orders::{Orders, TOPIC, good, packed},
     record,
     refusals::{assert_invalid_fields, assert_refusal},
@@ -159,7 +159,7 @@ async fn a_request_that_is_too_large_is_refused_with_both_sizes() {
         })
         .await;
     let metadata =
-        crate::support::assert_refused(&status, Code::InvalidArgument, ErrorReason::BatchTooLarge);
+        support::assert_refused(&status, Code::InvalidArgument, ErrorReason::BatchTooLarge);
     assert_eq!(metadata["limit_bytes"], "16777216");
     let size: usize = metadata["size_bytes"].parse().expect("a number");
     assert!(size > limits::REQUEST_BYTES_MAX);
@@ -176,7 +176,7 @@ async fn a_request_that_is_too_large_is_refused_with_both_sizes() {
         .await
         .expect_err("it must be refused");
     let metadata =
-        crate::support::assert_refused(&status, Code::InvalidArgument, ErrorReason::BatchTooLarge);
+        support::assert_refused(&status, Code::InvalidArgument, ErrorReason::BatchTooLarge);
     assert_eq!(metadata["limit_bytes"], "16777216");
     orders.check().await;
 }
@@ -263,7 +263,7 @@ async fn bytes_that_are_no_records_are_refused() {
             let status = orders
                 .refused(packed(compressed(codec, sample.to_vec())))
                 .await;
-            let metadata = crate::support::assert_refused(
+            let metadata = support::assert_refused(
                 &status,
                 Code::InvalidArgument,
                 ErrorReason::MalformedRecords,
@@ -435,7 +435,7 @@ async fn one_bad_record_keeps_all_of_its_request_out() {
     };
     let status = orders.refused(request).await;
     let metadata =
-        crate::support::assert_refused(&status, Code::InvalidArgument, ErrorReason::RecordTooLarge);
+        support::assert_refused(&status, Code::InvalidArgument, ErrorReason::RecordTooLarge);
     assert_eq!(
         metadata["record_index"], "20",
         "its position in the request"

@@ -3,7 +3,7 @@
 use kelda_proto::v1::{self, ErrorReason, start_position::Position};
 use tonic::Code;
 
-use crate::support::{
+use support::{
     orders::{self, Orders, TOPIC},
     refusals::{assert_invalid_fields, assert_refusal},
 };
@@ -289,7 +289,7 @@ async fn thousands_of_mistakes_get_one_short_answer() {
     let status = status.expect_err("refused");
     let fields: Vec<_> = (1..=10).map(|at| format!("partitions[{at}]")).collect();
     let fields: Vec<_> = fields.iter().map(String::as_str).collect();
-    crate::support::assert_refused(&status, Code::InvalidArgument, ErrorReason::InvalidField);
+    support::assert_refused(&status, Code::InvalidArgument, ErrorReason::InvalidField);
     let details = tonic_types::StatusExt::get_details_bad_request(&status);
     let listed = details.expect("fields").field_violations;
     let listed: Vec<_> = listed.iter().map(|found| &*found.field).collect();

@@ -3,7 +3,7 @@
 use kelda_proto::v1::{self, ErrorReason, ProduceHello, produce_stream_request as stream};
 use tonic::{Code, Status};
 
-use crate::support::{
+use support::{
     orders::{Orders, TOPIC, good},
     refusals::{assert_invalid_fields, assert_refusal},
 };

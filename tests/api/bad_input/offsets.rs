@@ -5,7 +5,7 @@ use kelda_proto::v1::{
 };
 use tonic::{Code, Status};
 
-use crate::support::{
+use support::{
     orders::{self, Orders, TOPIC, good},
     refusals::{assert_invalid_fields, assert_refusal},
 };

@@ -4,7 +4,7 @@ use kelda_proto::{batch, limits::DELAY_MS_MAX, payload, v1};
 use kelda_server::telemetry::clock::now_ms;
 
 use super::batches::refused_both_ways;
-use crate::support::{
+use support::{
     orders::{Orders, TOPIC, good, packed},
     record,
     refusals::assert_invalid_fields,

@@ -6,7 +6,7 @@ use kelda_proto::{
 };
 use tonic::Code;
 
-use crate::support::{
+use support::{
     orders::{Orders, good},
     record,
     refusals::{assert_invalid_fields, assert_refusal},

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use crate::support::{
+use support::{
     TestNode, config,
     orders::{Orders, TOPIC},
     record,

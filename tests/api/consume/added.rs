@@ -6,13 +6,11 @@ use kelda_proto::v1::{
 };
 use tonic::Code;
 
-use crate::{
-    node_with, produce_to,
-    support::{
-        TestNode, assert_refused,
-        reader::{Reader, follow, start},
-        record,
-    },
+use crate::consume::{node_with, produce_to};
+use support::{
+    TestNode, assert_refused,
+    reader::{Reader, follow, start},
+    record,
 };
 
 async fn add_partitions(node: &TestNode, partition_count: i32) {

@@ -1,10 +1,6 @@
 //! Consume streams: starts, ends, heartbeats, gaps, and slow or vanished readers.
 
-mod support;
-
-mod consume {
-    mod added;
-}
+mod added;
 
 use std::collections::BTreeMap;
 

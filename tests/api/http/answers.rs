@@ -8,7 +8,7 @@ use prost::{Message, bytes::Bytes};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::support::{TestNode, pages::exchange, record, wait::soon};
+use support::{TestNode, pages::exchange, record, wait::soon};
 
 const GRPC: &str = "application/grpc";
 const GET_TOPIC: &str = "/kelda.v1.TopicService/GetTopic";

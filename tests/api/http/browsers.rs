@@ -7,7 +7,7 @@ use kelda_proto::{
 use kelda_server::config::Config;
 use prost::Message;
 
-use crate::support::{
+use support::{
     TestNode,
     cluster::Ports,
     config,

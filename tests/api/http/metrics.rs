@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs};
 
 use kelda_proto::v1::SettleAction;
 
-use crate::support::{
+use support::{
     TestNode, config,
     queue::{commit, receive, settle},
     reader::{Reader, follow},
@@ -77,6 +77,7 @@ async fn the_docs_list_the_metrics_that_a_node_has_and_no_others() {
         is_whole.then_some(page)
     })
     .await;
-    let document = fs::read_to_string("docs/metrics.md").expect("it is there");
+    let document =
+        fs::read_to_string(support::root().join("docs/metrics.md")).expect("it is there");
     assert_eq!(documented(&document), shown(&page));
 }

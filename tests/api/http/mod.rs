@@ -1,12 +1,8 @@
 //! What is on the port beside the four services: pages, gRPC-Web, health and reflection.
 
-mod support;
-
-mod http {
-    mod answers;
-    mod browsers;
-    mod metrics;
-}
+mod answers;
+mod browsers;
+mod metrics;
 
 use std::collections::BTreeSet;
 

@@ -6,7 +6,7 @@ use kelda_proto::v1::{GetTopicRequest, topic_service_client::TopicServiceClient}
 
 use tonic::transport::Channel;
 
-use crate::support::{
+use support::{
     cluster::{Cluster, Direction, Ports, Proxy, Settings, Workload},
     connect,
     wait::eventually,

@@ -1,6 +1,6 @@
 //! A node in a process of its own that is killed while clients write and read loses nothing.
 
-use crate::support::cluster::{Cluster, Node, Settings, Workload};
+use support::cluster::{Cluster, Node, Settings, Workload};
 
 /// Records between two faults.
 const BETWEEN: u64 = 300;

@@ -1,11 +1,7 @@
 //! Nodes in processes of their own, faults while clients write and read, and a checker that has the last word.
 
-mod support;
-
-mod crashes {
-    mod connections;
-    mod killed;
-    mod network;
-    mod proxy;
-    mod rewound;
-}
+mod connections;
+mod killed;
+mod network;
+mod proxy;
+mod rewound;

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use crate::support::{
+use support::{
     cluster::{Cluster, Network, Options, Ports},
     wait::soon,
 };
@@ -22,6 +22,7 @@ async fn answers(client: &Options, server: &Options) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root: make test-all"]
 async fn places_are_cut_off_from_each_other_and_not_from_this_process() {
     let Some(mut network) = Network::create(3) else {
         return;
@@ -65,24 +66,29 @@ async fn places_are_cut_off_from_each_other_and_not_from_this_process() {
 const FIREWALL: &str = "ip link set lo up && iptables -P FORWARD DROP && exec \"$0\" \"$@\"";
 
 #[test]
+#[ignore = "needs root: make test-all"]
 fn places_reach_each_other_on_a_machine_that_forwards_nothing() {
     let this = std::env::current_exe().expect("this binary");
     let is_there = |program: &str| Command::new(program).arg("--version").output().is_ok();
     if !is_there("iptables") || !is_there("unshare") {
-        println!("skipped: there is no iptables or no unshare");
+        support::skip("there is no iptables or no unshare");
         return;
     }
     let output = Command::new("unshare")
         .args(["--net", "sh", "-c", FIREWALL])
         .arg(this)
-        .args(["crashes::network::places_are_cut_off", "--nocapture"])
+        .args([
+            "crashes::network::places_are_cut_off",
+            "--ignored",
+            "--nocapture",
+        ])
         .output()
         .expect("it starts");
     let said = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     if errors.contains("Operation not permitted") {
-        println!("skipped: this user cannot make networks");
+        support::skip("this user cannot make networks");
         return;
     }
-    assert!(output.status.success(), "{said}{errors}");
+    assert!(said.contains("ok. 1 passed"), "{said}{errors}");
 }

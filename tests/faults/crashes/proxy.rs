@@ -10,7 +10,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::support::{
+use support::{
     cluster::{Direction, Proxy},
     wait::soon,
 };

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use crate::support::{
+use support::{
     checker::Rule,
     cluster::{Cluster, Settings, Workload},
 };

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{SOME_SECONDS, network, of_topic, produce, shows, within};
-use crate::support::{
+use support::{
     cluster::{Cluster, operator::settled},
     connect,
     pages::metric,

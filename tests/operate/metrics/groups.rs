@@ -16,7 +16,7 @@ use kelda_proto::{
 use kelda_server::config::Config;
 
 use super::{SOME_SECONDS, produce, shows, within};
-use crate::support::{
+use support::{
     TestNode,
     cluster::{Cluster, operator::transfer},
     config, connect,

@@ -4,7 +4,7 @@ use kelda_proto::v1::{CreateTopicRequest, DeleteTopicRequest};
 use kelda_server::config::Config;
 
 use super::{RECORD_BYTES, of_topic, shows};
-use crate::support::{TestNode, config, pages::exchange, wait::eventually};
+use support::{TestNode, config, pages::exchange, wait::eventually};
 
 #[tokio::test]
 async fn topics_beyond_the_bound_share_a_series_until_a_named_one_is_deleted() {

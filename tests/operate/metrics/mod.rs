@@ -14,7 +14,7 @@ use kelda_proto::{
 };
 use tonic::{Status, transport::Channel};
 
-use crate::support::{pages::metric, wait::eventually};
+use support::{pages::metric, wait::eventually};
 
 /// Bytes of a record with a value of one byte in a batch: tag and length of both, and the byte.
 const RECORD_BYTES: f64 = 5.0;

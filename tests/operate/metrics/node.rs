@@ -10,7 +10,7 @@ use kelda_server::config::Config;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 
 use super::{SOME_SECONDS, budget, network, produce, shows, within};
-use crate::support::{
+use support::{
     TestNode,
     cluster::Cluster,
     config, connect,

@@ -5,7 +5,7 @@ use std::fs;
 use tokio::task::JoinSet;
 
 use super::{SOME_SECONDS, budget, produce, shows, within};
-use crate::support::{
+use support::{
     calls,
     cluster::{Cluster, Options, Ports},
     connect, record,

@@ -14,7 +14,7 @@ use tonic_reflection::pb::v1::{
 };
 
 use super::*;
-use crate::support::wait::eventually;
+use support::wait::eventually;
 
 /// Each subject, with the name that a refusal gives it.
 const SUBJECTS: [(&str, &str); 5] = [

@@ -3,7 +3,7 @@
 use kelda_client::{Client, Options, ProducerOptions, Retry};
 
 use super::*;
-use crate::support::wait::{eventually, soon};
+use support::wait::{eventually, soon};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 

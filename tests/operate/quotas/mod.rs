@@ -18,7 +18,7 @@ use kelda_server::types::quota::Key;
 use tonic::{Code, Status, transport::Channel};
 use tonic_types::StatusExt as _;
 
-use crate::support::{TestNode, consume_service, record, refusals::assert_refusal};
+use support::{TestNode, consume_service, record, refusals::assert_refusal};
 
 const TOPIC: &str = "orders";
 

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use kelda_server::{config::Config, types::quota::Quota};
 
 use super::*;
-use crate::support::{
+use support::{
     assert_refused, cluster::Cluster, config, connect, refusals::assert_invalid_fields,
     wait::eventually,
 };

@@ -5,7 +5,7 @@ use std::time::Instant;
 use kelda_proto::v1::consume_response::Event;
 
 use super::*;
-use crate::support::{
+use support::{
     appender::{Appender, hello, outcome},
     reader::{Reader, follow, packed, to_end, values},
     wait::{eventually, soon},

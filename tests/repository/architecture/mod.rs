@@ -3,26 +3,22 @@
 //! The rules read sources as text, in tokens: fast, and blind to what a macro makes. `planted.rs` breaks every
 //! rule on purpose, because a rule that cannot fail is worth nothing.
 
-mod architecture {
-    pub(crate) mod planted;
-    pub(crate) mod rooms;
-    pub(crate) mod rules;
-    pub(crate) mod source;
-    pub(crate) mod tokens;
-}
+pub(crate) mod planted;
+pub(crate) mod rooms;
+pub(crate) mod rules;
+pub(crate) mod source;
+pub(crate) mod tokens;
 
-use std::path::Path;
-
-use architecture::rules;
-use architecture::source::{Source, Violation};
+use source::{Source, Violation};
 
 /// Runs a rule on every source of the workspace.
 fn check(rule: fn(&Source) -> Vec<Violation>) {
-    let sources = Source::all(Path::new(env!("CARGO_MANIFEST_DIR")));
+    let sources = Source::all(support::root());
     for expected in [
         "server/src/lib.rs",
         "cli/src/main.rs",
-        "tests/architecture.rs",
+        "server/storage/src/lib.rs",
+        "tests/repository/architecture/mod.rs",
     ] {
         let found = sources.iter().any(|source| source.path == expected);
         assert!(found, "{expected} was not looked at");
@@ -37,7 +33,7 @@ fn check(rule: fn(&Source) -> Vec<Violation>) {
 
 #[test]
 fn imports_run_downward_only() {
-    check(architecture::rooms::imports);
+    check(rooms::imports);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Replicas hold the same bytes as far as both have committed.
 
-use crate::support::checker::dump::{Divergence, Dump, assert_equal, divergences};
+use support::checker::dump::{Divergence, Dump, assert_equal, divergences};
 
 fn dump(replica: &str, range: std::ops::Range<i64>, entries: &[(i64, &str)]) -> Dump {
     let entries = entries.iter();

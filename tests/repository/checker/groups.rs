@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::group_checker::{Answer, Entry, Event, Log, Mode, Report, Rule, Ticket, check};
+use support::group_faults::checker::{
+    Answer, Entry, Event, Log, Mode, Report, Rule, Ticket, check,
+};
 
 /// Judges steps such as `a gets 1 0`: member, verb, grant, offset. There is one partition, and one key unless a step ends
 /// with another. The consumer group must be done with `records` records.

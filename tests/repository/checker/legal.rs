@@ -1,7 +1,7 @@
 //! What a log may do.
 
 use super::script::Script;
-use crate::support::checker::{Losses, Outcome};
+use support::checker::{Losses, Outcome};
 
 #[test]
 fn a_send_of_unknown_outcome_may_be_read_or_not() {

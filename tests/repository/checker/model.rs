@@ -2,7 +2,7 @@
 
 use proptest::{collection::vec, prelude::*};
 
-use crate::support::checker::{History, Kind, Operation, Outcome, Value, check};
+use support::checker::{History, Kind, Operation, Outcome, Value, check};
 
 pub(super) const PARTITIONS: i32 = 2;
 const CLIENTS: usize = 3;

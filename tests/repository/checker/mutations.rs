@@ -12,7 +12,7 @@ use super::{
     model::operations,
     places::{acknowledged, all_records, behind, long, pick, polled, records, values},
 };
-use crate::support::checker::{History, Kind, Operation, Outcome, Rule, Value, check};
+use support::checker::{History, Kind, Operation, Outcome, Rule, Value, check};
 
 /// Plants a fault somewhere, and says which rules it may break: one of them must be.
 type Plant = fn(&mut Vec<Operation>, &Index) -> &'static [Rule];

@@ -2,7 +2,7 @@
 
 use proptest::sample::Index;
 
-use crate::support::checker::{Kind, Operation, Outcome, Sent, Value};
+use support::checker::{Kind, Operation, Outcome, Sent, Value};
 
 type Records = Vec<(i64, Value)>;
 

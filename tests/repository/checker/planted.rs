@@ -1,7 +1,7 @@
 //! For each rule a history that breaks only that one.
 
 use super::script::{Script, value};
-use crate::support::checker::{Losses, Outcome, Place, Report, Rule};
+use support::checker::{Losses, Outcome, Place, Report, Rule};
 
 /// Asserts that exactly one rule is broken, once, and that the message names the values.
 fn assert_only(report: &Report, rule: Rule, numbers: &[u32]) {

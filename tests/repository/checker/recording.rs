@@ -1,6 +1,6 @@
 //! A recording is the history of those who recorded.
 
-use crate::support::checker::{Kind, Outcome, Recorder, check};
+use support::checker::{Kind, Outcome, Recorder, check};
 
 #[test]
 fn operations_are_recorded_with_their_outcomes() {

@@ -1,6 +1,6 @@
 //! Histories by hand: one partition, operations one after the other.
 
-use crate::support::checker::{History, Kind, Operation, Outcome, Report, Value, check};
+use support::checker::{History, Kind, Operation, Outcome, Report, Value, check};
 
 /// Values are told apart by their numbers here.
 pub(super) fn value(number: u32) -> Value {

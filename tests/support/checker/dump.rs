@@ -7,26 +7,26 @@ use std::{
 
 /// The committed log of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Dump {
+pub struct Dump {
     /// Who holds it.
-    pub(crate) replica: String,
-    pub(crate) partition: i32,
+    pub replica: String,
+    pub partition: i32,
     /// Oldest offset that is there.
-    pub(crate) start: i64,
+    pub start: i64,
     /// Offset behind the newest record that this replica knows to be committed.
-    pub(crate) commit: i64,
+    pub commit: i64,
     /// Stored bytes, by the offset at which they begin.
-    pub(crate) entries: BTreeMap<i64, Vec<u8>>,
+    pub entries: BTreeMap<i64, Vec<u8>>,
 }
 
 /// Two replicas that differ where both must be the same.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Divergence {
-    pub(crate) partition: i32,
+pub struct Divergence {
+    pub partition: i32,
     /// First offset at which they differ.
-    pub(crate) offset: i64,
+    pub offset: i64,
     /// Both replicas, and what they hold there; nothing if they hold nothing.
-    pub(crate) replicas: [(String, Option<Vec<u8>>); 2],
+    pub replicas: [(String, Option<Vec<u8>>); 2],
 }
 
 impl Display for Divergence {
@@ -52,7 +52,7 @@ impl Display for Divergence {
 }
 
 /// Finds the first difference of any two replicas of a partition, in what both say is there and committed.
-pub(crate) fn divergences(dumps: &[Dump]) -> Vec<Divergence> {
+pub fn divergences(dumps: &[Dump]) -> Vec<Divergence> {
     let mut found = Vec::new();
     for (at, one) in dumps.iter().enumerate() {
         for other in &dumps[at + 1..] {
@@ -66,7 +66,7 @@ pub(crate) fn divergences(dumps: &[Dump]) -> Vec<Divergence> {
 
 /// Asserts that the replicas of each partition are equal as far as both have committed, and that they have committed
 /// something in common.
-pub(crate) fn assert_equal(dumps: &[Dump]) {
+pub fn assert_equal(dumps: &[Dump]) {
     let found: Vec<_> = divergences(dumps).iter().map(ToString::to_string).collect();
     assert!(found.is_empty(), "{}", found.join("\n"));
     for dump in dumps {

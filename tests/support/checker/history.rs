@@ -8,16 +8,16 @@ use std::{
 
 /// A value, sent at most once in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Value {
+pub struct Value {
     /// The client that sends it.
-    pub(crate) producer: u32,
+    pub producer: u32,
     /// Counts the values of that client.
-    pub(crate) number: u32,
+    pub number: u32,
 }
 
 impl Value {
     /// Stands for bytes that are no value: nobody has sent it, so reading it breaks a rule.
-    pub(crate) const FOREIGN: Self = Self {
+    pub const FOREIGN: Self = Self {
         producer: u32::MAX,
         number: u32::MAX,
     };
@@ -42,11 +42,11 @@ impl FromStr for Value {
 }
 
 /// A value on its way into a log, and the offset that the broker told.
-pub(crate) type Sent = (Value, Option<i64>);
+pub type Sent = (Value, Option<i64>);
 
 /// What an operation does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// Appends values to a partition, atomically and next to each other.
     Send { partition: i32, values: Vec<Sent> },
     /// Reads from a partition what follows the poll before; the offsets and values that came.
@@ -64,7 +64,7 @@ pub(crate) enum Kind {
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// It certainly happened.
     Ok,
     /// It certainly did not.
@@ -75,15 +75,15 @@ pub(crate) enum Outcome {
 
 /// One operation of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Operation {
+pub struct Operation {
     /// Who did it. Sends of one client take effect in the order in which they were invoked.
-    pub(crate) client: u32,
+    pub client: u32,
     /// When it began: in microseconds since the recording began, each moment only once.
-    pub(crate) invoked: u64,
+    pub invoked: u64,
     /// When it ended; nothing if it never came back.
-    pub(crate) completed: Option<u64>,
-    pub(crate) kind: Kind,
-    pub(crate) outcome: Outcome,
+    pub completed: Option<u64>,
+    pub kind: Kind,
+    pub outcome: Outcome,
 }
 
 impl Display for Operation {
@@ -137,13 +137,13 @@ fn shortened(items: impl ExactSizeIterator<Item = String>) -> String {
 
 /// Operations in the order in which they were invoked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct History {
+pub struct History {
     operations: Vec<Operation>,
 }
 
 impl History {
     /// Puts operations in order, and asserts that they can be judged.
-    pub(crate) fn new(mut operations: Vec<Operation>) -> Self {
+    pub fn new(mut operations: Vec<Operation>) -> Self {
         operations.sort_by_key(|operation| operation.invoked);
         let mut moments = HashSet::new();
         let mut sent = HashSet::new();
@@ -165,11 +165,11 @@ impl History {
         Self { operations }
     }
 
-    pub(crate) fn operations(&self) -> &[Operation] {
+    pub fn operations(&self) -> &[Operation] {
         &self.operations
     }
 
-    pub(crate) fn into_operations(self) -> Vec<Operation> {
+    pub fn into_operations(self) -> Vec<Operation> {
         self.operations
     }
 }

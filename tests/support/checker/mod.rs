@@ -14,7 +14,6 @@
 //! - Nothing is deleted from the partitions meanwhile, neither by retention nor by a call.
 //!
 //! This module needs the standard library and `serde_json` alone, so that other test workspaces can include it.
-#![allow(dead_code, unused_imports, reason = "each test binary uses some of it")]
 
 mod facts;
 mod history;
@@ -24,17 +23,17 @@ mod recorder;
 mod report;
 mod rules;
 
-pub(crate) mod dump;
+pub mod dump;
 
-pub(crate) use history::{History, Kind, Operation, Outcome, Sent, Value};
-pub(crate) use queue::Losses;
-pub(crate) use recorder::{ClientLog, Recorder};
-pub(crate) use report::{Place, Report, Rule, Violation};
+pub use history::{History, Kind, Operation, Outcome, Sent, Value};
+pub use queue::Losses;
+pub use recorder::{ClientLog, Recorder};
+pub use report::{Place, Report, Rule, Violation};
 
 use facts::Facts;
 
 /// Judges a history.
-pub(crate) fn check(history: History) -> Report {
+pub fn check(history: History) -> Report {
     let facts = Facts::of(&history);
     let mut violations = Vec::new();
     rules::places::check(&facts, &mut violations);

@@ -12,31 +12,31 @@ use super::{
 /// Acknowledged values that are not there after all, by where they are among the values that one producer sent to one
 /// partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Losses {
+pub struct Losses {
     /// Before the first that is there: the log has started over.
-    pub(crate) prefix: usize,
+    pub prefix: usize,
     /// Between two that are there.
-    pub(crate) middle: usize,
+    pub middle: usize,
     /// Behind the last that is there.
-    pub(crate) postfix: usize,
+    pub postfix: usize,
 }
 
 /// Counts of values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Queue {
+pub struct Queue {
     /// Sent, with whatever outcome.
-    pub(crate) attempts: usize,
+    pub attempts: usize,
     /// Acknowledged.
-    pub(crate) published: usize,
+    pub published: usize,
     /// Read, each counted once.
-    pub(crate) read: usize,
+    pub read: usize,
     /// Sent and read.
-    pub(crate) ok: usize,
+    pub ok: usize,
     /// Read but never sent.
-    pub(crate) unexpected: usize,
+    pub unexpected: usize,
     /// Read though not acknowledged.
-    pub(crate) recovered: usize,
-    pub(crate) lost: Losses,
+    pub recovered: usize,
+    pub lost: Losses,
 }
 
 impl Queue {

@@ -12,7 +12,7 @@ use super::history::{History, Kind, Operation, Outcome, Value};
 
 /// A recording of many clients; clones write into the same one.
 #[derive(Clone)]
-pub(crate) struct Recorder {
+pub struct Recorder {
     shared: Arc<Shared>,
 }
 
@@ -55,7 +55,7 @@ impl Default for Recorder {
 
 impl Recorder {
     /// A new client.
-    pub(crate) fn client(&self) -> ClientLog {
+    pub fn client(&self) -> ClientLog {
         ClientLog {
             recorder: self.clone(),
             client: self.shared.clients.fetch_add(1, Ordering::Relaxed),
@@ -64,22 +64,22 @@ impl Recorder {
     }
 
     /// How many values have been acknowledged so far.
-    pub(crate) fn acknowledged(&self) -> u64 {
+    pub fn acknowledged(&self) -> u64 {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
 
     /// How many records polls have returned so far.
-    pub(crate) fn read(&self) -> u64 {
+    pub fn read(&self) -> u64 {
         self.shared.read.load(Ordering::Relaxed)
     }
 
     /// Now, as the recording counts.
-    pub(crate) fn moment(&self) -> u64 {
+    pub fn moment(&self) -> u64 {
         self.tape().moment(self.shared.began)
     }
 
     /// All that was recorded; the outcome of what still runs is unknown.
-    pub(crate) fn history(&self) -> History {
+    pub fn history(&self) -> History {
         History::new(self.tape().operations.clone())
     }
 
@@ -108,19 +108,19 @@ impl Recorder {
 }
 
 /// Writes down what one client does.
-pub(crate) struct ClientLog {
+pub struct ClientLog {
     recorder: Recorder,
     client: u32,
     values: u32,
 }
 
 impl ClientLog {
-    pub(crate) fn client(&self) -> u32 {
+    pub fn client(&self) -> u32 {
         self.client
     }
 
     /// Values that have never been sent.
-    pub(crate) fn values(&mut self, count: u32) -> Vec<Value> {
+    pub fn values(&mut self, count: u32) -> Vec<Value> {
         let first = self.values;
         self.values += count;
         let producer = self.client;
@@ -129,14 +129,14 @@ impl ClientLog {
     }
 
     /// The client sends values.
-    pub(crate) fn send(&self, partition: i32, values: &[Value]) -> RunningSend {
+    pub fn send(&self, partition: i32, values: &[Value]) -> RunningSend {
         let values = values.iter().map(|value| (*value, None)).collect();
         let kind = Kind::Send { partition, values };
         RunningSend(self.recorder.invoke(self.client, kind))
     }
 
     /// The client polls.
-    pub(crate) fn poll(&self, partition: i32) -> RunningPoll {
+    pub fn poll(&self, partition: i32) -> RunningPoll {
         let kind = Kind::Poll {
             partition,
             records: Vec::new(),
@@ -145,7 +145,7 @@ impl ClientLog {
     }
 
     /// The client is about to go on elsewhere in a partition.
-    pub(crate) fn assign(&self, partition: i32) {
+    pub fn assign(&self, partition: i32) {
         let running = self
             .recorder
             .invoke(self.client, Kind::Assign { partition });
@@ -153,13 +153,13 @@ impl ClientLog {
     }
 
     /// The client has read a partition from its start to its end, and no fault comes any more.
-    pub(crate) fn drained(&self, partition: i32) {
+    pub fn drained(&self, partition: i32) {
         let running = self.recorder.invoke(self.client, Kind::Drain { partition });
         running.complete(Outcome::Ok, |_| {});
     }
 
     /// The client loses its memory; another takes its place.
-    pub(crate) fn crash(self) -> Self {
+    pub fn crash(self) -> Self {
         let running = self.recorder.invoke(self.client, Kind::Crash);
         running.complete(Outcome::Ok, |_| {});
         self.recorder.client()
@@ -184,11 +184,11 @@ impl Running {
 }
 
 /// A send under way.
-pub(crate) struct RunningSend(Running);
+pub struct RunningSend(Running);
 
 impl RunningSend {
     /// It was acknowledged, with the offset of its first value if that is known.
-    pub(crate) fn ok(self, base_offset: Option<i64>) {
+    pub fn ok(self, base_offset: Option<i64>) {
         let shared = self.0.recorder.shared.clone();
         self.0.complete(Outcome::Ok, |kind| {
             let Kind::Send { values, .. } = kind else {
@@ -205,22 +205,22 @@ impl RunningSend {
     }
 
     /// It was refused before it had any effect.
-    pub(crate) fn fail(self) {
+    pub fn fail(self) {
         self.0.complete(Outcome::Fail, |_| {});
     }
 
     /// The client has given up waiting.
-    pub(crate) fn info(self) {
+    pub fn info(self) {
         self.0.complete(Outcome::Info, |_| {});
     }
 }
 
 /// A poll under way.
-pub(crate) struct RunningPoll(Running);
+pub struct RunningPoll(Running);
 
 impl RunningPoll {
     /// It returned records, perhaps none.
-    pub(crate) fn ok(self, read: Vec<(i64, Value)>) {
+    pub fn ok(self, read: Vec<(i64, Value)>) {
         let shared = self.0.recorder.shared.clone();
         shared.read.fetch_add(
             u64::try_from(read.len()).unwrap_or(u64::MAX),
@@ -234,7 +234,7 @@ impl RunningPoll {
     }
 
     /// It returned nothing.
-    pub(crate) fn fail(self) {
+    pub fn fail(self) {
         self.0.complete(Outcome::Fail, |_| {});
     }
 }

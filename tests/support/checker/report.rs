@@ -17,7 +17,7 @@ const EXAMPLES_MAX: usize = 5;
 
 /// What a log must never do. The index of an offset is its place among the offsets at which anything was seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Rule {
+pub enum Rule {
     /// A committed value below one that was read was never read. Committed: acknowledged, or sent together with
     /// one that was read.
     LostWrite,
@@ -76,19 +76,19 @@ impl Display for Rule {
 
 /// A value, where it was seen, and which operation of the history shows that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) value: Value,
+pub struct Place {
+    pub value: Value,
     /// Nothing if nobody knows it.
-    pub(crate) offset: Option<i64>,
-    pub(crate) operation: usize,
+    pub offset: Option<i64>,
+    pub operation: usize,
 }
 
 /// A rule that was broken, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Violation {
-    pub(crate) rule: Rule,
-    pub(crate) partition: i32,
-    pub(crate) places: Vec<Place>,
+pub struct Violation {
+    pub rule: Rule,
+    pub partition: i32,
+    pub places: Vec<Place>,
 }
 
 impl Display for Violation {
@@ -107,11 +107,11 @@ impl Display for Violation {
 }
 
 /// What the checker found.
-pub(crate) struct Report {
-    pub(crate) history: History,
+pub struct Report {
+    pub history: History,
     /// By rule.
-    pub(crate) violations: Vec<Violation>,
-    pub(crate) queue: Queue,
+    pub violations: Vec<Violation>,
+    pub queue: Queue,
 }
 
 impl Report {
@@ -124,12 +124,12 @@ impl Report {
     }
 
     /// The rules that were broken.
-    pub(crate) fn rules(&self) -> BTreeSet<Rule> {
+    pub fn rules(&self) -> BTreeSet<Rule> {
         self.violations.iter().map(|found| found.rule).collect()
     }
 
     /// Asserts that no rule was broken, and that there was something to judge.
-    pub(crate) fn assert_valid(&self) {
+    pub fn assert_valid(&self) {
         assert!(self.violations.is_empty(), "{self}");
         let judged = self.queue.published > 0 && self.queue.read > 0;
         assert!(judged, "nothing acknowledged or nothing read:\n{self}");
@@ -154,7 +154,7 @@ impl Report {
     }
 
     /// Counts, for reports.
-    pub(crate) fn json(&self) -> Json {
+    pub fn json(&self) -> Json {
         let mut operations: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
         for operation in self.history.operations() {
             let kind = match operation.kind {

@@ -46,7 +46,7 @@ pub(super) fn tomorrow() -> PathBuf {
 /// A source that has changed since the binary was built. Cargo builds the binary only with a whole workspace.
 fn newer_source(binary: &Path) -> io::Result<Option<PathBuf>> {
     let built = fs::metadata(binary)?.modified()?;
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = crate::root();
     let mut paths: Vec<PathBuf> = SOURCES.iter().map(|source| root.join(source)).collect();
     while let Some(path) = paths.pop() {
         // Unit tests are no part of the binary, so cargo does not build it again for them.

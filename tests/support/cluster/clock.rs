@@ -47,13 +47,13 @@ int clock_gettime(clockid_t id, struct timespec *at) {
 "#;
 
 /// The clock of a node, which is ahead of the right one by what it is told.
-pub(crate) struct Clock {
+pub struct Clock {
     directory: tempfile::TempDir,
 }
 
 impl Clock {
     /// None without a C compiler.
-    pub(crate) fn make() -> Option<Self> {
+    pub fn make() -> Option<Self> {
         let directory = tempfile::tempdir().expect("a directory");
         let source = directory.path().join("clock.c");
         fs::write(&source, CLOCK).expect("written");
@@ -69,7 +69,7 @@ impl Clock {
             clock.suspend(Duration::ZERO);
             return Some(clock);
         }
-        crate::support::skip("there is no C compiler");
+        crate::skip("there is no C compiler");
         None
     }
 
@@ -77,20 +77,20 @@ impl Clock {
         self.directory.path().join(name)
     }
 
-    pub(crate) fn jump(&self, ahead_seconds: i64) {
+    pub fn jump(&self, ahead_seconds: i64) {
         // In one step: a node that reads half of it has another time.
         fs::write(self.file("next"), ahead_seconds.to_string()).expect("written");
         fs::rename(self.file("next"), self.file("ahead")).expect("renamed");
     }
 
     /// The machine was suspended for this long in all. Only to be said while the node stands still.
-    pub(crate) fn suspend(&self, total: Duration) {
+    pub fn suspend(&self, total: Duration) {
         let total = i64::try_from(total.as_millis()).expect("not that long");
         // In place: the node has mapped it.
         fs::write(self.file("suspended"), total.to_le_bytes()).expect("written");
     }
 
-    pub(crate) fn environment(&self) -> Vec<(String, String)> {
+    pub fn environment(&self) -> Vec<(String, String)> {
         let text = |path: &Path| path.to_str().expect("text").to_owned();
         vec![
             ("LD_PRELOAD".to_owned(), text(&self.file("clock.so"))),

@@ -8,13 +8,13 @@ use redb::{
 };
 
 use super::Node;
-use crate::support::{calls, files};
+use crate::{calls, files};
 
 type Row = (Vec<u8>, Vec<u8>);
 
 /// What is damaged of a group.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Damage {
+pub enum Damage {
     /// The row that says where its log ends: the replica cannot be opened.
     End,
     /// A large entry: that is found once somebody reads it.
@@ -27,7 +27,7 @@ const METADATA: &str = "kelda.redb";
 
 impl Node {
     /// Lets the disk give errors, from the next start on, where some entries of a group are; the node must not run.
-    pub(crate) fn make_unreadable(&mut self, group: u64) {
+    pub fn make_unreadable(&mut self, group: u64) {
         let place = self.place(group);
         let volumes = files::volumes(self.directory());
         let entries = volumes.iter().flat_map(|it| rows(it, "heads", &place));
@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// Flips one bit of a group; the node must not run.
-    pub(crate) fn damage(&self, group: u64, damage: Damage) {
+    pub fn damage(&self, group: u64, damage: Damage) {
         let mut prefix = self.place(group);
         let (files, table) = match damage {
             Damage::End => {

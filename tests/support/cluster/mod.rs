@@ -14,18 +14,18 @@ mod damage;
 mod moving;
 mod network;
 mod node;
-pub(crate) mod operator;
+pub mod operator;
 mod ports;
 mod proxy;
 mod workload;
 
-pub(crate) use clock::Clock;
-pub(crate) use damage::Damage;
-pub(crate) use network::Network;
-pub(crate) use node::{Node, Options};
-pub(crate) use ports::Ports;
-pub(crate) use proxy::{Direction, Proxy};
-pub(crate) use workload::{Settings, Verdict, Workload, channel};
+pub use clock::Clock;
+pub use damage::Damage;
+pub use network::Network;
+pub use node::{Node, Options};
+pub use ports::Ports;
+pub use proxy::{Direction, Proxy};
+pub use workload::{Settings, Verdict, Workload, channel};
 
 use std::{
     fs::Permissions,
@@ -44,7 +44,7 @@ use tonic::transport::Channel;
 use super::{disk::SmallDisk, wait::eventually};
 
 /// Writes keys into a file that nobody else can read, and returns its path.
-pub(crate) fn key_file(directory: &TempDir, name: &str, keys: &str) -> String {
+pub fn key_file(directory: &TempDir, name: &str, keys: &str) -> String {
     let path = directory.path().join(name);
     std::fs::write(&path, keys).expect("written");
     std::fs::set_permissions(&path, Permissions::from_mode(0o600)).expect("closed to others");
@@ -52,7 +52,7 @@ pub(crate) fn key_file(directory: &TempDir, name: &str, keys: &str) -> String {
 }
 
 /// Nodes, all of which end with it.
-pub(crate) struct Cluster {
+pub struct Cluster {
     nodes: Vec<Node>,
     /// Has the directories and logs of the nodes.
     directory: Option<TempDir>,
@@ -64,7 +64,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// One node that knows of no cluster.
-    pub(crate) async fn single() -> Self {
+    pub async fn single() -> Self {
         let mut cluster = Self::empty();
         cluster.add(Options::new("node1", &Ports::client()));
         cluster.nodes[0].start();
@@ -73,12 +73,12 @@ impl Cluster {
     }
 
     /// Nodes named node1 and so on, of which the first is the others' seed.
-    pub(crate) async fn start(count: usize) -> Self {
+    pub async fn start(count: usize) -> Self {
         Self::start_with(&vec![[]; count]).await
     }
 
     /// The same with further arguments for each.
-    pub(crate) async fn start_with<'a>(arguments: &[impl AsRef<[&'a str]>]) -> Self {
+    pub async fn start_with<'a>(arguments: &[impl AsRef<[&'a str]>]) -> Self {
         let nodes = (1..).zip(arguments).map(|(number, arguments)| Options {
             arguments: arguments.as_ref().iter().map(ToString::to_string).collect(),
             ..Options::new(&format!("node{number}"), &Ports::cluster())
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// The same with a network that can be cut; nothing where this user may not make one.
-    pub(crate) async fn start_apart(count: usize) -> Option<Self> {
+    pub async fn start_apart(count: usize) -> Option<Self> {
         let network = Network::create(count)?;
         let nodes = (0..count).map(|at| Options {
             host: network.address(at),
@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     /// The same as [`Cluster::start`] with clocks that can be wrong; nothing without a C compiler.
-    pub(crate) async fn start_with_clocks(count: usize) -> Option<Self> {
+    pub async fn start_with_clocks(count: usize) -> Option<Self> {
         let mut cluster = Self::empty();
         let clocks: Option<Vec<Clock>> = (0..count).map(|_| Clock::make()).collect();
         cluster.clocks = clocks?;
@@ -118,13 +118,13 @@ impl Cluster {
     }
 
     /// The clock of a node.
-    pub(crate) fn clock(&self, at: usize) -> &Clock {
+    pub fn clock(&self, at: usize) -> &Clock {
         &self.clocks[at]
     }
 
     /// Three nodes, the last of which has a disk of its own of this size, and these arguments; nothing where this user may
     /// not make one.
-    pub(crate) async fn found_on_small_disk(
+    pub async fn found_on_small_disk(
         &mut self,
         bytes: u64,
         arguments: &[&str],
@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     /// Starts these nodes, of which the first is the seed of the others.
-    pub(crate) async fn found(&mut self, nodes: Vec<Options>) {
+    pub async fn found(&mut self, nodes: Vec<Options>) {
         for mut options in nodes {
             let seed = self.nodes.first().and_then(Node::cluster_address);
             options.seeds = seed.iter().map(ToString::to_string).collect();
@@ -152,12 +152,12 @@ impl Cluster {
     }
 
     /// The network between nodes that were started apart.
-    pub(crate) fn network(&mut self) -> &mut Network {
+    pub fn network(&mut self) -> &mut Network {
         self.network.as_mut().expect("they were started apart")
     }
 
     /// No nodes yet, for tests that choose their flags.
-    pub(crate) fn empty() -> Self {
+    pub fn empty() -> Self {
         Self {
             nodes: Vec::new(),
             directory: Some(tempfile::tempdir().expect("a directory")),
@@ -167,18 +167,18 @@ impl Cluster {
     }
 
     /// Adds a node, which is still to be started.
-    pub(crate) fn add(&mut self, options: Options) {
+    pub fn add(&mut self, options: Options) {
         let directory = self.directory.as_ref().expect("it is there until the end");
         self.nodes.push(Node::new(directory.path(), options));
     }
 
     /// Starts one more node, which the first one is the seed of, and returns its place.
-    pub(crate) fn join(&mut self, name: &str) -> usize {
+    pub fn join(&mut self, name: &str) -> usize {
         self.join_with(name, &[])
     }
 
     /// The same with further arguments.
-    pub(crate) fn join_with(&mut self, name: &str, arguments: &[&str]) -> usize {
+    pub fn join_with(&mut self, name: &str, arguments: &[&str]) -> usize {
         let seed = self[0].cluster_address().expect("it is of a cluster");
         self.add(Options {
             seeds: vec![seed.to_string()],
@@ -190,17 +190,17 @@ impl Cluster {
         at
     }
 
-    pub(crate) fn nodes(&mut self) -> &mut [Node] {
+    pub fn nodes(&mut self) -> &mut [Node] {
         &mut self.nodes
     }
 
     /// Where clients reach the nodes, whether they run or not.
-    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+    pub fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(Node::address).collect()
     }
 
     /// Waits until all nodes that run can serve and agree on how many they are.
-    pub(crate) async fn ready(&mut self) {
+    pub async fn ready(&mut self) {
         let running: Vec<bool> = self.nodes.iter_mut().map(Node::runs).collect();
         let count = running.iter().filter(|runs| **runs).count();
         for (node, runs) in self.nodes.iter_mut().zip(running) {
@@ -211,7 +211,7 @@ impl Cluster {
     }
 
     /// Creates a topic through the first node.
-    pub(crate) async fn create_topic(&self, name: &str, partitions: i32, replicas: i32) {
+    pub async fn create_topic(&self, name: &str, partitions: i32, replicas: i32) {
         let channel = channel(self.nodes[0].address());
         eventually("the topic is created", || {
             let request = CreateTopicRequest {
@@ -237,7 +237,7 @@ impl Cluster {
 /// Who leads.
 impl Cluster {
     /// Place of the node that leads partition 0 of a topic, as the node at `asked` says, once it is not `not`.
-    pub(crate) async fn leader(&self, topic: &str, asked: usize, not: Option<usize>) -> usize {
+    pub async fn leader(&self, topic: &str, asked: usize, not: Option<usize>) -> usize {
         let channel = channel(self.nodes[asked].address());
         eventually("partition 0 has a leader", || {
             let (channel, topic) = (channel.clone(), topic.to_owned());
@@ -295,7 +295,7 @@ impl Drop for Cluster {
 
 impl Cluster {
     /// Keeps the directories and logs, and shows where they are and how the logs end.
-    pub(crate) fn keep(&mut self) {
+    pub fn keep(&mut self) {
         for node in &self.nodes {
             eprintln!("{}", node.log_end());
         }

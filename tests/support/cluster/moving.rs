@@ -15,14 +15,14 @@ use prost::Message as _;
 use tonic::Request;
 
 use super::{Cluster, Node, workload};
-use crate::support::wait::eventually;
+use crate::wait::eventually;
 
 /// What a node logs that has deleted a replica.
 const DELETED: &str = "replica was moved to another node and is deleted here";
 
 impl Cluster {
     /// Ids of the nodes, in their order.
-    pub(crate) async fn ids(&self) -> Vec<u64> {
+    pub async fn ids(&self) -> Vec<u64> {
         let channel = workload::channel(self[0].address());
         let nodes = eventually("nodes are listed", || async {
             let mut service = ClusterServiceClient::new(channel.clone());
@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     /// A topic, as a node sees it.
-    pub(crate) async fn topic(&self, asked: usize, name: &str) -> Topic {
+    pub async fn topic(&self, asked: usize, name: &str) -> Topic {
         let channel = workload::channel(self[asked].address());
         let topic = eventually("a topic is described", || async {
             let name = name.to_owned();
@@ -57,7 +57,7 @@ impl Cluster {
     }
 
     /// Says where a partition is to be from now on, by places in the cluster.
-    pub(crate) async fn move_partition(&self, name: &str, partition: u32, after: &[usize]) {
+    pub async fn move_partition(&self, name: &str, partition: u32, after: &[usize]) {
         let ids = self.ids().await;
         let asked = after[0];
         let after: Vec<u64> = after.iter().map(|at| ids[*at]).collect();
@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// Takes a node out of the cluster.
-    pub(crate) async fn remove_node(&self, at: usize) {
+    pub async fn remove_node(&self, at: usize) {
         let id = self.ids().await[at];
         self.change(Command::RemoveNode(RemoveNode {
             id,
@@ -127,12 +127,12 @@ impl Cluster {
 
 impl Node {
     /// How many replicas it has deleted since it was first started.
-    pub(crate) fn replicas_deleted(&self) -> usize {
+    pub fn replicas_deleted(&self) -> usize {
         self.log().matches(DELETED).count()
     }
 
     /// Waits until it has deleted more replicas than `before`.
-    pub(crate) async fn deletes_replica(&self, before: usize) {
+    pub async fn deletes_replica(&self, before: usize) {
         let name = format!("{} deletes a replica", self.options.name);
         eventually(&name, || {
             let deleted = self.replicas_deleted();
@@ -142,7 +142,7 @@ impl Node {
     }
 
     /// Groups of partitions of which a node that does not run has entries of the log.
-    pub(crate) async fn stored_groups(&mut self) -> Vec<u64> {
+    pub async fn stored_groups(&mut self) -> Vec<u64> {
         use kelda_server::storage::{Config, Hooks, Storage};
         assert!(!self.runs(), "it has its directory to itself");
         let config = Config {

@@ -37,7 +37,7 @@ const DISCARD: u16 = 9;
 const REFUSED_WITHIN: Duration = Duration::from_secs(5);
 
 /// A network with a place for each node.
-pub(crate) struct Network {
+pub struct Network {
     number: u8,
     places: usize,
     /// Packets from the first to the second are lost.
@@ -47,7 +47,7 @@ pub(crate) struct Network {
 
 impl Network {
     /// Makes a network, or says that it is skipped where this user may not.
-    pub(crate) fn create(places: usize) -> Option<Self> {
+    pub fn create(places: usize) -> Option<Self> {
         let (number, lease) = (0..NETWORKS)
             .find_map(|number| Some((number, lock(&format!("network-{number}"))?)))
             .expect("fewer tests than networks");
@@ -62,7 +62,7 @@ impl Network {
         let hub = network.hub();
         let made = run(&format!("netns add {hub}"));
         if !made.is_ok_and(|output| output.status.success()) {
-            crate::support::skip("this user cannot make networks");
+            crate::skip("this user cannot make networks");
             return None;
         }
         let (mine, host) = (network.link(), network.host(1));
@@ -90,18 +90,18 @@ impl Network {
     }
 
     /// The address of a place.
-    pub(crate) fn address(&self, at: usize) -> Ipv4Addr {
+    pub fn address(&self, at: usize) -> Ipv4Addr {
         let host = u8::try_from(at).expect("few places");
         self.host(FIRST_HOST + host)
     }
 
     /// The name of the network namespace of a place.
-    pub(crate) fn space(&self, at: usize) -> String {
+    pub fn space(&self, at: usize) -> String {
         format!("kelda-test-{}-{at}", self.number)
     }
 
     /// Loses all packets from one place to another.
-    pub(crate) fn cut(&mut self, from: usize, to: usize) {
+    pub fn cut(&mut self, from: usize, to: usize) {
         let (space, address) = (self.space(from), self.address(to));
         let entry = format!("{address} lladdr {NOBODY} nud permanent dev eth0");
         ip(&format!("-n {space} neighbour replace {entry}"));
@@ -109,7 +109,7 @@ impl Network {
     }
 
     /// Loses all packets between these places and all others.
-    pub(crate) fn isolate(&mut self, places: &[usize]) {
+    pub fn isolate(&mut self, places: &[usize]) {
         for place in places {
             for other in (0..self.places).filter(|other| !places.contains(other)) {
                 self.cut(*place, other);
@@ -119,7 +119,7 @@ impl Network {
     }
 
     /// Whether a connection is made from one place to a port of another.
-    pub(crate) fn reaches(&self, from: usize, to: usize, port: u16) -> bool {
+    pub fn reaches(&self, from: usize, to: usize, port: u16) -> bool {
         let connect = format!("exec 3<>/dev/tcp/{}/{port}", self.address(to));
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.space(from)]);
@@ -129,7 +129,7 @@ impl Network {
     }
 
     /// Loses nothing any more.
-    pub(crate) fn heal(&mut self) {
+    pub fn heal(&mut self) {
         for (from, to) in std::mem::take(&mut self.cuts) {
             let (space, address) = (self.space(from), self.address(to));
             ip(&format!("-n {space} neighbour delete {address} dev eth0"));

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 use super::{binary, ports::Ports, workload};
-use crate::support::wait::eventually;
+use crate::wait::eventually;
 
 /// Lines of a log that a failed test shows.
 const LOG_LINES: usize = 40;
@@ -28,24 +28,24 @@ const ANSWER: Duration = Duration::from_secs(2);
 
 /// How a node is started.
 #[derive(Clone, Debug)]
-pub(crate) struct Options {
-    pub(crate) name: String,
-    pub(crate) host: Ipv4Addr,
-    pub(crate) ports: Ports,
+pub struct Options {
+    pub name: String,
+    pub host: Ipv4Addr,
+    pub ports: Ports,
     /// The network namespace to run in.
-    pub(crate) space: Option<String>,
+    pub space: Option<String>,
     /// Cluster addresses of other nodes, or of proxies before them.
-    pub(crate) seeds: Vec<String>,
+    pub seeds: Vec<String>,
     /// More flags.
-    pub(crate) arguments: Vec<String>,
+    pub arguments: Vec<String>,
     /// Whether it is the build that stands for the next version.
-    pub(crate) is_tomorrow: bool,
+    pub is_tomorrow: bool,
     /// More of its environment.
-    pub(crate) environment: Vec<(String, String)>,
+    pub environment: Vec<(String, String)>,
 }
 
 impl Options {
-    pub(crate) fn new(name: &str, ports: &Ports) -> Self {
+    pub fn new(name: &str, ports: &Ports) -> Self {
         Self {
             name: name.to_owned(),
             host: Ipv4Addr::LOCALHOST,
@@ -59,7 +59,7 @@ impl Options {
     }
 
     /// The binary, where the node is.
-    pub(crate) fn command(&self) -> Command {
+    pub fn command(&self) -> Command {
         let binary = if self.is_tomorrow {
             binary::tomorrow()
         } else {
@@ -90,8 +90,8 @@ impl Options {
 }
 
 /// A node, which may run or not.
-pub(crate) struct Node {
-    pub(crate) options: Options,
+pub struct Node {
+    pub options: Options,
     directory: PathBuf,
     log: PathBuf,
     child: Option<Child>,
@@ -108,36 +108,36 @@ impl Node {
     }
 
     /// Its data.
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.directory
     }
 
     /// Id of its cluster, once it has one: strangers are not told.
-    pub(crate) fn cluster_id(&self) -> String {
+    pub fn cluster_id(&self) -> String {
         let marker = fs::read(self.directory.join("kelda.marker")).expect("it is of a cluster");
         let marker: serde_json::Value = serde_json::from_slice(&marker).expect("JSON");
         marker["cluster_id"].as_str().expect("text").to_owned()
     }
 
     /// Where clients reach it.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         (self.options.host, self.options.ports.client).into()
     }
 
     /// Where other nodes reach its gossip.
-    pub(crate) fn cluster_address(&self) -> Option<SocketAddr> {
+    pub fn cluster_address(&self) -> Option<SocketAddr> {
         let port = self.options.ports.cluster?;
         Some((self.options.host, port).into())
     }
 
     /// Where other nodes reach its Raft groups.
-    pub(crate) fn peer_address(&self) -> Option<SocketAddr> {
+    pub fn peer_address(&self) -> Option<SocketAddr> {
         let port = self.options.ports.raft()?;
         Some((self.options.host, port).into())
     }
 
     /// Starts it on its directory, with what was left there.
-    pub(crate) fn start(&mut self) {
+    pub fn start(&mut self) {
         assert!(self.child.is_none(), "{} runs", self.options.name);
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.expect("a file");
@@ -178,7 +178,7 @@ impl Node {
     }
 
     /// Memory of its process, by a line of `/proc/PID/status`: `VmRSS:` now, or `VmHWM:` at its peak.
-    pub(crate) fn memory_mib(&self, line: &str) -> u32 {
+    pub fn memory_mib(&self, line: &str) -> u32 {
         let child = self.child.as_ref().expect("it runs");
         let status = fs::read_to_string(format!("/proc/{}/status", child.id())).expect("it runs");
         let mut words = status.split_whitespace().skip_while(|word| *word != line);
@@ -187,7 +187,7 @@ impl Node {
     }
 
     /// The names of its threads.
-    pub(crate) fn threads(&self) -> Vec<String> {
+    pub fn threads(&self) -> Vec<String> {
         let child = self.child.as_ref().expect("it runs");
         let tasks = fs::read_dir(format!("/proc/{}/task", child.id())).expect("it runs");
         let name = |task: fs::DirEntry| fs::read_to_string(task.path().join("comm")).ok();
@@ -196,7 +196,7 @@ impl Node {
     }
 
     /// Whether it runs; a node that ended by itself fails the test.
-    pub(crate) fn runs(&mut self) -> bool {
+    pub fn runs(&mut self) -> bool {
         let Some(child) = &mut self.child else {
             return false;
         };
@@ -207,7 +207,7 @@ impl Node {
     }
 
     /// Waits until it can serve and knows of this many nodes, and returns its status.
-    pub(crate) async fn ready(&mut self, nodes: usize) -> GetStatusResponse {
+    pub async fn ready(&mut self, nodes: usize) -> GetStatusResponse {
         let service = ClusterServiceClient::new(workload::channel(self.address()));
         let name = format!("{} is ready", self.options.name);
         let status = async |runs: bool| {
@@ -224,19 +224,19 @@ impl Node {
     }
 
     /// Kills it as kill -9 does.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         assert!(self.runs(), "{} does not run", self.options.name);
         self.end();
     }
 
     /// Stops it in order, and returns how it ended.
-    pub(crate) async fn terminate(&mut self) -> ExitStatus {
+    pub async fn terminate(&mut self) -> ExitStatus {
         self.signal(Signal::TERM);
         self.ended().await
     }
 
     /// Waits until it ends by itself, and returns how.
-    pub(crate) async fn ended(&mut self) -> ExitStatus {
+    pub async fn ended(&mut self) -> ExitStatus {
         let name = format!("{} stops", self.options.name);
         // Kept until it has ended, or a test that fails here would leave it running.
         let child = self.child.as_mut().expect("it was started");
@@ -247,44 +247,44 @@ impl Node {
     }
 
     /// Stops it between any two instructions, until it is resumed.
-    pub(crate) fn pause(&mut self) {
+    pub fn pause(&mut self) {
         self.signal(Signal::STOP);
     }
 
     /// Waits until the last of its threads has stopped after [`Node::pause`].
-    pub(crate) fn wait_until_paused(&self) {
+    pub fn wait_until_paused(&self) {
         let child = WaitId::Pid(Pid::from_child(self.child.as_ref().expect("it runs")));
         let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
         waitid(child, options).expect("it is ours");
     }
 
     /// Lets it go on.
-    pub(crate) fn resume(&mut self) {
+    pub fn resume(&mut self) {
         self.signal(Signal::CONT);
     }
 
     /// Deletes its data.
-    pub(crate) fn wipe(&mut self) {
+    pub fn wipe(&mut self) {
         assert!(self.child.is_none(), "{} runs", self.options.name);
         fs::remove_dir_all(&self.directory).expect("deleted");
     }
 
     /// A copy of its data, made while it does not run or is paused.
-    pub(crate) fn copy(&self) -> TempDir {
+    pub fn copy(&self) -> TempDir {
         let copy = tempfile::tempdir().expect("a directory");
         copy_files(&self.directory, copy.path());
         copy
     }
 
     /// Puts its data back to a copy.
-    pub(crate) fn put_back(&mut self, copy: &TempDir) {
+    pub fn put_back(&mut self, copy: &TempDir) {
         if self.directory.exists() {
             self.wipe();
         }
         copy_files(copy.path(), &self.directory);
     }
 
-    pub(crate) fn signal(&mut self, signal: Signal) {
+    pub fn signal(&mut self, signal: Signal) {
         assert!(self.runs(), "{} does not run", self.options.name);
         let child = self.child.as_ref().expect("it runs");
         // Its id is not another's, as nobody has waited for its end.
@@ -301,7 +301,7 @@ impl Node {
     }
 
     /// All that it has logged, over all its starts.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }

@@ -8,22 +8,22 @@ use kelda_proto::v1::{
 use tonic::{Status, transport::Channel};
 
 use super::Cluster;
-use crate::support::{connect, wait::eventually};
+use crate::{connect, wait::eventually};
 
 /// The stub of a node.
-pub(crate) async fn service(cluster: &Cluster, at: usize) -> ClusterServiceClient<Channel> {
+pub async fn service(cluster: &Cluster, at: usize) -> ClusterServiceClient<Channel> {
     ClusterServiceClient::new(connect(cluster.addresses()[at]).await)
 }
 
 /// All nodes, as one of them says.
-pub(crate) async fn nodes(cluster: &Cluster, at: usize) -> Option<Vec<Node>> {
+pub async fn nodes(cluster: &Cluster, at: usize) -> Option<Vec<Node>> {
     let mut service = service(cluster, at).await;
     let nodes = service.list_nodes(ListNodesRequest {}).await;
     Some(nodes.ok()?.into_inner().nodes)
 }
 
 /// Waits until a node, as another one says, is as it should be.
-pub(crate) async fn node_is(
+pub async fn node_is(
     cluster: &Cluster,
     at: usize,
     id: u64,
@@ -39,7 +39,7 @@ pub(crate) async fn node_is(
 }
 
 /// Where all partitions are, as a new watcher is told.
-pub(crate) async fn places(cluster: &Cluster, at: usize) -> Option<Vec<PartitionAssignment>> {
+pub async fn places(cluster: &Cluster, at: usize) -> Option<Vec<PartitionAssignment>> {
     let mut service = service(cluster, at).await;
     let stream = service.watch_cluster(WatchClusterRequest::default());
     let mut stream = stream.await.ok()?.into_inner();
@@ -57,11 +57,7 @@ pub(crate) async fn places(cluster: &Cluster, at: usize) -> Option<Vec<Partition
 }
 
 /// Waits until all partitions have a leader and that many replicas in their groups; returns where they are.
-pub(crate) async fn settled(
-    cluster: &Cluster,
-    at: usize,
-    replicas: usize,
-) -> Vec<PartitionAssignment> {
+pub async fn settled(cluster: &Cluster, at: usize, replicas: usize) -> Vec<PartitionAssignment> {
     eventually("all partitions have their replicas", async || {
         let places = places(cluster, at).await?;
         let settled = |it: &PartitionAssignment| {
@@ -73,7 +69,7 @@ pub(crate) async fn settled(
 }
 
 /// Asks a node to let the one of this id lead the first partition of a topic.
-pub(crate) async fn transfer(
+pub async fn transfer(
     cluster: &Cluster,
     asked: usize,
     topic: &str,
@@ -90,7 +86,7 @@ pub(crate) async fn transfer(
 }
 
 /// Empties a node, or takes that back.
-pub(crate) async fn drain(cluster: &Cluster, node: u64, undo: bool) -> Result<(), Status> {
+pub async fn drain(cluster: &Cluster, node: u64, undo: bool) -> Result<(), Status> {
     let request = DrainNodeRequest {
         node_id: node,
         undo,
@@ -100,7 +96,7 @@ pub(crate) async fn drain(cluster: &Cluster, node: u64, undo: bool) -> Result<()
 }
 
 /// Takes a node out of the cluster; whether it is out.
-pub(crate) async fn remove(cluster: &Cluster, node: u64, force: bool) -> Result<bool, Status> {
+pub async fn remove(cluster: &Cluster, node: u64, force: bool) -> Result<bool, Status> {
     let request = RemoveNodeRequest {
         node_id: node,
         force,
@@ -110,7 +106,7 @@ pub(crate) async fn remove(cluster: &Cluster, node: u64, force: bool) -> Result<
 }
 
 /// Waits until no partition is on its way, and none is to go anywhere.
-pub(crate) async fn at_rest(cluster: &Cluster, at: usize) {
+pub async fn at_rest(cluster: &Cluster, at: usize) {
     eventually("all is where it belongs", async || {
         has_no_moves(cluster, at).await
     })
@@ -118,7 +114,7 @@ pub(crate) async fn at_rest(cluster: &Cluster, at: usize) {
 }
 
 /// The same for a cluster that moves no leaders by itself: any election may leave them uneven.
-pub(crate) async fn rebalance(cluster: &Cluster, at: usize) {
+pub async fn rebalance(cluster: &Cluster, at: usize) {
     eventually("all is moved where it belongs", async || {
         let mut service = service(cluster, at).await;
         service.rebalance(RebalanceRequest {}).await.ok()?;

@@ -19,16 +19,16 @@ const ALONE: (u16, u16) = (8080, 7966);
 
 /// Ports of one node, its own until the last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Ports {
-    pub(crate) client: u16,
+pub struct Ports {
+    pub client: u16,
     /// UDP and TCP; the Raft port is 1,000 above.
-    pub(crate) cluster: Option<u16>,
+    pub cluster: Option<u16>,
     _leases: Arc<Vec<File>>,
 }
 
 impl Ports {
     /// Of a node that knows of no cluster.
-    pub(crate) fn client() -> Self {
+    pub fn client() -> Self {
         let (client, leases) = lease(&[0]);
         Self {
             client,
@@ -38,7 +38,7 @@ impl Ports {
     }
 
     /// Of a node of a cluster.
-    pub(crate) fn cluster() -> Self {
+    pub fn cluster() -> Self {
         let (client, mut leases) = lease(&[0]);
         let (cluster, others) = lease(&[0, RAFT_ABOVE]);
         leases.extend(others);
@@ -50,7 +50,7 @@ impl Ports {
     }
 
     /// Of a node in a network of its own.
-    pub(crate) fn alone() -> Self {
+    pub fn alone() -> Self {
         Self {
             client: ALONE.0,
             cluster: Some(ALONE.1),
@@ -59,7 +59,7 @@ impl Ports {
     }
 
     /// Where other nodes send Raft's messages.
-    pub(crate) fn raft(&self) -> Option<u16> {
+    pub fn raft(&self) -> Option<u16> {
         self.cluster.map(|port| port + RAFT_ABOVE)
     }
 }
@@ -81,7 +81,9 @@ fn lease(distances: &[u16]) -> (u16, Vec<File>) {
 /// Something that only one test may have at a time, whichever process it is in.
 pub(super) fn lock(name: &str) -> Option<File> {
     // Locks end with their process, however it ends; the files may stay.
-    let directory = std::env::temp_dir().join("kelda-test-locks");
+    // Each user has a directory, since nobody else may write to it.
+    let user = rustix::process::geteuid().as_raw();
+    let directory = std::env::temp_dir().join(format!("kelda-test-locks-{user}"));
     fs::create_dir_all(&directory).expect("a directory");
     let file = File::create(directory.join(name)).ok()?;
     file.try_lock().ok()?;

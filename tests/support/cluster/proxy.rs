@@ -23,20 +23,20 @@ const CHUNKS_MAX: usize = 64;
 
 /// What happens to bytes in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Direction {
+pub struct Direction {
     /// Nothing passes.
-    pub(crate) is_cut: bool,
+    pub is_cut: bool,
     /// How long bytes are on their way.
-    pub(crate) delay: Duration,
+    pub delay: Duration,
 }
 
 impl Direction {
-    pub(crate) const CUT: Self = Self {
+    pub const CUT: Self = Self {
         is_cut: true,
         delay: Duration::ZERO,
     };
 
-    pub(crate) fn delayed(delay: Duration) -> Self {
+    pub fn delayed(delay: Duration) -> Self {
         Self {
             is_cut: false,
             delay,
@@ -55,7 +55,7 @@ struct Network {
 type Watched = watch::Receiver<Network>;
 
 /// A proxy; it and its connections end when it is dropped.
-pub(crate) struct Proxy {
+pub struct Proxy {
     address: SocketAddr,
     network: watch::Sender<Network>,
     task: JoinHandle<()>,
@@ -63,12 +63,12 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Listens on a free port.
-    pub(crate) async fn start(target: SocketAddr) -> Self {
+    pub async fn start(target: SocketAddr) -> Self {
         Self::start_on(0, target).await
     }
 
     /// Listens on this port.
-    pub(crate) async fn start_on(port: u16, target: SocketAddr) -> Self {
+    pub async fn start_on(port: u16, target: SocketAddr) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.expect("a port");
         let (network, watched) = watch::channel(Network::default());
@@ -80,28 +80,28 @@ impl Proxy {
     }
 
     /// Where to connect instead of the target.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Changes both directions: to the target, and back.
-    pub(crate) fn set(&self, to_target: Direction, back: Direction) {
+    pub fn set(&self, to_target: Direction, back: Direction) {
         self.network
             .send_modify(|network| network.directions = [to_target, back]);
     }
 
     /// Lets nothing pass.
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         self.set(Direction::CUT, Direction::CUT);
     }
 
     /// Lets everything pass at once.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.set(Direction::default(), Direction::default());
     }
 
     /// Closes all connections.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         self.network.send_modify(|network| network.resets += 1);
     }
 }

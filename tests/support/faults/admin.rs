@@ -6,7 +6,7 @@ use kelda_proto::v1::{RebalanceRequest, TransferLeadershipRequest};
 use tokio::time::timeout;
 
 use super::{Stage, stage::TOPIC};
-use crate::support::cluster::operator::service;
+use crate::cluster::operator::service;
 
 /// How long they are waited for, in milliseconds.
 const PATIENCE: [u64; 8] = [1, 2, 3, 5, 8, 13, 21, 55];

@@ -3,7 +3,7 @@
 use tonic::Status;
 
 use super::{Stage, restarts, stage::TOPIC};
-use crate::support::{
+use crate::{
     cluster::{Damage, operator},
     wait::eventually,
 };

@@ -1,7 +1,7 @@
 //! Nodes that join and leave for good.
 
 use super::Stage;
-use crate::support::cluster::operator::{at_rest, drain, node_is, nodes, places, remove, settled};
+use crate::cluster::operator::{at_rest, drain, node_is, nodes, places, remove, settled};
 
 /// The node that says where all is: one that stays.
 const ASKED: usize = 1;

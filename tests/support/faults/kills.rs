@@ -5,7 +5,7 @@ use std::time::Duration;
 use kelda_proto::v1::{GetStatusRequest, cluster_service_client::ClusterServiceClient};
 
 use super::Stage;
-use crate::support::{
+use crate::{
     connect,
     wait::{eventually, soon},
 };

@@ -4,8 +4,6 @@
 //! [`Kind`] is the list. A [`Stage`] is a cluster under load on which faults of it are injected one after the other;
 //! [`Stage::finish`] judges what clients have seen, and compares the replicas.
 
-#![allow(dead_code, unused_imports, reason = "both runs use some of it")]
-
 mod admin;
 mod clocks;
 mod cuts;
@@ -16,13 +14,13 @@ mod replicas;
 mod restarts;
 mod stage;
 
-pub(crate) use stage::{Operations, Outcome, Stage};
+pub use stage::{Operations, Outcome, Stage};
 
 use std::time::Duration;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// The leader is killed with -9, and started again.
     KillLeader,
     /// All nodes are killed with -9 at once, and started again.
@@ -56,7 +54,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 15] = [
+    pub const ALL: [Self; 15] = [
         Self::KillLeader,
         Self::KillAll,
         Self::FreezeLeader,
@@ -74,7 +72,7 @@ impl Kind {
         Self::Grow,
     ];
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::KillLeader => "kill-leader",
             Self::KillAll => "kill-all",
@@ -95,7 +93,7 @@ impl Kind {
     }
 
     /// How often the long run injects it; the four kinds of cuts together 50 times.
-    pub(crate) fn count(self) -> u32 {
+    pub fn count(self) -> u32 {
         match self {
             Self::KillLeader => 100,
             Self::KillAll | Self::FreezeLeader => 20,
@@ -108,7 +106,7 @@ impl Kind {
     }
 
     /// How long it lasts at least in the long run.
-    pub(crate) fn lasts(self) -> Duration {
+    pub fn lasts(self) -> Duration {
         match self {
             Self::FreezeLeader => Duration::from_secs(10),
             _ if self.is_cut() => Duration::from_secs(5),
@@ -117,7 +115,7 @@ impl Kind {
     }
 
     /// How often one cluster can stand it: a group of three that has lost a disk must not lose another.
-    pub(crate) fn count_per_cluster(self) -> u32 {
+    pub fn count_per_cluster(self) -> u32 {
         match self {
             Self::Wipe | Self::PutBack => 1,
             _ => 10,
@@ -125,7 +123,7 @@ impl Kind {
     }
 
     /// Whether nodes need networks of their own for it.
-    pub(crate) fn is_cut(self) -> bool {
+    pub fn is_cut(self) -> bool {
         matches!(
             self,
             Self::CutLeader | Self::CutMinority | Self::MuteLeader | Self::DeafenLeader

@@ -12,7 +12,7 @@ use kelda_server::{
 };
 use prost::Message as _;
 
-use crate::support::checker::dump::{Dump, divergences};
+use crate::checker::dump::{Dump, divergences};
 
 /// Bytes of a step of reading.
 const STEP_BYTES: usize = 4 << 20;

@@ -3,7 +3,7 @@
 use std::{ops::Range, time::Duration};
 
 use super::{Kind, replicas};
-use crate::support::cluster::{Cluster, Settings, Verdict, Workload};
+use crate::cluster::{Cluster, Settings, Verdict, Workload};
 
 pub(super) const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 3;
@@ -17,7 +17,7 @@ const MEANWHILE: u64 = 100;
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// A cluster under load.
-pub(crate) struct Stage {
+pub struct Stage {
     pub(super) cluster: Cluster,
     pub(super) workload: Workload,
     /// How many nodes the cluster has by its own account.
@@ -33,7 +33,7 @@ pub(crate) struct Stage {
 
 impl Stage {
     /// Starts three nodes and clients; nothing if this machine cannot make the networks or clocks that `kind` needs.
-    pub(crate) async fn start(kind: Kind, lasts: Duration) -> Option<Self> {
+    pub async fn start(kind: Kind, lasts: Duration) -> Option<Self> {
         let cluster = match kind {
             Kind::JumpClock => Cluster::start_with_clocks(NODES).await?,
             _ if kind.is_cut() => Cluster::start_apart(NODES).await?,
@@ -57,7 +57,7 @@ impl Stage {
     }
 
     /// Waits until clients get on, injects a fault, and waits until all nodes that run serve.
-    pub(crate) async fn inject(&mut self, kind: Kind) {
+    pub async fn inject(&mut self, kind: Kind) {
         self.workload.progress(BETWEEN).await;
         let from = self.workload.moment();
         kind.inject(self).await;
@@ -67,17 +67,17 @@ impl Stage {
     }
 
     /// The gaps so far.
-    pub(crate) fn gaps(&self) -> &[Duration] {
+    pub fn gaps(&self) -> &[Duration] {
         &self.gaps
     }
 
     /// How many records have been acknowledged so far.
-    pub(crate) fn acknowledged(&self) -> u64 {
+    pub fn acknowledged(&self) -> u64 {
         self.workload.acknowledged()
     }
 
     /// Stops the load and then the nodes, and judges.
-    pub(crate) async fn finish(mut self) -> Outcome {
+    pub async fn finish(mut self) -> Outcome {
         self.workload.progress(BETWEEN).await;
         let verdict = self.workload.finish().await;
         let calm = Operations::outside(&verdict, &self.windows);
@@ -143,22 +143,22 @@ impl Stage {
 }
 
 /// What has become of a stage.
-pub(crate) struct Outcome {
-    pub(crate) verdict: Verdict,
-    pub(crate) injected: u32,
-    pub(crate) gaps: Vec<Duration>,
-    pub(crate) all: Operations,
+pub struct Outcome {
+    pub verdict: Verdict,
+    pub injected: u32,
+    pub gaps: Vec<Duration>,
+    pub all: Operations,
     /// Those outside of faults.
-    pub(crate) calm: Operations,
+    pub calm: Operations,
     /// Entries that more than one replica holds.
-    pub(crate) compared: usize,
+    pub compared: usize,
     /// Entries in which replicas differ.
-    pub(crate) divergences: Vec<String>,
+    pub divergences: Vec<String>,
 }
 
 impl Outcome {
     /// What broke a promise, for people.
-    pub(crate) fn found(&self) -> Option<String> {
+    pub fn found(&self) -> Option<String> {
         let Verdict {
             report, refusals, ..
         } = &self.verdict;
@@ -169,7 +169,7 @@ impl Outcome {
     }
 
     /// Asserts that nothing was lost, and that there was something to judge.
-    pub(crate) fn assert_valid(&self) {
+    pub fn assert_valid(&self) {
         self.verdict.assert_valid();
         assert!(self.divergences.is_empty(), "{:#?}", self.divergences);
         assert!(self.compared > 0, "no replica holds what another does");
@@ -178,15 +178,15 @@ impl Outcome {
 
 /// How many sends and polls ended how.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Operations {
-    pub(crate) ok: u64,
-    pub(crate) failed: u64,
-    pub(crate) unknown: u64,
+pub struct Operations {
+    pub ok: u64,
+    pub failed: u64,
+    pub unknown: u64,
 }
 
 impl Operations {
     fn outside(verdict: &Verdict, windows: &[Range<u64>]) -> Self {
-        use crate::support::checker::{Kind as What, Outcome as Ended};
+        use crate::checker::{Kind as What, Outcome as Ended};
 
         let mut counts = Self::default();
         for operation in verdict.report.history.operations() {
@@ -204,7 +204,7 @@ impl Operations {
         counts
     }
 
-    pub(crate) fn add(&mut self, other: Self) {
+    pub fn add(&mut self, other: Self) {
         self.ok += other.ok;
         self.failed += other.failed;
         self.unknown += other.unknown;

@@ -11,7 +11,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tempfile::NamedTempFile;
 
 use super::checker::{Entry, Event, Mode};
-use crate::support::wait::soon;
+use crate::wait::soon;
 
 /// Pause between two looks at the file.
 const LOOK_AGAIN: Duration = Duration::from_millis(25);

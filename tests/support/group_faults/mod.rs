@@ -2,9 +2,7 @@
 //!
 //! [`Kind`] is the list, and [`run`] injects one kind into a cluster of its own. Members write a journal, which `checker` judges.
 
-#![allow(dead_code, reason = "both runs use some of it")]
-
-mod checker;
+pub mod checker;
 mod journal;
 mod member;
 mod of_members;
@@ -12,7 +10,7 @@ mod of_nodes;
 mod rebalance;
 mod stage;
 
-pub(crate) use member::serve_as_member;
+pub use member::serve_as_member;
 
 use std::time::Duration;
 
@@ -22,7 +20,7 @@ use kelda_proto::{
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::support::{
+use crate::{
     cluster::{Cluster, channel},
     wait::soon,
 };
@@ -38,7 +36,7 @@ const EXAMPLES_MAX: usize = 3;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// A member joins, and the oldest leaves or is killed with -9.
     ChurnMembers,
     /// The coordinator is killed with -9, and started again.
@@ -59,27 +57,27 @@ pub(crate) enum Kind {
 
 /// How much of a fault.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Plan {
-    pub(crate) rounds: u32,
+pub struct Plan {
+    pub rounds: u32,
     /// From the start of one round to that of the next, at least. Zero in the short run, which measures nothing.
-    pub(crate) pace: Duration,
+    pub pace: Duration,
 }
 
 /// What has become of a run.
 #[derive(Debug, Default)]
-pub(crate) struct Outcome {
-    pub(crate) records: usize,
-    pub(crate) report: Report,
+pub struct Outcome {
+    pub records: usize,
+    pub report: Report,
     /// What broke a promise, for people.
-    pub(crate) found: Vec<String>,
+    pub found: Vec<String>,
     /// How long the slowest consumer group took to get over each fault.
-    pub(crate) recoveries_ms: Vec<u64>,
+    pub recoveries_ms: Vec<u64>,
     /// Of each rebalance: the longest time without a record for a member whose partitions did not move.
-    pub(crate) gaps_ms: Vec<u64>,
+    pub gaps_ms: Vec<u64>,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 8] = [
+    pub const ALL: [Self; 8] = [
         Self::ChurnMembers,
         Self::KillCoordinator,
         Self::KillGateway,
@@ -90,7 +88,7 @@ impl Kind {
         Self::RebalanceMembers,
     ];
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::ChurnMembers => "churn-members",
             Self::KillCoordinator => "kill-coordinator",
@@ -104,7 +102,7 @@ impl Kind {
     }
 
     /// The long run, times a factor.
-    pub(crate) fn plan(self, scale: f64) -> Plan {
+    pub fn plan(self, scale: f64) -> Plan {
         let (rounds, seconds) = match self {
             Self::ChurnMembers => (500.0, 600.0),
             Self::KillCoordinator | Self::KillGateway => (50.0, 600.0),
@@ -164,7 +162,7 @@ impl Outcome {
 }
 
 /// Injects a fault; nothing if this machine cannot make the networks or clocks for it. Panics if something does not recover.
-pub(crate) async fn run(kind: Kind, plan: Plan) -> Option<Outcome> {
+pub async fn run(kind: Kind, plan: Plan) -> Option<Outcome> {
     if kind == Kind::RebalanceMembers {
         return Some(Box::pin(rebalance::run(plan)).await);
     }

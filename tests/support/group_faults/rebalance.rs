@@ -22,7 +22,7 @@ use super::{
     member::{self, Order, Profile},
     position,
 };
-use crate::support::{
+use crate::{
     cluster::{Cluster, channel},
     record,
     wait::{eventually, soon},

@@ -17,7 +17,7 @@ use super::{
     member::{Order, Process, Profile},
     position,
 };
-use crate::support::{
+use crate::{
     checker::Kind as Operation,
     cluster::{Cluster, Settings, Workload},
     wait::eventually,

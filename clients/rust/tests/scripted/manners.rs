@@ -1,15 +1,13 @@
 //! Closing, the tower service, readers, lists, bare stubs and tokens, against a broker with scripted faults.
 
-mod support;
-
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::support::{Fault, Node, Script, Shared, TOPIC, before_any_timeout, client, connect};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use kelda_client::v1::{ConsumeRequest, ErrorReason, ListTopicsRequest, LogRecord};
 use kelda_client::{Code, Error, Options, ProducerOptions, ProducerService, Token};
-use support::{Fault, Node, Script, Shared, TOPIC, before_any_timeout, client, connect};
 use tower_service::Service as _;
 
 fn record(number: i64) -> LogRecord {

@@ -8,7 +8,7 @@ use super::{
     Shared,
     servers::{Failure, Servers, attempt},
 };
-use crate::support::checker::Value;
+use crate::checker::Value;
 
 /// How long a poll waits for records.
 const WAIT_MS: i32 = 100;

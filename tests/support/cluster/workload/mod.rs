@@ -6,7 +6,7 @@ mod producer;
 mod reading;
 mod servers;
 
-pub(crate) use servers::channel;
+pub use servers::channel;
 
 use std::{
     net::SocketAddr,
@@ -21,7 +21,7 @@ use std::{
 use serde_json::{Value as Json, json};
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::support::{
+use crate::{
     checker::{Recorder, Report, check},
     wait::eventually,
 };
@@ -31,34 +31,34 @@ use servers::Servers;
 
 /// How much load.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub struct Settings {
     /// An existing topic that nobody else writes to and nothing deletes from.
-    pub(crate) topic: String,
-    pub(crate) partitions: i32,
-    pub(crate) producers: usize,
-    pub(crate) consumers: usize,
+    pub topic: String,
+    pub partitions: i32,
+    pub producers: usize,
+    pub consumers: usize,
     /// Records of a send at most.
-    pub(crate) batch_records_max: u32,
+    pub batch_records_max: u32,
     /// Producers that do nothing but send to partition 0, one record at a time, each first to another node: they tell
     /// how long nobody can write there.
-    pub(crate) probes: usize,
+    pub probes: usize,
     /// Between two sends or polls of a client.
-    pub(crate) pause: Duration,
+    pub pause: Duration,
     /// Number of different keys. 0: records have none.
-    pub(crate) keys: u32,
+    pub keys: u32,
     /// Bytes that are added to each value.
-    pub(crate) padding_bytes: usize,
+    pub padding_bytes: usize,
     /// How long one attempt of a call may take.
-    pub(crate) attempt: Duration,
+    pub attempt: Duration,
     /// How long a producer repeats a send before it gives up.
-    pub(crate) give_up: Duration,
+    pub give_up: Duration,
     /// How long a log that ends below what was acknowledged may take to be whole when it is drained. What is missing
     /// then is the checker's to say.
-    pub(crate) whole: Duration,
+    pub whole: Duration,
 }
 
 impl Settings {
-    pub(crate) fn new(topic: &str, partitions: i32) -> Self {
+    pub fn new(topic: &str, partitions: i32) -> Self {
         Self {
             topic: topic.to_owned(),
             partitions,
@@ -108,7 +108,7 @@ impl Shared {
 }
 
 /// A load that runs. It ends when it is dropped.
-pub(crate) struct Workload {
+pub struct Workload {
     shared: Arc<Shared>,
     addresses: Vec<SocketAddr>,
     tasks: JoinSet<()>,
@@ -116,7 +116,7 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// Starts clients of the nodes at these addresses.
-    pub(crate) fn start(settings: Settings, addresses: Vec<SocketAddr>) -> Self {
+    pub fn start(settings: Settings, addresses: Vec<SocketAddr>) -> Self {
         let ends = settings.all_partitions().map(|_| AtomicI64::new(0));
         let shared = Arc::new(Shared {
             ends: ends.collect(),
@@ -148,35 +148,35 @@ impl Workload {
     }
 
     /// How many records have been acknowledged so far.
-    pub(crate) fn acknowledged(&self) -> u64 {
+    pub fn acknowledged(&self) -> u64 {
         self.shared.recorder.acknowledged()
     }
 
     /// The offset after the highest that was acknowledged, of each partition.
-    pub(crate) fn ends(&self) -> Vec<i64> {
+    pub fn ends(&self) -> Vec<i64> {
         let ends = self.shared.ends.iter();
         ends.map(|end| end.load(Ordering::Relaxed)).collect()
     }
 
     /// Now, as the recording counts: in microseconds since its beginning.
-    pub(crate) fn moment(&self) -> u64 {
+    pub fn moment(&self) -> u64 {
         self.shared.recorder.moment()
     }
 
     /// From now on it is watched when each probe gets on: call it right before a fault.
-    pub(crate) fn mark(&self) {
+    pub fn mark(&self) {
         self.shared.gap.mark(self.shared.settings.probes);
     }
 
     /// Waits until each probe has got an acknowledgement for an attempt that it began after the mark, and returns how
     /// long the last of them took: what a user sees at worst, wherever it was connected.
-    pub(crate) async fn gap(&self) -> Duration {
+    pub async fn gap(&self) -> Duration {
         let look = || std::future::ready(self.shared.gap.longest());
         eventually("every probe gets on", look).await
     }
 
     /// Waits until this many more records have been acknowledged, and as many been read.
-    pub(crate) async fn progress(&self, records: u64) {
+    pub async fn progress(&self, records: u64) {
         let recorder = &self.shared.recorder;
         let goals = (recorder.acknowledged() + records, recorder.read() + records);
         eventually("clients get on", || {
@@ -187,7 +187,7 @@ impl Workload {
     }
 
     /// Stops the clients, reads everything through every node, and judges what was seen. All nodes must run.
-    pub(crate) async fn finish(mut self) -> Verdict {
+    pub async fn finish(mut self) -> Verdict {
         self.shared.stop.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {
             ended.expect("no client panics");
@@ -205,23 +205,23 @@ impl Workload {
 }
 
 /// What a load has shown.
-pub(crate) struct Verdict {
-    pub(crate) report: Report,
+pub struct Verdict {
+    pub report: Report,
     /// Answers that clients which do everything right must not get, such as that a session has a gap.
-    pub(crate) refusals: Vec<String>,
+    pub refusals: Vec<String>,
     /// Sends that arrived more than once, and were stored once.
-    pub(crate) repeats: u64,
+    pub repeats: u64,
 }
 
 impl Verdict {
     /// Asserts that all went right.
-    pub(crate) fn assert_valid(&self) {
+    pub fn assert_valid(&self) {
         self.report.assert_valid();
         assert!(self.refusals.is_empty(), "{:#?}", self.refusals);
     }
 
     /// Counts, for reports.
-    pub(crate) fn json(&self) -> Json {
+    pub fn json(&self) -> Json {
         let mut counts = self.report.json();
         counts["refusals"] = json!(self.refusals.len());
         counts["repeats"] = json!(self.repeats);

@@ -16,7 +16,7 @@ use super::{
     Settings, Shared,
     servers::{Failure, Servers, attempt},
 };
-use crate::support::{checker::Value, record};
+use crate::{checker::Value, record};
 
 /// Pause of a probe: how exactly it tells a gap.
 const PROBE_PAUSE: Duration = Duration::from_millis(5);

@@ -8,7 +8,7 @@ use super::{
     Shared, consumer,
     servers::{Servers, attempt},
 };
-use crate::support::{PATIENCE, checker::ClientLog};
+use crate::{PATIENCE, checker::ClientLog};
 
 /// Reads all partitions through one node.
 pub(super) async fn run(shared: &Shared, address: SocketAddr) {

@@ -14,7 +14,7 @@ use tonic::{
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A channel that connects when it is used, and again when that is lost.
-pub(crate) fn channel(address: SocketAddr) -> Channel {
+pub fn channel(address: SocketAddr) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
     endpoint
         .connect_timeout(Duration::from_secs(1))

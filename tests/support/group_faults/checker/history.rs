@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 /// The values of a topic, by partition and offset.
-pub(crate) type Log = BTreeMap<(i32, i64), String>;
+pub type Log = BTreeMap<(i32, i64), String>;
 
 /// One line of a history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// On the machine's monotonic clock. No rule looks at it.
-    pub(crate) time_ms: u64,
-    pub(crate) mode: Mode,
-    pub(crate) member: u32,
-    pub(crate) event: Event,
+    pub time_ms: u64,
+    pub mode: Mode,
+    pub member: u32,
+    pub event: Event,
 }
 
 /// Stands for a consumer group: a history has at most one of each mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Mode {
+pub enum Mode {
     Log,
     Queue,
     QueueByKey,
@@ -27,7 +27,7 @@ pub(crate) enum Mode {
 
 /// What happens to a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Event {
+pub enum Event {
     /// A stream has got its welcome.
     Joined {
         resumed: bool,
@@ -59,16 +59,16 @@ pub(crate) enum Event {
 
 /// A record, and the right to process it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Ticket {
-    pub(crate) partition: i32,
+pub struct Ticket {
+    pub partition: i32,
     /// The epoch of the assignment, or the id of the lease. Later ones are higher.
-    pub(crate) grant: u64,
-    pub(crate) offset: i64,
+    pub grant: u64,
+    pub offset: i64,
 }
 
 /// What came of an ack or commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub enum Answer {
     Taken,
     /// The record was settled already.
     NoEffect,
@@ -76,12 +76,12 @@ pub(crate) enum Answer {
 }
 
 impl Mode {
-    pub(crate) const ALL: [Self; 3] = [Self::Log, Self::Queue, Self::QueueByKey];
+    pub const ALL: [Self; 3] = [Self::Log, Self::Queue, Self::QueueByKey];
 }
 
 impl Ticket {
     /// Partition and offset.
-    pub(crate) fn record(self) -> (i32, i64) {
+    pub fn record(self) -> (i32, i64) {
         (self.partition, self.offset)
     }
 }

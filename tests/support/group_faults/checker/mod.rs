@@ -13,13 +13,13 @@ mod order;
 mod owners;
 mod records;
 
-pub(crate) use history::{Answer, Entry, Event, Log, Mode, Ticket};
+pub use history::{Answer, Entry, Event, Log, Mode, Ticket};
 
 use facts::Facts;
 
 /// What a consumer group must never do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rule {
+pub enum Rule {
     /// No member has both processed a record and sent an ack or commit for it that may have been taken.
     Lost,
     /// A record was delivered with another value than the log has.
@@ -48,15 +48,15 @@ pub(crate) enum Rule {
 
 /// What the checker found.
 #[derive(Debug, Default)]
-pub(crate) struct Report {
+pub struct Report {
     /// Each with the entries that show it.
-    pub(crate) violations: Vec<(Rule, String)>,
+    pub violations: Vec<(Rule, String)>,
     /// How many times a record was processed.
-    pub(crate) processed: usize,
+    pub processed: usize,
     /// Those of them that were allowed duplicates.
-    pub(crate) duplicates: usize,
+    pub duplicates: usize,
     /// Acks and commits that were refused.
-    pub(crate) refused: usize,
+    pub refused: usize,
 }
 
 impl Report {
@@ -66,7 +66,7 @@ impl Report {
 }
 
 /// Judges the consumer groups of these modes, which have read one topic.
-pub(crate) fn check(modes: &[Mode], entries: &[Entry], log: &Log) -> Report {
+pub fn check(modes: &[Mode], entries: &[Entry], log: &Log) -> Report {
     let mut report = Report::default();
     for mode in modes {
         let facts = Facts::of(*mode, entries);

@@ -7,7 +7,7 @@ mod stream;
 mod work;
 
 pub(super) use process::Process;
-pub(crate) use process::serve_as_member;
+pub use process::serve_as_member;
 pub(super) use stream::run;
 
 use std::{

@@ -17,18 +17,18 @@ use super::{
     },
     Order, Profile, run,
 };
-use crate::support::wait::eventually;
+use crate::wait::eventually;
 
 const PROFILE: &str = "KELDA_TEST_MEMBER";
 
 /// A child. It is killed when this is dropped.
 pub(in super::super) struct Process {
-    pub(crate) profile: Profile,
+    pub profile: Profile,
     child: Child,
 }
 
 /// What the child does: takes orders from its standard input, and exits. Returns at once in a process that is not a child.
-pub(crate) async fn serve_as_member() {
+pub async fn serve_as_member() {
     let Ok(profile) = std::env::var(PROFILE) else {
         return;
     };

@@ -18,7 +18,7 @@ use super::{
     Order, Profile,
     work::Work,
 };
-use crate::support::{cluster::channel, consume_service};
+use crate::{cluster::channel, consume_service};
 
 /// How long a node may take to welcome a member.
 const WELCOME: Duration = Duration::from_secs(10);

@@ -1,15 +1,13 @@
 //! Consumers against a broker with scripted faults.
 
-#[path = "consumer/member.rs"]
 mod member;
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Node, Script, Shared, TOPIC, before_any_timeout, client, connect};
 use futures::FutureExt as _;
 use kelda_client::v1::{ConsumeRequest, ErrorReason, RecordFormat};
 use kelda_client::{Client, Consumer, Error, Event, Options, Retry};
-use support::{Node, Script, Shared, TOPIC, before_any_timeout, client, connect};
 
 async fn consume(client: &Client, heartbeat_interval_ms: i32) -> Consumer {
     let request = ConsumeRequest {

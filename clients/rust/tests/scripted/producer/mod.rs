@@ -1,19 +1,16 @@
 //! Producers against a broker with scripted faults.
 
-#[path = "producer/limits.rs"]
 mod limits;
-#[path = "producer/servers.rs"]
 mod servers;
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Fault, Node, Shared, TOPIC, before_any_timeout, client, connect};
 use bytes::Bytes;
 use futures::FutureExt;
 use kelda_client::v1::{Acks, Compression, ErrorReason, LogRecord};
 use kelda_client::{Delivery, Error, Options, Producer, ProducerOptions};
 use kelda_proto::partitioner::partition_for_key;
-use support::{Fault, Node, Shared, TOPIC, before_any_timeout, client, connect};
 
 /// One record a batch, so that tests know what an append holds.
 fn single() -> ProducerOptions {

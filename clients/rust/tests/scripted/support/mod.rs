@@ -1,11 +1,6 @@
 //! A broker in memory whose faults are scripted: drops streams, loses acks, refuses appends, falls silent. It keeps
 //! the contract's promises about sessions, so that what it has in its log is what a real one would have.
 
-#![allow(
-    dead_code,
-    reason = "each test binary uses its own part of the support code"
-)]
-
 mod consume;
 mod produce;
 mod topics;

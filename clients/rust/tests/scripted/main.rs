@@ -1,0 +1,7 @@
+//! The client against a broker in memory whose faults are scripted.
+
+mod choice;
+mod consumer;
+mod manners;
+mod producer;
+mod support;

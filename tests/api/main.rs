@@ -1,0 +1,16 @@
+//! What the calls of one node do, as the contract describes them.
+
+mod bad_input;
+mod client;
+mod consume;
+mod durability;
+mod fetch;
+mod http;
+mod offsets;
+mod produce;
+mod produce_stream;
+mod races;
+mod recreated;
+mod retention;
+mod sessions;
+mod topics;
