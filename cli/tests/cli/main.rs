@@ -14,6 +14,7 @@ mod pipes;
 mod produce;
 mod proxy;
 mod quotas;
+mod readme;
 mod support;
 mod terminal;
 mod top;
