@@ -18,7 +18,7 @@ FAULTS ?= mixed
 FROM ?= 1
 # Which benchmark `make bench` runs: see `cargo run -p kelda-bench -- --help`.
 BENCH ?= all
-# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups" or "kill-leader wipe": see tests/chaos.rs.
+# Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups" or "kill-leader wipe": see tests/chaos/main.rs.
 CHAOS ?=
 # The binary in the image of `make compose-test`: prebuilt, the debug binary; or source, a release build inside Docker.
 IMAGE_BINARY ?= prebuilt
@@ -28,16 +28,18 @@ CLIENTS ?= rust python go node java
 KELDA ?= target/debug/kelda
 # Makes a target of each client.
 EACH_CLIENT = for client in $(CLIENTS); do echo "-- $$client"; $(MAKE) -C clients/$$client $(1); done
-# Headline of a step.
-STEP = @printf '\n== %s\n'
+# The part of a test's name that `make one` looks for.
+T ?=
+# Workspaces with a lock file of their own, beside the one at the top.
+OTHER_WORKSPACES = fuzz tests/simulation
 # Makes target/debug/kelda as the tests do: another set of packages would have other features, and build them anew.
-BUILD = cargo test --workspace --locked --no-run
+BUILD = cargo test --workspace --locked --tests --no-run
 BINARY = $(if $(BUILT),,$(BUILD) --quiet)
 # One release build for benchmarks and faults, for the same reason.
 RELEASE = cargo build --release --locked -p kelda-cli -p kelda-bench
 
-.PHONY: help run test verify fmt lint doc unit deny buf baseline generate clients conformance cookbook h2spec examples python workers dashboards languages browser test_cluster compose-test kubernetes rolling simulation fuzz bench chaos tools
-.PHONY: test-tools test-build fmt-check fuzz-build generate-check clients-check clients-smoke drivers conformance-run conformance-table
+# No target makes a file of its name.
+.PHONY: $(shell sed -nE 's/^([a-z][a-z0-9_-]*):.*/\1/p' Makefile)
 
 help: ## Lists the targets.
 	@sed -nE 's/^([a-z0-9_-]+):[^#]*## (.*)/\1|\2/p' $(MAKEFILE_LIST) | while IFS='|' read -r name text; do printf '  %-12s %s\n' "$$name" "$$text"; done
@@ -50,56 +52,82 @@ run: ## Builds a broker quickly and runs it on this machine, with its data in ./
 	@echo "running target/$(PROFILE)/kelda dev $(ARGS): a one-node broker on loopback; Ctrl-C stops it"
 	@exec target/$(PROFILE)/kelda dev $(ARGS)
 
-# Tests with real nodes mostly wait, so the steps that only compute run beside them at the lowest priority. Those steps must not
-# depend on time or replace target/debug/kelda. `lint` and `doc` lock target/debug: they come after `fuzz-build`,
-# when `unit` has begun, and BUILT keeps the other tests from waiting for them. The last steps use what was built in clients/, so
-# they start when both lanes have ended.
-test: tools ## Sets up what it needs and runs every check and every test.
-	@tools/beside "$(MAKE) fmt-check buf deny test-tools" "$(MAKE) test-build"
-	@tools/beside \
-		"$(MAKE) BUILT=yes unit cookbook h2spec examples python workers dashboards languages test_cluster compose-test kubernetes rolling fuzz" \
-		"$(MAKE) BUILT=yes fuzz-build drivers lint doc simulation"
-	@$(MAKE) BUILT=yes generate-check clients browser conformance-run
+# The three tiers of docs/testing.md. tools/steps times each target, and runs those after a "|" beside those before it, at the
+# lowest priority: tests with real nodes mostly wait. Those targets must not depend on time or replace target/debug/kelda.
+check: tools ## Runs format, clippy and the unit tests; needs only Rust and a C compiler.
+	@tools/steps 'fmt-check lint unit'
 
-test-tools: tools
-	$(STEP) "tools"
-	@tools/install grpcurl ip jq h2spec prometheus nginx openssl clients languages chromium
+test: tools ## Runs every Rust test that needs no root, a short simulation and the walk-throughs; installs nothing.
+	@tools/install test
+	@BUILT=yes tools/steps build 'rust-tests doc-tests examples | short-simulation'
 
-test-build: tools
-	$(STEP) "build"
-	$(BUILD)
+# `lint` and `doc` lock target/debug, so BUILT keeps the tests from waiting for them. The last steps use what `drivers` has built.
+test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
+	@BUILT=yes tools/steps 'install-all build-all' \
+		'root-tests cookbook h2spec python workers dashboards languages test_cluster compose-test kubernetes | drivers fuzz-build simulation' \
+		'generate-check clients browser conformance-run fuzz | fmt-check buf deny lint lint-all doc tool-tests figures-check'
 
-verify: tools ## Runs what every change must pass: format, lints, contract, dependencies, docs, unit and integration tests.
-	@$(MAKE) fmt-check buf deny lint doc unit
-
-fmt-check: tools
-	$(STEP) "format"
-	cargo fmt --all --check
-	cargo fmt --manifest-path fuzz/Cargo.toml --check
-	cargo fmt --manifest-path tests/simulation/Cargo.toml --check
+one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
+	@[[ -n '$(T)' ]] || { echo "name a test, or a part of its name: make one T=acknowledged_records" >&2; exit 2; }
+	@tools/install test
+	@python3 -B tools/runner '$(T)'
 
 tools:
 	@tools/install system
 
+install-all:
+	@tools/install all
+
+build: tools
+	$(BUILD)
+
+# The build of the next version takes the name of the binary, and the last build gives it back.
+build-all: tools
+	cargo test --workspace --locked --no-run --quiet --test cli --features kelda-cli/tomorrow
+	cp target/debug/kelda target/debug/kelda-tomorrow
+	cargo test --workspace --locked --no-run --quiet
+
 fmt: tools ## Formats the Rust sources.
 	cargo fmt --all
-	cargo fmt --manifest-path fuzz/Cargo.toml
-	cargo fmt --manifest-path tests/simulation/Cargo.toml
+	for workspace in $(OTHER_WORKSPACES); do cargo fmt --manifest-path $$workspace/Cargo.toml; done
 
-lint: tools ## Runs clippy over all code and refuses any warning.
-	$(STEP) "lints"
+fmt-check: tools
+	cargo fmt --all --check
+	for workspace in $(OTHER_WORKSPACES); do cargo fmt --manifest-path $$workspace/Cargo.toml --check; done
+
+lint: tools ## Runs clippy over the workspace and refuses any warning.
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 
+lint-all: tools ## Runs the linters and type checkers on all other code: scripts, workflows, the fuzz targets, the simulation.
+	tools/lint
+	for workspace in $(OTHER_WORKSPACES); do (cd $$workspace && cargo clippy --all-targets --locked --quiet -- -D warnings); done
+
 doc: tools ## Builds the documentation of the crates and refuses broken links.
-	$(STEP) "documentation"
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --quiet
 
-unit: tools ## Runs the unit, property and integration tests.
-	$(STEP) "tests"
-	cargo test --workspace --locked
+unit: tools
+	cargo test --workspace --locked --lib --bins --quiet
+
+rust-tests: tools
+	python3 -B tools/runner
+
+doc-tests: tools
+	cargo test --workspace --locked --doc --quiet
+
+root-tests: tools ## Runs the Rust tests that cut networks or fill disks, which need root, and the rolling upgrade.
+	@tools/install ip
+	@$(if $(BUILT),,$(MAKE) build-all)
+	python3 -B tools/runner --ignored
+
+tool-tests:
+	python3 -B tools/linting/test_lint.py
+	python3 -B -m unittest discover -s tools/runner
+	python3 -B -m unittest discover -s bench/report
+
+figures-check:
+	python3 -B bench/report --check
 
 deny: tools ## Checks licences, banned crates and sources of the dependencies, and advisories where their database can be fetched.
-	$(STEP) "dependencies"
 	@tools/install deny
 	cargo deny --locked check --hide-inclusion-graph bans licenses sources
 	@if cargo deny --locked fetch db >/dev/null 2>&1; then \
@@ -109,7 +137,6 @@ deny: tools ## Checks licences, banned crates and sources of the dependencies, a
 	fi
 
 buf: ## Lints the protos, and compares them with the released contract.
-	$(STEP) "contract"
 	@tools/install buf
 	buf lint proto
 	buf breaking proto --against proto/baseline/v1.binpb
@@ -124,18 +151,15 @@ generate: ## Regenerates the stubs of all clients from proto/, and docs/ten-task
 	tools/ten-tasks
 
 generate-check:
-	$(STEP) "generated files"
 	@tools/unchanged "$(MAKE) generate" clients docs/ten-tasks.md
 
 clients: clients-check clients-smoke ## Checks each client, and runs its package with quick start and examples against a broker (CLIENTS=go for one).
 
 clients-check: tools
-	$(STEP) "clients: format, lints, unit tests, documentation"
 	@tools/install clients
 	$(call EACH_CLIENT,check)
 
 clients-smoke: tools
-	$(STEP) "clients: packages and examples"
 	@tools/install clients
 	@$(BINARY)
 	tools/with-broker $(KELDA) $(SHELL) -ec '$(call EACH_CLIENT,smoke)'
@@ -143,12 +167,10 @@ clients-smoke: tools
 conformance: drivers conformance-run ## Proves all clients against a cluster with faults, and compares the table in clients/README.md.
 
 drivers: tools
-	$(STEP) "clients: drivers"
 	@tools/install clients
 	$(call EACH_CLIENT,driver)
 
 conformance-run: tools
-	$(STEP) "conformance"
 	@tools/install nginx openssl
 	@$(BINARY)
 	@mkdir -p target
@@ -161,98 +183,84 @@ conformance-table:
 		-e '/^<!-- conformance: begin/,/^<!-- conformance: end/{/^|/d}' clients/README.md
 
 cookbook: tools ## Runs the grpcurl commands of docs/cookbook.md word for word, and checks their output.
-	$(STEP) "cookbook"
 	@tools/install grpcurl jq
 	@$(BINARY)
 	tools/with-broker $(KELDA) timeout 300 tests/cookbook.sh
 
 h2spec: tools ## Runs h2spec, which knows what HTTP/2 demands, against the port for clients.
-	$(STEP) "HTTP/2"
 	@tools/install h2spec
 	@$(BINARY)
 	tests/h2spec.sh $(KELDA)
 
 examples: tools ## Runs the walk-through of examples/orders word for word.
-	$(STEP) "walk-through"
 	@$(BINARY)
 	examples/orders/walkthrough.sh $(KELDA)
 
 python: tools ## Runs the Python of docs/clients.md against three nodes.
-	$(STEP) "Python"
 	@tools/install grpcio
 	@$(BINARY)
 	tests/python.sh $(KELDA)
 
 workers: tools ## Runs the workers of examples/workers against a broker, breaks their streams, and checks their results.
-	$(STEP) "workers"
 	@tools/install grpcio grpcurl jq
 	@$(BINARY)
 	.tools/venv/bin/python tests/workers.py $(KELDA)
 
 dashboards: tools ## Runs every panel query and rule of deploy/observability in a real Prometheus that scrapes three nodes.
-	$(STEP) "dashboards and alerts"
 	@tools/install prometheus
 	@$(BINARY)
 	python3 -B tests/dashboards $(KELDA)
 
 languages: tools ## Runs programs on generated stubs in Go, Java, Python, TypeScript, C++ and Ruby.
-	$(STEP) "languages"
 	@tools/install languages
 	@$(BINARY)
 	examples/languages/run.sh $(KELDA)
 
 browser: tools ## Lets Chromium open the page of the TypeScript client, and pages of other origins that try to use a broker.
-	$(STEP) "browser"
 	@tools/install chromium clients
 	@$(BINARY)
 	tests/browser.sh $(KELDA)
 	$(MAKE) -C clients/node browser KELDA=$(abspath $(KELDA))
 
 test_cluster: tools ## Starts clusters of two and three nodes by hand, and kills a leader under load.
-	$(STEP) "cluster"
 	@$(BINARY)
 	tests/test_cluster.sh $(KELDA)
 
 compose-test: tools ## Runs docker-compose.yml on an engine of its own, and kills a leader under load; installs Docker if it is missing.
-	$(STEP) "Docker Compose"
 	@$(BINARY)
 	IMAGE_BINARY=$(IMAGE_BINARY) tests/compose/run.sh $(KELDA)
 
 # The API types are large: optimising and vetting them would take longer than the test.
 kubernetes: tools ## Checks deploy/kubernetes against the API types, and starts nodes with the arguments of its pods.
-	$(STEP) "Kubernetes"
 	@tools/install go
 	@$(BINARY)
 	cd tests/kubernetes && go test -count=1 -vet=off -gcflags='k8s.io/...=-N -l' . -kelda "$(abspath $(KELDA))"
 
-# The build of tomorrow takes the name of the binary, which is then given back.
-rolling: tools ## Rolls a build that stands for the next version through a cluster of this one, and back.
-	$(STEP) "rolling upgrade"
-	@$(BUILD) --quiet --test cli --features kelda-cli/tomorrow
-	cp target/debug/kelda target/debug/kelda-tomorrow
-	@$(BUILD) --quiet
-	cargo test --workspace --locked --test rolling -- --ignored
+rolling: build-all ## Rolls a build that stands for the next version through a cluster of this one, and back.
+	python3 -B tools/runner rolling::
 
 # In its directory, for the flags in its .cargo.
 simulation: tools ## Simulates clusters whose nodes, disks and network fail, SEEDS of them with FAULTS from seed FROM on.
-	$(STEP) "simulation"
-	cd tests/simulation && cargo test --locked --quiet
 	@mkdir -p tests/simulation/target
 	cd tests/simulation && cargo run --locked --quiet -- $(SEEDS) --faults $(FAULTS) --from $(FROM) --report target/report.jsonl
 
+# The seeds that have found a bug, and those that find the planted ones.
+short-simulation: tools
+	cd tests/simulation && cargo test --locked --quiet
+
 fuzz: tools ## Fuzzes every decoder for FUZZ_SECONDS each, where a nightly toolchain is installed.
-	$(STEP) "fuzzing"
 	tools/fuzz $(FUZZ_SECONDS)
 
 fuzz-build: tools
-	$(STEP) "fuzz targets"
 	tools/fuzz build
 
-bench: tools ## Measures Kelda beside the raw disk and writes bench/results/ (BENCH=name for one of them).
+bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ and docs/benchmarks.md (BENCH=name for one of them).
 	$(RELEASE)
 	target/release/kelda-bench $(BENCH)
+	python3 -B bench/report
 
 chaos: tools ## Injects faults into clusters under load, some forty minutes of them, and writes bench/results/ (CHAOS="--scale 0.1" for less).
 	$(RELEASE)
-	KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda KELDA_TEST_VOLUME_BYTES=1MiB \
-		cargo test --workspace --locked --test chaos -- inject-faults $(CHAOS)
+	$(BUILD) --quiet
+	trap 'python3 -B bench/report' EXIT; \
+		KELDA_TEST_BINARY=$(CURDIR)/target/release/kelda KELDA_TEST_VOLUME_BYTES=1MiB target/debug/kelda-chaos $(CHAOS)

@@ -1,0 +1,71 @@
+"""The runner must never take a test for passed that has not passed, and must leave no process behind."""
+
+import os
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+import discovery
+import schedule
+
+PASS = "echo 'test result: ok. 1 passed'"
+
+
+class Schedule(unittest.TestCase):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = Path(directory.name)
+
+    def script(self, name, body):
+        binary = self.directory / name
+        binary.write_text(f"#!/bin/sh\n{body}\n")
+        binary.chmod(0o755)
+        return discovery.Test(binary, "script", self.directory, name, ignored=False)
+
+    def run_all(self, tests, timeout_seconds=30):
+        return {outcome.test.name: outcome for outcome in schedule.run(tests, lambda _: None, timeout_seconds)}
+
+    def test_only_a_test_that_reports_its_success_and_exits_with_0_passes(self):
+        bodies = {
+            "passes": PASS,
+            "fails": "echo 'test result: FAILED. 0 passed'; exit 101",
+            "exits_early": "exit 0",
+            "is_not_found": "echo 'test result: ok. 0 passed'",
+            "crashes_at_exit": f"{PASS}; kill -ABRT $$",
+        }
+        outcomes = self.run_all([self.script(name, body) for name, body in bodies.items()])
+        self.assertEqual({name: it.passed for name, it in outcomes.items()}, {it: it == "passes" for it in bodies})
+
+    def test_a_test_that_hangs_fails_with_its_output(self):
+        outcome = self.run_all([self.script("hangs", f"{PASS}; sleep 600")], timeout_seconds=1)["hangs"]
+        self.assertFalse(outcome.passed)
+        self.assertIn("did not end", outcome.output)
+
+    def test_the_children_of_a_test_end_with_it(self):
+        self.run_all([self.script("forgets", f"sleep 600 & echo $! >child; {PASS}")])
+        status = Path("/proc", (self.directory / "child").read_text().strip(), "cmdline")
+        deadline = time.monotonic() + 30
+        while status.exists() and status.read_text():
+            self.assertLess(time.monotonic(), deadline, "the child lives")
+            time.sleep(0.01)
+
+    def test_one_test_for_each_core_runs_at_once(self):
+        count = len(os.sched_getaffinity(0))
+        meet = f"touch here.$1; until [ $(ls here.* | wc -l) = {count} ]; do sleep 0.01; done; {PASS}"
+        outcomes = self.run_all([self.script(f"meets_{number}", meet) for number in range(count)])
+        self.assertEqual([outcome.passed for outcome in outcomes.values()], [True] * count)
+
+
+class Selection(unittest.TestCase):
+    def test_a_state_machine_is_tested_without_the_server(self):
+        self.assertIn("kelda-machine", discovery.selection(["server/machine/src/table.rs"]))
+
+    def test_a_test_with_nodes_gets_its_binary_and_the_broker(self):
+        selected = discovery.selection(["tests/cluster/quiet.rs"])
+        self.assertEqual(selected, ["--workspace", "--test=cluster", "--test=cli"])
+
+    def test_a_name_that_may_be_anywhere_builds_all_tests(self):
+        for files in ([], ["build.rs"], ["tests/support/lib.rs"], ["server/machine/src/table.rs", "cli/src/main.rs"]):
+            self.assertEqual(discovery.selection(files), ["--workspace", "--tests"], files)
