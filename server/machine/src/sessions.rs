@@ -114,7 +114,7 @@ impl Sessions {
         }
         session.recent.push(append);
 
-        // Room is made before the newcomer is in, so that it is never its own victim.
+        // Evicts before it inserts, so that the new session is never the one that is evicted.
         let forgotten = (self.by_id.len() >= PARTITION_SESSIONS_MAX)
             .then(|| self.forget_most_idle())
             .flatten();

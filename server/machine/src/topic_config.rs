@@ -21,7 +21,7 @@ const FIELDS: [&str; 4] = [
     "batch_bytes_max",
 ];
 
-/// Paths of an update mask that are listed as unknown: a request has room for millions.
+/// An error lists at most so many unknown paths of an update mask: a request can hold millions.
 const UNKNOWN_PATHS_MAX: usize = 100;
 
 /// Configuration in force: every field has a value that can be used as it is.

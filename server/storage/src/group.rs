@@ -121,8 +121,8 @@ impl GroupStore {
     }
 
     /// Deletes the entries up to and with `upto`, and their offset rows, and saves the snapshot that stands for them.
-    /// If the log ends before `upto`, it continues behind it. Durable on return, and in effect for reads at once; the
-    /// room on the disk comes back step by step.
+    /// If the log ends before `upto`, it continues behind it. The purge is durable on return and affects reads at once.
+    /// Storage frees the disk space step by step.
     pub async fn purge(&self, upto: EntryId, snapshot: Bytes) -> Result<(), Error> {
         let change = Change::Purge { upto, snapshot };
         self.change(change, move |tail| tail.purge(upto.index))
@@ -297,8 +297,8 @@ impl GroupStore {
         while next < to && (left > 0 || found.is_empty()) {
             let step = left.min(STEP_BYTES);
             let source = self.group.with(|tail| tail.batches(next, to, left));
-            // A step on disk that may take all there is room for ends where the room ends: another one would read a
-            // batch only to find that it does not fit.
+            // A step on disk that may use all remaining bytes is the last one: another step would read a batch only to
+            // find that it does not fit.
             let last_step = left <= STEP_BYTES && !matches!(source, Batches::Memory(_));
             let batches = match source {
                 Batches::Memory(batches) => batches,
@@ -353,7 +353,7 @@ impl GroupStore {
         Ok(stored.or(held))
     }
 
-    /// Drops from memory what is on disk, as if other groups had taken the room.
+    /// Drops from memory what is on disk, as if other Raft groups had taken the memory.
     #[cfg(test)]
     pub(super) fn forget(&self) {
         self.group.with(|tail| tail.evict(usize::MAX));

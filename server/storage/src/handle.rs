@@ -128,8 +128,8 @@ impl Handle {
         prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let queue = &self.shared.queue;
-        let room = match queue.reserve(bytes).await {
-            Ok(room) => room,
+        let permit = match queue.reserve(bytes).await {
+            Ok(permit) => permit,
             Err(error) => {
                 if let Some(done) = done {
                     done(Err(error.clone()));
@@ -142,7 +142,7 @@ impl Handle {
             sequence: 0,
             bytes,
             done,
-            _room: room,
+            _permit: permit,
         };
         let pushed = match target {
             None => queue.push(operation),

@@ -170,7 +170,7 @@ pub(super) const AGES_KEY: &[u8] = b"ages";
 pub(super) const CENSUS_KEY: &[u8] = b"census";
 /// Key of the last checkpoint and the open volumes in [`Table::Format`].
 pub(super) const LEDGER_KEY: &[u8] = b"ledger";
-/// Key of what the node knows of the others in [`Table::Format`]: sealed, of the rooms above.
+/// Key of the sealed row in [`Table::Format`] in which the server keeps its notes about other nodes.
 pub(super) const NOTES_KEY: &[u8] = b"notes";
 
 /// Bytes of a key of [`Table::Chunks`], the longest of fixed length.

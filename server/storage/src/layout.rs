@@ -41,10 +41,10 @@ pub(super) fn layout(total: usize) -> Layout {
         while order < CHUNK_ORDER_MAX && chunk_bytes(order) < want {
             order += 1;
         }
-        let room = chunk_bytes(order);
-        let take = if want >= room {
-            room
-        } else if room - want <= room / 8 {
+        let capacity = chunk_bytes(order);
+        let take = if want >= capacity {
+            capacity
+        } else if capacity - want <= capacity / 8 {
             want
         } else {
             chunk_bytes(order - 1)

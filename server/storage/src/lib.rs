@@ -19,7 +19,7 @@ mod open;
 mod queue;
 mod reader;
 mod reserve;
-mod room;
+mod free_space;
 mod rows;
 #[cfg(feature = "simulation")]
 mod steps;

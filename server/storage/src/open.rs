@@ -76,7 +76,7 @@ pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
     let lock = lock(dir)?;
     if let Some(mut reserve) = Reserve::of(config) {
         // Opening writes too.
-        reserve.has_room_for(0);
+        reserve.has_free_space_for(0);
     }
     // Some file systems say 0.
     let disk = disk_bytes(dir).ok().filter(|bytes| *bytes > 0);
@@ -138,7 +138,7 @@ pub(super) fn corrupt(path: &Path, error: &Error) -> OpenError {
     }
 }
 
-/// Room on the disk of the data directory.
+/// Measures the space on the disk of the data directory.
 pub(super) fn status(config: &Config, backend: &Backend) -> io::Result<Status> {
     let floor_bytes = config.free_floor_bytes;
     let Some(dir) = &config.data_dir else {

@@ -77,8 +77,8 @@ pub(super) struct Operation {
     pub(super) bytes: usize,
     /// Told when it is durable.
     pub(super) done: Option<Done>,
-    /// Room in the queue, given back when the operation is finished.
-    pub(super) _room: Room,
+    /// Holds capacity of the queue until the operation is finished.
+    pub(super) _permit: QueuePermit,
 }
 
 impl Operation {
@@ -99,8 +99,8 @@ impl Operation {
     }
 }
 
-/// Room for one operation.
-pub(super) struct Room {
+/// The queue capacity that one operation holds.
+pub(super) struct QueuePermit {
     _operation: OwnedSemaphorePermit,
     _bytes: OwnedSemaphorePermit,
 }
@@ -182,14 +182,15 @@ impl Queue {
         }
     }
 
-    /// Waits for room for one operation of about `bytes`. One larger than the queue waits until it is alone.
-    pub(super) async fn reserve(&self, bytes: usize) -> Result<Room, Error> {
+    /// Waits for capacity for one operation of about `bytes`. An operation larger than the queue waits until it is
+    /// alone.
+    pub(super) async fn reserve(&self, bytes: usize) -> Result<QueuePermit, Error> {
         let units = u32::try_from(bytes / BYTE_UNIT + 1).unwrap_or(BYTE_UNITS_MAX);
         let operation = self.operations.clone().acquire_owned().await;
         let bytes = self.bytes.clone();
         let bytes = bytes.acquire_many_owned(units.min(BYTE_UNITS_MAX)).await;
         match (operation, bytes) {
-            (Ok(operation), Ok(bytes)) => Ok(Room {
+            (Ok(operation), Ok(bytes)) => Ok(QueuePermit {
                 _operation: operation,
                 _bytes: bytes,
             }),
@@ -382,7 +383,7 @@ mod tests {
             sequence: 0,
             bytes: 10,
             done: None,
-            _room: queue.reserve(10).await.unwrap(),
+            _permit: queue.reserve(10).await.unwrap(),
         };
         assert!(queue.push(operation).is_ok());
     }

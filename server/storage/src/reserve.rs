@@ -1,4 +1,4 @@
-//! Room that is kept for what a node must write on a disk that others have filled: votes, trims, deletions.
+//! Reserves disk space for the votes, trims and deletions that a node must write after others have filled the disk.
 //!
 //! It is a file that holds nothing. It is deleted when nothing else is left, and made again once there is plenty.
 
@@ -24,7 +24,7 @@ pub(super) struct Reserve {
     dir: PathBuf,
     bytes: u64,
     held: bool,
-    /// The file system cannot give room to a file that holds nothing.
+    /// The file system cannot allocate space for a file that holds nothing.
     refused: bool,
 }
 
@@ -42,8 +42,8 @@ impl Reserve {
         })
     }
 
-    /// Whether there is room to write so many bytes, if need be in place of the reserve.
-    pub(super) fn has_room_for(&mut self, bytes: u64) -> bool {
+    /// Whether the disk has free space for so many bytes. Gives up the reserve if they need its space.
+    pub(super) fn has_free_space_for(&mut self, bytes: u64) -> bool {
         let needed = bytes
             .saturating_mul(COPIES)
             .saturating_add(self.bytes / MARGIN_PART);

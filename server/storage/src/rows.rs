@@ -1,4 +1,4 @@
-//! The bytes of rows beside the log: offset rows, ids, and values of other rooms, each sealed with a checksum.
+//! Encodes the rows beside the log: offset rows, ids, and values of other modules. A checksum seals each row.
 //!
 //! A sealed value is `crc32c u32, body`; the checksum covers table, key and body, so that a row that turns up under
 //! another key is not taken for the right one.

@@ -1,4 +1,4 @@
-//! The room's front door: one storage a node.
+//! The entry point of this crate. Each node has one storage.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::common::Common;
 use super::group::GroupStore;
 use super::handle::Handle;
 use super::open::{self, Opened};
-use super::room::Room;
+use super::free_space::FreeSpace;
 use super::types::{Config, Hooks};
 use super::writers::{self, Writers};
 use super::{Directory, Error, OpenError, reader};
@@ -22,7 +22,7 @@ use super::{Directory, Error, OpenError, reader};
 pub struct Storage {
     /// One for each writer; at least one.
     pub(super) handles: Arc<[Arc<Handle>]>,
-    pub(super) room: Arc<Room>,
+    pub(super) free_space: Arc<FreeSpace>,
     common: Arc<Common>,
     age_at_start: u64,
 }
@@ -66,7 +66,7 @@ impl Storage {
     pub(super) fn of(handles: Arc<[Arc<Handle>]>, common: Arc<Common>) -> Storage {
         Storage {
             handles,
-            room: Arc::new(Room::new()),
+            free_space: Arc::new(FreeSpace::new()),
             age_at_start: common.age(),
             common,
         }
@@ -112,8 +112,8 @@ impl Storage {
         self.common.damages.subscribe()
     }
 
-    /// Deletes everything of a group. Handles of it give [`Error::Deleted`] from the call on; when this returns,
-    /// [`Storage::group`] gives an empty one. The room on the disk comes back step by step, also after a restart.
+    /// Deletes everything of a Raft group. Its handles give [`Error::Deleted`] from the call on; when this returns,
+    /// [`Storage::group`] gives an empty one. Storage frees the disk space step by step, also after a restart.
     pub async fn delete_group(&self, id: GroupId) -> Result<(), Error> {
         self.handle(id).delete(id, None).await
     }

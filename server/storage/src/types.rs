@@ -1,4 +1,4 @@
-//! The values that cross the storage room's door.
+//! The types of the public interface of storage.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -99,7 +99,7 @@ pub struct GroupState {
 pub struct Config {
     /// Directory of the data, or `None` to keep everything in memory.
     pub data_dir: Option<PathBuf>,
-    /// Room below which [`Storage::takes_records`](super::Storage::takes_records) says no, in bytes.
+    /// Below so many free bytes, [`Storage::takes_records`](super::Storage::takes_records) returns false.
     pub free_floor_bytes: u64,
     /// Memory for recently appended entries, over all groups.
     pub tail_bytes: usize,
@@ -268,14 +268,14 @@ impl fmt::Debug for Hooks {
     }
 }
 
-/// Room on the disk.
+/// The used and the free space of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Bytes that the data occupies.
     pub used_bytes: u64,
     /// Bytes free on its disk.
     pub free_bytes: u64,
-    /// Bytes of `used_bytes` that deleted rows take, an estimate. They are freed when the disk is short of room.
+    /// Estimates how many of `used_bytes` deleted rows take. Storage frees them when the disk is short of space.
     pub reusable_bytes: u64,
     /// See [`Config::free_floor_bytes`].
     pub floor_bytes: u64,
@@ -295,20 +295,21 @@ impl Status {
         }
     }
 
-    /// Whether there is room for more records.
+    /// Whether the disk has free space for more records.
     pub fn writable(&self) -> bool {
-        self.has_room(self.floor_bytes)
+        self.has_free_space(self.floor_bytes)
     }
 
-    /// Whether there is room for records that another node has taken: less will do, so that those who take them have
-    /// stopped before. More than half of the floor, or deleting records would not make room again.
+    /// Whether the disk has free space for records that another node has accepted. This needs less space, so that
+    /// leaders stop before their followers. It needs more than half of the floor, or deleting records could not free
+    /// space again.
     pub fn replicable(&self) -> bool {
-        self.has_room(self.floor_bytes / 4 * 3)
+        self.has_free_space(self.floor_bytes / 4 * 3)
     }
 
     /// Half of the floor must be free on the disk itself: a volume is copied before its space is freed, and a full
     /// disk stops all writing.
-    fn has_room(&self, bytes: u64) -> bool {
+    fn has_free_space(&self, bytes: u64) -> bool {
         self.free_bytes >= self.floor_bytes / 2
             && self.free_bytes.saturating_add(self.reusable_bytes) >= bytes
     }

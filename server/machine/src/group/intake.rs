@@ -6,13 +6,13 @@ use kelda_proto::v1::{GroupGap, GroupMode};
 use kelda_types::COUNTER_MAX;
 
 use super::{
-    ConsumerGroup, PartitionId, Refusal, Room, TAKE_BYTES_MAX, TAKE_RECORDS_MAX,
+    ConsumerGroup, PartitionId, Refusal, TableCapacity, TAKE_BYTES_MAX, TAKE_RECORDS_MAX,
     queue::{Record, State},
 };
 
 /// From so many records on, those that are scheduled or blocked count towards the windows. Their rows take some 7 MB.
 const RECORDS_MAX: usize = 250_000;
-/// The window of a partition in a table without room.
+/// The window of a partition when the table is full.
 const WINDOW_MIN: i64 = 32;
 /// Ready records of all partitions at which reading pauses.
 const READY_MAX: usize = 32_768;
@@ -138,10 +138,10 @@ impl ConsumerGroup {
             i64::from(self.config().window_records()),
         );
         let all = tally.in_window() + tally.scheduled + tally.blocked;
-        match self.room {
-            Room::Plenty if self.queue.len() < RECORDS_MAX => tally.in_window() >= window,
-            Room::Plenty | Room::Little => all >= window,
-            Room::Full => all >= window.min(WINDOW_MIN),
+        match self.table_capacity {
+            TableCapacity::Plenty if self.queue.len() < RECORDS_MAX => tally.in_window() >= window,
+            TableCapacity::Plenty | TableCapacity::Little => all >= window,
+            TableCapacity::Full => all >= window.min(WINDOW_MIN),
         }
     }
 
@@ -208,7 +208,7 @@ impl ConsumerGroup {
             Some(State::Cancelled) => {}
             Some(_) => return Err(Refusal::NotScheduled),
             None if Some(offset) < partition.stored.offset => {}
-            None if self.room == Room::Full => return Err(Refusal::NO_ROOM),
+            None if self.table_capacity == TableCapacity::Full => return Err(Refusal::TABLE_FULL),
             None => {
                 let cancelled = Record {
                     state: State::Cancelled,

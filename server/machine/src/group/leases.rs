@@ -71,8 +71,8 @@ impl ConsumerGroup {
 
     /// Records that were scheduled or blocked may be ready beyond the window.
     pub(super) fn next_of(&self, id: PartitionId) -> Option<At> {
-        let has_room = self.queue.tally(id).leased < self.config().window_records().into();
-        self.queue.first_ready(id).filter(|_| has_room)
+        let is_window_open = self.queue.tally(id).leased < self.config().window_records().into();
+        self.queue.first_ready(id).filter(|_| is_window_open)
     }
 
     /// Makes one lease for each partition, until the credit is used.

@@ -8,11 +8,11 @@ use kelda_proto::{
     v1::{MemberState, SubscribeWelcome},
 };
 
-use super::{Balance, ConsumerGroup, Key, PartitionId, Refusal, Room};
+use super::{Balance, ConsumerGroup, Key, PartitionId, Refusal, TableCapacity};
 
 /// A member counts as connected for so long after a watch, since the next is on its way.
 const BETWEEN_WATCHES_MS: i64 = 500;
-/// Members that a consumer group may have in a table without room.
+/// Members that a consumer group may have when the table is full.
 const MEMBERS_MIN: usize = 16;
 
 #[derive(Clone, Debug, Default)]
@@ -90,8 +90,8 @@ impl ConsumerGroup {
                     limit: GROUP_MEMBERS_MAX,
                 });
             }
-            None if self.room == Room::Full && self.members.len() >= MEMBERS_MIN => {
-                return Err(Refusal::NO_ROOM);
+            None if self.table_capacity == TableCapacity::Full && self.members.len() >= MEMBERS_MIN => {
+                return Err(Refusal::TABLE_FULL);
             }
             None => self.next_epoch(),
         };

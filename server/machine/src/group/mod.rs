@@ -49,7 +49,7 @@ pub const NODE_PARTITIONS_MAX: usize = 400_000;
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerGroup {
     now: Now,
-    room: Room,
+    table_capacity: TableCapacity,
     /// Whether its node has [`NODE_PARTITIONS_MAX`].
     is_node_full: bool,
     /// Without a mode, the consumer group does not exist.
@@ -88,9 +88,9 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-/// How much room the table has left. Less needed rows are refused first, so that all consumer groups can go on.
+/// The capacity that the table has left. It refuses less needed rows first, so that all consumer groups can go on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Room {
+pub enum TableCapacity {
     /// Enough for everything.
     #[default]
     Plenty,
@@ -190,20 +190,20 @@ enum Balance {
 }
 
 impl Refusal {
-    /// The table has no room.
-    pub const NO_ROOM: Self = Self::Limit {
+    /// The table is full.
+    pub const TABLE_FULL: Self = Self::Limit {
         what: "bytes for the consumer groups of its coordinator",
         limit: table::BYTES_MAX,
     };
-    /// The node has no room.
+    /// The node is full.
     pub const NODE_FULL: Self = Self::Limit {
         what: "partitions for the active consumer groups of a node",
         limit: NODE_PARTITIONS_MAX,
     };
 }
 
-impl Room {
-    /// The room in a table of this size.
+impl TableCapacity {
+    /// Returns the capacity that a table of this size has left.
     pub fn beside(table_bytes: usize) -> Self {
         match table_bytes * 4 / table::BYTES_MAX {
             0 | 1 => Self::Plenty,
@@ -224,9 +224,9 @@ impl PartitionId {
 }
 
 impl ConsumerGroup {
-    /// Sets the time and the room for the calls that follow. Ends the leases and delays that are over.
-    pub fn advance(&mut self, now: Now, room: Room) {
-        (self.now, self.room) = (now, room);
+    /// Sets the time and the table's capacity for the calls that follow. Ends the leases and delays that are over.
+    pub fn advance(&mut self, now: Now, table_capacity: TableCapacity) {
+        (self.now, self.table_capacity) = (now, table_capacity);
         self.end_timers();
     }
 

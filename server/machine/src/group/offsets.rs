@@ -2,22 +2,22 @@
 
 use kelda_proto::v1::{GroupMode, GroupOffset, OffsetReset, ResetOffsetsRequest};
 
-use super::{ConsumerGroup, PartitionId, Refusal, Room, rows::is_counter, selected};
+use super::{ConsumerGroup, PartitionId, Refusal, TableCapacity, rows::is_counter, selected};
 use crate::catalog::Catalog;
 
-/// Metadata that an offset may have in a table without room.
+/// Bytes of metadata that an offset may have when the table is full.
 const METADATA_BYTES_MIN: usize = 32;
 
 impl ConsumerGroup {
-    /// Fails if the metadata of these offsets would take room that is not there.
+    /// Fails if the table has no capacity for the metadata of these offsets.
     pub(super) fn check_metadata(&self, offsets: &[GroupOffset]) -> Result<(), Refusal> {
         let grows = |offset: &GroupOffset| {
             let id = self.find(&offset.topic, offset.partition);
             let old = id.map_or(0, |id| self.partitions[&id].stored.metadata.len());
             offset.metadata.len() > old.max(METADATA_BYTES_MIN)
         };
-        if self.room == Room::Full && offsets.iter().any(grows) {
-            Err(Refusal::NO_ROOM)
+        if self.table_capacity == TableCapacity::Full && offsets.iter().any(grows) {
+            Err(Refusal::TABLE_FULL)
         } else {
             Ok(())
         }
@@ -61,7 +61,7 @@ impl ConsumerGroup {
                 .names
                 .extend(offsets.iter().map(|it| it.topic.clone()));
             let topics = selected(&topics, catalog);
-            self.check_room_for(&topics)?;
+            self.check_capacity_for(&topics)?;
             self.create(GroupMode::Log);
             self.follow_topics(&topics, catalog);
         }

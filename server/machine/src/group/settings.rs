@@ -9,7 +9,7 @@ use kelda_proto::{
     v1::{GroupMode, GroupTopics, QueueConfig, ThrottleReason, UpdateGroupRequest},
 };
 
-use super::{Balance, ConsumerGroup, Key, Partition, PartitionId, Refusal, Room};
+use super::{Balance, ConsumerGroup, Key, Partition, PartitionId, Refusal, TableCapacity};
 use crate::catalog::{Catalog, Topic, TopicRange};
 
 const CONFIG_DEFAULT: QueueConfig = QueueConfig {
@@ -114,10 +114,10 @@ impl ConsumerGroup {
         {
             return Err(Refusal::OtherTopics);
         }
-        self.check_room_for(topics)
+        self.check_capacity_for(topics)
     }
 
-    pub(super) fn check_room_for(&self, topics: &[&Topic]) -> Result<(), Refusal> {
+    pub(super) fn check_capacity_for(&self, topics: &[&Topic]) -> Result<(), Refusal> {
         let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
         if partitions > GROUP_PARTITIONS_MAX {
             return Err(Refusal::TOO_MANY_PARTITIONS);
@@ -132,8 +132,8 @@ impl ConsumerGroup {
     fn check_growth(&self) -> Result<(), Refusal> {
         if self.partitions.len() >= GROUP_PARTITIONS_MAX {
             Err(Refusal::TOO_MANY_PARTITIONS)
-        } else if self.room == Room::Full {
-            Err(Refusal::NO_ROOM)
+        } else if self.table_capacity == TableCapacity::Full {
+            Err(Refusal::TABLE_FULL)
         } else if self.is_node_full {
             Err(Refusal::NODE_FULL)
         } else {
@@ -142,7 +142,7 @@ impl ConsumerGroup {
     }
 
     /// Whether [`ConsumerGroup::follow`] would now add partitions that were left out.
-    pub fn has_room_again(&self) -> bool {
+    pub fn has_capacity_again(&self) -> bool {
         self.left_out.is_some() && self.check_growth().is_ok()
     }
 
@@ -196,7 +196,7 @@ impl ConsumerGroup {
             self.is_queue() || (config == QueueConfig::default() && change.paused.is_none()),
         )?;
         if let Some(topics) = &change.topics {
-            self.check_room_for(&selected(topics, catalog))?;
+            self.check_capacity_for(&selected(topics, catalog))?;
             self.set_topics(topics.clone(), catalog);
         }
         self.configure(config);
@@ -228,7 +228,7 @@ impl ConsumerGroup {
             .extend([Key::Settings, Key::Counters, Key::Redriven]);
         *self = Self {
             now: self.now,
-            room: self.room,
+            table_capacity: self.table_capacity,
             is_node_full: self.is_node_full,
             epoch: self.epoch,
             lease_id: self.lease_id,

@@ -25,7 +25,7 @@ pub(super) struct Progress {
     news: GroupNews,
 }
 
-/// Keeps those that a heartbeat has room for.
+/// Keeps the most lagging items, as many as fit in a heartbeat.
 pub fn most_lagging<T>(items: &mut Vec<T>, lag: impl Fn(&T) -> i64) {
     if items.len() > POSITIONS_MAX {
         items.sort_by_key(|item| Reverse(lag(item)));

@@ -1,4 +1,4 @@
-//! Data directories: whose they are, what is in them, how much room they take.
+//! Tests who owns a data directory, what it contains, and how much space it takes.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! Tests of the whole room. Codecs, keys and layouts have theirs beside the code.
+//! Tests of the whole crate. Codecs, keys and layouts have their tests beside the code.
 
 mod crash;
 mod damage;

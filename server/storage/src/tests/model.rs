@@ -174,7 +174,7 @@ impl Model {
     }
 }
 
-/// Reads everything of a group the way that the rooms above do.
+/// Reads everything of a Raft group as the server does.
 pub(super) async fn observe(group: &GroupStore) -> Result<Model, Error> {
     let state = group.load().await?;
     let from = state.purged.map_or(0, |purged| purged.index.0 + 1);

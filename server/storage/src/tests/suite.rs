@@ -1,4 +1,4 @@
-//! What the rooms above rely on, with rows in the memtable and with rows in volumes.
+//! Tests the behaviour that the server relies on, with rows in the memtable and with rows in volumes.
 
 use bytes::Bytes;
 use kelda_types::{GroupId, LogIndex, Offset};

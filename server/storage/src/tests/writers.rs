@@ -137,7 +137,7 @@ async fn a_directory_that_vanishes_counts_as_full() {
     let storage = open(&dirs, None).unwrap();
     let away = root.path().join("away");
     fs::rename(&dirs[1], &away).unwrap();
-    assert!(!storage.room().unwrap().writable() && !storage.takes_records());
+    assert!(!storage.free_space().unwrap().writable() && !storage.takes_records());
     fs::rename(away, &dirs[1]).unwrap();
     storage.close().await.unwrap();
 }

@@ -87,7 +87,7 @@ impl Writer {
                 .sum::<u64>();
             let bytes = bytes + self.engine.checkpoint_bytes();
             let committed =
-                match patience::wait_for_room(&self.engine, &mut self.reserve, &self.shared, bytes)
+                match patience::wait_for_free_space(&self.engine, &mut self.reserve, &self.shared, bytes)
                 {
                     Ok(()) if taken == Taken::End => return self.engine.close(),
                     Ok(()) => self.commit(&mut batch),

@@ -8,11 +8,11 @@ use crate::{Error, handle::Shared, reserve::Reserve};
 /// Pause before it is tried again.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// Waits until there is room to write so many bytes.
+/// Waits until the disk has free space for so many bytes.
 ///
 /// # Errors
 /// [`Error::Closed`] if storage was closed meanwhile.
-pub(super) fn wait_for_room(
+pub(super) fn wait_for_free_space(
     engine: &Engine,
     reserve: &mut Option<Reserve>,
     shared: &Shared,
@@ -22,7 +22,7 @@ pub(super) fn wait_for_room(
         return Ok(());
     };
     let mut waits = false;
-    while !reserve.has_room_for(bytes) {
+    while !reserve.has_free_space_for(bytes) {
         if !std::mem::replace(&mut waits, true) {
             tracing::error!(
                 bytes,

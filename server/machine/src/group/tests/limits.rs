@@ -12,23 +12,23 @@ fn a_full_table_takes_commits_but_no_longer_metadata_and_few_members() {
         }]
     };
     rig.group.commit_offsets(&with(100), &rig.catalog).unwrap();
-    rig.group.advance(rig.now, Room::Full);
+    rig.group.advance(rig.now, TableCapacity::Full);
     assert_eq!(rig.group.commit_offsets(&with(100), &rig.catalog), Ok(()));
     assert_eq!(
         rig.group.commit_offsets(&with(101), &rig.catalog),
-        Err(Refusal::NO_ROOM)
+        Err(Refusal::TABLE_FULL)
     );
     let streams: Vec<_> = (1..=16)
         .map(|it| rig.connect(&it.to_string(), it))
         .collect();
     assert_eq!(
         rig.group.join(member(&stream("more", 17)), false),
-        Err(Refusal::NO_ROOM)
+        Err(Refusal::TABLE_FULL)
     );
     let [longer] = with(101);
     assert_eq!(
         rig.submit(streams.first(), commit(longer)),
-        Err(Refusal::NO_ROOM)
+        Err(Refusal::TABLE_FULL)
     );
 }
 
@@ -68,18 +68,18 @@ fn scheduled_records_fill_a_window_only_at_their_own_limit() {
 
 #[test]
 fn partitions_that_come_while_the_table_or_the_node_is_full_are_left_out_until_there_is_room() {
-    for (room, node_partitions, refusal) in [
-        (Room::Full, 0, Refusal::NO_ROOM),
-        (Room::Plenty, NODE_PARTITIONS_MAX, Refusal::NODE_FULL),
+    for (table_capacity, node_partitions, refusal) in [
+        (TableCapacity::Full, 0, Refusal::TABLE_FULL),
+        (TableCapacity::Plenty, NODE_PARTITIONS_MAX, Refusal::NODE_FULL),
     ] {
         let mut rig = Rig::new(GroupMode::Log, 1);
         rig.connect("a", 1);
         rig.commit();
-        rig.group.advance(rig.now, room);
+        rig.group.advance(rig.now, table_capacity);
         rig.group.set_node_partitions(node_partitions);
         rig.set_topics(&[("t", 1, 100)]);
         rig.group.tick(rack_of);
-        assert!(!rig.group.has_changes() && !rig.group.has_room_again());
+        assert!(!rig.group.has_changes() && !rig.group.has_capacity_again());
         assert_eq!(rig.throttles(), [ThrottleReason::PartitionLimit]);
         let change = UpdateGroupRequest {
             topics: Some(prefixed("t")),
@@ -87,9 +87,9 @@ fn partitions_that_come_while_the_table_or_the_node_is_full_are_left_out_until_t
         };
         assert_eq!(rig.group.update(&change, &rig.catalog), Err(refusal));
 
-        rig.group.advance(rig.now, Room::Little);
+        rig.group.advance(rig.now, TableCapacity::Little);
         rig.group.set_node_partitions(NODE_PARTITIONS_MAX - 1);
-        assert!(rig.group.has_room_again());
+        assert!(rig.group.has_capacity_again());
         rig.group.follow(&rig.catalog);
         assert_eq!(rig.group.partitions().len(), 100);
         assert_eq!(rig.throttles(), []);

@@ -126,8 +126,8 @@ fn partitions_beyond_the_limit_are_left_out_until_there_is_room() {
 fn terms_that_do_not_fit_are_refused_and_change_nothing() {
     let (mut rig, log) = (Rig::empty(2), terms(GroupMode::Log));
     assert_eq!(rig.open(&GroupTerms::default()), Err(Refusal::Unknown));
-    rig.group.advance(rig.now, Room::Full);
-    assert_eq!(rig.open(&log), Err(Refusal::NO_ROOM));
+    rig.group.advance(rig.now, TableCapacity::Full);
+    assert_eq!(rig.open(&log), Err(Refusal::TABLE_FULL));
     assert!(!rig.group.has_changes());
     rig.pass(0);
     // Only the first start counts.

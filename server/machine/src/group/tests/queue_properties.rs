@@ -31,7 +31,7 @@ enum Step {
     WriteDeadLetters,
     /// Another process takes the place of a member, perhaps after that has left.
     Replace(usize, Option<GroupLeave>),
-    Update(QueueConfig, Option<bool>, Room),
+    Update(QueueConfig, Option<bool>, TableCapacity),
     /// Partition, and whether it is forced.
     Reset(usize, bool),
     TakeOver(i64),
@@ -111,8 +111,8 @@ fn any_step() -> impl Strategy<Value = Step> {
     );
     let settle = (0..3_usize, weighted(0.15, 0..3_usize), any_settlement());
     let leave = select(vec![None, Some(GroupLeave::default()), Some(STALLED)]);
-    let room = select(&[Room::Plenty, Room::Little, Room::Full][..]);
-    let update = (any_config(), weighted(0.7, prop::bool::weighted(0.2)), room);
+    let table_capacity = select(&[TableCapacity::Plenty, TableCapacity::Little, TableCapacity::Full][..]);
+    let update = (any_config(), weighted(0.7, prop::bool::weighted(0.2)), table_capacity);
     prop_oneof![
         10 => read.prop_map(|(at, new, gone)| Step::Read(at, new, gone.unwrap_or(0))),
         14 => take.prop_map(|(caller, credit, callers, lost)| Step::Take(caller, credit, callers, lost)),
@@ -121,7 +121,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         4 => (0..2_usize, 0..3_usize).prop_map(|(at, age)| Step::Cancel(at, age)),
         2 => Just(Step::WriteDeadLetters),
         2 => (1..3_usize, leave).prop_map(|(caller, leave)| Step::Replace(caller, leave)),
-        3 => update.prop_map(|(config, paused, room)| Step::Update(config, paused, room)),
+        3 => update.prop_map(|(config, paused, table_capacity)| Step::Update(config, paused, table_capacity)),
         1 => (0..2_usize, any::<bool>()).prop_map(|(at, force)| Step::Reset(at, force)),
         2 => (-1..=1_i64).prop_map(|hours| Step::TakeOver(hours * HOUR_MS)),
     ]
@@ -194,9 +194,9 @@ impl Run {
                 }
                 self.replace(caller, leave == Some(GroupLeave::default()));
             }
-            Step::Update(config, paused, room) => {
+            Step::Update(config, paused, table_capacity) => {
                 self.rig.update(Some(config), paused);
-                (self.model.config, self.rig.room) = (config, room);
+                (self.model.config, self.rig.table_capacity) = (config, table_capacity);
                 if let Some(paused) = paused {
                     self.model.paused = paused.then_some(ThrottleReason::Paused);
                     self.model.endings.clear();
@@ -210,11 +210,11 @@ impl Run {
     }
 
     fn read(&mut self, at: usize) {
-        let (id, log, room) = (partition(at as i32), &self.logs[at], self.rig.room);
+        let (id, log, table_capacity) = (partition(at as i32), &self.logs[at], self.rig.table_capacity);
         let (group, model, end) = (&mut self.rig.group, &mut self.model, log.len() as i64);
         group.observe(id, self.starts[at]..end);
         model.trim(at, self.starts[at]);
-        let wants = |model: &Model| model.next[at] < end && !model.is_full(at, room);
+        let wants = |model: &Model| model.next[at] < end && !model.is_full(at, table_capacity);
         let from = model.next[at];
         let asked = group.to_read(partition(0)).find(|it| it.0 == id);
         assert_eq!(asked, wants(model).then_some((id, "t", from)));
@@ -315,8 +315,8 @@ impl Run {
         }
         if at.1 < self.model.next[at.0] {
             self.model.remove(at);
-        } else if job.is_none() && self.rig.room == Room::Full {
-            return assert_eq!(answer, Err(Refusal::NO_ROOM));
+        } else if job.is_none() && self.rig.table_capacity == TableCapacity::Full {
+            return assert_eq!(answer, Err(Refusal::TABLE_FULL));
         } else {
             self.model
                 .jobs

@@ -14,7 +14,7 @@ pub(super) struct Rig {
     pub(super) group: ConsumerGroup,
     pub(super) catalog: Catalog,
     pub(super) now: Now,
-    pub(super) room: Room,
+    pub(super) table_capacity: TableCapacity,
     table: Table,
 }
 
@@ -28,7 +28,7 @@ impl Rig {
                 steady_ms: 0,
                 wall_ms: 1 << 40,
             },
-            room: Room::Plenty,
+            table_capacity: TableCapacity::Plenty,
             table: Table::default(),
         };
         rig.pass(0);
@@ -68,7 +68,7 @@ impl Rig {
     pub(super) fn pass(&mut self, ms: i64) {
         self.now.steady_ms += ms;
         self.now.wall_ms += ms;
-        self.group.advance(self.now, self.room);
+        self.group.advance(self.now, self.table_capacity);
     }
 
     /// Adds a member that stays connected.

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     const VOLUME_BYTES: u64 = 25_600;
-    const ROOMY: Pressure = Pressure {
+    const NO_PRESSURE: Pressure = Pressure {
         spare_bytes: u64::MAX,
         is_short: false,
     };
@@ -183,14 +183,14 @@ mod tests {
     #[test]
     fn the_emptiest_volume_is_rewritten_once_too_much_is_dead_in_all() {
         let full = (25_600, 0);
-        assert_eq!(chosen(&[(9000, 9000), (600, 25_000)], ROOMY), Some(1));
+        assert_eq!(chosen(&[(9000, 9000), (600, 25_000)], NO_PRESSURE), Some(1));
         // Retention is about to take the rest of it.
         assert_eq!(
-            chosen(&[(600, 25_000), full, full, full, full], ROOMY),
+            chosen(&[(600, 25_000), full, full, full, full], NO_PRESSURE),
             None
         );
-        assert_eq!(chosen(&[(10, 1600)], ROOMY), None);
-        assert_eq!(chosen(&[(10, 1601)], ROOMY), Some(0));
+        assert_eq!(chosen(&[(10, 1600)], NO_PRESSURE), None);
+        assert_eq!(chosen(&[(10, 1601)], NO_PRESSURE), Some(0));
     }
 
     #[test]
@@ -200,7 +200,7 @@ mod tests {
             is_short: true,
         };
         let volumes = [(25_000, 600), (20_000, 5600)];
-        assert_eq!(chosen(&volumes, ROOMY), None);
+        assert_eq!(chosen(&volumes, NO_PRESSURE), None);
         assert_eq!(chosen(&volumes, short(30_000)), Some(1));
         assert_eq!(chosen(&volumes, short(20_000)), None);
         assert_eq!(chosen(&volumes[..1], short(30_000)), None);

@@ -1,4 +1,4 @@
-//! Room on the disk: looked at when somebody asks, and told when it crosses the floor.
+//! Checks the free disk space on demand, and notifies subscribers when it crosses the floor.
 
 use std::{
     io,
@@ -12,19 +12,19 @@ use tokio::sync::watch;
 
 use super::{Config, Error, Statistics, Status, Storage, open};
 
-/// How old a look at the disk may be. What is taken meanwhile is counted.
+/// How long the result of a disk check stays valid. Writes in that time are subtracted from it.
 const MAX_AGE: Duration = Duration::from_millis(250);
 /// A disk that was below the floor must have this part of it more before that is over: else a disk right at the floor
 /// would fill the log.
 const MARGIN: u64 = 16;
 
-/// What was seen of the disk.
-pub(super) struct Room {
+/// The result of the last disk check.
+pub(super) struct FreeSpace {
     last: Mutex<Option<(Instant, Status)>>,
     short: watch::Sender<bool>,
 }
 
-impl Room {
+impl FreeSpace {
     pub(super) fn new() -> Self {
         Self {
             last: Mutex::default(),
@@ -92,7 +92,7 @@ impl Storage {
         })
     }
 
-    /// Room now, on the disk that has least, and the bytes used on all. Blocks for a moment.
+    /// Measures the free space of the fullest disk, and the bytes used on all disks. Blocks for a moment.
     pub(super) fn status(&self) -> Result<Status, Error> {
         let (mut least, mut used_bytes) = (None::<Status>, 0);
         for handle in self.handles.iter() {
@@ -101,7 +101,7 @@ impl Storage {
             let status = open::status(config, &handle.shared.backend);
             let status = status.unwrap_or_else(|error| self.unknown(config, &error));
             if status.free_bytes < status.floor_bytes && status.reusable_bytes > 0 {
-                // Others fill the disk, or make room for a rewrite, also while nothing is written.
+                // Other programs fill the disk, or free space for a rewrite, even while storage writes nothing.
                 handle.shared.backend.set_reclaims(true);
                 handle.shared.queue.nudge();
             }
@@ -116,7 +116,7 @@ impl Storage {
         })
     }
 
-    /// A disk that cannot be looked at has no room: so the node takes no records, and says so to everybody.
+    /// A disk that cannot be checked counts as full, so the node takes no records and reports that.
     fn unknown(&self, config: &Config, error: &io::Error) -> Status {
         if self.takes_records() {
             let directory = config.data_dir.as_deref().map(Path::display);
@@ -131,15 +131,16 @@ impl Storage {
         }
     }
 
-    /// Room on the disk, a moment ago.
-    pub fn room(&self) -> Result<Status, Error> {
-        self.room_after(0)
+    /// Returns the free disk space as of a recent check.
+    pub fn free_space(&self) -> Result<Status, Error> {
+        self.free_space_after(0)
     }
 
-    /// Room on the disk once `bytes` more are written, which are counted as taken until the next look. Blocks for a moment.
-    pub fn room_after(&self, bytes: u64) -> Result<Status, Error> {
-        let room = &self.room;
-        let mut last = room.last.locked();
+    /// Returns the disk space that stays free after `bytes` more are written. They count as used until the next check.
+    /// Blocks for a moment.
+    pub fn free_space_after(&self, bytes: u64) -> Result<Status, Error> {
+        let free_space = &self.free_space;
+        let mut last = free_space.last.locked();
         let known = last.filter(|(when, _)| when.elapsed() < MAX_AGE);
         let (when, status) = match known {
             Some(known) => known,
@@ -147,18 +148,18 @@ impl Storage {
         };
         let status = status.without(bytes);
         *last = Some((when, status));
-        room.note(&status);
+        free_space.note(&status);
         Ok(status)
     }
 
-    /// Whether there is room for records that clients send, as of the last look.
+    /// Whether the last check found enough free space for records that clients send.
     pub fn takes_records(&self) -> bool {
-        !*self.room.short.borrow()
+        !*self.free_space.short.borrow()
     }
 
-    /// Whether the disk is below its floor, as of the last look.
+    /// Whether the last check found the disk below its floor.
     pub fn is_short(&self) -> watch::Receiver<bool> {
-        self.room.short.subscribe()
+        self.free_space.short.subscribe()
     }
 }
 
@@ -168,10 +169,10 @@ mod tests {
 
     #[test]
     fn a_disk_right_at_the_floor_crosses_it_once() {
-        let room = Room::new();
-        let mut crossings = room.short.subscribe();
+        let free_space = FreeSpace::new();
+        let mut crossings = free_space.short.subscribe();
         let mut crossed = |free_bytes| {
-            room.note(&Status {
+            free_space.note(&Status {
                 used_bytes: 0,
                 free_bytes,
                 reusable_bytes: 0,
