@@ -16,7 +16,7 @@ pub(super) struct Common {
     /// See [`Storage::damages`](super::Storage::damages).
     pub(super) damages: watch::Sender<u64>,
     /// For each writer, its transactions that are durable.
-    ages: Box<[AtomicU64]>,
+    commit_sequences: Box<[AtomicU64]>,
     /// Number of the notes that were taken last. Any writer may take them, so the number tells the newest.
     notes_taken: Mutex<u64>,
     /// The newest notes that there were at the start.
@@ -31,28 +31,28 @@ impl Common {
         Arc::new(Self {
             hooks,
             damages: watch::Sender::default(),
-            ages: backends.iter().map(|it| it.age().into()).collect(),
+            commit_sequences: backends.iter().map(|it| it.commit_sequence().into()).collect(),
             notes_taken: Mutex::new(number),
             stored_notes,
         })
     }
 
-    fn ages(&self) -> impl Iterator<Item = u64> {
-        self.ages.iter().map(|age| age.load(Ordering::Acquire))
+    fn commit_sequences(&self) -> impl Iterator<Item = u64> {
+        self.commit_sequences.iter().map(|commit_sequence| commit_sequence.load(Ordering::Acquire))
     }
 
     /// Transactions that are durable, of all writers and all processes that ever wrote here.
-    pub(super) fn age(&self) -> u64 {
-        self.ages().sum()
+    pub(super) fn commit_sequence(&self) -> u64 {
+        self.commit_sequences().sum()
     }
 
-    pub(super) fn set_age(&self, writer: usize, age: u64) {
-        self.ages[writer].store(age, Ordering::Release);
+    pub(super) fn set_commit_sequence(&self, writer: usize, commit_sequence: u64) {
+        self.commit_sequences[writer].store(commit_sequence, Ordering::Release);
     }
 
-    /// The body of the row of the ages. One writer needs none.
-    pub(super) fn ages_row(&self) -> Option<Vec<u8>> {
-        (self.ages.len() > 1).then(|| self.ages().flat_map(u64::to_be_bytes).collect())
+    /// Encodes the row with the commit sequence numbers of all writers. A single writer needs no such row.
+    pub(super) fn commit_sequences_row(&self) -> Option<Vec<u8>> {
+        (self.commit_sequences.len() > 1).then(|| self.commit_sequences().flat_map(u64::to_be_bytes).collect())
     }
 
     /// The body of the row of the notes, if there are new ones.

@@ -64,7 +64,7 @@ pub(super) enum Table {
     Volumes = 7,
     /// `(place u64)` -> nothing: the place has written to the active volume.
     Dirty = 8,
-    /// `(age u64)` -> the rows that a transaction changed.
+    /// `(commit sequence number u64)` -> the rows that a transaction changed.
     Journal = 9,
 }
 
@@ -164,8 +164,8 @@ impl Meta {
 
 /// Key of the format version in [`Table::Format`].
 pub(super) const FORMAT_KEY: &[u8] = b"version";
-/// Key of the ages of all writers of the node in [`Table::Format`], if there are several.
-pub(super) const AGES_KEY: &[u8] = b"ages";
+/// Key in [`Table::Format`] of the commit sequence numbers of all writers, if the node has several.
+pub(super) const COMMIT_SEQUENCES_KEY: &[u8] = b"ages";
 /// Key of the census of [`Table::Meta`] in [`Table::Format`].
 pub(super) const CENSUS_KEY: &[u8] = b"census";
 /// Key of the last checkpoint and the open volumes in [`Table::Format`].

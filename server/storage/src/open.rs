@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use super::backend::{Backend, Engine, METADATA_FILE, WITNESS_FILE};
+use super::backend::{Backend, Engine, METADATA_FILE, COMMIT_MARKER_FILE};
 use super::directory::{Directory, Files, Memory};
 use super::founder::{FOUNDER_FILE, FOUNDER_TEMPORARY};
 use super::marker::{MARKER_FILE, MARKER_TEMPORARY, private, read_marker, remove};
@@ -23,7 +23,7 @@ const LOCK_FILE: &str = "kelda.lock";
 const OWN_FILES: [&str; 14] = [
     METADATA_FILE,
     METADATA_TEMPORARY,
-    WITNESS_FILE,
+    COMMIT_MARKER_FILE,
     LOCK_FILE,
     MARKER_FILE,
     MARKER_TEMPORARY,

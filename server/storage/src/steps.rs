@@ -98,14 +98,14 @@ impl Steps {
 /// Panics when somebody is told that an operation is durable before a transaction was. Nothing else would show it here: no
 /// task runs in the middle of a step, and no power fails.
 fn watch_answers(batch: &mut [Operation], shared: &Arc<Shared>) {
-    let before = shared.backend.age();
+    let before = shared.backend.commit_sequence();
     for operation in batch.iter_mut().filter(|it| it.change.is_some()) {
         let Some(done) = operation.done.take() else {
             continue;
         };
         let shared = Arc::clone(shared);
         operation.done = Some(Box::new(move |result| {
-            let is_true = result.is_err() || shared.backend.age() > before;
+            let is_true = result.is_err() || shared.backend.commit_sequence() > before;
             assert!(is_true, "an operation is answered before it is durable");
             done(result);
         }));

@@ -24,7 +24,7 @@ pub struct Storage {
     pub(super) handles: Arc<[Arc<Handle>]>,
     pub(super) free_space: Arc<FreeSpace>,
     common: Arc<Common>,
-    age_at_start: u64,
+    commit_sequence_at_start: u64,
 }
 
 impl Storage {
@@ -67,7 +67,7 @@ impl Storage {
         Storage {
             handles,
             free_space: Arc::new(FreeSpace::new()),
-            age_at_start: common.age(),
+            commit_sequence_at_start: common.commit_sequence(),
             common,
         }
     }
@@ -90,8 +90,8 @@ impl Storage {
 
     /// Number of transactions that had ever been durable here when it was opened. Whatever was promised or acknowledged
     /// is in one, so a directory that has fewer than it had was put back to an older state.
-    pub fn age_at_start(&self) -> u64 {
-        self.age_at_start
+    pub fn commit_sequence_at_start(&self) -> u64 {
+        self.commit_sequence_at_start
     }
 
     /// The notes that were written last before it was opened, see [`Hooks::notes`]; empty if there are none, or they cannot

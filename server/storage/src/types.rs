@@ -222,7 +222,7 @@ pub struct CommitReport {
     /// Operations in it, entries or not.
     pub operations: u64,
     /// Transactions that were ever durable, this one included.
-    pub age: u64,
+    pub commit_sequence: u64,
 }
 
 /// What storage tells the server without being asked. Both run on the writer thread.

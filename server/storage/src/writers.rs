@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::OpenError;
 use super::backend::METADATA_FILE;
 use super::common::format_row;
-use super::keys::AGES_KEY;
+use super::keys::COMMIT_SEQUENCES_KEY;
 use super::marker::{read_marker, write_whole};
 use super::open::{self, Opened};
 use super::types::Config;
@@ -109,7 +109,7 @@ pub(super) fn open(
     let first = open_one(config, writers.check(dir)?, Some(dir.clone()))?;
     // Again, now that nobody else can write a label.
     let count = writers.check(dir)?;
-    let is_new = first.1.engine.backend().age() == 0 && read_marker(dir)?.is_none();
+    let is_new = first.1.engine.backend().commit_sequence() == 0 && read_marker(dir)?.is_none();
     let label = match Label::read(dir)? {
         Some(label) => label,
         None if is_new => Label::first(dir, count)?,
@@ -125,18 +125,18 @@ pub(super) fn open(
             is_new,
         )?);
     }
-    check_ages(&all).map(|()| all)
+    check_commit_sequences(&all).map(|()| all)
 }
 
-/// Refuses a directory that was put back to an older state while the others were not. The age of the node would not always
-/// show it, since it is their sum.
-fn check_ages(all: &[(Config, Opened)]) -> Result<(), OpenError> {
-    for (_, witness) in all {
+/// Refuses a directory that was put back to an older state while the others were not. The node's commit sequence number
+/// would not always show that, since it is the sum over all writers.
+fn check_commit_sequences(all: &[(Config, Opened)]) -> Result<(), OpenError> {
+    for (_, observer) in all {
         // A damaged row only costs this check.
-        let ages = format_row(witness.engine.backend(), AGES_KEY).unwrap_or_default();
-        let ages = ages.unwrap_or_default();
-        for ((config, opened), age) in all.iter().zip(ages.as_chunks().0) {
-            if opened.engine.backend().age() < u64::from_be_bytes(*age) {
+        let commit_sequences = format_row(observer.engine.backend(), COMMIT_SEQUENCES_KEY).unwrap_or_default();
+        let commit_sequences = commit_sequences.unwrap_or_default();
+        for ((config, opened), commit_sequence) in all.iter().zip(commit_sequences.as_chunks().0) {
+            if opened.engine.backend().commit_sequence() < u64::from_be_bytes(*commit_sequence) {
                 let path = config.data_dir.clone().unwrap_or_default();
                 return Err(OpenError::WriterBehind { path });
             }
@@ -158,7 +158,7 @@ fn open_further(
         return Err(OpenError::WriterMissing { path: dir });
     }
     let opened = open_one(config, label.writers, Some(dir.clone()))?;
-    if opened.1.engine.backend().age() > 0 {
+    if opened.1.engine.backend().commit_sequence() > 0 {
         return Err(OpenError::ForeignWriter { path: dir });
     }
     label.write(&dir).map(|()| opened)

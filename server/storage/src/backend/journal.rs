@@ -1,4 +1,5 @@
-//! The journal: one row of the active volume for each transaction since the last checkpoint, under its age.
+//! The journal: the active volume has one row for each transaction since the last checkpoint, under its commit sequence
+//! number.
 //!
 //! The sealed body lists the rows that changed: table u8, length of the key (varint), key, length of the value plus one
 //! (varint; 0 for a deleted row), value.
@@ -49,16 +50,16 @@ fn decode(mut body: &[u8]) -> Option<Vec<Change>> {
     Some(changes)
 }
 
-/// The transactions after the one of this age, in order.
+/// Reads the transactions after this commit sequence number, in order.
 ///
 /// # Errors
 /// If one of them is damaged, or missing between others.
 pub(super) fn read(volume: &dyn Read, after: u64) -> Result<Vec<Vec<Change>>, Error> {
     let next = after.saturating_add(1);
     let found = all(volume, Table::Journal, &next.to_be_bytes(), &KEYS_END)?;
-    let transactions = found.iter().zip(next..).map(|((_, value), age)| {
+    let transactions = found.iter().zip(next..).map(|((_, value), commit_sequence)| {
         // Under the key that it must have.
-        let body = rows::unseal(Table::Journal, &age.to_be_bytes(), value);
+        let body = rows::unseal(Table::Journal, &commit_sequence.to_be_bytes(), value);
         let changes = body.and_then(decode);
         changes.ok_or_else(|| Error::damaged("a transaction of the journal is damaged or missing"))
     });

@@ -21,7 +21,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-pub(super) use engine::{Engine, METADATA_FILE, Pressure, WITNESS_FILE};
+pub(super) use engine::{Engine, METADATA_FILE, Pressure, COMMIT_MARKER_FILE};
 pub(super) use extents::check_extents;
 pub(super) use redb::guarded;
 pub(super) use transaction::Transaction;
@@ -69,7 +69,7 @@ pub(super) struct Backend {
     gate: RwLock<()>,
     /// What was committed last; `None` once closed.
     view: Mutex<Option<Arc<View>>>,
-    age: AtomicU64,
+    commit_sequence: AtomicU64,
     space: Mutex<Space>,
     /// Whether the writer has still to look for space that can be freed, or is freeing some.
     reclaims: AtomicBool,
@@ -97,8 +97,8 @@ impl Backend {
     }
 
     /// Number of transactions that are durable, of all processes that ever wrote here. Never waits.
-    pub(super) fn age(&self) -> u64 {
-        self.age.load(Ordering::Acquire)
+    pub(super) fn commit_sequence(&self) -> u64 {
+        self.commit_sequence.load(Ordering::Acquire)
     }
 
     /// Bytes of the disk that all files take, and an estimate of the part that deleted rows take.

@@ -17,7 +17,7 @@ use crate::reader::{corrupt_row, missing};
 
 #[derive(Clone)]
 pub(super) struct View {
-    /// Age of the last transaction that it sees.
+    /// Commit sequence number of the last transaction that the view sees.
     pub(super) version: u64,
     pub(super) memtable: Arc<Memtable>,
     pub(super) metadata: Arc<Snapshot>,

@@ -43,7 +43,7 @@ async fn transactions_are_counted_and_notes_kept_over_restarts() {
         ..hooks()
     };
     let storage = Storage::open(config(Some(dir.path())), hooks).unwrap();
-    let age = storage.age_at_start();
+    let commit_sequence = storage.commit_sequence_at_start();
     assert_eq!(storage.notes(), b"");
     // The second has nothing to write.
     for _ in 0..2 {
@@ -51,7 +51,7 @@ async fn transactions_are_counted_and_notes_kept_over_restarts() {
     }
     storage.close().await.unwrap();
     let storage = open(dir.path()).unwrap();
-    assert_eq!(storage.age_at_start(), age + 1);
+    assert_eq!(storage.commit_sequence_at_start(), commit_sequence + 1);
     assert_eq!(storage.notes(), b"known");
 }
 

@@ -83,10 +83,10 @@ async fn a_ruined_sealed_volume_costs_its_groups_alone() {
 async fn an_active_volume_that_is_ruined_after_a_crash_costs_its_groups_alone() {
     let disk = Disk::default();
     let storage = running(&disk).await;
-    let age = storage.handles[0].shared.backend.age();
+    let commit_sequence = storage.handles[0].shared.backend.commit_sequence();
     for disk in ruined(&disk.after_kill(), &disk.volumes()[1]) {
         let storage = open_on(&disk, VOLUME_BYTES);
-        assert_eq!(storage.age_at_start(), age, "it is no old copy");
+        assert_eq!(storage.commit_sequence_at_start(), commit_sequence, "it is no old copy");
         storage.close().await.unwrap();
         let error = assert_costs_one_group(&disk).await;
         assert!(matches!(error, Error::Lost(BAD)), "{error}");
@@ -107,7 +107,7 @@ async fn a_damaged_last_commit_is_not_forgotten_in_silence() {
     assert!(matches!(error, Error::Lost(BAD)), "{error}");
 }
 
-/// The same for the commit of a checkpoint, which the witness does not know.
+/// The same for the commit of a checkpoint, which the commit marker does not record.
 #[tokio::test]
 async fn a_damaged_checkpoint_is_not_forgotten_in_silence() {
     let disk = Disk::default();

@@ -160,10 +160,10 @@ async fn a_directory_with_one_writer_gets_no_second() {
 async fn the_age_counts_all_writers_and_the_newest_notes_count_whoever_wrote_them() {
     let root = TempDir::new().unwrap();
     let dirs = [root.path().join("a")];
-    let ages = Arc::new(Mutex::new(Vec::new()));
-    let (told, counted) = (Arc::clone(&ages), Arc::clone(&ages));
+    let commit_sequences = Arc::new(Mutex::new(Vec::new()));
+    let (told, counted) = (Arc::clone(&commit_sequences), Arc::clone(&commit_sequences));
     let hooks = Hooks {
-        on_commit: Arc::new(move |commit| told.locked().push(commit.age)),
+        on_commit: Arc::new(move |commit| told.locked().push(commit.commit_sequence)),
         // Falling, so that the newest is not also the greatest.
         notes: Arc::new(move || Some(vec![100 - counted.locked().len() as u8])),
         ..hooks()
@@ -174,8 +174,8 @@ async fn the_age_counts_all_writers_and_the_newest_notes_count_whoever_wrote_the
         append(&group, entries(1, 0..1, &[1])).await.unwrap();
     }
     storage.close().await.unwrap();
-    assert_eq!(*ages.locked(), [1, 2, 3, 4]);
+    assert_eq!(*commit_sequences.locked(), [1, 2, 3, 4]);
     let storage = open(&dirs, None).unwrap();
-    assert_eq!((storage.age_at_start(), storage.notes()), (4, vec![97]));
+    assert_eq!((storage.commit_sequence_at_start(), storage.notes()), (4, vec![97]));
     storage.close().await.unwrap();
 }

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use super::Error;
 use super::backend::{Engine, Pressure, guarded};
 use super::handle::Shared;
-use super::keys::{AGES_KEY, NOTES_KEY, Table};
+use super::keys::{COMMIT_SEQUENCES_KEY, NOTES_KEY, Table};
 use super::queue::{Change, Operation, Taken};
 use super::reserve::{Reserve, free_bytes};
 use super::rows;
@@ -196,7 +196,7 @@ impl Writer {
                     changes::write(write, operation, &mut report)?;
                 }
             }
-            for (key, body) in [(NOTES_KEY, &self.notes), (AGES_KEY, &common.ages_row())] {
+            for (key, body) in [(NOTES_KEY, &self.notes), (COMMIT_SEQUENCES_KEY, &common.commit_sequences_row())] {
                 if let Some(body) = body {
                     let seal = rows::seal(Table::Format, key, body);
                     write.put(Table::Format, key, &[&seal, body]);
@@ -206,8 +206,8 @@ impl Writer {
         })?;
         report.duration = started.elapsed();
         report.sync_duration = self.engine.take_sync_time();
-        common.set_age(self.number, self.shared.backend.age());
-        report.age = common.age();
+        common.set_commit_sequence(self.number, self.shared.backend.commit_sequence());
+        report.commit_sequence = common.commit_sequence();
         self.pace.wrote(report.bytes);
         (common.hooks.on_commit)(report);
         Ok(())

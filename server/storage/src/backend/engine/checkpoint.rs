@@ -45,7 +45,7 @@ impl Engine {
         if rows.is_empty() {
             return Ok(());
         }
-        // The witness knows only the commits with a journal row, so nothing else would miss this one.
+        // The commit marker records only commits with a journal row, so nothing else would detect the loss of this one.
         active.database.write(Commit::TwoPhase, |volume| {
             for (table, key, value) in &rows {
                 volume.set(*table, key, value.as_deref())?;
@@ -74,7 +74,7 @@ impl Engine {
         transaction.settle();
         let rows = changed(&transaction.view, &Table::METADATA);
         let rows: Vec<_> = rows.filter(|row| !is_of_a_volume(row)).collect();
-        self.metadata.ledger.age = self.view.version;
+        self.metadata.ledger.commit_sequence = self.view.version;
         self.metadata.write(&rows)?;
         // Readers of the old memtable never see the transaction: their version is older.
         transaction.keep();

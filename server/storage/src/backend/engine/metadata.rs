@@ -20,8 +20,8 @@ pub(crate) const METADATA_FILE: &str = "kelda.redb";
 /// Where a start goes on. Every transaction of the metadata database writes it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ledger {
-    /// Age of the last transaction that the last checkpoint has.
-    pub(super) age: u64,
+    /// Commit sequence number of the last transaction in the last checkpoint.
+    pub(super) commit_sequence: u64,
     /// Number of transactions of the metadata database.
     pub(super) generation: u64,
     /// Number of the volume that was made last.
@@ -44,16 +44,16 @@ impl Ledger {
         rows::seal_numbers(
             Table::Format,
             LEDGER_KEY,
-            [self.age, self.generation, self.newest, active, cold],
+            [self.commit_sequence, self.generation, self.newest, active, cold],
         )
     }
 
     fn decode(row: &[u8]) -> Option<Self> {
-        let [age, generation, newest, active, cold] =
+        let [commit_sequence, generation, newest, active, cold] =
             rows::unseal_numbers(Table::Format, LEDGER_KEY, row)?;
         let [active, cold] = [active, cold].map(|id| (id > 0).then_some(VolumeId(id)));
         Some(Self {
-            age,
+            commit_sequence,
             generation,
             newest,
             active,

@@ -5,7 +5,7 @@ mod metadata;
 mod reclaim;
 mod rewrite;
 mod start;
-mod witness;
+mod commit_marker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,8 +27,8 @@ pub(crate) use metadata::METADATA_FILE;
 use metadata::Metadata;
 pub(crate) use reclaim::Pressure;
 use rewrite::Rewrite;
-pub(crate) use witness::WITNESS_FILE;
-use witness::{Reached, Witness};
+pub(crate) use commit_marker::COMMIT_MARKER_FILE;
+use commit_marker::{Reached, CommitMarker};
 
 /// Bytes of the journal at which a checkpoint is made. It takes a few milliseconds for a few groups, and 0.15 s for a thousand:
 /// each has leaves of its own.
@@ -50,7 +50,7 @@ pub(crate) struct Engine {
     /// As [`Table::Dirty`] has them.
     dirty: BTreeSet<Place>,
     pending: Pending,
-    witness: Witness,
+    commit_marker: CommitMarker,
     rewrite: Option<Rewrite>,
     /// Volumes that could not be rewritten, with the number of extents that they had then.
     stuck: BTreeMap<VolumeId, u64>,
@@ -150,7 +150,7 @@ impl Engine {
             return Ok(Attempt::Committed);
         }
         let active = self.active.as_ref().ok_or(Error::Closed)?;
-        let is_first = self.view.version == self.metadata.ledger.age;
+        let is_first = self.view.version == self.metadata.ledger.commit_sequence;
         let committed = active.database.write(Commit::OnePhase, |volume| {
             write_transaction(volume, &transaction, &changes, is_first)
         });
@@ -231,22 +231,22 @@ impl Engine {
         }
     }
 
-    /// Lets the witness and the readers see what is committed.
+    /// Publishes the committed state to the commit marker and to the readers.
     fn publish(&mut self) -> Result<(), Error> {
         let snapshot = |open: &Option<Open>| {
             let open = open.as_ref();
             let snapshot = open.map(|it| Ok((it.id, it.database.snapshot()?)));
             snapshot.transpose().map_err(Error::into_failed)
         };
-        self.witness.note(Reached {
-            age: self.view.version,
+        self.commit_marker.note(Reached {
+            commit_sequence: self.view.version,
             generation: self.metadata.ledger.generation,
         });
         self.view.active = snapshot(&self.active)?;
         self.view.cold = snapshot(&self.cold)?;
         self.view.metadata = self.metadata.snapshot();
         *self.backend.view.locked() = Some(Arc::new(self.view.clone()));
-        self.backend.age.store(self.view.version, Ordering::Release);
+        self.backend.commit_sequence.store(self.view.version, Ordering::Release);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::metadata::Metadata;
-use super::{Engine, METADATA_FILE, Pending, Role, WITNESS_FILE, Witness};
+use super::{Engine, METADATA_FILE, Pending, Role, COMMIT_MARKER_FILE, CommitMarker};
 use crate::backend::redb::{Database, Databases};
 use crate::backend::sealed::{OPEN_MAX, Sealed};
 use crate::backend::view::View;
@@ -30,19 +30,19 @@ impl Engine {
         let databases = Arc::new(Databases::new(directory));
         let database = databases.open(metadata, config.cache_bytes / 4);
         let metadata = identify(database.map_err(refused)?, &databases, path)?;
-        let (witness, witnessed) = Witness::open(&*databases.directory);
-        if witnessed.generation > metadata.ledger.generation {
+        let (commit_marker, marked) = CommitMarker::open(&*databases.directory);
+        if marked.generation > metadata.ledger.generation {
             return Err(refused(Error::damaged("it is older than the other files")));
         }
-        let mut engine = Engine::new(databases, metadata, witness, config).map_err(refused)?;
-        engine.recover(witnessed.age).map_err(refused)?;
+        let mut engine = Engine::new(databases, metadata, commit_marker, config).map_err(refused)?;
+        engine.recover(marked.commit_sequence).map_err(refused)?;
         Ok(engine)
     }
 
     fn new(
         databases: Arc<Databases>,
         metadata: Metadata,
-        witness: Witness,
+        commit_marker: CommitMarker,
         config: &Config,
     ) -> Result<Engine, Error> {
         let sealed = Sealed::new(databases.clone(), config.cache_bytes / 8 / OPEN_MAX);
@@ -51,12 +51,12 @@ impl Engine {
                 databases,
                 gate: Default::default(),
                 view: Default::default(),
-                age: Default::default(),
+                commit_sequence: Default::default(),
                 space: Default::default(),
                 reclaims: true.into(),
             }),
             view: View {
-                version: metadata.ledger.age,
+                version: metadata.ledger.commit_sequence,
                 memtable: Arc::default(),
                 metadata: metadata.snapshot(),
                 active: None,
@@ -68,7 +68,7 @@ impl Engine {
             active: None,
             cold: None,
             pending: Pending::default(),
-            witness,
+            commit_marker,
             rewrite: None,
             stuck: BTreeMap::new(),
             suspects: Vec::new(),
@@ -77,11 +77,11 @@ impl Engine {
         })
     }
 
-    /// `witnessed`: the age that the directory has reached at least.
-    fn recover(&mut self, witnessed: u64) -> Result<(), Error> {
+    /// `marked`: the commit sequence number from the commit marker. The directory has reached at least that.
+    fn recover(&mut self, marked: u64) -> Result<(), Error> {
         if let Some(id) = *self.metadata.ledger.open(Role::Active) {
-            let (flushed_to, lost) = match self.replay(id, witnessed) {
-                Err(error) if error.is_corrupt() => (id, self.lose(id, witnessed, &error)),
+            let (flushed_to, lost) = match self.replay(id, marked) {
+                Err(error) if error.is_corrupt() => (id, self.lose(id, marked, &error)),
                 replayed => (replayed?, BTreeSet::new()),
             };
             self.note_sealed(Role::Active, id, flushed_to, |it| mark_lost(it, id, &lost))?;
@@ -99,10 +99,10 @@ impl Engine {
     }
 
     /// Reads the journal into the memtable, and closes its volume with all its rows. Returns as [`Engine::survive`].
-    fn replay(&mut self, id: VolumeId, witnessed: u64) -> Result<VolumeId, Error> {
+    fn replay(&mut self, id: VolumeId, marked: u64) -> Result<VolumeId, Error> {
         let open = self.reopen(Role::Active, id)?;
         let transactions = journal::read(&*open.database.snapshot()?, self.view.version)?;
-        if self.view.version + (transactions.len() as u64) < witnessed {
+        if self.view.version + (transactions.len() as u64) < marked {
             return Err(Error::damaged("its last transactions are missing"));
         }
         for changes in transactions {
@@ -119,9 +119,9 @@ impl Engine {
     }
 
     /// Goes on without the journal, and returns the places that may have had rows in it.
-    fn lose(&mut self, id: VolumeId, witnessed: u64, error: &Error) -> BTreeSet<Place> {
+    fn lose(&mut self, id: VolumeId, marked: u64, error: &Error) -> BTreeSet<Place> {
         // Otherwise the other nodes would take the directory for an old copy, and refuse the node.
-        self.view.version = self.view.version.max(witnessed);
+        self.view.version = self.view.version.max(marked);
         // Without any, the crash came while the volume was made.
         if !self.dirty.is_empty() {
             let replicas = self.dirty.len();
@@ -155,7 +155,7 @@ fn identify(database: Database, databases: &Databases, path: &Path) -> Result<Me
     let tables = snapshot.tables().map_err(refused)?;
     if tables.is_empty() {
         // It would speak of another database.
-        let removed = databases.directory.remove(&[WITNESS_FILE.to_owned()]);
+        let removed = databases.directory.remove(&[COMMIT_MARKER_FILE.to_owned()]);
         removed.map_err(|error| refused(Error::uncreated(METADATA_FILE, &error)))?;
         return Metadata::create(database).map_err(refused);
     }

@@ -1,9 +1,9 @@
-//! A file that says how many transactions were durable at least.
+//! The commit marker: a file that records how many transactions were durable at least.
 //!
-//! A commit with one sync cannot be told from a torn one if it is damaged later: after a crash, redb would quietly go back
-//! to the commit before, although it was acknowledged. So each commit writes its age here afterwards, without a sync. That
-//! outlives a killed process, and a power cut unless it was in the last half minute. The file is never ahead of the truth,
-//! so any failure of it only costs this check.
+//! A commit with one sync that is damaged later looks like a torn one: after a crash, redb would silently go back to
+//! the commit before, although it was acknowledged. So each commit writes its sequence number here afterwards, without
+//! a sync. The number survives a killed process, and a power cut unless it was written in the last half minute. The
+//! file is never ahead of the commits, so a failure of the file only disables this check.
 
 use std::io;
 
@@ -12,36 +12,36 @@ use crate::keys::Table;
 use crate::rows;
 
 /// Name of the file.
-pub(crate) const WITNESS_FILE: &str = "kelda.age";
+pub(crate) const COMMIT_MARKER_FILE: &str = "kelda.age";
 /// A seal and two numbers.
 const BYTES: usize = 20;
 
 /// How far a directory has come.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reached {
-    pub(super) age: u64,
+    pub(super) commit_sequence: u64,
     /// Of the metadata database: an older copy of it must not pass for a damaged journal.
     pub(super) generation: u64,
 }
 
-pub(super) struct Witness(Option<File>);
+pub(super) struct CommitMarker(Option<File>);
 
-impl Witness {
+impl CommitMarker {
     /// Opens or makes the file, and reads it.
     pub(super) fn open(directory: &dyn Directory) -> (Self, Reached) {
         let file = directory
-            .open(WITNESS_FILE)
+            .open(COMMIT_MARKER_FILE)
             .or_else(|error| match error.kind() {
-                io::ErrorKind::NotFound => directory.create(WITNESS_FILE),
+                io::ErrorKind::NotFound => directory.create(COMMIT_MARKER_FILE),
                 _ => Err(error),
             });
         let file = file.and_then(|file| file.set_len(BYTES as u64).map(|()| file));
         let reached = file.as_ref().ok().and_then(|file| {
             let mut bytes = [0; BYTES];
             file.read(0, &mut bytes).ok()?;
-            let body = rows::unseal(Table::Format, WITNESS_FILE.as_bytes(), &bytes)?;
+            let body = rows::unseal(Table::Format, COMMIT_MARKER_FILE.as_bytes(), &bytes)?;
             Some(Reached {
-                age: u64::from_be_bytes(*body.first_chunk()?),
+                commit_sequence: u64::from_be_bytes(*body.first_chunk()?),
                 generation: u64::from_be_bytes(*body.last_chunk()?),
             })
         });
@@ -50,10 +50,10 @@ impl Witness {
 
     /// Notes what is durable.
     pub(super) fn note(&self, reached: Reached) {
-        let body = [reached.age, reached.generation]
+        let body = [reached.commit_sequence, reached.generation]
             .map(u64::to_be_bytes)
             .concat();
-        let seal = rows::seal(Table::Format, WITNESS_FILE.as_bytes(), &body);
+        let seal = rows::seal(Table::Format, COMMIT_MARKER_FILE.as_bytes(), &body);
         if let Some(file) = &self.0 {
             let _ = file.write(0, &[&seal[..], &body].concat());
         }
