@@ -231,15 +231,15 @@ mod tests {
     #[test]
     fn defaults_are_those_of_the_contract() {
         let effective = Effective::of(&TopicConfig::default());
-        let told = TopicConfig {
+        let reported = TopicConfig {
             retention_ms: Some(604_800_000),
             retention_bytes: Some(-1),
             record_bytes_max: Some(1_048_576),
             batch_bytes_max: Some(1_114_112),
         };
-        assert_eq!(TopicConfig::from(effective), told);
-        assert_eq!(validate(&told), []);
-        assert_eq!(Effective::of(&told), effective);
+        assert_eq!(TopicConfig::from(effective), reported);
+        assert_eq!(validate(&reported), []);
+        assert_eq!(Effective::of(&reported), effective);
         assert_eq!(effective.retention_bytes, None);
     }
 

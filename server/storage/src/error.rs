@@ -127,7 +127,7 @@ impl Error {
         self.damage().is_some()
     }
 
-    /// What everybody is told after this error stopped the writer.
+    /// Returns the error that all callers get after this error has stopped the writer.
     pub(super) fn into_failed(self) -> Error {
         match self {
             Error::Read(source) | Error::Unavailable(source) => Error::Failed(source),

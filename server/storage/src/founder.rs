@@ -1,7 +1,7 @@
 //! The founder that a node without a cluster has agreed to, by name.
 //!
-//! It is written before the founder is told, and deleted once there is a marker. A node that starts again has agreed all
-//! the same: two founders that both had its word would found two clusters.
+//! The node writes it before it responds to the founder, and deletes it once there is a marker. The agreement holds
+//! after a restart: two founders that both had it would found two clusters.
 
 use std::fs;
 use std::io;

@@ -62,8 +62,8 @@ impl GroupStore {
         Ok(())
     }
 
-    /// Appends consecutive entries. They are readable when this returns; `done` is told when they are durable, or, if
-    /// this fails, why not.
+    /// Appends consecutive entries. They are readable when this returns. Storage calls `done` when they are durable, or
+    /// with the error if this fails.
     pub async fn append(&self, entries: Vec<Entry>, done: Done) -> Result<(), Error> {
         let entries: Vec<Arc<Entry>> = entries.into_iter().map(Arc::new).collect();
         if let Err(error) = self.check_append(&entries) {

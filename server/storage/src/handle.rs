@@ -68,8 +68,8 @@ impl Shared {
         })
     }
 
-    /// Ends storage after an error of the disk: tells the process, once, then everybody who waits in the queue. Gives
-    /// back what they were told.
+    /// Ends storage after a disk error: notifies the process once, then every operation in the queue. Returns the error
+    /// that they got.
     pub(super) fn fail(&self, error: Error) -> Error {
         let error = error.into_failed();
         let first = self.failure.set(error.clone()).is_ok();
@@ -119,7 +119,7 @@ impl Handle {
     }
 
     /// Queues a change of `group`. `prepare` changes what is in memory, in the same order as the queue; it may refuse.
-    /// If this fails, `done` was told.
+    /// If this fails, it has called `done` with the error.
     pub(super) async fn submit(
         &self,
         target: Option<(Arc<Group>, Change)>,
@@ -175,10 +175,10 @@ impl Handle {
         bytes: usize,
         prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (told, durable) = tokio::sync::oneshot::channel();
+        let (sender, durable) = tokio::sync::oneshot::channel();
         let done: Done = Box::new(move |result| {
             // Nobody waits any more if the caller went away.
-            let _ = told.send(result);
+            let _ = sender.send(result);
         });
         self.submit(target, bytes, Some(done), prepare).await?;
         durable.await.unwrap_or(Err(Error::Closed))

@@ -29,9 +29,9 @@ const BYTE_UNIT: usize = 1 << 10;
 const LAZY_OPERATIONS_MAX: usize = 1024;
 const LAZY_BYTES_MAX: usize = 4 << 20;
 
-/// Under load, right after a commit, most of those who were just told are about to come back. Waiting this long for
-/// them makes commits fuller: with 64 groups and 200 writers in flight, 0.9 instead of 0.6 of them per commit and a
-/// fifth more entries a second.
+/// Under load, most callers that a commit has just notified are about to submit again. Waiting this long for them makes
+/// commits fuller: with 64 Raft groups and 200 writers in flight, a commit has 0.9 instead of 0.6 of them, and storage
+/// writes a fifth more entries a second.
 const LINGER: Duration = Duration::from_millis(1);
 /// Urgent operations of a commit that count as load. Fewer writers in flight gain nothing from waiting.
 const LINGER_OPERATIONS_MIN: usize = 16;
@@ -75,7 +75,7 @@ pub(super) struct Operation {
     pub(super) sequence: u64,
     /// Bytes to write, about.
     pub(super) bytes: usize,
-    /// Told when it is durable.
+    /// The writer calls this when the operation is durable.
     pub(super) done: Option<Done>,
     /// Holds capacity of the queue until the operation is finished.
     pub(super) _permit: QueuePermit,
@@ -228,15 +228,15 @@ impl Queue {
         Ok(())
     }
 
-    /// Moves what waits into `batch`, up to about `bytes_max`. Sleeps until something urgent waits, but at most for
-    /// `patience`.
+    /// Moves waiting operations into `batch`, up to about `bytes_max`. Sleeps until an urgent one waits, but at most
+    /// for `timeout`.
     pub(super) fn take(
         &self,
         batch: &mut Vec<Operation>,
         bytes_max: usize,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Taken {
-        let deadline = patience.map(|patience| Instant::now() + patience);
+        let deadline = timeout.map(|timeout| Instant::now() + timeout);
         let left = || deadline.map(|at| at.saturating_duration_since(Instant::now()));
         let mut waiting = self.lock();
         // What was just written is about to be applied: doze once, so that the lazy operation need not wake the thread.

@@ -64,7 +64,7 @@ impl Reserve {
                     tracing::debug!(%error, "cannot reserve space on this disk");
                     // The signal of the profiler says nothing about the disk.
                     self.refused = error.kind() != io::ErrorKind::Interrupted;
-                    // It may be there in part, and whoever looks at it would take it for one.
+                    // A partial file may exist, and a later check would take it for a whole reserve.
                     let _ = fs::remove_file(self.file());
                 }
             }

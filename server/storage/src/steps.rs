@@ -16,21 +16,21 @@ pub enum Mistake {
     /// None.
     #[default]
     None,
-    /// Everybody is told that their operations are durable one step before they are written.
-    EarlyAnswer,
-    /// They are told just before they are written.
-    AnswerFirst,
+    /// The writer calls the callbacks one step before it writes their operations.
+    EarlyCallback,
+    /// The writer calls the callbacks just before it writes their operations.
+    CallbackFirst,
     /// Votes are never written, and said to be durable.
     LostVotes,
 }
 
-/// The writer of a storage, which works when it is told to.
+/// The writer of a storage. It works only when the caller steps it.
 pub struct Steps {
     /// `None` once it has failed.
     writer: Option<Writer>,
     mistake: Mistake,
-    /// Answered, and not written yet.
-    answered: Vec<Operation>,
+    /// Operations that are acknowledged but not written yet.
+    acknowledged: Vec<Operation>,
 }
 
 impl Storage {
@@ -49,7 +49,7 @@ impl Storage {
         let steps = Steps {
             writer: Some(writer),
             mistake,
-            answered: Vec::new(),
+            acknowledged: Vec::new(),
         };
         Ok((storage, steps))
     }
@@ -62,25 +62,25 @@ impl Steps {
         let Some(mut writer) = self.writer.take() else {
             return false;
         };
-        if !writer.is_due() && self.answered.is_empty() {
+        if !writer.is_due() && self.acknowledged.is_empty() {
             self.writer = Some(writer);
             return false;
         }
-        let mut batch = std::mem::take(&mut self.answered);
+        let mut batch = std::mem::take(&mut self.acknowledged);
         let stepped = guarded(|| {
             if !batch.is_empty() {
                 writer.commit(&mut batch)?;
             }
             writer.take(&mut batch);
             match self.mistake {
-                Mistake::None => watch_answers(&mut batch, writer.shared()),
-                Mistake::AnswerFirst => {
-                    watch_answers(&mut batch, writer.shared());
-                    answer(&mut batch);
+                Mistake::None => watch_callbacks(&mut batch, writer.shared()),
+                Mistake::CallbackFirst => {
+                    watch_callbacks(&mut batch, writer.shared());
+                    acknowledge(&mut batch);
                 }
-                Mistake::EarlyAnswer => {
-                    answer(&mut batch);
-                    self.answered.append(&mut batch);
+                Mistake::EarlyCallback => {
+                    acknowledge(&mut batch);
+                    self.acknowledged.append(&mut batch);
                     return Ok(());
                 }
                 Mistake::LostVotes => batch.iter_mut().for_each(lose_vote),
@@ -95,9 +95,9 @@ impl Steps {
     }
 }
 
-/// Panics when somebody is told that an operation is durable before a transaction was. Nothing else would show it here: no
-/// task runs in the middle of a step, and no power fails.
-fn watch_answers(batch: &mut [Operation], shared: &Arc<Shared>) {
+/// Panics when a callback reports an operation as durable before a transaction was. Nothing else would show that here:
+/// no task runs in the middle of a step, and no power fails.
+fn watch_callbacks(batch: &mut [Operation], shared: &Arc<Shared>) {
     let before = shared.backend.commit_sequence();
     for operation in batch.iter_mut().filter(|it| it.change.is_some()) {
         let Some(done) = operation.done.take() else {
@@ -112,7 +112,7 @@ fn watch_answers(batch: &mut [Operation], shared: &Arc<Shared>) {
     }
 }
 
-fn answer(batch: &mut [Operation]) {
+fn acknowledge(batch: &mut [Operation]) {
     for operation in batch {
         if let Some(done) = operation.done.take() {
             done(Ok(()));

@@ -125,7 +125,8 @@ impl Storage {
 
     /// Waits until everything submitted before, [`GroupStore::apply`] included, is durable.
     pub async fn flush(&self) -> Result<(), Error> {
-        // One after the other: notes that a later one takes meanwhile are written before it answers.
+        // Flushes one writer after the other: a later writer writes the notes that it takes meanwhile before it
+        // responds.
         for handle in self.handles.iter() {
             handle.check_open()?;
             handle.flush().await?;

@@ -225,10 +225,10 @@ pub struct CommitReport {
     pub commit_sequence: u64,
 }
 
-/// What storage tells the server without being asked. Both run on the writer thread.
+/// Callbacks by which storage notifies the server. They run on the writer thread.
 #[derive(Clone)]
 pub struct Hooks {
-    /// After every commit, before anybody is told that what it holds is durable.
+    /// Runs after every commit, before the callbacks of its operations.
     pub on_commit: Arc<dyn Fn(CommitReport) + Send + Sync>,
     /// Asked with each transaction for notes to write beside it, if they have changed: see
     /// [`Storage::notes`](super::Storage::notes).

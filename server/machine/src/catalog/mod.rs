@@ -200,7 +200,7 @@ pub enum Rejection {
         /// How many.
         partitions: usize,
     },
-    /// Somebody gave the node a partition since it was looked at.
+    /// The node received a partition after the caller checked it.
     #[error("the node received partitions in version {version}: read the state again")]
     NodeGivenPartitions {
         /// The version of the catalog that did so last.

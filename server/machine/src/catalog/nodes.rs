@@ -25,12 +25,12 @@ impl Catalog {
             draining: known.is_some_and(|known| known.draining),
             token: known.map_or_else(|| register.token.clone(), |known| known.token.clone()),
             given_version: known.map_or(0, |known| known.given_version),
-            // Only the node itself is told its id, and by the catalog.
+            // Only the node itself learns its id, and it learns it from the catalog.
             protocol: register.protocol,
             present: register.id != 0 || known.is_some_and(|known| known.present),
         };
         match known {
-            // Who joins is told its id, also if it asks once more.
+            // A joining node gets its id in the response, even if it asks again.
             Some(known) if *known == node && register.id != 0 => return Ok(Change::Unchanged),
             Some(_) => {}
             None => {

@@ -1,4 +1,4 @@
-//! Which topics the last changes were of, so that whoever follows the catalog need not look at all of them.
+//! Records which topics changed last, so that a follower of the catalog need not check all topics.
 
 use std::sync::Arc;
 

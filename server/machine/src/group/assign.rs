@@ -36,7 +36,7 @@ impl ConsumerGroup {
             self.disown(id);
         }
         if self.balance != Balance::Even && self.settings.mode() == GroupMode::Log {
-            let told = self.revisions.members;
+            let revision_before = self.revisions.members;
             let mut shares = self.shares();
             let lacking = shares.iter().filter(|share| share.kept.len() < share.size);
             let wanted = lacking.map(|share| share.rack.clone()).collect();
@@ -44,7 +44,7 @@ impl ConsumerGroup {
                 .iter_mut()
                 .for_each(|share| self.revoke_surplus(share, &wanted, rack_of));
             self.assign_free(shares, rack_of);
-            if self.balance == Balance::Changed && self.revisions.members != told {
+            if self.balance == Balance::Changed && self.revisions.members != revision_before {
                 self.counts_mut().rebalances += 1;
             }
         }
@@ -112,7 +112,7 @@ impl ConsumerGroup {
             self.position_mut(id).revoking = true;
             self.revoking.insert(id, until_ms);
         }
-        self.tell(&share.member);
+        self.notify(&share.member);
         if has_left {
             self.finish_revokes(&share.member);
         }
@@ -161,7 +161,7 @@ impl ConsumerGroup {
             .expect("a share is that of a member")
             .partitions
             .insert(id);
-        self.tell(&share.member);
+        self.notify(&share.member);
         share.kept.push(id);
         if share.kept.len() < share.size {
             lacking.push_back(share);
@@ -204,7 +204,7 @@ impl ConsumerGroup {
         if let Some(member) = self.members.get_mut(&owner) {
             member.partitions.remove(&id);
         }
-        self.tell(&owner);
+        self.notify(&owner);
         self.balance = self.balance.max(Balance::Freed);
     }
 }

@@ -10,7 +10,7 @@ use super::{
     queue::{At, State},
 };
 
-/// The breaker looks at so many records, so that their number is a percentage.
+/// The breaker checks so many records, so that their number is a percentage.
 const BREAKER_RECORDS: u32 = 100;
 /// Separate ranges of redriven dead letters.
 pub const REDRIVEN_RANGES_MAX: usize = 50_000;

@@ -219,11 +219,11 @@ impl ConsumerGroup {
     fn member_changed(&mut self, id: &str) {
         self.changed.insert(Key::Member(id.to_owned()));
         self.balance = Balance::Changed;
-        self.tell(id);
+        self.notify(id);
     }
 
-    /// There is news for a member.
-    pub(super) fn tell(&mut self, id: &str) {
+    /// Notes that a member has news.
+    pub(super) fn notify(&mut self, id: &str) {
         self.revisions.members += 1;
         if let Some(member) = self.members.get_mut(id) {
             member.revision = self.revisions.members;

@@ -1,8 +1,8 @@
 //! One consumer group: members, who owns which partition, offsets, and the unsettled records of a queue.
 //!
-//! Only its coordinator runs it. The log carries the rows that it has changed ([`ConsumerGroup::changes`]), and the next
-//! coordinator goes on from these. So the caller MUST NOT tell anybody what a method has returned before the changes up to then
-//! are committed. Times, connections and the ends of logs are not stored.
+//! Only its coordinator runs it. The log carries the rows that it has changed ([`ConsumerGroup::changes`]), and the
+//! next coordinator goes on from these. So the caller MUST NOT send anybody the result of a method before the changes
+//! up to then are committed. Times, connections and the ends of logs are not stored.
 //!
 //! Start reading at `members.rs` and `assign.rs` for the mode LOG, and at `queue.rs` and `leases.rs` for the others.
 
@@ -174,7 +174,7 @@ struct Partition {
     end: i64,
     /// Why a queue cannot read it.
     failure: Option<String>,
-    /// Whether its leader does not answer. Then its records are not leased, as no gateway could read them.
+    /// Whether its leader does not respond. Then its records are not leased, as no gateway could read them.
     is_unreachable: bool,
 }
 

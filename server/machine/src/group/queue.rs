@@ -38,7 +38,7 @@ pub(super) struct Queue {
     timers: BTreeSet<(i64, At)>,
     dead: BTreeSet<At>,
     tallies: BTreeMap<PartitionId, Tally>,
-    /// Partitions whose log has records that the queue has not looked at.
+    /// Partitions whose log has records that the queue has not read.
     pub(super) unread: BTreeSet<PartitionId>,
     /// The first offsets of the rows that have changed.
     pub(super) changed: BTreeSet<At>,

@@ -167,7 +167,7 @@ impl ConsumerGroup {
 
     /// The consumer group of these rows; of none, one that does not exist. Its members are not connected yet.
     ///
-    /// `revision` must be far from any that an earlier coordinator has told a member.
+    /// `revision` must be far from any that an earlier coordinator has sent to a member.
     pub fn restore(rows: &Rows, now: Now, revision: u64) -> Result<Self, Invalid> {
         let revisions = Revisions {
             members: revision,

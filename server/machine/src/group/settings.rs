@@ -287,7 +287,7 @@ impl ConsumerGroup {
         if self.left_out != left_out {
             self.left_out = left_out;
             self.revisions.progress += 1;
-            self.member_ids().iter().for_each(|id| self.tell(id));
+            self.member_ids().iter().for_each(|id| self.notify(id));
         }
     }
 

@@ -1,4 +1,4 @@
-//! What members and operators are told of a consumer group.
+//! The views of a consumer group that members and operators get.
 
 use std::cmp::Reverse;
 
@@ -15,7 +15,7 @@ use super::{ConsumerGroup, Member, PartitionId, Refusal, queue::State};
 
 /// Positions in a heartbeat.
 const POSITIONS_MAX: usize = 100;
-/// For so long, all members of a queue are told the same: there may be many of them, and many partitions.
+/// For so long, all members of a queue get the same progress: a queue may have many members and partitions.
 const PROGRESS_MS: i64 = 250;
 
 /// The part of the news of a queue that is the same for all members.

@@ -1,5 +1,5 @@
-//! Placement: where replicas and leaders belong. From what is known of nodes and partitions it answers where new
-//! partitions go, and which moves would make the cluster even again, each with its reason.
+//! Placement: where replicas and leaders belong. From the known nodes and partitions it computes where new partitions
+//! go, and which moves would make the cluster even again, each with its reason.
 //!
 //! It proposes as little as it can: nothing where the cluster is even, one replica of a partition at a time, and once its
 //! moves are made it proposes no more. Silence of a node never moves what it holds: nobody here can tell a node that
@@ -33,7 +33,7 @@ pub struct Node {
     pub rack: String,
     /// Whether everything is to leave it.
     pub draining: bool,
-    /// Whether it answers.
+    /// Whether the node responds.
     pub alive: bool,
     /// Whether the others are much nearer to each other than to it, so that it had better lead nothing.
     pub far: bool,
@@ -131,7 +131,8 @@ pub struct Wanted {
     pub replication_factor: usize,
 }
 
-/// Chooses the replicas of new partitions. It counts those that it has placed, so one look at a cluster serves many topics.
+/// Chooses the replicas of new partitions. It counts those that it has placed, so one scan of a cluster serves many
+/// topics.
 pub struct Placer(State);
 
 impl Placer {

@@ -1,5 +1,5 @@
-//! Reading a group from a view of the tables. Everything that comes out was verified. An answer ends in front of what is
-//! missing or wrong, and is an error if that comes first.
+//! Reads a Raft group from a view of the tables, and verifies everything that it returns. A result ends in front of
+//! missing or wrong data, and is an error if that data comes first.
 
 mod log;
 mod offsets;

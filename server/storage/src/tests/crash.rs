@@ -16,7 +16,7 @@ use crate::{Config, Error, GroupStore, Hooks, Storage};
 
 type Waiting = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
-/// What one life of a storage did and was told.
+/// The operations and acknowledgements of one life of a storage.
 struct Life {
     /// What storage held at the start and after each operation.
     history: Vec<Vec<Model>>,
@@ -24,15 +24,15 @@ struct Life {
     acknowledged: usize,
 }
 
-/// Told from callbacks.
+/// The callbacks record their notifications here.
 #[derive(Default)]
-struct Told {
+struct Notifications {
     acknowledged: AtomicUsize,
     failed: AtomicBool,
     after_failure: AtomicBool,
 }
 
-impl Told {
+impl Notifications {
     fn acknowledge(&self, operation: usize) {
         self.acknowledged.fetch_max(operation, Ordering::SeqCst);
     }
@@ -45,16 +45,16 @@ async fn submit(
     group: GroupStore,
     act: Act,
     number: usize,
-    told: Arc<Told>,
+    notifications: Arc<Notifications>,
 ) -> Option<Waiting> {
     let mut waiting: Waiting = match act {
         Act::Append(entries) => {
             let done = Box::new(move |result: Result<(), Error>| {
                 if result.is_ok() {
                     // A future may be polled late, this is called by the writer itself.
-                    let failed = told.failed.load(Ordering::SeqCst);
-                    told.after_failure.fetch_or(failed, Ordering::SeqCst);
-                    told.acknowledge(number);
+                    let failed = notifications.failed.load(Ordering::SeqCst);
+                    notifications.after_failure.fetch_or(failed, Ordering::SeqCst);
+                    notifications.acknowledge(number);
                 }
             });
             let _ = group.append(entries, done).await;
@@ -81,13 +81,13 @@ async fn submit(
     };
     match futures::poll!(waiting.as_mut()) {
         std::task::Poll::Ready(result) => {
-            result.is_ok().then(|| told.acknowledge(number));
+            result.is_ok().then(|| notifications.acknowledge(number));
             None
         }
         std::task::Poll::Pending => Some(Box::pin(async move {
             let result = waiting.await;
             if result.is_ok() {
-                told.acknowledge(number);
+                notifications.acknowledge(number);
             }
             result
         })),
@@ -111,8 +111,8 @@ async fn live(
     before: &[Vec<Model>],
     serial: &mut u64,
 ) -> Option<Life> {
-    let told = Arc::new(Told::default());
-    let (fatal, failed) = (told.clone(), AtomicBool::new(false));
+    let notifications = Arc::new(Notifications::default());
+    let (fatal, failed) = (notifications.clone(), AtomicBool::new(false));
     let hooks = Hooks {
         on_fatal: Arc::new(move |_| {
             assert!(!failed.swap(true, Ordering::SeqCst), "told twice");
@@ -150,19 +150,19 @@ async fn live(
         let deletes = matches!(act, Act::Delete | Act::Empty(_));
         history.push(models);
         let group = storage.group(GroupId(at as u64));
-        waiting.extend(submit(&storage, group, act, number, told.clone()).await);
+        waiting.extend(submit(&storage, group, act, number, notifications.clone()).await);
         if deletes || random.chance(15) {
             for waiting in waiting.drain(..) {
                 let _ = waiting.await;
             }
         }
         if random.chance(10) && storage.flush().await.is_ok() {
-            told.acknowledge(number);
+            notifications.acknowledge(number);
         }
         if random.chance(3) {
             storage.reclaimed().await;
         }
-        if told.failed.load(Ordering::SeqCst) {
+        if notifications.failed.load(Ordering::SeqCst) {
             break;
         }
     }
@@ -172,11 +172,11 @@ async fn live(
     if random.chance(30) {
         // Ended in order, unless the fault comes now.
         if storage.close().await.is_ok() {
-            told.acknowledge(history.len() - 1);
+            notifications.acknowledge(history.len() - 1);
         }
     }
-    let acknowledged = told.acknowledged.load(Ordering::SeqCst);
-    assert!(!told.after_failure.load(Ordering::SeqCst));
+    let acknowledged = notifications.acknowledged.load(Ordering::SeqCst);
+    assert!(!notifications.after_failure.load(Ordering::SeqCst));
     Some(Life {
         history,
         acknowledged,
@@ -231,8 +231,8 @@ fn nothing_is_acknowledged_after_a_failed_write_or_sync() {
 
 #[tokio::test]
 async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
-    let told = Arc::new(AtomicUsize::new(0));
-    let fatal = told.clone();
+    let notifications = Arc::new(AtomicUsize::new(0));
+    let fatal = notifications.clone();
     let hooks = Hooks {
         on_fatal: Arc::new(move |_| {
             fatal.fetch_add(1, Ordering::SeqCst);
@@ -252,14 +252,14 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     }
     let read = group.read(index(0), END, 1).await;
     assert!(matches!(read, Err(Error::Read(_))), "{read:?}");
-    assert_eq!(told.load(Ordering::SeqCst), 0, "a read ends nothing");
+    assert_eq!(notifications.load(Ordering::SeqCst), 0, "a read ends nothing");
     for index in 3..5 {
         let refused = append(&group, entries(1, index..index + 1, &[10])).await;
         assert!(matches!(refused, Err(Error::Failed(_))), "{refused:?}");
     }
     let read = group.read(index(0), END, 1).await;
     assert!(matches!(read, Err(Error::Failed(_))), "{read:?}");
-    assert_eq!(told.load(Ordering::SeqCst), 1);
+    assert_eq!(notifications.load(Ordering::SeqCst), 1);
 }
 
 /// A checkpoint writes to the volume before it is decided, so only the journal can make these changes one.

@@ -1,4 +1,4 @@
-//! Files that were cut or changed behind storage's back: it must refuse, or answer rightly, or say that it cannot.
+//! Cuts or changes files behind storage's back. Storage must refuse to open, return the right data, or return an error.
 
 use bytes::Bytes;
 use kelda_types::{GroupId, Offset};
@@ -62,7 +62,7 @@ async fn make() -> Image {
     image
 }
 
-/// An answer that is not the right one must be an error.
+/// A result must be either right or an error.
 fn right<T: PartialEq + std::fmt::Debug>(found: Result<T, Error>, expected: &T) -> bool {
     match found {
         Ok(found) => {

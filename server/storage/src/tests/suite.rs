@@ -87,8 +87,8 @@ mod cases {
         let group = storage.group(GROUP);
         group.load().await.unwrap();
         let written = entries(1, 0..5, &[100, 0, 70_000]);
-        let (told, result) = done();
-        group.append(written.clone(), told).await.unwrap();
+        let (callback, result) = done();
+        group.append(written.clone(), callback).await.unwrap();
         assert_eq!(
             group.read(index(0), END, usize::MAX).await.unwrap(),
             written

@@ -160,11 +160,11 @@ pub(super) fn entries(term: u64, indexes: std::ops::Range<u64>, lengths: &[usize
     indexes.map(|index| entry(term, index, lengths)).collect()
 }
 
-/// A callback and what it is told.
+/// Returns a callback and the receiver of its result.
 pub(super) fn done() -> (Done, oneshot::Receiver<Result<(), Error>>) {
-    let (told, result) = oneshot::channel();
+    let (sender, result) = oneshot::channel();
     let done = move |result| {
-        let _ = told.send(result);
+        let _ = sender.send(result);
     };
     (Box::new(done), result)
 }

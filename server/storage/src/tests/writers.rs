@@ -161,9 +161,9 @@ async fn the_age_counts_all_writers_and_the_newest_notes_count_whoever_wrote_the
     let root = TempDir::new().unwrap();
     let dirs = [root.path().join("a")];
     let commit_sequences = Arc::new(Mutex::new(Vec::new()));
-    let (told, counted) = (Arc::clone(&commit_sequences), Arc::clone(&commit_sequences));
+    let (reported, counted) = (Arc::clone(&commit_sequences), Arc::clone(&commit_sequences));
     let hooks = Hooks {
-        on_commit: Arc::new(move |commit| told.locked().push(commit.commit_sequence)),
+        on_commit: Arc::new(move |commit| reported.locked().push(commit.commit_sequence)),
         // Falling, so that the newest is not also the greatest.
         notes: Arc::new(move || Some(vec![100 - counted.locked().len() as u8])),
         ..hooks()

@@ -1,4 +1,4 @@
-//! The writer thread: takes what waits in the queue, makes one transaction of it, and tells everybody who waited.
+//! The writer thread: takes the operations in the queue, makes one transaction of them, and calls their callbacks.
 //!
 //! Nothing else writes. Operations reach the disk in the order of the queue; callbacks fire in that order, after the
 //! commit. An error ends it all: nothing is acknowledged after a failed write.
@@ -7,7 +7,7 @@ mod apart;
 mod changes;
 mod evict;
 mod pace;
-mod patience;
+mod retry;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -60,13 +60,13 @@ impl Writer {
     /// As [`Writer::run`]; a panic of ours counts as a failed write, because the queue would never move again.
     pub(super) fn run_guarded(self) -> Result<(), Error> {
         let shared = self.shared.clone();
-        let mut told = false;
+        let mut notified = false;
         let result = guarded(|| {
             let result = self.run();
-            told = true;
+            notified = true;
             result
         });
-        if let (false, Err(error)) = (told, &result) {
+        if let (false, Err(error)) = (notified, &result) {
             shared.fail(error.clone());
         }
         result
@@ -76,18 +76,18 @@ impl Writer {
     fn run(mut self) -> Result<(), Error> {
         let mut batch = Vec::new();
         loop {
-            let patience = self.reclaims_in();
+            let timeout = self.reclaims_in();
             let taken = self
                 .shared
                 .queue
-                .take(&mut batch, TRANSACTION_BYTES, patience);
+                .take(&mut batch, TRANSACTION_BYTES, timeout);
             let bytes = batch
                 .iter()
                 .map(|operation| operation.bytes as u64)
                 .sum::<u64>();
             let bytes = bytes + self.engine.checkpoint_bytes();
             let committed =
-                match patience::wait_for_free_space(&self.engine, &mut self.reserve, &self.shared, bytes)
+                match retry::wait_for_free_space(&self.engine, &mut self.reserve, &self.shared, bytes)
                 {
                     Ok(()) if taken == Taken::End => return self.engine.close(),
                     Ok(()) => self.commit(&mut batch),
@@ -128,7 +128,7 @@ impl Writer {
         queue.take(batch, TRANSACTION_BYTES, Some(Duration::ZERO));
     }
 
-    /// Writes the operations of `batch` and tells who waited. After that it does what nobody waits for.
+    /// Writes the operations of `batch` and calls their callbacks. Then it does the work that no caller waits for.
     pub(super) fn commit(&mut self, batch: &mut Vec<Operation>) -> Result<(), Error> {
         let mut failed = Failed::new();
         if !batch.is_empty() {
@@ -188,7 +188,7 @@ impl Writer {
         // What nobody waited for syncs too.
         self.engine.take_sync_time();
         let started = Instant::now();
-        patience::write(&mut self.engine, &self.shared, &mut |write| {
+        retry::write(&mut self.engine, &self.shared, &mut |write| {
             report = CommitReport::default();
             for operation in operations.iter().filter(|it| meant(it)) {
                 report.operations += 1;
@@ -213,7 +213,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Notes that an operation is on disk and tells who waited.
+    /// Notes that an operation is on disk and calls its callback.
     fn finish(&mut self, operation: Operation) {
         if let Some((group, change)) = &operation.change {
             group.with(|tail| tail.durable(operation.sequence));
@@ -232,7 +232,7 @@ impl Writer {
         operation.finish(Ok(()));
     }
 
-    /// Tells the process first, then everybody who waits.
+    /// Notifies the process first, then every waiting caller.
     pub(super) fn fail(self, batch: Vec<Operation>, error: Error) {
         let error = self.shared.fail(error);
         for operation in batch {

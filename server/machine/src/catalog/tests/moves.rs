@@ -23,7 +23,7 @@ pub(super) fn drain(id: u64, draining: bool) -> Command {
     Command::DrainNode(DrainNode { id, draining })
 }
 
-/// Removes a node that was looked at in this version of the catalog.
+/// Removes a node that was checked at this version of the catalog.
 pub(super) fn remove_as_of(checked_version: u64, id: u64) -> Command {
     Command::RemoveNode(RemoveNode {
         id,

@@ -316,8 +316,8 @@ fn quota_key() -> impl Strategy<Value = QuotaKey> {
     })
 }
 
-/// A move names what is there, unless it is one of the few that are to be wrong: by chance it would hardly ever. A node
-/// was looked at a few versions ago.
+/// Makes a move name existing replicas, which it would hardly ever do by chance, unless it is one of the few that are
+/// to be wrong. A removal has checked its node a few versions ago.
 fn aimed(mut command: Command, catalog: &Catalog) -> Command {
     if let Command::MoveReplicas(moves) = &mut command
         && let Some(topic) = catalog.topic(&moves.topic)

@@ -1,4 +1,5 @@
-//! The mode LOG as the contract describes it. The model does not choose owners: it judges those that the members are told.
+//! Models the mode LOG as the contract describes it. The model does not choose owners: it checks those that the members
+//! are notified of.
 
 use kelda_proto::{internal::v1::GroupNews, v1::AssignedPartition};
 
@@ -10,7 +11,7 @@ pub(super) struct Model {
     pub(super) partitions: BTreeSet<PartitionId>,
     pub(super) owners: BTreeMap<PartitionId, Owner>,
     pub(super) offsets: BTreeMap<PartitionId, i64>,
-    /// The highest that anybody was told.
+    /// The highest epoch that any member was notified of.
     pub(super) epoch: u64,
 }
 
@@ -112,12 +113,12 @@ impl Model {
     /// Judges a rebalance by the news of all members, and goes on from it.
     pub(super) fn judge(&mut self, news: &[GroupNews], now_ms: i64) {
         let (even, before) = (self.even_sizes(), self.sizes());
-        let told = self.told(news, now_ms);
+        let announced = self.announced(news, now_ms);
         let mut moves = 0;
         for (id, old) in self
             .owners
             .iter()
-            .filter(|(id, old)| told.get(id) != Some(old))
+            .filter(|(id, old)| announced.get(id) != Some(old))
         {
             assert_eq!(old.revoked_until_ms, None, "{id:?} moves too early");
             let asked = Owner {
@@ -126,7 +127,7 @@ impl Model {
             };
             let has_left = self.members[&old.member].has_left;
             assert_eq!(
-                told.get(id) == Some(&asked),
+                announced.get(id) == Some(&asked),
                 !has_left,
                 "an owner is asked if it is there"
             );
@@ -140,7 +141,7 @@ impl Model {
                 .sum::<usize>()
         };
         assert_eq!(Some(moves), even.iter().map(surplus).min(), "moves");
-        for (id, new) in &told {
+        for (id, new) in &announced {
             let stays = self
                 .owners
                 .get(id)
@@ -150,8 +151,8 @@ impl Model {
                 "{id:?} has two owners in an epoch"
             );
         }
-        self.epoch = told.values().map(|it| it.epoch).fold(self.epoch, u64::max);
-        self.owners = told;
+        self.epoch = announced.values().map(|it| it.epoch).fold(self.epoch, u64::max);
+        self.owners = announced;
         let sizes = self.sizes();
         let is_full = self
             .members
@@ -172,8 +173,8 @@ impl Model {
         assert!(even.iter().any(fits), "{sizes:?} is not even");
     }
 
-    fn told(&self, news: &[GroupNews], now_ms: i64) -> BTreeMap<PartitionId, Owner> {
-        let mut told = BTreeMap::new();
+    fn announced(&self, news: &[GroupNews], now_ms: i64) -> BTreeMap<PartitionId, Owner> {
+        let mut announced = BTreeMap::new();
         for (member, news) in self.members.keys().zip(news) {
             let mut last_ms = None;
             for assigned in &news.assign.as_ref().unwrap().partitions {
@@ -192,14 +193,14 @@ impl Model {
                     epoch: assigned.epoch,
                     revoked_until_ms,
                 };
-                assert_eq!(told.insert(id, owner), None, "{id:?} has two owners");
+                assert_eq!(announced.insert(id, owner), None, "{id:?} has two owners");
             }
             assert_eq!(
                 news.revoke.as_ref().map(|it| now_ms + it.timeout_ms),
                 last_ms
             );
         }
-        told
+        announced
     }
 
     /// How many partitions each member has and may keep.

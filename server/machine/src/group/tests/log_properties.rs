@@ -196,16 +196,16 @@ impl Run {
                 partitions: vec![grant.clone()],
             }),
         };
-        let answer = self.rig.submit(Some(&stream), message);
+        let response = self.rig.submit(Some(&stream), message);
         match self.model.members.get(&stream.member_id) {
             Some(it) if it.stream == stream => {}
             Some(it) if it.stream.session != stream.session => {
-                return assert_eq!(answer, Err(Refusal::Fenced));
+                return assert_eq!(response, Err(Refusal::Fenced));
             }
             _ => {
                 return assert!(
-                    matches!(answer, Err(Refusal::SessionEnded(_))),
-                    "{answer:?}"
+                    matches!(response, Err(Refusal::SessionEnded(_))),
+                    "{response:?}"
                 );
             }
         }
@@ -215,7 +215,7 @@ impl Run {
             .get(&id)
             .filter(|it| it.member == stream.member_id && it.epoch == grant.epoch);
         if let Some(to) = to {
-            assert_eq!(answer, Ok(outcome(owner.is_some().into(), owner.is_none())));
+            assert_eq!(response, Ok(outcome(owner.is_some().into(), owner.is_none())));
             if owner.is_some() && self.model.offsets.get(&id) < Some(&to) {
                 self.model.offsets.insert(id, to);
             }
@@ -239,15 +239,15 @@ impl Run {
 
     fn reset(&mut self, reset: &ResetOffsetsRequest) {
         let targets = Vec::from_iter(self.model.partitions.first().map(|id| (*id, 2)));
-        let answer = self.rig.group.reset(reset, &targets);
+        let response = self.rig.group.reset(reset, &targets);
         if !reset.force && !reset.dry_run && !self.model.members.is_empty() {
-            return assert_eq!(answer, Err(Refusal::Active));
+            return assert_eq!(response, Err(Refusal::Active));
         }
         let expected = targets
             .iter()
             .map(|(id, to)| (self.model.offsets.get(id).copied(), *to));
         assert!(
-            answer
+            response
                 .unwrap()
                 .iter()
                 .map(|it| (it.from_offset, it.to_offset))

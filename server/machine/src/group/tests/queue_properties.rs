@@ -1,4 +1,4 @@
-//! Any history of a queue: each answer and each record is as in the model.
+//! In any history of a queue, each response and each record matches the model.
 
 use kelda_proto::{
     internal::v1::GroupLease,
@@ -218,7 +218,7 @@ impl Run {
         let from = model.next[at];
         let asked = group.to_read(partition(0)).find(|it| it.0 == id);
         assert_eq!(asked, wants(model).then_some((id, "t", from)));
-        // The second is the answer to a read that is out of date.
+        // The second call is the response to a read that is out of date.
         (0..2).for_each(|_| group.admit(id, from, &log[from as usize..]));
         while wants(model) {
             let found = log[model.next[at] as usize];
@@ -304,25 +304,25 @@ impl Run {
 
     fn cancel(&mut self, at: Place) {
         let deliver_at_ms = self.logs[at.0][at.1 as usize].deliver_at_ms;
-        let answer = self
+        let response = self
             .rig
             .group
             .cancel(partition(at.0 as i32), at.1, deliver_at_ms);
         let job = self.model.jobs.get(&at);
         if deliver_at_ms.is_none_or(|it| it <= self.rig.now.wall_ms) || job.is_some_and(Job::is_due)
         {
-            return assert_eq!(answer, Err(Refusal::NotScheduled));
+            return assert_eq!(response, Err(Refusal::NotScheduled));
         }
         if at.1 < self.model.next[at.0] {
             self.model.remove(at);
         } else if job.is_none() && self.rig.table_capacity == TableCapacity::Full {
-            return assert_eq!(answer, Err(Refusal::TABLE_FULL));
+            return assert_eq!(response, Err(Refusal::TABLE_FULL));
         } else {
             self.model
                 .jobs
                 .insert(at, Job::new(Found::default(), Stage::Cancelled));
         }
-        assert_eq!(answer, Ok(()));
+        assert_eq!(response, Ok(()));
     }
 
     fn write_dead_letters(&mut self) {
@@ -375,11 +375,11 @@ impl Run {
             force,
             ..Default::default()
         };
-        let answer = self
+        let response = self
             .rig
             .group
             .reset(&reset, &[(partition(at as i32), self.starts[at])]);
-        assert_eq!(answer.err(), (!force).then_some(Refusal::Active));
+        assert_eq!(response.err(), (!force).then_some(Refusal::Active));
         if force {
             self.model.jobs.retain(|it, _| it.0 != at);
             self.model.next[at] = self.starts[at];

@@ -1,4 +1,4 @@
-//! What placement answers for clusters that fit on a line.
+//! Tests the results of placement for clusters that fit on a line.
 
 use super::*;
 

@@ -250,7 +250,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes a checkpoint or seals the active volume, if that is due. For after those who waited were told.
+    /// Makes a checkpoint or seals the active volume, if that is due. The writer calls this after the callbacks.
     pub(crate) fn tidy(&mut self) -> Result<(), Error> {
         let written = self.active.as_ref().map_or(0, |active| active.written);
         if written + self.pending.written >= self.volume_bytes {

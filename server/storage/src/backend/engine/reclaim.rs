@@ -119,7 +119,7 @@ impl Engine {
         candidates.collect()
     }
 
-    /// Reads the usage of all volumes, and tells whoever asks about the disk.
+    /// Reads the usage of all volumes, and publishes it for the disk status.
     pub(super) fn survey(&self) -> Result<Vec<(VolumeId, Usage)>, Error> {
         let volumes = Usage::of_all(&self.view).map_err(Error::into_failed)?;
         let movable = volumes

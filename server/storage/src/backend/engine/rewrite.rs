@@ -13,7 +13,7 @@ use crate::backend::volumes::{Usage, VolumeId, weight};
 use crate::backend::{Order, Read as _, Row, all, first, guarded};
 use crate::keys::{self, KEYS_END, Place, Table};
 
-/// What a step counts for each extent that it looks at, beside the bytes that it copies.
+/// The cost that a step counts for each extent that it checks, beside the bytes that it copies.
 const EXTENT_COST: u64 = 1 << 10;
 /// And for each row, since small ones cost more than their bytes.
 const ROW_COST: u64 = 256;

@@ -1,12 +1,13 @@
-//! Waits for what the system lacks for a moment: a write that fails ends the process, and so would every start after it.
+//! Retries writes while the system lacks disk space or file descriptors. A failed write would end the process, and so
+//! would every start after it.
 
 use std::time::Duration;
 
 use crate::backend::{Engine, Transaction};
 use crate::{Error, handle::Shared, reserve::Reserve};
 
-/// Pause before it is tried again.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// The pause between two attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until the disk has free space for so many bytes.
 ///
@@ -62,6 +63,6 @@ fn pause(shared: &Shared) -> Result<(), Error> {
     if shared.queue.is_closed() {
         return Err(Error::Closed);
     }
-    std::thread::sleep(LOOK_AGAIN);
+    std::thread::sleep(RETRY_INTERVAL);
     Ok(())
 }
