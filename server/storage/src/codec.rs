@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
-use kelda_types::{GroupId, LogIndex, NodeId};
+use kelda_types::{RaftGroupId, LogIndex, NodeId};
 
 use super::types::{Entry, EntryHead, EntryId, EntryKind, Part};
 
@@ -124,7 +124,7 @@ impl Fixed {
 }
 
 /// Encodes everything in front of the parts. The entry must have passed [`encoded_bytes`].
-pub(super) fn encode_head(group: GroupId, entry: &Entry) -> Vec<u8> {
+pub(super) fn encode_head(group: RaftGroupId, entry: &Entry) -> Vec<u8> {
     let mut head = vec![0; FIXED_BYTES];
     let mut payload = 0;
     for part in &entry.parts {
@@ -162,7 +162,7 @@ pub(super) fn encoded_bytes(entry: &Entry) -> Option<usize> {
 }
 
 /// Decodes and verifies the head of an entry from at least `Fixed::head_bytes` of its bytes.
-pub fn decode_head(group: GroupId, index: LogIndex, encoded: &Bytes) -> Result<Head, Malformed> {
+pub fn decode_head(group: RaftGroupId, index: LogIndex, encoded: &Bytes) -> Result<Head, Malformed> {
     let fixed = Fixed::decode(encoded)?;
     let bytes = fixed.head_bytes();
     let head = encoded
@@ -212,7 +212,7 @@ pub fn decode_head(group: GroupId, index: LogIndex, encoded: &Bytes) -> Result<H
 }
 
 /// Decodes and verifies a whole entry. Its header and parts are slices of `encoded`.
-pub fn decode_entry(group: GroupId, index: LogIndex, encoded: &Bytes) -> Result<Entry, Malformed> {
+pub fn decode_entry(group: RaftGroupId, index: LogIndex, encoded: &Bytes) -> Result<Entry, Malformed> {
     let head = decode_head(group, index, encoded)?;
     if encoded.len() != head.total_bytes {
         return Err(Malformed("length differs from its fields"));
@@ -225,7 +225,7 @@ pub(super) fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, bytes) as u32
 }
 
-fn head_crc(group: GroupId, index: LogIndex, head: &[u8]) -> u32 {
+fn head_crc(group: RaftGroupId, index: LogIndex, head: &[u8]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     digest.update(&group.0.to_be_bytes());
     digest.update(&index.0.to_be_bytes());
@@ -299,7 +299,7 @@ mod tests {
 
     use super::*;
 
-    const GROUP: GroupId = GroupId(5);
+    const GROUP: RaftGroupId = RaftGroupId(5);
 
     fn entries() -> impl Strategy<Value = Entry> {
         let kinds = prop_oneof![
@@ -390,7 +390,7 @@ mod tests {
         #[test]
         fn an_entry_of_another_group_or_index_is_noticed(entry in entries(), group in any::<u64>(), index in any::<u64>()) {
             let encoded = encode(&entry);
-            let id = (GroupId(group), LogIndex(index));
+            let id = (RaftGroupId(group), LogIndex(index));
             prop_assume!(id != (GROUP, entry.id.index));
             prop_assert!(decode_entry(id.0, id.1, &encoded).is_err());
         }

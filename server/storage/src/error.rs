@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kelda_types::{GroupId, LogIndex};
+use kelda_types::{RaftGroupId, LogIndex};
 use rustix::io::Errno;
 
 /// What is wrong with stored bytes.
@@ -40,7 +40,7 @@ pub enum Error {
     Closed,
     /// The group was deleted through this handle.
     #[error("Raft group {0} was deleted")]
-    Deleted(GroupId),
+    Deleted(RaftGroupId),
     /// A write, commit or sync failed, now or earlier. Final: nothing is acknowledged any more.
     #[error("writing to the disk failed: {0}: restart the node on a healthy disk")]
     Failed(Arc<io::Error>),
@@ -55,12 +55,12 @@ pub enum Error {
     NoDescriptor,
     /// After a crash, the volume that the group wrote to last was damaged.
     #[error("the last writes of Raft group {0} are lost: their volume was damaged")]
-    Lost(GroupId),
+    Lost(RaftGroupId),
     /// An entry, or a piece of it, is not there.
     #[error("entry {index} of Raft group {group} is missing from the disk")]
     Missing {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The entry.
         index: LogIndex,
     },
@@ -68,7 +68,7 @@ pub enum Error {
     #[error("entry {index} of Raft group {group} is damaged: its checksum does not match")]
     Corrupt {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The entry.
         index: LogIndex,
     },
@@ -76,7 +76,7 @@ pub enum Error {
     #[error("{row} of Raft group {group} is damaged: its checksum does not match")]
     CorruptRow {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// Which kind of row.
         row: &'static str,
     },
@@ -87,7 +87,7 @@ pub enum Error {
     #[error("an entry for Raft group {group} is longer than {bytes_max} bytes")]
     EntryTooLarge {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// The longest that can be stored, encoded.
         bytes_max: usize,
     },
@@ -95,7 +95,7 @@ pub enum Error {
     #[error("append to Raft group {group} starts at {got}, but its log continues at {expected}")]
     NotContiguous {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// Where the log continues.
         expected: LogIndex,
         /// Where the append starts.

@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use kelda_types::{GroupId, lock::Locked as _};
+use kelda_types::{RaftGroupId, lock::Locked as _};
 
 use super::backend::{Backend, Engine, guarded};
 use super::common::Common;
 use super::keys::Place;
 use super::open::{self, Opened};
 use super::queue::{Change, Operation, Queue};
-use super::tail::{Group, Tail};
+use super::tail::{RaftGroup, Tail};
 use super::types::{Config, Done};
 use super::writer::Writer;
 use super::{Error, OpenError, reader};
@@ -25,7 +25,7 @@ pub(super) struct Shared {
     pub(super) queue: Queue,
     pub(super) config: Config,
     pub(super) common: Arc<Common>,
-    groups: Mutex<Groups>,
+    groups: Mutex<RaftGroups>,
     /// Memory of the tails of all groups.
     pub(super) tail_used: Arc<AtomicUsize>,
     /// The error that ended storage.
@@ -36,16 +36,16 @@ pub(super) struct Shared {
 
 impl Shared {
     /// See [`Storage::group`](super::Storage::group).
-    pub(super) fn group(&self, id: GroupId) -> Arc<Group> {
+    pub(super) fn group(&self, id: RaftGroupId) -> Arc<RaftGroup> {
         let mut groups = self.groups.locked();
-        let Groups { open, places } = &mut *groups;
+        let RaftGroups { open, places } = &mut *groups;
         let known = open.get(&id).filter(|group| !group.is_over());
         known.cloned().unwrap_or_else(|| {
             let before = open.get(&id);
             let place = before.map(|group| group.place_now());
             let place = place.or_else(|| places.get(&id).copied());
             let place = place.or_else(|| Place::first(id));
-            let group = Group::new(
+            let group = RaftGroup::new(
                 id,
                 place.unwrap_or(Place::NONE),
                 self.tail_used.clone(),
@@ -95,9 +95,9 @@ pub(super) struct Handle {
 
 /// Groups that have a handle, and where groups are that were deleted before.
 #[derive(Default)]
-struct Groups {
-    open: HashMap<GroupId, Arc<Group>>,
-    places: HashMap<GroupId, Place>,
+struct RaftGroups {
+    open: HashMap<RaftGroupId, Arc<RaftGroup>>,
+    places: HashMap<RaftGroupId, Place>,
 }
 
 impl Drop for Handle {
@@ -122,7 +122,7 @@ impl Handle {
     /// If this fails, it has called `done` with the error.
     pub(super) async fn submit(
         &self,
-        target: Option<(Arc<Group>, Change)>,
+        target: Option<(Arc<RaftGroup>, Change)>,
         bytes: usize,
         done: Option<Done>,
         prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
@@ -171,7 +171,7 @@ impl Handle {
     /// As [`Handle::submit`], and waits until the change is durable.
     pub(super) async fn submit_durable(
         &self,
-        target: Option<(Arc<Group>, Change)>,
+        target: Option<(Arc<RaftGroup>, Change)>,
         bytes: usize,
         prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
@@ -223,7 +223,7 @@ impl Shared {
             queue: Queue::new(),
             config,
             common,
-            groups: Mutex::new(Groups {
+            groups: Mutex::new(RaftGroups {
                 open: HashMap::new(),
                 places,
             }),
@@ -266,7 +266,7 @@ impl Handle {
     }
 
     /// Deletes everything of a group, and then saves `vote`.
-    pub(super) async fn delete(&self, id: GroupId, vote: Option<Bytes>) -> Result<(), Error> {
+    pub(super) async fn delete(&self, id: RaftGroupId, vote: Option<Bytes>) -> Result<(), Error> {
         self.check_open()?;
         let group = {
             let groups = self.shared.groups.locked();

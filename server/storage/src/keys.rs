@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use kelda_types::{CATALOG_GROUP, GroupId, LogIndex, Offset};
+use kelda_types::{CATALOG_GROUP, RaftGroupId, LogIndex, Offset};
 
 /// Where the rows of a group are. A group that was deleted and comes back gets another place, so that its rows never mix
 /// with the dead rows of its former self in a volume.
@@ -20,7 +20,7 @@ impl Place {
     pub(super) const NONE: Place = Place(u64::MAX);
 
     /// The first place of a group; `None`: the number is none that a catalog gives out.
-    pub(super) fn first(group: GroupId) -> Option<Place> {
+    pub(super) fn first(group: RaftGroupId) -> Option<Place> {
         (group.0 >> GROUP_BITS == 0).then_some(Place(group.0))
     }
 
@@ -35,8 +35,8 @@ impl Place {
     }
 
     /// The group.
-    pub(super) fn group(self) -> GroupId {
-        GroupId(self.0 & ((1 << GROUP_BITS) - 1))
+    pub(super) fn group(self) -> RaftGroupId {
+        RaftGroupId(self.0 & ((1 << GROUP_BITS) - 1))
     }
 }
 
@@ -282,12 +282,12 @@ mod tests {
 
     #[test]
     fn every_life_of_a_group_has_a_place_of_its_own() {
-        let first = Place::first(GroupId(7)).unwrap();
+        let first = Place::first(RaftGroupId(7)).unwrap();
         let lives: Vec<_> = std::iter::successors(Some(first), |place| Some(place.next()))
             .take(5)
             .collect();
-        assert!(lives.is_sorted() && lives.iter().all(|place| place.group() == GroupId(7)));
-        assert_eq!(Place::first(GroupId(1 << GROUP_BITS)), None);
+        assert!(lives.is_sorted() && lives.iter().all(|place| place.group() == RaftGroupId(7)));
+        assert_eq!(Place::first(RaftGroupId(1 << GROUP_BITS)), None);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Storage: the logs and states of all groups of a node, in redb files that a writer thread owns.
+//! Storage: the logs and states of all Raft groups of a node, in redb files that a writer thread owns.
 //!
 //! Everything that a group writes goes through its writer's bounded, ordered queue; the thread takes what is waiting, makes one
 //! transaction, commits it (fsync), then fires every callback. The server never sees redb. Start reading at
@@ -10,7 +10,7 @@ mod common;
 mod directory;
 mod error;
 mod founder;
-mod group;
+mod raft_group;
 mod handle;
 mod keys;
 mod layout;
@@ -36,7 +36,7 @@ mod tests;
 pub use directory::{Directory, File};
 pub use error::{Damage, Error, OpenError, RECOVERY};
 pub use founder::{delete_founder, read_founder, write_founder};
-pub use group::GroupStore;
+pub use raft_group::RaftGroupStore;
 pub use marker::{Marker, read_marker, retire, write_marker};
 #[cfg(feature = "simulation")]
 pub use steps::{Mistake, Steps};
@@ -44,7 +44,7 @@ pub use store::Storage;
 pub use token::{delete_token, read_token, write_token};
 pub use types::{
     Applied, BatchRead, CommitReport, Config, Done, Entry, EntryHead, EntryId, EntryKind,
-    GroupState, Hooks, Part, Search, Statistics, Status,
+    RaftGroupState, Hooks, Part, Search, Statistics, Status,
 };
 pub use writers::{WRITERS_MAX, Writers};
 

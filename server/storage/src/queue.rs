@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::Error;
-use super::tail::Group;
+use super::tail::RaftGroup;
 use super::types::{Applied, Done, Entry, EntryId};
 
 /// Longest time that a lazy operation waits for company.
@@ -70,7 +70,7 @@ impl Change {
 /// One operation of the queue.
 pub(super) struct Operation {
     /// The change and the group it is for; `None` only waits for what is in front of it.
-    pub(super) change: Option<(Arc<Group>, Change)>,
+    pub(super) change: Option<(Arc<RaftGroup>, Change)>,
     /// Position among the operations of its group.
     pub(super) sequence: u64,
     /// Bytes to write, about.
@@ -364,12 +364,12 @@ mod tests {
 
     use super::*;
     use crate::keys::Place;
-    use kelda_types::GroupId;
+    use kelda_types::RaftGroupId;
 
     async fn push(queue: &Queue, lazy: bool) {
-        let place = Place::first(GroupId(1)).unwrap();
-        let group = Arc::new(Group::new(
-            GroupId(1),
+        let place = Place::first(RaftGroupId(1)).unwrap();
+        let group = Arc::new(RaftGroup::new(
+            RaftGroupId(1),
             place,
             Arc::default(),
             watch::Sender::default(),

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use kelda_types::GroupId;
+use kelda_types::RaftGroupId;
 use tokio::sync::watch;
 
 use super::common::Common;
-use super::group::GroupStore;
+use super::raft_group::RaftGroupStore;
 use super::handle::Handle;
 use super::open::{self, Opened};
 use super::free_space::FreeSpace;
@@ -16,8 +16,8 @@ use super::types::{Config, Hooks};
 use super::writers::{self, Writers};
 use super::{Directory, Error, OpenError, reader};
 
-/// The logs and states of all groups of a node. Cheap to clone; everything ends with [`Storage::close`], or when the
-/// last clone and the last [`GroupStore`] are dropped.
+/// The logs and states of all Raft groups of a node. Cheap to clone; everything ends with [`Storage::close`], or when
+/// the last clone and the last [`RaftGroupStore`] are dropped.
 #[derive(Clone)]
 pub struct Storage {
     /// One for each writer; at least one.
@@ -72,12 +72,12 @@ impl Storage {
         }
     }
 
-    fn handle(&self, group: GroupId) -> &Arc<Handle> {
+    fn handle(&self, group: RaftGroupId) -> &Arc<Handle> {
         &self.handles[group.among(self.handles.len())]
     }
 
     /// Every group that has any row, ascending. Blocks.
-    pub fn groups(&self) -> Result<Vec<GroupId>, Error> {
+    pub fn groups(&self) -> Result<Vec<RaftGroupId>, Error> {
         let mut groups = Vec::new();
         for handle in self.handles.iter() {
             handle.check_open()?;
@@ -102,28 +102,28 @@ impl Storage {
 
     /// A handle of one group, which need not exist yet. All handles of one group share what is in memory, unless it takes
     /// no more writes: then new ones begin with what is on the disk.
-    pub fn group(&self, id: GroupId) -> GroupStore {
+    pub fn group(&self, id: RaftGroupId) -> RaftGroupStore {
         let handle = self.handle(id);
-        GroupStore::new(Arc::clone(handle), handle.shared.group(id))
+        RaftGroupStore::new(Arc::clone(handle), handle.shared.group(id))
     }
 
-    /// Changes when something of a group is found damaged that was not known to be: see [`GroupStore::damage`].
+    /// Changes when something of a group is found damaged that was not known to be: see [`RaftGroupStore::damage`].
     pub fn damages(&self) -> watch::Receiver<u64> {
         self.common.damages.subscribe()
     }
 
     /// Deletes everything of a Raft group. Its handles give [`Error::Deleted`] from the call on; when this returns,
     /// [`Storage::group`] gives an empty one. Storage frees the disk space step by step, also after a restart.
-    pub async fn delete_group(&self, id: GroupId) -> Result<(), Error> {
+    pub async fn delete_group(&self, id: RaftGroupId) -> Result<(), Error> {
         self.handle(id).delete(id, None).await
     }
 
     /// As [`Storage::delete_group`], but for the vote, which becomes this one: there is no moment without either.
-    pub async fn empty_group(&self, id: GroupId, vote: Bytes) -> Result<(), Error> {
+    pub async fn empty_group(&self, id: RaftGroupId, vote: Bytes) -> Result<(), Error> {
         self.handle(id).delete(id, Some(vote)).await
     }
 
-    /// Waits until everything submitted before, [`GroupStore::apply`] included, is durable.
+    /// Waits until everything submitted before, [`RaftGroupStore::apply`] included, is durable.
     pub async fn flush(&self) -> Result<(), Error> {
         // Flushes one writer after the other: a later writer writes the notes that it takes meanwhile before it
         // responds.

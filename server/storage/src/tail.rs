@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use kelda_types::{GroupId, LogIndex, Offset, OffsetRow, lock::Locked as _};
+use kelda_types::{RaftGroupId, LogIndex, Offset, OffsetRow, lock::Locked as _};
 use tokio::sync::watch;
 
 use super::Error;
@@ -29,8 +29,8 @@ pub(super) fn weight(entry: &Entry) -> usize {
 }
 
 /// One group, shared by all its handles and the writer.
-pub(super) struct Group {
-    pub(super) id: GroupId,
+pub(super) struct RaftGroup {
+    pub(super) id: RaftGroupId,
     pub(super) place: Place,
     tail: Mutex<Tail>,
     /// Memory of the tails of all groups.
@@ -45,14 +45,14 @@ pub(super) struct Group {
     gone: AtomicBool,
 }
 
-impl Group {
+impl RaftGroup {
     pub(super) fn new(
-        id: GroupId,
+        id: RaftGroupId,
         place: Place,
         used: Arc<AtomicUsize>,
         damages: watch::Sender<u64>,
-    ) -> Group {
-        Group {
+    ) -> RaftGroup {
+        RaftGroup {
             id,
             place,
             tail: Mutex::default(),
@@ -124,7 +124,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for RaftGroup {
     fn drop(&mut self) {
         // What it held counts no more.
         self.with(Tail::delete);
@@ -185,7 +185,7 @@ impl Tail {
         self.submitted
     }
 
-    pub(super) fn check(&self, group: GroupId) -> Result<(), Error> {
+    pub(super) fn check(&self, group: RaftGroupId) -> Result<(), Error> {
         if self.deleted {
             return Err(Error::Deleted(group));
         }
@@ -199,7 +199,7 @@ impl Tail {
     }
 
     /// Whether entries from `first` on continue the log, as far as that is known. An empty log may start anywhere.
-    pub(super) fn continues(&self, group: GroupId, first: LogIndex) -> Result<(), Error> {
+    pub(super) fn continues(&self, group: RaftGroupId, first: LogIndex) -> Result<(), Error> {
         match self.end {
             Some(expected) if expected != first && expected.0 > 0 => Err(Error::NotContiguous {
                 group,

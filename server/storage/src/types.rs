@@ -79,7 +79,7 @@ impl Applied {
 
 /// What a group left on disk.
 #[derive(Clone, Debug, Default)]
-pub struct GroupState {
+pub struct RaftGroupState {
     /// Last saved vote (encoded `Vote`).
     pub vote: Option<Bytes>,
     /// Last entry of the log, or the last purged one if the log is empty.

@@ -44,7 +44,7 @@ id!(
 );
 id!(
     /// A Raft group. 0 is the catalog, every partition has its own. Never reused.
-    GroupId(u64)
+    RaftGroupId(u64)
 );
 id!(
     /// Number of an entry in a group's log. Entries that carry no records have one too.
@@ -86,7 +86,7 @@ pub const COUNTER_MAX: u64 = 1 << 62;
 /// years for as many, so that whoever was away, however long, still follows.
 pub const AHEAD_MAX: u64 = 1 << 32;
 
-impl GroupId {
+impl RaftGroupId {
     /// Which of `count` writers or threads has the group; the first has the catalog. Stored data depends on it.
     ///
     /// Fibonacci hashing: a node often has every second or third group, which a remainder would not spread.
@@ -96,8 +96,8 @@ impl GroupId {
     }
 }
 
-/// The catalog's group.
-pub const CATALOG_GROUP: GroupId = GroupId(0);
+/// The catalog's Raft group.
+pub const CATALOG_GROUP: RaftGroupId = RaftGroupId(0);
 
 /// Where an accepted batch is, and running totals of its partition up to and with it.
 ///

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogCommand, MachineKind, catalog_command::Command};
 use kelda_proto::v1::TopicConfig;
-use kelda_types::{GroupId, NodeId, PartitionNumber, TopicId, quota};
+use kelda_types::{RaftGroupId, NodeId, PartitionNumber, TopicId, quota};
 use recent::Recent;
 use rpds::RedBlackTreeMapSync;
 
@@ -45,7 +45,7 @@ pub struct Catalog {
     nodes: BTreeMap<NodeId, Node>,
     topics: RedBlackTreeMapSync<Arc<str>, Arc<Topic>>,
     /// Topic and number of each partition.
-    groups: RedBlackTreeMapSync<GroupId, (Arc<str>, PartitionNumber)>,
+    groups: RedBlackTreeMapSync<RaftGroupId, (Arc<str>, PartitionNumber)>,
     recent: Recent,
     /// Rates per second.
     quotas: Arc<BTreeMap<quota::Key, i64>>,
@@ -109,7 +109,7 @@ pub struct Topic {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
     /// Its Raft group.
-    pub group: GroupId,
+    pub group: RaftGroupId,
     /// Where it is, or is to be. Its Raft group knows who its members are now.
     pub replicas: Vec<NodeId>,
     /// Where it was created: these nodes found its group, with these members.
@@ -147,7 +147,7 @@ pub enum Change {
     /// A topic is gone.
     TopicDeleted {
         /// Groups of its partitions: nothing refers to them any more.
-        groups: Vec<GroupId>,
+        groups: Vec<RaftGroupId>,
     },
     /// A topic has more partitions.
     PartitionsAdded,
@@ -336,14 +336,14 @@ impl Catalog {
     }
 
     /// Topic and number of the partition that a group belongs to.
-    pub fn partition_of_group(&self, group: GroupId) -> Option<(&str, PartitionNumber)> {
+    pub fn partition_of_group(&self, group: RaftGroupId) -> Option<(&str, PartitionNumber)> {
         self.groups
             .get(&group)
             .map(|(topic, partition)| (topic.as_ref(), *partition))
     }
 
     /// Replicas of the partition that a group belongs to.
-    pub fn replicas_of_group(&self, group: GroupId) -> Option<&[NodeId]> {
+    pub fn replicas_of_group(&self, group: RaftGroupId) -> Option<&[NodeId]> {
         let (topic, partition) = self.groups.get(&group)?;
         let topic = self.topics.get(topic)?;
         Some(&topic.partition(*partition)?.replicas)
@@ -355,8 +355,8 @@ impl Catalog {
     }
 
     /// The group that the next partition gets; all below it were given out.
-    pub fn next_group(&self) -> GroupId {
-        GroupId(self.next_group_id)
+    pub fn next_group(&self) -> RaftGroupId {
+        RaftGroupId(self.next_group_id)
     }
 
     /// Applies a command.

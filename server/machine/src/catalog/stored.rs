@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogNode, CatalogPartition, CatalogState, CatalogTopic};
-use kelda_types::{COUNTER_MAX, GroupId, NodeId, PartitionNumber, TopicId};
+use kelda_types::{COUNTER_MAX, RaftGroupId, NodeId, PartitionNumber, TopicId};
 
 use super::{Catalog, Node, Partition, Recent, Topic};
 use crate::protocol::FIRST;
@@ -143,7 +143,7 @@ impl Catalog {
             (1..self.next_group_id).contains(&stored.group),
             "Raft group that was never given",
         )?;
-        let group = GroupId(stored.group);
+        let group = RaftGroupId(stored.group);
         let is_new = !self.groups.contains_key(&group);
         ensure(is_new, "two partitions with the same Raft group")?;
         self.groups.insert_mut(group, (Arc::clone(topic), number));

@@ -9,7 +9,7 @@ use kelda_proto::{
     },
     limits::PARTITIONS_MAX,
 };
-use kelda_types::{GroupId, NodeId, PartitionNumber, TopicId};
+use kelda_types::{RaftGroupId, NodeId, PartitionNumber, TopicId};
 
 use super::{
     CLUSTER_PARTITIONS_MAX, Catalog, Change, Partition, Rejection, TOPICS_MAX, Topic, limited,
@@ -87,7 +87,7 @@ impl Catalog {
         if delete.only_unopened && !topic.unopened {
             return Ok(Change::Unchanged);
         }
-        let groups: Vec<GroupId> = topic
+        let groups: Vec<RaftGroupId> = topic
             .partitions
             .iter()
             .map(|partition| partition.group)
@@ -149,7 +149,7 @@ impl Catalog {
     /// Gives groups to checked partitions and adds them to the topic.
     fn grow(&mut self, name: &Arc<str>, topic: &mut Topic, added: &[ReplicaSet]) {
         for (number, set) in (0..).skip(topic.partitions.len()).zip(added) {
-            let group = GroupId(self.next_group_id);
+            let group = RaftGroupId(self.next_group_id);
             self.next_group_id += 1;
             let number = PartitionNumber(number);
             self.groups.insert_mut(group, (Arc::clone(name), number));

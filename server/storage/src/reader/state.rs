@@ -10,7 +10,7 @@ use crate::Error;
 use crate::backend::{Order, Read, check_extents};
 use crate::keys::{self, KEYS_END, Meta, Place, Table};
 use crate::rows::{self, Digest};
-use crate::types::{EntryId, GroupState};
+use crate::types::{EntryId, RaftGroupState};
 
 /// The part of a log that is there.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,7 +76,7 @@ pub(crate) fn leader_ends(
 }
 
 /// Everything that a group needs to start.
-pub(crate) fn state(view: &dyn Read, place: Place) -> Result<GroupState, Error> {
+pub(crate) fn state(view: &dyn Read, place: Place) -> Result<RaftGroupState, Error> {
     if meta(view, place, Meta::Lost)?.is_some() {
         return Err(Error::Lost(place.group()));
     }
@@ -89,7 +89,7 @@ pub(crate) fn state(view: &dyn Read, place: Place) -> Result<GroupState, Error> 
             return Err(corrupt(place, last.index));
         }
     }
-    Ok(GroupState {
+    Ok(RaftGroupState {
         vote: meta(view, place, Meta::Vote)?,
         last: bounds.last,
         purged: bounds.purged,

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures::future::try_join3;
-use kelda_types::{CATALOG_GROUP, GroupId};
+use kelda_types::{CATALOG_GROUP, RaftGroupId};
 
 use super::disk::{Disk, Fault, Image, Random};
 use super::model::{Act, GROUPS, Model, observe_all};
 use super::support::*;
-use crate::{Config, Error, GroupStore, Hooks, Storage};
+use crate::{Config, Error, RaftGroupStore, Hooks, Storage};
 
 type Waiting = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
@@ -42,7 +42,7 @@ impl Notifications {
 /// because the first poll puts them into the queue.
 async fn submit(
     storage: &Storage,
-    group: GroupStore,
+    group: RaftGroupStore,
     act: Act,
     number: usize,
     notifications: Arc<Notifications>,
@@ -149,7 +149,7 @@ async fn live(
         models[at].act(&act);
         let deletes = matches!(act, Act::Delete | Act::Empty(_));
         history.push(models);
-        let group = storage.group(GroupId(at as u64));
+        let group = storage.group(RaftGroupId(at as u64));
         waiting.extend(submit(&storage, group, act, number, notifications.clone()).await);
         if deletes || random.chance(15) {
             for waiting in waiting.drain(..) {

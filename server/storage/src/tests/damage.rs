@@ -1,12 +1,12 @@
 //! Cuts or changes files behind storage's back. Storage must refuse to open, return the right data, or return an error.
 
 use bytes::Bytes;
-use kelda_types::{GroupId, Offset};
+use kelda_types::{RaftGroupId, Offset};
 
 use super::disk::{Disk, Image, Random};
 use super::model::observe;
 use super::support::*;
-use crate::{Error, GroupStore, Hooks, Search, Storage};
+use crate::{Error, RaftGroupStore, Hooks, Search, Storage};
 
 const ENTRIES: u64 = 30;
 
@@ -34,7 +34,7 @@ async fn make() -> Image {
     let disk = Disk::default();
     let storage = open_on(&disk, 200_000);
     for id in [1, 2] {
-        let group = storage.group(GroupId(id));
+        let group = storage.group(RaftGroupId(id));
         let written = written();
         for entries in written.chunks(7) {
             append(&group, entries.to_vec()).await.unwrap();
@@ -55,7 +55,7 @@ async fn make() -> Image {
         storage.reclaimed().await;
     }
     let vote = Bytes::from_static(b"vote");
-    storage.group(GroupId(1)).save_vote(vote).await.unwrap();
+    storage.group(RaftGroupId(1)).save_vote(vote).await.unwrap();
     let image = disk.after_kill();
     assert!(disk.volumes().len() >= 3);
     storage.close().await.unwrap();
@@ -73,7 +73,7 @@ fn right<T: PartialEq + std::fmt::Debug>(found: Result<T, Error>, expected: &T) 
     }
 }
 
-async fn check(group: &GroupStore) -> usize {
+async fn check(group: &RaftGroupStore) -> usize {
     let written = written();
     let rows = rows(0, &written);
     let rows: Vec<_> = rows.iter().filter(|row| row.index.0 > 4).collect();
@@ -134,10 +134,10 @@ async fn noticed(image: Image) -> bool {
     };
     let mut errors = 0;
     if let Ok(groups) = storage.groups() {
-        assert_eq!(groups, [GroupId(1), GroupId(2)]);
+        assert_eq!(groups, [RaftGroupId(1), RaftGroupId(2)]);
     }
     for id in [1, 2] {
-        let group = storage.group(GroupId(id));
+        let group = storage.group(RaftGroupId(id));
         errors += check(&group).await;
         // Writing on may fail, but must neither hang nor panic.
         let _ = append(&group, entries(1, ENTRIES..ENTRIES + 1, &[100])).await;
@@ -151,7 +151,7 @@ async fn an_intact_copy_passes_the_check() {
     let image = make().await;
     assert!(!noticed(image.clone()).await);
     let storage = open_on(&Disk::new(image, None), 200_000);
-    observe(&storage.group(GroupId(1))).await.unwrap();
+    observe(&storage.group(RaftGroupId(1))).await.unwrap();
 }
 
 /// Without the census such a group looked as if it had never been there, and its log began anew.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use kelda_types::{GroupId, NodeId};
+use kelda_types::{RaftGroupId, NodeId};
 
 use super::model::observe;
 use super::support::*;
@@ -85,7 +85,7 @@ async fn everything_is_there_after_a_restart() {
     for round in 0..3 {
         let storage = open(&dir.path().join("data")).unwrap();
         for id in 0..3 {
-            let group = storage.group(GroupId(id));
+            let group = storage.group(RaftGroupId(id));
             if round > 0 {
                 assert_eq!(observe(&group).await.unwrap(), expected.remove(0));
             }
@@ -235,7 +235,7 @@ async fn bytes_on_disk(entries_count: u64, lengths: &[usize]) -> f64 {
     let group = storage.group(GROUP);
     // Groups in front and behind, so that no append is at the end of a table.
     for id in [0, 99] {
-        append(&storage.group(GroupId(id)), entries(1, 0..4, &[100]))
+        append(&storage.group(RaftGroupId(id)), entries(1, 0..4, &[100]))
             .await
             .unwrap();
     }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kelda_types::{GroupId, Offset, OffsetRow};
+use kelda_types::{RaftGroupId, Offset, OffsetRow};
 
 use super::disk::Random;
 use super::support::*;
-use crate::{Applied, Entry, EntryId, Error, GroupStore, Storage};
+use crate::{Applied, Entry, EntryId, Error, RaftGroupStore, Storage};
 
 /// Groups of the tests.
 pub(super) const GROUPS: u64 = 3;
@@ -175,7 +175,7 @@ impl Model {
 }
 
 /// Reads everything of a Raft group as the server does.
-pub(super) async fn observe(group: &GroupStore) -> Result<Model, Error> {
+pub(super) async fn observe(group: &RaftGroupStore) -> Result<Model, Error> {
     let state = group.load().await?;
     let from = state.purged.map_or(0, |purged| purged.index.0 + 1);
     let read = group.read(index(from), END, usize::MAX).await?;
@@ -211,7 +211,7 @@ pub(super) async fn observe(group: &GroupStore) -> Result<Model, Error> {
 pub(super) async fn observe_all(storage: &Storage) -> Result<Vec<Model>, Error> {
     let mut models = Vec::new();
     for id in 0..GROUPS {
-        models.push(observe(&storage.group(GroupId(id))).await?);
+        models.push(observe(&storage.group(RaftGroupId(id))).await?);
     }
     Ok(models)
 }

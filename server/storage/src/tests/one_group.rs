@@ -1,15 +1,15 @@
 //! What one group has stored is damaged: the others read and write on, and so does it, as far as it can.
 
 use bytes::Bytes;
-use kelda_types::{GroupId, Offset};
+use kelda_types::{RaftGroupId, Offset};
 use redb::{Builder, ReadableTable, TableDefinition};
 
 use super::disk::Disk;
 use super::support::*;
 use crate::{Damage, Entry, Error, Search, Storage};
 
-const BAD: GroupId = GroupId(1);
-const GOOD: GroupId = GroupId(2);
+const BAD: RaftGroupId = RaftGroupId(1);
+const GOOD: RaftGroupId = RaftGroupId(2);
 
 type Rows<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
 
@@ -48,7 +48,7 @@ fn flip(rows: &mut Rows<'_>, key: &[u8]) {
     rows.insert(key, value.as_slice()).unwrap();
 }
 
-fn key(group: GroupId, rest: &[u8]) -> Vec<u8> {
+fn key(group: RaftGroupId, rest: &[u8]) -> Vec<u8> {
     [&group.0.to_be_bytes()[..], rest].concat()
 }
 
@@ -288,7 +288,7 @@ async fn a_group_that_comes_back_sees_none_of_its_old_rows() {
 #[tokio::test]
 async fn loading_a_group_does_not_wait_for_the_operations_of_others() {
     let storage = Storage::open(config(None), hooks()).unwrap();
-    let (group, other) = (storage.group(GROUP), storage.group(GroupId(8)));
+    let (group, other) = (storage.group(GROUP), storage.group(RaftGroupId(8)));
     append(&group, entries(1, 0..2, &[10])).await.unwrap();
     let _held = hold_writer(&storage).await;
     other.apply(applied("state", Vec::new())).await.unwrap();
@@ -310,7 +310,7 @@ async fn a_new_handle_of_a_refused_group_waits_for_its_deletion() {
     let mut loaded = std::pin::pin!(new.load());
     assert!(futures::poll!(&mut loaded).is_pending());
     // Meanwhile a load that did not wait would have read.
-    storage.group(GroupId(8)).load().await.unwrap();
+    storage.group(RaftGroupId(8)).load().await.unwrap();
     drop(held);
     assert_eq!(loaded.await.unwrap().last, None);
     deleted.await.unwrap();

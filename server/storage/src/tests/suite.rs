@@ -1,12 +1,12 @@
 //! Tests the behaviour that the server relies on, with rows in the memtable and with rows in volumes.
 
 use bytes::Bytes;
-use kelda_types::{GroupId, LogIndex, Offset};
+use kelda_types::{RaftGroupId, LogIndex, Offset};
 
 use super::support::*;
 use crate::backend::Order;
 use crate::keys::{self, Place, Table};
-use crate::{Applied, Error, GroupStore, Search, Storage};
+use crate::{Applied, Error, RaftGroupStore, Search, Storage};
 
 /// Runs a test on both.
 macro_rules! suite {
@@ -58,7 +58,7 @@ async fn assert_first_life_is_gone(storage: &Storage) {
 }
 
 /// A second storage on the same files cannot be had: this empties the memory instead.
-async fn forget_tail(storage: &Storage, group: &GroupStore) {
+async fn forget_tail(storage: &Storage, group: &RaftGroupStore) {
     storage.flush().await.unwrap();
     group.forget();
 }
@@ -380,7 +380,7 @@ mod cases {
 
     pub(super) async fn a_deleted_group_leaves_nothing(storage: &Storage) {
         let group = storage.group(GROUP);
-        let neighbour = storage.group(GroupId(GROUP.0 + 1));
+        let neighbour = storage.group(RaftGroupId(GROUP.0 + 1));
         let written = entries(1, 0..30, &[700_000]);
         append(&neighbour, entries(1, 0..3, &[100])).await.unwrap();
         append(&group, written.clone()).await.unwrap();
@@ -446,11 +446,11 @@ mod cases {
 
     pub(super) async fn groups_are_listed_without_the_deleted(storage: &Storage) {
         for id in [0u64, 3, 1 << 40] {
-            let group = storage.group(GroupId(id));
+            let group = storage.group(RaftGroupId(id));
             group.save_vote(Bytes::new()).await.unwrap();
         }
-        storage.delete_group(GroupId(3)).await.unwrap();
-        assert_eq!(storage.groups().unwrap(), [GroupId(0), GroupId(1 << 40)]);
+        storage.delete_group(RaftGroupId(3)).await.unwrap();
+        assert_eq!(storage.groups().unwrap(), [RaftGroupId(0), RaftGroupId(1 << 40)]);
     }
 
     pub(super) async fn everything_after_close_is_refused(storage: &Storage) {

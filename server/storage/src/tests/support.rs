@@ -4,16 +4,16 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use kelda_types::{GroupId, LogIndex, NodeId, Offset, OffsetRow};
+use kelda_types::{RaftGroupId, LogIndex, NodeId, Offset, OffsetRow};
 use tokio::sync::oneshot;
 
 use super::disk::{Disk, Image};
 use crate::codec::crc32c;
 use crate::{
-    Applied, Config, Done, Entry, EntryId, EntryKind, Error, GroupStore, Hooks, Part, Storage,
+    Applied, Config, Done, Entry, EntryId, EntryKind, Error, RaftGroupStore, Hooks, Part, Storage,
 };
 
-pub(super) const GROUP: GroupId = GroupId(7);
+pub(super) const GROUP: RaftGroupId = RaftGroupId(7);
 
 pub(super) fn config(data_dir: Option<&Path>) -> Config {
     Config {
@@ -89,7 +89,7 @@ pub(super) async fn in_one_transaction<T>(storage: &Storage, work: impl Future<O
 }
 
 /// Appends entries of one part each, one transaction for each, and applies them.
-pub(super) async fn fill(group: &GroupStore, written: &[Entry]) {
+pub(super) async fn fill(group: &RaftGroupStore, written: &[Entry]) {
     for entry in written.chunks(1) {
         append(group, entry.to_vec()).await.unwrap();
         let first = entry[0].id.index.0 * entry[0].parts.len() as u64;
@@ -99,7 +99,7 @@ pub(super) async fn fill(group: &GroupStore, written: &[Entry]) {
 }
 
 /// Asserts that a group has these entries and no others, by index and by offset, on the disk.
-pub(super) async fn assert_holds(group: &GroupStore, written: &[Entry]) {
+pub(super) async fn assert_holds(group: &RaftGroupStore, written: &[Entry]) {
     let start = group.load().await.unwrap().purged;
     let start = start.map_or(0, |purged| purged.index.0 + 1);
     group.forget();
@@ -170,7 +170,7 @@ pub(super) fn done() -> (Done, oneshot::Receiver<Result<(), Error>>) {
 }
 
 /// Appends and waits until it is durable.
-pub(super) async fn append(group: &GroupStore, entries: Vec<Entry>) -> Result<(), Error> {
+pub(super) async fn append(group: &RaftGroupStore, entries: Vec<Entry>) -> Result<(), Error> {
     let (done, result) = done();
     group.append(entries, done).await?;
     result.await.unwrap()

@@ -1,14 +1,14 @@
 //! Volumes: what a commit costs, and how space comes back.
 
 use bytes::Bytes;
-use kelda_types::{CATALOG_GROUP, GroupId};
+use kelda_types::{CATALOG_GROUP, RaftGroupId};
 
 use super::disk::{Counts, Disk, Fault, Image, Random};
 use super::support::*;
 use crate::{Config, Entry, Hooks, Storage};
 
-const LONG: GroupId = GroupId(1);
-const SHORT: GroupId = GroupId(2);
+const LONG: RaftGroupId = RaftGroupId(1);
+const SHORT: RaftGroupId = RaftGroupId(2);
 
 /// The most that one of twenty small commits costs.
 async fn cost_of_a_commit(storage: &Storage, disk: &Disk, first: u64) -> Counts {

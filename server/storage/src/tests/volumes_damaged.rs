@@ -2,17 +2,17 @@
 
 use bytes::Bytes;
 use futures::future::try_join;
-use kelda_types::{CATALOG_GROUP, GroupId};
+use kelda_types::{CATALOG_GROUP, RaftGroupId};
 
 use super::disk::{Disk, Image};
 use super::support::*;
 use crate::{Damage, Entry, Error, OpenError, Storage};
 
-const BAD: GroupId = GroupId(1);
-const GOOD: GroupId = GroupId(2);
+const BAD: RaftGroupId = RaftGroupId(1);
+const GOOD: RaftGroupId = RaftGroupId(2);
 const VOLUME_BYTES: u64 = 4 << 20;
 
-fn written(group: GroupId) -> Vec<Entry> {
+fn written(group: RaftGroupId) -> Vec<Entry> {
     entries(1 + group.0, 0..4, &[20_000])
 }
 
@@ -132,7 +132,7 @@ async fn a_damaged_checkpoint_is_not_forgotten_in_silence() {
 async fn a_rewrite_goes_on_in_a_new_volume_when_the_cold_one_cannot_be_read() {
     let disk = Disk::default();
     let storage = open_on(&disk, VOLUME_BYTES);
-    let short = |serial: u64| storage.group(GroupId(100 + serial));
+    let short = |serial: u64| storage.group(RaftGroupId(100 + serial));
     for (group, serial) in [(BAD, 0), (GOOD, 1)] {
         fill(&storage.group(group), &written(group)).await;
         fill(&short(serial), &entries(9, 0..4, &[1 << 20])).await;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use kelda_types::{CATALOG_GROUP, GroupId, lock::Locked as _};
+use kelda_types::{CATALOG_GROUP, RaftGroupId, lock::Locked as _};
 use tempfile::TempDir;
 
 use super::support::{append, assert_holds, config, entries, fill, hooks};
@@ -27,7 +27,7 @@ async fn written(root: &Path) -> [PathBuf; 2] {
     let dirs = ["a", "b"].map(|name| root.join(name));
     let storage = open(&dirs, Some(3)).unwrap();
     for id in 0..GROUPS {
-        fill(&storage.group(GroupId(id)), &entries(id, 0..3, &[100])).await;
+        fill(&storage.group(RaftGroupId(id)), &entries(id, 0..3, &[100])).await;
     }
     storage.close().await.unwrap();
     dirs
@@ -39,14 +39,14 @@ fn groups_are_spread_evenly_whichever_a_node_has_and_never_move() {
         assert_eq!(CATALOG_GROUP.among(count), 0);
         for step in 1..=6 {
             let mut groups = vec![0; count];
-            (0..100 * count as u64).for_each(|id| groups[GroupId(id * step).among(count)] += 1);
+            (0..100 * count as u64).for_each(|id| groups[RaftGroupId(id * step).among(count)] += 1);
             assert!(
                 groups.iter().all(|it| (90..=110).contains(it)),
                 "{groups:?}"
             );
         }
     }
-    let stored = [1, 2, 3, 4, 1000].map(|id| GroupId(id).among(4));
+    let stored = [1, 2, 3, 4, 1000].map(|id| RaftGroupId(id).among(4));
     assert_eq!(stored, [2, 0, 3, 1, 0]);
 }
 
@@ -60,7 +60,7 @@ async fn each_writer_has_its_groups_in_its_directory_and_they_come_back() {
         assert!(has_volume, "{dir}");
     }
     let storage = open(&dirs, None).unwrap();
-    let all: Vec<_> = (0..GROUPS).map(GroupId).collect();
+    let all: Vec<_> = (0..GROUPS).map(RaftGroupId).collect();
     assert_eq!(storage.groups().unwrap(), all);
     for id in all {
         assert_holds(&storage.group(id), &entries(id.0, 0..3, &[100])).await;
@@ -109,7 +109,7 @@ async fn one_directory_that_is_put_back_is_refused_whichever_it_is() {
         let dirs = ["a", "b"].map(|name| root.path().join(name));
         let write = async |groups: [u64; 2], index| {
             let storage = open(&dirs, None).unwrap();
-            for group in groups.map(|id| storage.group(GroupId(id))) {
+            for group in groups.map(|id| storage.group(RaftGroupId(id))) {
                 group.load().await.unwrap();
                 append(&group, entries(1, index..index + 1, &[1]))
                     .await
@@ -147,7 +147,7 @@ async fn a_directory_with_one_writer_gets_no_second() {
     let root = TempDir::new().unwrap();
     let dirs = ["a", "b"].map(|name| root.path().join(name));
     let storage = open(&dirs[..1], None).unwrap();
-    fill(&storage.group(GroupId(1)), &entries(1, 0..1, &[1])).await;
+    fill(&storage.group(RaftGroupId(1)), &entries(1, 0..1, &[1])).await;
     storage.close().await.unwrap();
     let found = open(&dirs, None).err().expect("it is refused");
     assert!(
@@ -170,7 +170,7 @@ async fn the_age_counts_all_writers_and_the_newest_notes_count_whoever_wrote_the
     };
     let storage = open_with(&dirs, Some(4), hooks).unwrap();
     for id in 1..=4 {
-        let group = storage.group(GroupId(id));
+        let group = storage.group(RaftGroupId(id));
         append(&group, entries(1, 0..1, &[1])).await.unwrap();
     }
     storage.close().await.unwrap();

@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kelda_types::GroupId;
+use kelda_types::RaftGroupId;
 
 use crate::handle::Shared;
-use crate::tail::Group;
+use crate::tail::RaftGroup;
 
 /// Groups that hold something in memory, in the order in which they were written to.
 #[derive(Default)]
 pub(super) struct Recency {
-    by_time: BTreeMap<u64, Arc<Group>>,
-    times: HashMap<GroupId, u64>,
+    by_time: BTreeMap<u64, Arc<RaftGroup>>,
+    times: HashMap<RaftGroupId, u64>,
     now: u64,
 }
 
 impl Recency {
     /// Notes that `group` was written to.
-    pub(super) fn touch(&mut self, group: &Arc<Group>) {
+    pub(super) fn touch(&mut self, group: &Arc<RaftGroup>) {
         self.now += 1;
         if let Some(before) = self.times.insert(group.id, self.now) {
             self.by_time.remove(&before);
@@ -28,7 +28,7 @@ impl Recency {
     }
 
     /// Lets go of a deleted group.
-    pub(super) fn forget(&mut self, group: GroupId) {
+    pub(super) fn forget(&mut self, group: RaftGroupId) {
         if let Some(time) = self.times.remove(&group) {
             self.by_time.remove(&time);
         }

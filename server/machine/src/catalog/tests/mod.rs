@@ -166,19 +166,19 @@ fn ids_are_never_given_twice() {
     let created = apply(&mut catalog, create("t", &[&[1], &[2]]));
     assert_eq!(created, Ok(Change::TopicCreated { topic: TopicId(1) }));
     assert_eq!(
-        catalog.partition_of_group(GroupId(2)),
+        catalog.partition_of_group(RaftGroupId(2)),
         Some(("t", PartitionNumber(1)))
     );
-    let groups = vec![GroupId(1), GroupId(2)];
+    let groups = vec![RaftGroupId(1), RaftGroupId(2)];
     assert_eq!(
         apply(&mut catalog, delete(1, "t")),
         Ok(Change::TopicDeleted { groups })
     );
-    assert_eq!(catalog.partition_of_group(GroupId(2)), None);
+    assert_eq!(catalog.partition_of_group(RaftGroupId(2)), None);
     let created = apply(&mut catalog, create("t", &[&[3]]));
     assert_eq!(created, Ok(Change::TopicCreated { topic: TopicId(2) }));
     let topic = catalog.topic("t").unwrap();
-    assert_eq!(topic.partitions[0].group, GroupId(3));
+    assert_eq!(topic.partitions[0].group, RaftGroupId(3));
     assert_eq!(topic.create_time_ms, 1000);
 }
 
@@ -237,7 +237,7 @@ fn partitions_are_added_once_when_two_ask_for_the_same() {
     assert_eq!(groups, [1, 3, 4]);
     assert_eq!(topic.partitions[2].replicas, [NodeId(3), NodeId(1)]);
     assert_eq!(
-        catalog.partition_of_group(GroupId(4)),
+        catalog.partition_of_group(RaftGroupId(4)),
         Some(("t", PartitionNumber(2)))
     );
     assert_eq!(catalog.partition_count(), 4);

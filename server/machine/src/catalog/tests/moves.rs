@@ -62,7 +62,7 @@ fn replicas_move_and_the_founders_stay() {
     let topic = catalog.topic("t").unwrap();
     assert_eq!(topic.partitions[0].founders, [NodeId(1), NodeId(2)]);
     assert_eq!(topic.partitions[1].founders, [NodeId(3)]);
-    let found = catalog.replicas_of_group(GroupId(1));
+    let found = catalog.replicas_of_group(RaftGroupId(1));
     assert_eq!(found, Some(&[NodeId(3), NodeId(2)][..]));
     let again = apply(&mut catalog, command);
     assert_eq!(

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kelda_types::{GroupId, LogIndex, Offset, OffsetRow};
+use kelda_types::{RaftGroupId, LogIndex, Offset, OffsetRow};
 
 use super::backend::Read;
 use super::codec::{self, ENTRY_BYTES_MAX};
 use super::handle::Handle;
 use super::queue::Change;
-use super::tail::{Batches, Group, Source, weight};
-use super::types::{Applied, BatchRead, Done, Entry, EntryHead, EntryId, GroupState, Search};
+use super::tail::{Batches, RaftGroup, Source, weight};
+use super::types::{Applied, BatchRead, Done, Entry, EntryHead, EntryId, RaftGroupState, Search};
 use super::{Error, reader};
 
 /// Bytes read from the disk in one go: the writer waits for the reads under way before it seals or deletes a volume.
@@ -18,23 +18,23 @@ const STEP_BYTES: usize = 4 << 20;
 
 /// The log and the state of one group. Cheap to clone.
 #[derive(Clone)]
-pub struct GroupStore {
+pub struct RaftGroupStore {
     handle: Arc<Handle>,
-    group: Arc<Group>,
+    group: Arc<RaftGroup>,
 }
 
-impl GroupStore {
-    pub(super) fn new(handle: Arc<Handle>, group: Arc<Group>) -> GroupStore {
-        GroupStore { handle, group }
+impl RaftGroupStore {
+    pub(super) fn new(handle: Arc<Handle>, group: Arc<RaftGroup>) -> RaftGroupStore {
+        RaftGroupStore { handle, group }
     }
 
     /// The group.
-    pub fn id(&self) -> GroupId {
+    pub fn id(&self) -> RaftGroupId {
         self.group.id
     }
 
     /// What is durable of the group, everything submitted before included. To be called before anything else.
-    pub async fn load(&self) -> Result<GroupState, Error> {
+    pub async fn load(&self) -> Result<RaftGroupState, Error> {
         self.wait_until_durable().await?;
         let place = self.group.place;
         let state = self.view(move |view| reader::state(view, place)).await?;
@@ -245,7 +245,7 @@ impl GroupStore {
         }
     }
 
-    /// Heads of consecutive entries of `[from, to)`, as [`GroupStore::read`], at most `entries_max`. Does not read the
+    /// Heads of consecutive entries of `[from, to)`, as [`RaftGroupStore::read`], at most `entries_max`. Does not read the
     /// parts.
     pub async fn read_heads(
         &self,
