@@ -11,7 +11,7 @@ use super::{
     rig::{check_indexes, records},
     *,
 };
-use crate::group::queue::{CHUNK_RECORDS, State};
+use crate::consumer_group::queue::{CHUNK_RECORDS, State};
 
 /// Where the logs start: soon their records need a second row.
 const START: i64 = CHUNK_RECORDS - 4;

@@ -6,7 +6,7 @@ use kelda_proto::internal::v1::{LogStart, TableWrite};
 
 use super::*;
 use crate::{
-    group::queue::{At, Record, State, Tally},
+    consumer_group::queue::{At, Record, State, Tally},
     table::{Rows, Table},
 };
 
