@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
-use kelda_types::{RaftGroupId, LogIndex, NodeId};
+use kelda_types::{LogIndex, NodeId, RaftGroupId};
 
 use super::types::{Entry, EntryHead, EntryId, EntryKind, Part};
 
@@ -162,7 +162,11 @@ pub(super) fn encoded_bytes(entry: &Entry) -> Option<usize> {
 }
 
 /// Decodes and verifies the head of an entry from at least `Fixed::head_bytes` of its bytes.
-pub fn decode_head(group: RaftGroupId, index: LogIndex, encoded: &Bytes) -> Result<Head, Malformed> {
+pub fn decode_head(
+    group: RaftGroupId,
+    index: LogIndex,
+    encoded: &Bytes,
+) -> Result<Head, Malformed> {
     let fixed = Fixed::decode(encoded)?;
     let bytes = fixed.head_bytes();
     let head = encoded
@@ -212,7 +216,11 @@ pub fn decode_head(group: RaftGroupId, index: LogIndex, encoded: &Bytes) -> Resu
 }
 
 /// Decodes and verifies a whole entry. Its header and parts are slices of `encoded`.
-pub fn decode_entry(group: RaftGroupId, index: LogIndex, encoded: &Bytes) -> Result<Entry, Malformed> {
+pub fn decode_entry(
+    group: RaftGroupId,
+    index: LogIndex,
+    encoded: &Bytes,
+) -> Result<Entry, Malformed> {
     let head = decode_head(group, index, encoded)?;
     if encoded.len() != head.total_bytes {
         return Err(Malformed("length differs from its fields"));

@@ -31,14 +31,19 @@ impl Common {
         Arc::new(Self {
             hooks,
             damages: watch::Sender::default(),
-            commit_sequences: backends.iter().map(|it| it.commit_sequence().into()).collect(),
+            commit_sequences: backends
+                .iter()
+                .map(|it| it.commit_sequence().into())
+                .collect(),
             notes_taken: Mutex::new(number),
             stored_notes,
         })
     }
 
     fn commit_sequences(&self) -> impl Iterator<Item = u64> {
-        self.commit_sequences.iter().map(|commit_sequence| commit_sequence.load(Ordering::Acquire))
+        self.commit_sequences
+            .iter()
+            .map(|commit_sequence| commit_sequence.load(Ordering::Acquire))
     }
 
     /// Transactions that are durable, of all writers and all processes that ever wrote here.
@@ -52,7 +57,8 @@ impl Common {
 
     /// Encodes the row with the commit sequence numbers of all writers. A single writer needs no such row.
     pub(super) fn commit_sequences_row(&self) -> Option<Vec<u8>> {
-        (self.commit_sequences.len() > 1).then(|| self.commit_sequences().flat_map(u64::to_be_bytes).collect())
+        (self.commit_sequences.len() > 1)
+            .then(|| self.commit_sequences().flat_map(u64::to_be_bytes).collect())
     }
 
     /// The body of the row of the notes, if there are new ones.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kelda_types::{RaftGroupId, LogIndex};
+use kelda_types::{LogIndex, RaftGroupId};
 use rustix::io::Errno;
 
 /// What is wrong with stored bytes.

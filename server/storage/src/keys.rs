@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use kelda_types::{CATALOG_GROUP, RaftGroupId, LogIndex, Offset};
+use kelda_types::{CATALOG_GROUP, LogIndex, Offset, RaftGroupId};
 
 /// Where the rows of a group are. A group that was deleted and comes back gets another place, so that its rows never mix
 /// with the dead rows of its former self in a volume.

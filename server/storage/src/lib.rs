@@ -10,16 +10,16 @@ mod common;
 mod directory;
 mod error;
 mod founder;
-mod raft_group;
+mod free_space;
 mod handle;
 mod keys;
 mod layout;
 mod marker;
 mod open;
 mod queue;
+mod raft_group;
 mod reader;
 mod reserve;
-mod free_space;
 mod rows;
 #[cfg(feature = "simulation")]
 mod steps;
@@ -36,15 +36,15 @@ mod tests;
 pub use directory::{Directory, File};
 pub use error::{Damage, Error, OpenError, RECOVERY};
 pub use founder::{delete_founder, read_founder, write_founder};
-pub use raft_group::RaftGroupStore;
 pub use marker::{Marker, read_marker, retire, write_marker};
+pub use raft_group::RaftGroupStore;
 #[cfg(feature = "simulation")]
 pub use steps::{Mistake, Steps};
 pub use store::Storage;
 pub use token::{delete_token, read_token, write_token};
 pub use types::{
-    Applied, BatchRead, CommitReport, Config, Done, Entry, EntryHead, EntryId, EntryKind,
-    RaftGroupState, Hooks, Part, Search, Statistics, Status,
+    Applied, BatchRead, CommitReport, Config, Done, Entry, EntryHead, EntryId, EntryKind, Hooks,
+    Part, RaftGroupState, Search, Statistics, Status,
 };
 pub use writers::{WRITERS_MAX, Writers};
 

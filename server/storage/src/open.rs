@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use super::backend::{Backend, Engine, METADATA_FILE, COMMIT_MARKER_FILE};
+use super::backend::{Backend, COMMIT_MARKER_FILE, Engine, METADATA_FILE};
 use super::directory::{Directory, Files, Memory};
 use super::founder::{FOUNDER_FILE, FOUNDER_TEMPORARY};
 use super::marker::{MARKER_FILE, MARKER_TEMPORARY, private, read_marker, remove};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kelda_types::{RaftGroupId, LogIndex, Offset, OffsetRow};
+use kelda_types::{LogIndex, Offset, OffsetRow, RaftGroupId};
 
 use super::backend::Read;
 use super::codec::{self, ENTRY_BYTES_MAX};
@@ -245,8 +245,8 @@ impl RaftGroupStore {
         }
     }
 
-    /// Heads of consecutive entries of `[from, to)`, as [`RaftGroupStore::read`], at most `entries_max`. Does not read the
-    /// parts.
+    /// Heads of consecutive entries of `[from, to)`, as [`RaftGroupStore::read`], at most `entries_max`. Does not read
+    /// the parts.
     pub async fn read_heads(
         &self,
         from: LogIndex,

@@ -8,10 +8,10 @@ use kelda_types::RaftGroupId;
 use tokio::sync::watch;
 
 use super::common::Common;
-use super::raft_group::RaftGroupStore;
+use super::free_space::FreeSpace;
 use super::handle::Handle;
 use super::open::{self, Opened};
-use super::free_space::FreeSpace;
+use super::raft_group::RaftGroupStore;
 use super::types::{Config, Hooks};
 use super::writers::{self, Writers};
 use super::{Directory, Error, OpenError, reader};

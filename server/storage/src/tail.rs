@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use kelda_types::{RaftGroupId, LogIndex, Offset, OffsetRow, lock::Locked as _};
+use kelda_types::{LogIndex, Offset, OffsetRow, RaftGroupId, lock::Locked as _};
 use tokio::sync::watch;
 
 use super::Error;

@@ -133,7 +133,8 @@ pub(super) fn open(
 fn check_commit_sequences(all: &[(Config, Opened)]) -> Result<(), OpenError> {
     for (_, observer) in all {
         // A damaged row only costs this check.
-        let commit_sequences = format_row(observer.engine.backend(), COMMIT_SEQUENCES_KEY).unwrap_or_default();
+        let commit_sequences =
+            format_row(observer.engine.backend(), COMMIT_SEQUENCES_KEY).unwrap_or_default();
         let commit_sequences = commit_sequences.unwrap_or_default();
         for ((config, opened), commit_sequence) in all.iter().zip(commit_sequences.as_chunks().0) {
             if opened.engine.backend().commit_sequence() < u64::from_be_bytes(*commit_sequence) {

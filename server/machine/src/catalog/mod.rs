@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogCommand, MachineKind, catalog_command::Command};
 use kelda_proto::v1::TopicConfig;
-use kelda_types::{RaftGroupId, NodeId, PartitionNumber, TopicId, quota};
+use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, quota};
 use recent::Recent;
 use rpds::RedBlackTreeMapSync;
 

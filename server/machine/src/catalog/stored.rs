@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogNode, CatalogPartition, CatalogState, CatalogTopic};
-use kelda_types::{COUNTER_MAX, RaftGroupId, NodeId, PartitionNumber, TopicId};
+use kelda_types::{COUNTER_MAX, NodeId, PartitionNumber, RaftGroupId, TopicId};
 
 use super::{Catalog, Node, Partition, Recent, Topic};
 use crate::protocol::FIRST;

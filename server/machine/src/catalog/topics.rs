@@ -9,7 +9,7 @@ use kelda_proto::{
     },
     limits::PARTITIONS_MAX,
 };
-use kelda_types::{RaftGroupId, NodeId, PartitionNumber, TopicId};
+use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId};
 
 use super::{
     CLUSTER_PARTITIONS_MAX, Catalog, Change, Partition, Rejection, TOPICS_MAX, Topic, limited,

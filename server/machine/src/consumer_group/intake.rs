@@ -6,7 +6,7 @@ use kelda_proto::v1::{GroupGap, GroupMode};
 use kelda_types::COUNTER_MAX;
 
 use super::{
-    ConsumerGroup, PartitionId, Refusal, TableCapacity, TAKE_BYTES_MAX, TAKE_RECORDS_MAX,
+    ConsumerGroup, PartitionId, Refusal, TAKE_BYTES_MAX, TAKE_RECORDS_MAX, TableCapacity,
     queue::{Record, State},
 };
 

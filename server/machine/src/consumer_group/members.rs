@@ -90,7 +90,9 @@ impl ConsumerGroup {
                     limit: GROUP_MEMBERS_MAX,
                 });
             }
-            None if self.table_capacity == TableCapacity::Full && self.members.len() >= MEMBERS_MIN => {
+            None if self.table_capacity == TableCapacity::Full
+                && self.members.len() >= MEMBERS_MIN =>
+            {
                 return Err(Refusal::TABLE_FULL);
             }
             None => self.next_epoch(),

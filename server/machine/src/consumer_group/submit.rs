@@ -129,7 +129,8 @@ impl ConsumerGroup {
 
     fn act(&mut self, at: At, lease: Lease, settlement: &Settlement) {
         let duration_ms = settlement.duration_ms.map(|it| it.clamp(0, DELAY_MS_MAX));
-        let is_kept = self.table_capacity == TableCapacity::Plenty && self.queue.tally(at.0).dead < DETAILS_MAX;
+        let is_kept = self.table_capacity == TableCapacity::Plenty
+            && self.queue.tally(at.0).dead < DETAILS_MAX;
         let death = |reason| {
             let fits =
                 |(start, c): &(usize, char)| is_kept && start + c.len_utf8() <= DETAIL_BYTES_MAX;

@@ -57,12 +57,16 @@ fn decode(mut body: &[u8]) -> Option<Vec<Change>> {
 pub(super) fn read(volume: &dyn Read, after: u64) -> Result<Vec<Vec<Change>>, Error> {
     let next = after.saturating_add(1);
     let found = all(volume, Table::Journal, &next.to_be_bytes(), &KEYS_END)?;
-    let transactions = found.iter().zip(next..).map(|((_, value), commit_sequence)| {
-        // Under the key that it must have.
-        let body = rows::unseal(Table::Journal, &commit_sequence.to_be_bytes(), value);
-        let changes = body.and_then(decode);
-        changes.ok_or_else(|| Error::damaged("a transaction of the journal is damaged or missing"))
-    });
+    let transactions = found
+        .iter()
+        .zip(next..)
+        .map(|((_, value), commit_sequence)| {
+            // Under the key that it must have.
+            let body = rows::unseal(Table::Journal, &commit_sequence.to_be_bytes(), value);
+            let changes = body.and_then(decode);
+            changes
+                .ok_or_else(|| Error::damaged("a transaction of the journal is damaged or missing"))
+        });
     transactions.collect()
 }
 

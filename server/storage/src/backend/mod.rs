@@ -21,7 +21,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-pub(super) use engine::{Engine, METADATA_FILE, Pressure, COMMIT_MARKER_FILE};
+pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, Pressure};
 pub(super) use extents::check_extents;
 pub(super) use redb::guarded;
 pub(super) use transaction::Transaction;

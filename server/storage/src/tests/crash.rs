@@ -12,7 +12,7 @@ use kelda_types::{CATALOG_GROUP, RaftGroupId};
 use super::disk::{Disk, Fault, Image, Random};
 use super::model::{Act, GROUPS, Model, observe_all};
 use super::support::*;
-use crate::{Config, Error, RaftGroupStore, Hooks, Storage};
+use crate::{Config, Error, Hooks, RaftGroupStore, Storage};
 
 type Waiting = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 
@@ -53,7 +53,9 @@ async fn submit(
                 if result.is_ok() {
                     // A future may be polled late, this is called by the writer itself.
                     let failed = notifications.failed.load(Ordering::SeqCst);
-                    notifications.after_failure.fetch_or(failed, Ordering::SeqCst);
+                    notifications
+                        .after_failure
+                        .fetch_or(failed, Ordering::SeqCst);
                     notifications.acknowledge(number);
                 }
             });
@@ -252,7 +254,11 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     }
     let read = group.read(index(0), END, 1).await;
     assert!(matches!(read, Err(Error::Read(_))), "{read:?}");
-    assert_eq!(notifications.load(Ordering::SeqCst), 0, "a read ends nothing");
+    assert_eq!(
+        notifications.load(Ordering::SeqCst),
+        0,
+        "a read ends nothing"
+    );
     for index in 3..5 {
         let refused = append(&group, entries(1, index..index + 1, &[10])).await;
         assert!(matches!(refused, Err(Error::Failed(_))), "{refused:?}");

@@ -1,12 +1,12 @@
 //! Cuts or changes files behind storage's back. Storage must refuse to open, return the right data, or return an error.
 
 use bytes::Bytes;
-use kelda_types::{RaftGroupId, Offset};
+use kelda_types::{Offset, RaftGroupId};
 
 use super::disk::{Disk, Image, Random};
 use super::model::observe;
 use super::support::*;
-use crate::{Error, RaftGroupStore, Hooks, Search, Storage};
+use crate::{Error, Hooks, RaftGroupStore, Search, Storage};
 
 const ENTRIES: u64 = 30;
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use kelda_types::{RaftGroupId, NodeId};
+use kelda_types::{NodeId, RaftGroupId};
 
 use super::model::observe;
 use super::support::*;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kelda_types::{RaftGroupId, Offset, OffsetRow};
+use kelda_types::{Offset, OffsetRow, RaftGroupId};
 
 use super::disk::Random;
 use super::support::*;

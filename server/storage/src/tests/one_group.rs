@@ -1,7 +1,7 @@
 //! What one group has stored is damaged: the others read and write on, and so does it, as far as it can.
 
 use bytes::Bytes;
-use kelda_types::{RaftGroupId, Offset};
+use kelda_types::{Offset, RaftGroupId};
 use redb::{Builder, ReadableTable, TableDefinition};
 
 use super::disk::Disk;

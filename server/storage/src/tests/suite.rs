@@ -1,7 +1,7 @@
 //! Tests the behaviour that the server relies on, with rows in the memtable and with rows in volumes.
 
 use bytes::Bytes;
-use kelda_types::{RaftGroupId, LogIndex, Offset};
+use kelda_types::{LogIndex, Offset, RaftGroupId};
 
 use super::support::*;
 use crate::backend::Order;
@@ -450,7 +450,10 @@ mod cases {
             group.save_vote(Bytes::new()).await.unwrap();
         }
         storage.delete_group(RaftGroupId(3)).await.unwrap();
-        assert_eq!(storage.groups().unwrap(), [RaftGroupId(0), RaftGroupId(1 << 40)]);
+        assert_eq!(
+            storage.groups().unwrap(),
+            [RaftGroupId(0), RaftGroupId(1 << 40)]
+        );
     }
 
     pub(super) async fn everything_after_close_is_refused(storage: &Storage) {

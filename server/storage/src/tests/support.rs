@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use kelda_types::{RaftGroupId, LogIndex, NodeId, Offset, OffsetRow};
+use kelda_types::{LogIndex, NodeId, Offset, OffsetRow, RaftGroupId};
 use tokio::sync::oneshot;
 
 use super::disk::{Disk, Image};
 use crate::codec::crc32c;
 use crate::{
-    Applied, Config, Done, Entry, EntryId, EntryKind, Error, RaftGroupStore, Hooks, Part, Storage,
+    Applied, Config, Done, Entry, EntryId, EntryKind, Error, Hooks, Part, RaftGroupStore, Storage,
 };
 
 pub(super) const GROUP: RaftGroupId = RaftGroupId(7);

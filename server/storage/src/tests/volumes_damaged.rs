@@ -86,7 +86,11 @@ async fn an_active_volume_that_is_ruined_after_a_crash_costs_its_groups_alone() 
     let commit_sequence = storage.handles[0].shared.backend.commit_sequence();
     for disk in ruined(&disk.after_kill(), &disk.volumes()[1]) {
         let storage = open_on(&disk, VOLUME_BYTES);
-        assert_eq!(storage.commit_sequence_at_start(), commit_sequence, "it is no old copy");
+        assert_eq!(
+            storage.commit_sequence_at_start(),
+            commit_sequence,
+            "it is no old copy"
+        );
         storage.close().await.unwrap();
         let error = assert_costs_one_group(&disk).await;
         assert!(matches!(error, Error::Lost(BAD)), "{error}");

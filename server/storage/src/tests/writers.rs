@@ -176,6 +176,9 @@ async fn the_age_counts_all_writers_and_the_newest_notes_count_whoever_wrote_the
     storage.close().await.unwrap();
     assert_eq!(*commit_sequences.locked(), [1, 2, 3, 4]);
     let storage = open(&dirs, None).unwrap();
-    assert_eq!((storage.commit_sequence_at_start(), storage.notes()), (4, vec![97]));
+    assert_eq!(
+        (storage.commit_sequence_at_start(), storage.notes()),
+        (4, vec![97])
+    );
     storage.close().await.unwrap();
 }

@@ -86,13 +86,16 @@ impl Writer {
                 .map(|operation| operation.bytes as u64)
                 .sum::<u64>();
             let bytes = bytes + self.engine.checkpoint_bytes();
-            let committed =
-                match retry::wait_for_free_space(&self.engine, &mut self.reserve, &self.shared, bytes)
-                {
-                    Ok(()) if taken == Taken::End => return self.engine.close(),
-                    Ok(()) => self.commit(&mut batch),
-                    closed => closed,
-                };
+            let committed = match retry::wait_for_free_space(
+                &self.engine,
+                &mut self.reserve,
+                &self.shared,
+                bytes,
+            ) {
+                Ok(()) if taken == Taken::End => return self.engine.close(),
+                Ok(()) => self.commit(&mut batch),
+                closed => closed,
+            };
             match committed {
                 Ok(()) => {}
                 // Closed while it waited for the system. The next start finds what a crash would have left.
@@ -196,7 +199,10 @@ impl Writer {
                     changes::write(write, operation, &mut report)?;
                 }
             }
-            for (key, body) in [(NOTES_KEY, &self.notes), (COMMIT_SEQUENCES_KEY, &common.commit_sequences_row())] {
+            for (key, body) in [
+                (NOTES_KEY, &self.notes),
+                (COMMIT_SEQUENCES_KEY, &common.commit_sequences_row()),
+            ] {
                 if let Some(body) = body {
                     let seal = rows::seal(Table::Format, key, body);
                     write.put(Table::Format, key, &[&seal, body]);

@@ -70,7 +70,11 @@ fn scheduled_records_fill_a_window_only_at_their_own_limit() {
 fn partitions_that_come_while_the_table_or_the_node_is_full_are_left_out_until_there_is_room() {
     for (table_capacity, node_partitions, refusal) in [
         (TableCapacity::Full, 0, Refusal::TABLE_FULL),
-        (TableCapacity::Plenty, NODE_PARTITIONS_MAX, Refusal::NODE_FULL),
+        (
+            TableCapacity::Plenty,
+            NODE_PARTITIONS_MAX,
+            Refusal::NODE_FULL,
+        ),
     ] {
         let mut rig = Rig::new(GroupMode::Log, 1);
         rig.connect("a", 1);

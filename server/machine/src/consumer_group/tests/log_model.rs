@@ -151,7 +151,10 @@ impl Model {
                 "{id:?} has two owners in an epoch"
             );
         }
-        self.epoch = announced.values().map(|it| it.epoch).fold(self.epoch, u64::max);
+        self.epoch = announced
+            .values()
+            .map(|it| it.epoch)
+            .fold(self.epoch, u64::max);
         self.owners = announced;
         let sizes = self.sizes();
         let is_full = self

@@ -215,7 +215,10 @@ impl Run {
             .get(&id)
             .filter(|it| it.member == stream.member_id && it.epoch == grant.epoch);
         if let Some(to) = to {
-            assert_eq!(response, Ok(outcome(owner.is_some().into(), owner.is_none())));
+            assert_eq!(
+                response,
+                Ok(outcome(owner.is_some().into(), owner.is_none()))
+            );
             if owner.is_some() && self.model.offsets.get(&id) < Some(&to) {
                 self.model.offsets.insert(id, to);
             }

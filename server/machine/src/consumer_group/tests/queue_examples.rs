@@ -112,8 +112,10 @@ fn the_fuller_the_table_the_fewer_records_wait_for_their_key() {
             }),
             None,
         );
-        rig.group
-            .advance(rig.now, TableCapacity::beside(quarters * table::BYTES_MAX / 4));
+        rig.group.advance(
+            rig.now,
+            TableCapacity::beside(quarters * table::BYTES_MAX / 4),
+        );
         rig.feed(
             Found {
                 key: Some(1),

@@ -144,12 +144,14 @@ impl Model {
 
     pub(super) fn is_full(&self, partition: usize, table_capacity: TableCapacity) -> bool {
         let counts = |job: &Job| {
-            job.has_its_turn() || (table_capacity != TableCapacity::Plenty && job.stage != Stage::Cancelled)
+            job.has_its_turn()
+                || (table_capacity != TableCapacity::Plenty && job.stage != Stage::Cancelled)
         };
         let count = self
             .search(|at, job| at.0 == partition && counts(job))
             .len() as i32;
-        count >= self.config.window_records() || (table_capacity == TableCapacity::Full && count >= 32)
+        count >= self.config.window_records()
+            || (table_capacity == TableCapacity::Full && count >= 32)
     }
 
     pub(super) fn read(&mut self, partition: usize, found: Found) {

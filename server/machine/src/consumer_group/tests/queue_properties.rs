@@ -111,8 +111,18 @@ fn any_step() -> impl Strategy<Value = Step> {
     );
     let settle = (0..3_usize, weighted(0.15, 0..3_usize), any_settlement());
     let leave = select(vec![None, Some(GroupLeave::default()), Some(STALLED)]);
-    let table_capacity = select(&[TableCapacity::Plenty, TableCapacity::Little, TableCapacity::Full][..]);
-    let update = (any_config(), weighted(0.7, prop::bool::weighted(0.2)), table_capacity);
+    let table_capacity = select(
+        &[
+            TableCapacity::Plenty,
+            TableCapacity::Little,
+            TableCapacity::Full,
+        ][..],
+    );
+    let update = (
+        any_config(),
+        weighted(0.7, prop::bool::weighted(0.2)),
+        table_capacity,
+    );
     prop_oneof![
         10 => read.prop_map(|(at, new, gone)| Step::Read(at, new, gone.unwrap_or(0))),
         14 => take.prop_map(|(caller, credit, callers, lost)| Step::Take(caller, credit, callers, lost)),
@@ -210,7 +220,11 @@ impl Run {
     }
 
     fn read(&mut self, at: usize) {
-        let (id, log, table_capacity) = (partition(at as i32), &self.logs[at], self.rig.table_capacity);
+        let (id, log, table_capacity) = (
+            partition(at as i32),
+            &self.logs[at],
+            self.rig.table_capacity,
+        );
         let (group, model, end) = (&mut self.rig.group, &mut self.model, log.len() as i64);
         group.observe(id, self.starts[at]..end);
         model.trim(at, self.starts[at]);

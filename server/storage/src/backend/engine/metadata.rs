@@ -44,7 +44,13 @@ impl Ledger {
         rows::seal_numbers(
             Table::Format,
             LEDGER_KEY,
-            [self.commit_sequence, self.generation, self.newest, active, cold],
+            [
+                self.commit_sequence,
+                self.generation,
+                self.newest,
+                active,
+                cold,
+            ],
         )
     }
 

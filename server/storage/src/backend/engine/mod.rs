@@ -1,11 +1,11 @@
 //! Everything that writes to the files. One thread owns it.
 
 mod checkpoint;
+mod commit_marker;
 mod metadata;
 mod reclaim;
 mod rewrite;
 mod start;
-mod commit_marker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use super::volumes::{VolumeId, weight};
 use super::{Backend, Transaction, guarded};
 use crate::keys::{self, Meta, Place, Table};
 use crate::{Error, rows};
+pub(crate) use commit_marker::COMMIT_MARKER_FILE;
+use commit_marker::{CommitMarker, Reached};
 pub(crate) use metadata::METADATA_FILE;
 use metadata::Metadata;
 pub(crate) use reclaim::Pressure;
 use rewrite::Rewrite;
-pub(crate) use commit_marker::COMMIT_MARKER_FILE;
-use commit_marker::{Reached, CommitMarker};
 
 /// Bytes of the journal at which a checkpoint is made. It takes a few milliseconds for a few groups, and 0.15 s for a thousand:
 /// each has leaves of its own.
@@ -246,7 +246,9 @@ impl Engine {
         self.view.cold = snapshot(&self.cold)?;
         self.view.metadata = self.metadata.snapshot();
         *self.backend.view.locked() = Some(Arc::new(self.view.clone()));
-        self.backend.commit_sequence.store(self.view.version, Ordering::Release);
+        self.backend
+            .commit_sequence
+            .store(self.view.version, Ordering::Release);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::metadata::Metadata;
-use super::{Engine, METADATA_FILE, Pending, Role, COMMIT_MARKER_FILE, CommitMarker};
+use super::{COMMIT_MARKER_FILE, CommitMarker, Engine, METADATA_FILE, Pending, Role};
 use crate::backend::redb::{Database, Databases};
 use crate::backend::sealed::{OPEN_MAX, Sealed};
 use crate::backend::view::View;
@@ -34,7 +34,8 @@ impl Engine {
         if marked.generation > metadata.ledger.generation {
             return Err(refused(Error::damaged("it is older than the other files")));
         }
-        let mut engine = Engine::new(databases, metadata, commit_marker, config).map_err(refused)?;
+        let mut engine =
+            Engine::new(databases, metadata, commit_marker, config).map_err(refused)?;
         engine.recover(marked.commit_sequence).map_err(refused)?;
         Ok(engine)
     }
