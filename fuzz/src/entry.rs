@@ -4,11 +4,11 @@ use bytes::Bytes;
 use kelda_proto::batch::crc32c;
 use kelda_storage::codec::{FIXED_BYTES, decode_entry};
 use kelda_storage::{Entry, EntryId, EntryKind, Part};
-use kelda_types::{GroupId, LogIndex, NodeId};
+use kelda_types::{LogIndex, NodeId, RaftGroupId};
 
 use super::pieces;
 
-const GROUP: GroupId = GroupId(7);
+const GROUP: RaftGroupId = RaftGroupId(7);
 const INDEX: LogIndex = LogIndex(1 << 40);
 
 /// Takes the input as an encoded entry, or as the content of one, as its first byte says. The byte behind that and
@@ -37,7 +37,7 @@ fn damaged(mut encoded: Vec<u8>, position: usize, bit: u8) {
     let shorter = Bytes::copy_from_slice(&encoded[..position % encoded.len()]);
     assert!(decode_entry(GROUP, INDEX, &shorter).is_err());
     let whole = Bytes::copy_from_slice(&encoded);
-    assert!(decode_entry(GroupId(8), INDEX, &whole).is_err());
+    assert!(decode_entry(RaftGroupId(8), INDEX, &whole).is_err());
     assert!(decode_entry(GROUP, LogIndex(1), &whole).is_err());
     let position = position % encoded.len();
     encoded[position] ^= bit;

@@ -1,7 +1,9 @@
 //! Commands and states as they are stored.
 
 use kelda_machine::catalog::{Catalog, TopicRange};
-use kelda_machine::group::{ConsumerGroup, Defaults, Found, Now, PartitionId, Room, summary};
+use kelda_machine::consumer_group::{
+    ConsumerGroup, Defaults, Found, Now, PartitionId, TableCapacity, summary,
+};
 use kelda_machine::partition::Partition;
 use kelda_machine::table::Table;
 use kelda_proto::internal::v1::partition_command::Command;
@@ -130,7 +132,7 @@ pub fn group_machine(input: &[u8]) {
             steady_ms: 1 << 40,
             wall_ms: 0,
         },
-        Room::Full,
+        TableCapacity::Full,
     );
     assert_eq!(group.exists(), group.delete().is_ok());
     assert!(write(group.changes()).is_empty());
@@ -190,7 +192,7 @@ fn work(group: &mut ConsumerGroup, time_ms: i64, submits: &[GroupSubmit]) {
             steady_ms: time_ms,
             wall_ms: time_ms,
         },
-        Room::Plenty,
+        TableCapacity::Plenty,
     );
     let id = PartitionId::new(1, 0);
     group.observe(id, time_ms.min(2)..1 << 62);

@@ -16,7 +16,7 @@ use kelda_server::{
     rpc,
     storage::{Config, Hooks, Part, Storage},
     telemetry::Metrics,
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 use tokio::{sync::watch, time::sleep};
 
@@ -27,7 +27,7 @@ use support::{
 };
 
 const CLUSTER: &str = "cluster";
-const GROUP: GroupId = GroupId(1);
+const GROUP: RaftGroupId = RaftGroupId(1);
 const LEADER: NodeId = NodeId(1);
 const NEW: NodeId = NodeId(2);
 const ENTRIES: usize = 60;

@@ -3,7 +3,7 @@
 use kelda_server::{
     consensus::{Group, Members},
     peers::AddressBook,
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 use tokio::sync::watch;
 
@@ -26,7 +26,7 @@ async fn nodes() -> [Node; 3] {
 }
 
 /// The replicas of a new group, all with the whole log; the first leads.
-async fn replicas(nodes: &[Node; 3], id: GroupId) -> Vec<Group> {
+async fn replicas(nodes: &[Node; 3], id: RaftGroupId) -> Vec<Group> {
     let mut replicas = Vec::new();
     for (node, founders) in nodes.iter().zip([&[LEADER][..], &[], &[]]) {
         let opened = node.groups.open_partition(id, founders).await;
@@ -49,7 +49,7 @@ async fn replicas(nodes: &[Node; 3], id: GroupId) -> Vec<Group> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transfer_to_a_damaged_replica_is_refused() {
     let nodes = nodes().await;
-    let replicas = replicas(&nodes, GroupId(1)).await;
+    let replicas = replicas(&nodes, RaftGroupId(1)).await;
     assert!(!replicas[0].transfer_to(DAMAGED, PATIENCE).await);
     assert_eq!(replicas[0].leader(), Some(LEADER));
     eventually("the sound one is taken", async || {
@@ -64,7 +64,7 @@ async fn a_leader_that_may_choose_hands_over_to_a_sound_replica() {
     let next = std::cell::Cell::new(1);
     // With another group each time: a leader does not wait for the answers of members that are slow.
     eventually("the sound replica is chosen", async || {
-        let replicas = replicas(&nodes, GroupId(next.replace(next.get() + 1))).await;
+        let replicas = replicas(&nodes, RaftGroupId(next.replace(next.get() + 1))).await;
         replicas[0].hand_over(PATIENCE).await;
         (replicas[0].leader() == Some(SOUND)).then_some(())
     })

@@ -6,7 +6,7 @@ use kelda_proto::rpc;
 
 use crate::{
     consensus::ChangeError,
-    machine::group::Refusal,
+    machine::consumer_group::Refusal,
     middleware::Exceeded,
     storage::Damage,
     types::{NodeId, Offset, PartitionNumber, TopicId},

@@ -25,7 +25,7 @@ use crate::{
     consensus::Groups,
     machine::catalog::Topic,
     peers::{CallError, PeerClient},
-    types::{GroupId, NodeId, PartitionNumber, TopicId, lock::Locked as _},
+    types::{NodeId, PartitionNumber, RaftGroupId, TopicId, lock::Locked as _},
 };
 
 /// How long to search for a leader: longer than most elections take, and short enough that a client which waits for as long
@@ -50,21 +50,21 @@ pub(super) enum Place {
 
 /// What other nodes said of the leaders of partitions that have no replica here.
 #[derive(Default)]
-pub(super) struct Leaders(Mutex<HashMap<GroupId, NodeId>>);
+pub(super) struct Leaders(Mutex<HashMap<RaftGroupId, NodeId>>);
 
 impl Leaders {
-    fn get(&self, raft_group: GroupId) -> Option<NodeId> {
+    fn get(&self, raft_group: RaftGroupId) -> Option<NodeId> {
         let leaders = self.0.locked();
         leaders.get(&raft_group).copied()
     }
 
-    fn set(&self, raft_group: GroupId, leader: NodeId) {
+    fn set(&self, raft_group: RaftGroupId, leader: NodeId) {
         let mut leaders = self.0.locked();
         leaders.insert(raft_group, leader);
     }
 
     /// Drops what is known of groups that are gone.
-    pub(super) fn retain(&self, keep: impl Fn(GroupId) -> bool) {
+    pub(super) fn retain(&self, keep: impl Fn(RaftGroupId) -> bool) {
         let mut leaders = self.0.locked();
         leaders.retain(|raft_group, _| keep(*raft_group));
     }

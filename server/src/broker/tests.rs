@@ -14,7 +14,7 @@ use crate::{
     consensus::{self, Reply},
     peers::Peers,
     storage::{self, Hooks},
-    types::{GroupId, NodeId, PartitionNumber},
+    types::{NodeId, PartitionNumber, RaftGroupId},
 };
 
 pub(crate) const TOPIC: &str = "orders";
@@ -115,7 +115,7 @@ async fn the_group_of_a_deleted_topic_leaves_nobody_out_of_that_of_the_new_one()
     let other = NodeId(2);
     let left = broker
         .placement
-        .left_out_here(GroupId(1), other, false)
+        .left_out_here(RaftGroupId(1), other, false)
         .await;
     assert!(left.is_some(), "it is led here, and never had another node");
     // Nobody carries out what comes now: its directory stays behind the catalog.
@@ -125,7 +125,7 @@ async fn the_group_of_a_deleted_topic_leaves_nobody_out_of_that_of_the_new_one()
     commit(catalog, create(on(1))).await;
     let left = broker
         .placement
-        .left_out_here(GroupId(2), other, false)
+        .left_out_here(RaftGroupId(2), other, false)
         .await;
     assert_eq!(left, None, "the other node may have the only records");
 }

@@ -6,7 +6,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 
 use super::{CatalogView, Group, OpenError, home::Home, machines::CatalogMachine};
-use crate::{peers::Peers, storage::GroupStore, types::NodeId};
+use crate::{peers::Peers, storage::RaftGroupStore, types::NodeId};
 
 /// Entries of the catalog's log that are worth a purge. A snapshot holds the whole catalog, so a large one waits for
 /// as many entries as it has topics.
@@ -23,7 +23,7 @@ pub struct CatalogGroup {
 impl CatalogGroup {
     pub(super) async fn open(
         home: &Home,
-        store: GroupStore,
+        store: RaftGroupStore,
         founders: &[NodeId],
     ) -> Result<Self, OpenError> {
         let (group, view) = Group::open(home, store, founders, CatalogMachine::watch).await?;

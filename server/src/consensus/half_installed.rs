@@ -8,18 +8,18 @@ use super::{
     encode::{self, AppliedState},
     machines::Machine,
 };
-use crate::storage::{self, GroupState, GroupStore};
+use crate::storage::{self, RaftGroupState, RaftGroupStore};
 
 /// The entry that the state stands for, if that is ahead of the log.
-pub(super) fn ahead(state: &GroupState, applied: &AppliedState) -> Option<LogId> {
+pub(super) fn ahead(state: &RaftGroupState, applied: &AppliedState) -> Option<LogId> {
     let end = state.last.map(|last| last.index.0);
     applied.applied.filter(|at| end < Some(at.index))
 }
 
 /// Ends the installation, if there is one to end, with a snapshot of the state that was installed.
 pub(super) async fn complete(
-    store: &GroupStore,
-    state: &mut GroupState,
+    store: &RaftGroupStore,
+    state: &mut RaftGroupState,
     applied: &AppliedState,
     machine: &impl Machine,
 ) -> Result<(), storage::Error> {
@@ -68,7 +68,7 @@ mod tests {
         machine::{catalog::Catalog, partition::Partition},
         peers::Peers,
         storage::{Applied, Config, Hooks, Storage},
-        types::{CATALOG_GROUP, GroupId, NodeId},
+        types::{CATALOG_GROUP, NodeId, RaftGroupId},
     };
 
     const AHEAD: u64 = 100;
@@ -95,7 +95,7 @@ mod tests {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
         let groups = Groups::new(storage.clone(), Peers::alone());
         let catalog = Catalog::default().state().encode_to_vec().into();
-        for (group, machine) in [(CATALOG_GROUP, catalog), (GroupId(1), Bytes::new())] {
+        for (group, machine) in [(CATALOG_GROUP, catalog), (RaftGroupId(1), Bytes::new())] {
             let applied = Applied {
                 state: encode::encode_applied(&ahead(groups.node(), machine)),
                 ..Applied::default()
@@ -114,7 +114,7 @@ mod tests {
         let reply = proposal.expect("proposed").wait().await.expect("applied");
         assert!(matches!(reply, Reply::Catalog(_)), "{reply}");
 
-        let opened = groups.open_partition(GroupId(1), &[]).await;
+        let opened = groups.open_partition(RaftGroupId(1), &[]).await;
         let partition = opened.expect("it opens");
         let trim = partition::Command::Trim(partition::Trim::default());
         let command = PartitionCommand {
@@ -132,7 +132,7 @@ mod tests {
         use openraft::storage::RaftStateMachine as _;
 
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
-        let store = storage.group(GroupId(1));
+        let store = storage.group(RaftGroupId(1));
         let (partition, point) = (Partition::new(), RetentionPoint::default());
         let machine = PartitionMachine::new(partition, point, SessionShare::of(Arc::default()));
         let machine = Box::new(machine);

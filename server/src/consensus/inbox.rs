@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     machine::{catalog::Rejection, protocol::FIRST},
-    types::{AHEAD_MAX, CATALOG_GROUP, GroupId, NodeId, lock::Shared as _},
+    types::{AHEAD_MAX, CATALOG_GROUP, NodeId, RaftGroupId, lock::Shared as _},
 };
 
 /// How long a founder waits for a group that is not open yet: it may be quicker than this node.
@@ -60,7 +60,7 @@ enum Refusal {
 /// The groups that run on this node, for what other nodes say to them. Clones share it.
 #[derive(Clone, Default)]
 pub(super) struct Inbox {
-    groups: Arc<RwLock<BTreeMap<GroupId, Arc<Seat>>>>,
+    groups: Arc<RwLock<BTreeMap<RaftGroupId, Arc<Seat>>>>,
     catalog: Arc<OnceLock<watch::Receiver<CatalogView>>>,
     /// Version of the protocol that the catalog had when it was last asked.
     protocol: Arc<AtomicU32>,
@@ -83,7 +83,7 @@ impl Inbox {
         &self.stir
     }
 
-    pub(super) fn remove(&self, group: GroupId) {
+    pub(super) fn remove(&self, group: RaftGroupId) {
         let mut groups = self.groups.writing();
         groups.remove(&group);
     }
@@ -130,7 +130,7 @@ impl Inbox {
         request: RaftRequest,
         traces: Traces,
     ) -> response::Message {
-        let group = GroupId(request.group);
+        let group = RaftGroupId(request.group);
         if !self.knows(from) {
             // Not even its pulse is answered: it was removed, and must not take itself for one of us.
             return response::Message::Error(Refusal::Stranger(from).to_string());
@@ -151,7 +151,7 @@ impl Inbox {
         }
     }
 
-    fn log(&self, from: NodeId, group: GroupId, refusal: &Refusal) {
+    fn log(&self, from: NodeId, group: RaftGroupId, refusal: &Refusal) {
         if let Refusal::Malformed(error) = refusal {
             let count = self.malformed.fetch_add(1, Ordering::Relaxed) + 1;
             // Its sender repeats it, as often as it likes.
@@ -163,7 +163,7 @@ impl Inbox {
     }
 
     /// The nodes that are to have a replica of a partition's group.
-    pub(super) fn replicas(&self, group: GroupId) -> Vec<NodeId> {
+    pub(super) fn replicas(&self, group: RaftGroupId) -> Vec<NodeId> {
         let catalog = self.catalog.get().map(|catalog| catalog.borrow());
         let replicas = catalog.as_ref().and_then(|it| it.replicas_of_group(group));
         replicas.map(|nodes| nodes.to_vec()).unwrap_or_default()
@@ -180,7 +180,7 @@ impl Inbox {
         catalog.node(node).is_some() || (next..next + AHEAD_MAX).contains(&node.0)
     }
 
-    pub(super) fn seat(&self, group: GroupId) -> Option<Arc<Seat>> {
+    pub(super) fn seat(&self, group: RaftGroupId) -> Option<Arc<Seat>> {
         let groups = self.groups.reading();
         groups.get(&group).cloned()
     }
@@ -188,7 +188,7 @@ impl Inbox {
     async fn deliver(
         &self,
         from: NodeId,
-        group: GroupId,
+        group: RaftGroupId,
         message: Option<request::Message>,
         traces: Traces,
     ) -> Result<response::Message, Refusal> {
@@ -228,7 +228,7 @@ impl Inbox {
     }
 
     /// The group, as soon as it is open here.
-    async fn seat_soon(&self, group: GroupId) -> Option<Arc<Seat>> {
+    async fn seat_soon(&self, group: RaftGroupId) -> Option<Arc<Seat>> {
         let opened = async {
             loop {
                 let count = self.stir.count();
@@ -345,7 +345,7 @@ impl Inbox {
     fn is_member(
         &self,
         (raft, is_back): (&Raft, bool),
-        group: GroupId,
+        group: RaftGroupId,
         from: NodeId,
         message: &request::Message,
     ) -> bool {

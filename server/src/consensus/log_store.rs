@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use super::{LogId, RaftEntry, TypeConfig, Vote, encode, observer::Observer};
 use crate::{
-    storage::{self, GroupState, GroupStore},
+    storage::{self, RaftGroupState, RaftGroupStore},
     types::{LogIndex, lock::Locked as _},
 };
 
@@ -42,7 +42,7 @@ struct Ends {
 /// The log of one group. Clones share their state.
 #[derive(Clone)]
 pub(super) struct LogStore {
-    store: GroupStore,
+    store: RaftGroupStore,
     ends: Arc<Mutex<Ends>>,
     grown: Arc<Notify>,
     snapshot: SnapshotSlot,
@@ -51,8 +51,8 @@ pub(super) struct LogStore {
 
 impl LogStore {
     pub(super) fn new(
-        store: GroupStore,
-        state: &GroupState,
+        store: RaftGroupStore,
+        state: &RaftGroupState,
         snapshot: SnapshotSlot,
         observer: Observer,
     ) -> Result<Self, encode::Invalid> {

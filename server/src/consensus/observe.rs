@@ -9,7 +9,7 @@ use openraft::{
 
 use super::{Group, TypeConfig, encode::entry_id, leadership::elections, runtime::Lean};
 use crate::{
-    storage::{EntryId, GroupStore},
+    storage::{EntryId, RaftGroupStore},
     types::{LogIndex, NodeId},
 };
 
@@ -90,7 +90,7 @@ impl Observations {
 
 impl Group {
     /// Where its log is.
-    pub fn stored(&self) -> &GroupStore {
+    pub fn stored(&self) -> &RaftGroupStore {
         &self.store
     }
 

@@ -176,7 +176,7 @@ mod tests {
         consensus::Groups,
         peers::Peers,
         storage::{Config, Hooks, Part, Storage},
-        types::GroupId,
+        types::RaftGroupId,
     };
 
     async fn propose(partition: &PartitionGroup, command: Kind, parts: Vec<Part>) {
@@ -214,7 +214,7 @@ mod tests {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
         let groups = Groups::new(storage.clone(), Peers::alone());
         let founders = [groups.node()];
-        let opened = groups.open_partition(GroupId(1), &founders).await;
+        let opened = groups.open_partition(RaftGroupId(1), &founders).await;
         (storage, opened.expect("opened"))
     }
 

@@ -18,7 +18,7 @@ impl Groups {
             return false;
         }
         // A storage that has failed says so to the group.
-        let room = self.storage.room_after(bytes as u64);
+        let room = self.storage.free_space_after(bytes as u64);
         room.is_ok_and(|room| !room.replicable())
     }
 }

@@ -20,7 +20,7 @@ use super::{
     observer::Observer,
 };
 use crate::{
-    storage::{Applied, GroupStore},
+    storage::{Applied, RaftGroupStore},
     types::{LogIndex, lock::Locked as _},
 };
 
@@ -31,7 +31,7 @@ type Snapshot = SnapshotOf<TypeConfig, Bytes>;
 
 /// State machine of one group.
 pub(crate) struct StateMachine {
-    store: GroupStore,
+    store: RaftGroupStore,
     machine: Box<dyn Machine>,
     applied: Option<LogId>,
     membership: StoredMembership,
@@ -41,7 +41,7 @@ pub(crate) struct StateMachine {
 
 impl StateMachine {
     pub(super) fn new(
-        store: GroupStore,
+        store: RaftGroupStore,
         machine: Box<dyn Machine>,
         state: &AppliedState,
         snapshot: SnapshotSlot,

@@ -24,7 +24,7 @@ use super::{
 use crate::{
     machine::{catalog::Catalog, partition::Partition},
     storage::{Config, Hooks, Storage},
-    types::GroupId,
+    types::RaftGroupId,
 };
 
 #[path = "../../../tests/support/watchdog.rs"]
@@ -73,7 +73,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             ..Hooks::default()
         };
         let storage = Storage::open(config, hooks).expect("a new store opens");
-        let store = storage.group(GroupId(1));
+        let store = storage.group(RaftGroupId(1));
         let state = store.load().await.expect("an empty store loads");
         let snapshot = Arc::new(Mutex::new(None));
         let machine: Box<dyn Machine> = match self.kind {

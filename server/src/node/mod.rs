@@ -447,7 +447,7 @@ async fn open_storage(
     let hooks = Hooks {
         notes: Arc::new(move || noting.notes()),
         on_commit: Arc::new(move |commit| {
-            aging.set_age(commit.age);
+            aging.set_age(commit.commit_sequence);
             let log = metrics.log();
             log.committed(commit.entries, commit.bytes, commit.duration);
             log.synced(commit.sync_duration);
@@ -457,7 +457,7 @@ async fn open_storage(
     let (config, writers) = (config.storage(), config.writers());
     let open = move || {
         let storage = Storage::open_with(config, &writers, hooks)?;
-        roll.resume(storage.age_at_start(), &storage.notes());
+        roll.resume(storage.commit_sequence_at_start(), &storage.notes());
         Ok::<_, storage::OpenError>(storage)
     };
     let opened = tokio::task::spawn_blocking(open).await;

@@ -71,7 +71,7 @@ pub enum Disowned {
 /// Writes down that this node has started, before it says anything to others: a start without a trace could not be told
 /// from an older state of the directory. Not where there is no room: who needs it can say so without.
 pub(super) async fn begin(config: &Config, storage: &Storage) {
-    if config.cluster_port != 0 && storage.room().is_ok_and(|status| status.writable()) {
+    if config.cluster_port != 0 && storage.free_space().is_ok_and(|status| status.writable()) {
         // A failure ends the process.
         let _ = storage.flush().await;
     }

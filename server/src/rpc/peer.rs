@@ -31,7 +31,7 @@ use crate::{
     consensus::Groups,
     middleware::{Caller, Cap, Caps, Client},
     peers::{Claim, Doubt, MESSAGE_BYTES_MAX, Presence},
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 
 /// Messages of one lane that are carried out at a time; more wait in HTTP/2.
@@ -244,7 +244,7 @@ impl PeerService for PeerApi {
     ) -> Result<Response<LeftOutResponse>, Status> {
         let from = caller(&request)?;
         let LeftOutRequest { group, damaged } = request.into_inner();
-        let group = GroupId(group);
+        let group = RaftGroupId(group);
         let left = self
             .broker()?
             .placement()

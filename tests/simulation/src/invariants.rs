@@ -15,7 +15,7 @@ use std::{
 use kelda_server::{
     consensus::Observation,
     storage::EntryId,
-    types::{GroupId, LogIndex, NodeId},
+    types::{LogIndex, NodeId, RaftGroupId},
 };
 
 /// Most violations that are kept: one is enough to fail.
@@ -24,7 +24,7 @@ const FOUND_MAX: usize = 20;
 /// A member of a group, in one life of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Member {
-    pub(crate) group: GroupId,
+    pub(crate) group: RaftGroupId,
     pub(crate) node: NodeId,
     /// Counts the lives of the node.
     pub(crate) life: u64,
@@ -47,7 +47,7 @@ pub(crate) struct Identity {
 /// What was seen so far.
 #[derive(Default)]
 pub(crate) struct Invariants {
-    groups: BTreeMap<GroupId, History>,
+    groups: BTreeMap<RaftGroupId, History>,
     members: BTreeMap<Member, Seen>,
     /// What did not hold.
     pub(crate) found: Vec<String>,
@@ -97,7 +97,7 @@ impl Invariants {
     }
 
     /// A node has given up what it had of a group, and perhaps its vote too.
-    pub(crate) fn forget_vote(&mut self, node: NodeId, group: GroupId) {
+    pub(crate) fn forget_vote(&mut self, node: NodeId, group: RaftGroupId) {
         if let Some(history) = self.groups.get_mut(&group) {
             history.votes.remove(&node);
         }
@@ -242,7 +242,7 @@ impl History {
 /// Indexes for messages.
 impl Invariants {
     /// Whether everything that is committed in a group was applied by a member that says so.
-    pub(crate) fn has_all(&self, group: GroupId, said: &Observation) -> bool {
+    pub(crate) fn has_all(&self, group: RaftGroupId, said: &Observation) -> bool {
         let history = self.groups.get(&group);
         let last = history.and_then(|history| history.committed.keys().next_back());
         said.applied.map(|id| id.index) >= last.copied().map(LogIndex)

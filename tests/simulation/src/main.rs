@@ -9,7 +9,11 @@
 //! `invariants.rs`, `world.rs` and the checker. A seed that fails becomes a test in `named.rs`.
 
 // The checker is for tests, and says when it is used wrongly by a panic.
-#[allow(dead_code, unreachable_pub, reason = "it is a part of the tests' library")]
+#[allow(
+    dead_code,
+    unreachable_pub,
+    reason = "it is a part of the tests' library"
+)]
 #[path = "../../support/checker/mod.rs"]
 mod checker;
 mod client;

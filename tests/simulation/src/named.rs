@@ -111,9 +111,9 @@ fn found(mistake: Mistake, faults: Faults) -> String {
 
 #[test]
 fn an_answer_before_the_sync_is_found() {
-    found(Mistake::EarlyAnswer, Faults::Power);
-    found(Mistake::EarlyAnswer, Faults::Mixed);
-    let violation = found(Mistake::AnswerFirst, Faults::Mixed);
+    found(Mistake::EarlyCallback, Faults::Power);
+    found(Mistake::EarlyCallback, Faults::Mixed);
+    let violation = found(Mistake::CallbackFirst, Faults::Mixed);
     assert!(violation.contains("before it is durable"), "{violation}");
 }
 

@@ -14,7 +14,7 @@ use kelda_server::{
     machine::catalog::Catalog,
     peers::Peers,
     storage::{Config, Hooks, Steps, Storage},
-    types::{CATALOG_GROUP, GroupId, NodeId},
+    types::{CATALOG_GROUP, NodeId, RaftGroupId},
 };
 use tokio::{task::AbortHandle, time::sleep};
 
@@ -50,7 +50,7 @@ impl Pulse {
 /// A partition as the catalog has it.
 pub(crate) struct Placed {
     pub(crate) number: i32,
-    pub(crate) group: GroupId,
+    pub(crate) group: RaftGroupId,
     founders: Vec<NodeId>,
 }
 
@@ -269,7 +269,7 @@ fn placed(catalog: &Catalog) -> Vec<Placed> {
     placed.collect()
 }
 
-fn did_not_open(world: &World, life: &Life, group: GroupId, error: &OpenError) {
+fn did_not_open(world: &World, life: &Life, group: RaftGroupId, error: &OpenError) {
     world.trace.note(format_args!(
         "{} did not open group {group}: {error}",
         life.node

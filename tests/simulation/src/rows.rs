@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kelda_server::{
     storage::{Hooks, Mistake, Storage},
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 use redb::{Builder, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use tokio::time::sleep;
@@ -92,7 +92,7 @@ fn is_healed(world: &World, node: NodeId, partition: i32) -> bool {
 }
 
 /// Cuts each volume short, or deletes it. Returns the groups that had entries in any.
-pub(crate) fn ruin_volumes(image: &mut Image, random: &mut Random) -> BTreeSet<GroupId> {
+pub(crate) fn ruin_volumes(image: &mut Image, random: &mut Random) -> BTreeSet<RaftGroupId> {
     /// Kind of the row of `meta` that marks a lost group.
     const LOST: u8 = 7;
     image.retain(|name, bytes| {
@@ -110,7 +110,7 @@ pub(crate) fn ruin_volumes(image: &mut Image, random: &mut Random) -> BTreeSet<G
     *image = disk.after_kill();
     let place = |row: Row| u64::from_be_bytes(*row.key.first_chunk().expect(WELL));
     let groups = lost.chain(with_entries).map(place);
-    groups.map(|place| GroupId(place << 16 >> 16)).collect()
+    groups.map(|place| RaftGroupId(place << 16 >> 16)).collect()
 }
 
 /// The files after a start, which moves the rows of the journal to their tables.
@@ -122,7 +122,7 @@ fn restarted(image: &mut Image) -> Disk {
 }
 
 /// Flips a bit in a row of a group, in files that are closed. Returns which row.
-pub(crate) fn damage(image: &mut Image, group: GroupId, random: &mut Random) -> String {
+pub(crate) fn damage(image: &mut Image, group: RaftGroupId, random: &mut Random) -> String {
     let disk = restarted(image);
     // The upper 16 bits count how often the group has come back after it was emptied.
     let places = rows(&disk, METADATA, "meta", &[]).into_iter();

@@ -8,7 +8,7 @@ use std::{
 
 use kelda_server::{
     storage::Mistake,
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 
 use crate::{
@@ -96,7 +96,7 @@ pub(crate) struct World {
     /// Offset behind everything that was acknowledged to a client, by partition.
     acknowledged_ends: Mutex<BTreeMap<i32, u64>>,
     /// The replicas that are damaged, until they are replaced. All are on one node.
-    damaged: Mutex<BTreeSet<(NodeId, GroupId)>>,
+    damaged: Mutex<BTreeSet<(NodeId, RaftGroupId)>>,
     /// Clients begin nothing new.
     pub(crate) is_over: AtomicBool,
     /// Draws what is lost with the power.
@@ -221,7 +221,7 @@ impl World {
     }
 
     /// Damages a row that a node has stored of a group, while the node is down. Returns which one.
-    pub(crate) fn damage(&self, node: NodeId, group: GroupId, random: &mut Random) -> String {
+    pub(crate) fn damage(&self, node: NodeId, group: RaftGroupId, random: &mut Random) -> String {
         let row = {
             let mut machines = locked(&self.machines);
             let machine = machines.entry(node).or_default();
@@ -247,12 +247,12 @@ impl World {
     }
 
     /// Whether a replica is damaged: whoever reads it may be told so.
-    pub(crate) fn is_damaged(&self, node: NodeId, group: GroupId) -> bool {
+    pub(crate) fn is_damaged(&self, node: NodeId, group: RaftGroupId) -> bool {
         locked(&self.damaged).contains(&(node, group))
     }
 
     /// The damaged replica was emptied.
-    pub(crate) fn has_emptied(&self, node: NodeId, group: GroupId) {
+    pub(crate) fn has_emptied(&self, node: NodeId, group: RaftGroupId) {
         self.trace
             .note(format_args!("{node} has emptied group {group}"));
         locked(&self.damaged).remove(&(node, group));
@@ -315,7 +315,7 @@ impl World {
     }
 
     /// The latest term of each group.
-    pub(crate) fn terms(&self) -> BTreeMap<GroupId, u64> {
+    pub(crate) fn terms(&self) -> BTreeMap<RaftGroupId, u64> {
         let mut terms = BTreeMap::new();
         for group in self.lives().iter().flat_map(|life| life.open_groups()) {
             let latest = terms.entry(group.id()).or_insert(0);

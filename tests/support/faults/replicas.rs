@@ -7,7 +7,7 @@ use std::{
 
 use kelda_proto::{batch::crc32c, internal::v1::AppliedState};
 use kelda_server::{
-    storage::{Config, Entry, GroupStore, Hooks, Storage},
+    storage::{Config, Entry, Hooks, RaftGroupStore, Storage},
     types::LogIndex,
 };
 use prost::Message as _;
@@ -58,7 +58,7 @@ async fn node(directory: &Path) -> Vec<Dump> {
     dumps
 }
 
-async fn log(store: &GroupStore, replica: String, partition: i32) -> Dump {
+async fn log(store: &RaftGroupStore, replica: String, partition: i32) -> Dump {
     let state = store.load().await.expect("readable");
     let applied = state.applied.map(AppliedState::decode);
     let applied = applied.and_then(|applied| applied.expect("as it was stored").applied);

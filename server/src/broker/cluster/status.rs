@@ -168,7 +168,7 @@ impl NodeStatus {
     }
 
     pub(super) fn disk_status(&self) -> Result<Status, Error> {
-        self.storage.room().map_err(|error| Error::Internal {
+        self.storage.free_space().map_err(|error| Error::Internal {
             detail: error.to_string(),
         })
     }

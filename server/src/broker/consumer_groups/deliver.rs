@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{ConsumerGroupCaller, is_unreached, release::Release};
 use crate::{
     broker::Error,
-    machine::group::PartitionId,
+    machine::consumer_group::PartitionId,
     middleware::{Answer, Exceeded},
     types::Amount,
 };

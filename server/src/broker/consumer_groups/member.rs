@@ -19,7 +19,7 @@ use crate::{
         Error, Start,
         read::remote::{LEADERS_AT_ONCE, position},
     },
-    machine::group::{PartitionId, Refusal},
+    machine::consumer_group::{PartitionId, Refusal},
 };
 
 /// How long one call waits for news. It can be long: both nodes notice by their pulse when the other is lost.

@@ -2,7 +2,7 @@
 //! itself. The *coordinator* of a consumer group is the leader of one partition of the topic `__groups`.
 //!
 //! Start reading at [`ConsumerGroupCaller`] for the gateway, and at `coordinator/mod.rs` for the other side.
-//! `wire.rs` lists the calls between them. The rules are in `machine/group`.
+//! `wire.rs` lists the calls between them. The rules are in `machine/consumer_group`.
 
 mod admin;
 pub(super) mod coordinator;
@@ -35,7 +35,7 @@ use crate::{
         readiness::Readiness, route::Router, to_the_end::ChangeRunner,
     },
     consensus::{CatalogGroup, Groups},
-    machine::{group::Refusal, topic_config::validate_name},
+    machine::{consumer_group::Refusal, topic_config::validate_name},
     telemetry::Metrics,
     types::PartitionNumber,
 };

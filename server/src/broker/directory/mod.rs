@@ -24,7 +24,7 @@ use crate::{
         topic_config::{self, Effective},
     },
     storage::Damage,
-    types::{GroupId, NodeId, PartitionNumber, TopicId},
+    types::{NodeId, PartitionNumber, RaftGroupId, TopicId},
 };
 
 /// Pause between two scans of all partitions, per partition: about twenty times the cost of a scan.
@@ -179,7 +179,7 @@ impl TopicHandle {
     }
 
     /// The slots with the groups that belong in them, in order of number.
-    pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = (GroupId, &Slot)> {
+    pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = (RaftGroupId, &Slot)> {
         let raft_groups = self.topic.partitions.iter().map(|placed| placed.group);
         raft_groups.zip(self.slots())
     }

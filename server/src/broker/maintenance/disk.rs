@@ -16,7 +16,7 @@ pub(in crate::broker) async fn watch(storage: Storage, raft_groups: Groups) {
     let mut is_short = storage.is_short();
     loop {
         // One that has failed ends the process, or the node stops.
-        let _ = storage.room();
+        let _ = storage.free_space();
         let short = *is_short.borrow_and_update();
         raft_groups.peers().rooms().note(raft_groups.node(), short);
         let interval = if short { SHORT_INTERVAL } else { INTERVAL };

@@ -25,7 +25,7 @@ use crate::{
     consensus::{CatalogGroup, CatalogView, Group, Groups, Members},
     machine::catalog::Node,
     telemetry::clock,
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 
 /// Most voters of the catalog: more would only make its commits slower.
@@ -127,9 +127,9 @@ struct Keeper {
     directory: watch::Receiver<Arc<Directory>>,
     raft_groups: Groups,
     check_interval: Duration,
-    steps: JoinSet<GroupId>,
-    under_way: HashSet<GroupId>,
-    had_turn: HashSet<GroupId>,
+    steps: JoinSet<RaftGroupId>,
+    under_way: HashSet<RaftGroupId>,
+    had_turn: HashSet<RaftGroupId>,
 }
 
 impl Keeper {

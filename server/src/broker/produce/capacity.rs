@@ -66,7 +66,7 @@ impl Capacity {
         if partitions.peek().is_none() {
             return Ok(());
         }
-        let status = self.storage.room_after(bytes);
+        let status = self.storage.free_space_after(bytes);
         let status = status.map_err(|error| Error::Internal {
             detail: error.to_string(),
         })?;

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::Reader;
 use crate::{
     broker::{Error, partition::Partition, read::remote::LEADERS_AT_ONCE},
-    machine::group::PartitionId,
+    machine::consumer_group::PartitionId,
 };
 
 /// Who says where a log ends.

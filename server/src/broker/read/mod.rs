@@ -36,7 +36,7 @@ use crate::{
         route::{Place, Router},
     },
     consensus::{CatalogView, Groups},
-    machine::{catalog::Topic, group::PartitionId, topic_config::Effective},
+    machine::{catalog::Topic, consumer_group::PartitionId, topic_config::Effective},
     middleware::{Answer, Client},
     telemetry::{Metrics, Trace},
     types::{Offset, PartitionNumber, TopicId, lock::Locked as _},

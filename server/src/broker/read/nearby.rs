@@ -11,7 +11,7 @@ use kelda_proto::internal::v1::{
 use super::{Reader, remote::read_batches};
 use crate::{
     broker::{Error, ReadBatch, partition::Partition},
-    machine::group::PartitionId,
+    machine::consumer_group::PartitionId,
 };
 
 impl Reader {

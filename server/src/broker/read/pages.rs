@@ -16,7 +16,7 @@ use kelda_proto::{
 
 use super::{Reader, remote::offset};
 use crate::{
-    broker::Error, machine::group::PartitionId, storage::Damage, types::lock::Locked as _,
+    broker::Error, machine::consumer_group::PartitionId, storage::Damage, types::lock::Locked as _,
 };
 
 /// Memory of the cache: two of the largest batches.

@@ -34,9 +34,9 @@ use crate::{
     },
     machine::{catalog::Rejection, protocol},
     peers::Peers,
-    storage::{self, Applied, GroupState, GroupStore, Part},
+    storage::{self, Applied, Part, RaftGroupState, RaftGroupStore},
     telemetry::Metrics,
-    types::{GroupId, LogIndex, NodeId},
+    types::{LogIndex, NodeId, RaftGroupId},
 };
 
 /// Why a group could not be opened.
@@ -57,7 +57,7 @@ pub enum OpenError {
     #[error("Raft group {group} did not start: {detail}")]
     Raft {
         /// The group.
-        group: GroupId,
+        group: RaftGroupId,
         /// What Raft says.
         detail: String,
     },
@@ -118,9 +118,9 @@ impl Proposal {
 /// A running group. Clones share it.
 #[derive(Clone)]
 pub struct Group {
-    pub(in crate::consensus) id: GroupId,
+    pub(in crate::consensus) id: RaftGroupId,
     pub(in crate::consensus) raft: Raft,
-    pub(in crate::consensus) store: GroupStore,
+    pub(in crate::consensus) store: RaftGroupStore,
     pub(in crate::consensus) seat: Arc<Seat>,
     pub(in crate::consensus) inbox: Inbox,
     pub(in crate::consensus) life: Arc<Life>,
@@ -184,12 +184,12 @@ impl Group {
     }
 
     /// Its storage.
-    pub fn store(&self) -> &GroupStore {
+    pub fn store(&self) -> &RaftGroupStore {
         &self.store
     }
 
     /// Id.
-    pub fn id(&self) -> GroupId {
+    pub fn id(&self) -> RaftGroupId {
         self.id
     }
 
@@ -205,7 +205,7 @@ impl Group {
     /// Opens a group with the machine `M`. `reader` takes from the machine what readers of its state need.
     pub(in crate::consensus) async fn open<M: Machine, R>(
         home: &Home,
-        store: GroupStore,
+        store: RaftGroupStore,
         founders: &[NodeId],
         reader: fn(&M) -> R,
     ) -> Result<(Self, R), OpenError> {
@@ -232,8 +232,8 @@ impl Group {
 
     async fn start(
         home: &Home,
-        store: GroupStore,
-        state: &GroupState,
+        store: RaftGroupStore,
+        state: &RaftGroupState,
         machine: Box<dyn Machine>,
         applied: &AppliedState,
         founders: &[NodeId],
@@ -374,7 +374,7 @@ impl PartitionGroup {
     }
 
     /// Storage of the group, for reads below [`PartitionView::end`].
-    pub fn store(&self) -> &GroupStore {
+    pub fn store(&self) -> &RaftGroupStore {
         &self.group.store
     }
 
@@ -420,7 +420,11 @@ impl PartitionGroup {
 }
 
 /// Why a group did not start. Raft gives only the text of what storage told it, so the log is read once more.
-async fn explain(store: &GroupStore, state: &GroupState, error: &impl ToString) -> OpenError {
+async fn explain(
+    store: &RaftGroupStore,
+    state: &RaftGroupState,
+    error: &impl ToString,
+) -> OpenError {
     match check_log(store, state).await {
         Err(found) => found.into(),
         Ok(()) => OpenError::Raft {
@@ -430,7 +434,7 @@ async fn explain(store: &GroupStore, state: &GroupState, error: &impl ToString) 
     }
 }
 
-async fn check_log(store: &GroupStore, state: &GroupState) -> Result<(), storage::Error> {
+async fn check_log(store: &RaftGroupStore, state: &RaftGroupState) -> Result<(), storage::Error> {
     const READ_BYTES: usize = 4 << 20;
     let behind = |index: LogIndex| LogIndex(index.0.saturating_add(1));
     let mut next = state.purged.map_or(LogIndex(0), |id| behind(id.index));

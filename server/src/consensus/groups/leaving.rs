@@ -9,7 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::{
     consensus::{Group, Groups, OpenError, Raft, Vote, encode},
-    types::{GroupId, LogIndex, NodeId},
+    types::{LogIndex, NodeId, RaftGroupId},
 };
 
 /// What this node has of a group.
@@ -59,7 +59,7 @@ impl Groups {
     ///
     /// # Errors
     /// If it cannot be read.
-    pub async fn standing(&self, id: GroupId) -> Result<Standing, OpenError> {
+    pub async fn standing(&self, id: RaftGroupId) -> Result<Standing, OpenError> {
         let state = self.storage.group(id).load().await?;
         let vote = state.vote.as_ref().map(encode::decode_vote).transpose()?;
         let is_empty = state.last.is_none() && state.snapshot.is_none();
@@ -74,7 +74,7 @@ impl Groups {
     ///
     /// # Errors
     /// If it cannot be written.
-    pub async fn leave(&self, id: GroupId, left: LogIndex) -> Result<(), OpenError> {
+    pub async fn leave(&self, id: RaftGroupId, left: LogIndex) -> Result<(), OpenError> {
         let vote = match self.storage.group(id).load().await {
             Ok(state) => state
                 .vote

@@ -19,7 +19,7 @@ use openraft::{
 use crate::{
     consensus::{Group, TypeConfig, home::Home, wire},
     peers::Lane,
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 
 /// How long a member may take to hear that its leader has given up.
@@ -79,7 +79,7 @@ impl Group {
 }
 
 /// Lets the others elect another leader at once, if this node has led.
-async fn release(home: &Home, group: GroupId, last: &RaftMetrics<TypeConfig>) {
+async fn release(home: &Home, group: RaftGroupId, last: &RaftMetrics<TypeConfig>) {
     if !last.vote.is_committed() || last.vote.leader_id().node_id != last.id {
         return;
     }

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     peers::Peers,
     storage::{self, Storage},
-    types::{CATALOG_GROUP, GroupId, NodeId},
+    types::{CATALOG_GROUP, NodeId, RaftGroupId},
 };
 
 /// Opens groups on this node's storage. Clones share them.
@@ -134,7 +134,7 @@ impl Groups {
     /// be opened twice at a time.
     pub async fn open_partition(
         &self,
-        id: GroupId,
+        id: RaftGroupId,
         founders: &[NodeId],
     ) -> Result<PartitionGroup, OpenError> {
         let reader = Arc::<PartitionMachine>::clone;
@@ -145,7 +145,7 @@ impl Groups {
     /// As [`Groups::open_partition`], with any machine: see [`Group::open`].
     pub(super) async fn open<M: Machine, R: Send + 'static>(
         &self,
-        id: GroupId,
+        id: RaftGroupId,
         founders: &[NodeId],
         reader: fn(&M) -> R,
     ) -> Result<(Group, R), OpenError> {
@@ -174,7 +174,7 @@ impl Groups {
     }
 
     /// Deletes the data of a group that is not open.
-    pub async fn delete(&self, id: GroupId) -> Result<(), storage::Error> {
+    pub async fn delete(&self, id: RaftGroupId) -> Result<(), storage::Error> {
         self.storage.delete_group(id).await
     }
 
@@ -221,7 +221,7 @@ impl Groups {
         self.home.changes.subscribe()
     }
 
-    /// Changes when stored bytes of a group are found damaged: see [`GroupStore::damage`](storage::GroupStore::damage).
+    /// Changes when stored bytes of a group are found damaged: see [`RaftGroupStore::damage`](storage::RaftGroupStore::damage).
     pub fn damages(&self) -> watch::Receiver<u64> {
         self.storage.damages()
     }

@@ -28,7 +28,7 @@ use crate::{
         quiet::{seat::Seat, signs::Signs},
         timing::{ATTEMPT, ELECTION_LOOK, GRACE, PAUSE_MAX, TURN, UNREST, VOTE_TIMEOUT},
     },
-    types::{CATALOG_GROUP, GroupId, NodeId},
+    types::{CATALOG_GROUP, NodeId, RaftGroupId},
 };
 
 /// Groups that a node looks after at a time.
@@ -59,9 +59,9 @@ struct Case {
 
 struct Office {
     home: Home,
-    cases: BTreeMap<GroupId, Case>,
-    under_way: BTreeSet<GroupId>,
-    work: JoinSet<GroupId>,
+    cases: BTreeMap<RaftGroupId, Case>,
+    under_way: BTreeSet<RaftGroupId>,
+    work: JoinSet<RaftGroupId>,
 }
 
 impl Groups {
@@ -110,7 +110,7 @@ async fn wait_until(time: Option<Instant>) {
 }
 
 impl Office {
-    fn note(&mut self, ended: &Result<GroupId, JoinError>) {
+    fn note(&mut self, ended: &Result<RaftGroupId, JoinError>) {
         match ended {
             Ok(group) => {
                 self.under_way.remove(group);
@@ -171,10 +171,10 @@ impl Office {
     fn begin_due(&mut self) {
         let now = Instant::now();
         let room = AT_ONCE.saturating_sub(self.work.len());
-        let free = |group: &GroupId| !self.under_way.contains(group);
+        let free = |group: &RaftGroupId| !self.under_way.contains(group);
         let due = self.cases.iter().filter(|(_, case)| case.due <= now);
         let due = due.map(|(group, case)| (case.due, *group));
-        let mut due: Vec<(Instant, GroupId)> = due.filter(|(_, group)| free(group)).collect();
+        let mut due: Vec<(Instant, RaftGroupId)> = due.filter(|(_, group)| free(group)).collect();
         due.sort_unstable();
         for (_, group) in due.into_iter().take(room) {
             let seat = self.home.inbox.seat(group);
@@ -272,7 +272,7 @@ pub(in crate::consensus) fn has_majority(
 }
 
 /// This node's turn among the living voters.
-fn turn(group: GroupId, me: NodeId, voters: &[NodeId], signs: &Signs) -> u32 {
+fn turn(group: RaftGroupId, me: NodeId, voters: &[NodeId], signs: &Signs) -> u32 {
     let living = voters
         .iter()
         .filter(|node| **node == me || signs.lives(**node));

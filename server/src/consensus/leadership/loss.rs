@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::{
     consensus::{LogId, TypeConfig, Vote, quiet::seat::Seat},
-    types::{GroupId, NodeId, lock::Locked as _},
+    types::{NodeId, RaftGroupId, lock::Locked as _},
 };
 
 /// How often it is said again.
@@ -34,7 +34,7 @@ pub(in crate::consensus) struct Loss {
 /// Finds such leaders. Clones share what was said.
 #[derive(Clone, Default)]
 pub(in crate::consensus) struct Losses {
-    told: Arc<Mutex<BTreeMap<GroupId, Instant>>>,
+    told: Arc<Mutex<BTreeMap<RaftGroupId, Instant>>>,
 }
 
 impl Losses {
@@ -88,7 +88,7 @@ impl Losses {
         })
     }
 
-    fn tell(&self, group: GroupId, leader: NodeId) {
+    fn tell(&self, group: RaftGroupId, leader: NodeId) {
         let mut told = self.told.locked();
         if told
             .get(&group)

@@ -17,7 +17,7 @@ use crate::{
         catalog::{Catalog, TopicRange},
         protocol::PROTOCOL,
     },
-    storage::{Applied, GroupState},
+    storage::{Applied, RaftGroupState},
     types::LogIndex,
 };
 
@@ -53,7 +53,7 @@ impl CatalogMachine {
 }
 
 impl Machine for CatalogMachine {
-    fn restore(_: &Home, state: &GroupState, applied: &AppliedState) -> Result<Self, Invalid> {
+    fn restore(_: &Home, state: &RaftGroupState, applied: &AppliedState) -> Result<Self, Invalid> {
         if state.applied.is_none() {
             return Ok(Self::new(Catalog::default()));
         }

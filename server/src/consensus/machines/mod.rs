@@ -24,7 +24,7 @@ use super::{
     home::Home,
 };
 use crate::{
-    storage::{Applied, GroupState},
+    storage::{Applied, RaftGroupState},
     types::LogIndex,
 };
 
@@ -32,7 +32,11 @@ use crate::{
 pub(super) trait Machine: Debug + Send + Sync + 'static {
     /// The machine as it was saved last, or a new one. `applied` is decoded from `state`, and `home` is what the groups of
     /// the node share.
-    fn restore(home: &Home, state: &GroupState, applied: &AppliedState) -> Result<Self, Invalid>
+    fn restore(
+        home: &Home,
+        state: &RaftGroupState,
+        applied: &AppliedState,
+    ) -> Result<Self, Invalid>
     where
         Self: Sized;
 

@@ -16,7 +16,7 @@ use crate::{
         session_memory::SessionShare,
     },
     machine::partition::Partition,
-    storage::{Applied, GroupState},
+    storage::{Applied, RaftGroupState},
     types::{LogIndex, Offset, lock::Locked as _},
 };
 
@@ -115,7 +115,7 @@ fn view_of(partition: &Partition) -> PartitionView {
     }
 }
 
-fn saved_partition(state: &GroupState, applied: &AppliedState) -> Result<Partition, Invalid> {
+fn saved_partition(state: &RaftGroupState, applied: &AppliedState) -> Result<Partition, Invalid> {
     let invalid = || Invalid::new("partition state");
     let partition: stored::PartitionState = whole(&applied.machine, "partition state")?;
     let sessions = state
@@ -141,7 +141,11 @@ fn saved_retention_point(snapshot: &Bytes) -> Result<RetentionPoint, Invalid> {
 }
 
 impl Machine for Arc<PartitionMachine> {
-    fn restore(home: &Home, state: &GroupState, applied: &AppliedState) -> Result<Self, Invalid> {
+    fn restore(
+        home: &Home,
+        state: &RaftGroupState,
+        applied: &AppliedState,
+    ) -> Result<Self, Invalid> {
         let partition = saved_partition(state, applied)?;
         let point = if half_installed::ahead(state, applied).is_some() {
             // The log will continue after the state.

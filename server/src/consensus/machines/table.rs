@@ -19,9 +19,9 @@ use crate::{
         encode::{AppliedState, Invalid, whole},
     },
     machine::table::{BYTES_MAX, Full, Table},
-    storage::{Applied, GroupState},
+    storage::{Applied, RaftGroupState},
     telemetry::Trace,
-    types::{GroupId, LogIndex, NodeId, lock::Locked as _},
+    types::{LogIndex, NodeId, RaftGroupId, lock::Locked as _},
 };
 
 /// The log is purged when it is this large and larger than the table, so that snapshots at most double what is written.
@@ -49,7 +49,7 @@ impl Groups {
     /// As [`Groups::open_partition`], for a table.
     pub async fn open_table(
         &self,
-        id: GroupId,
+        id: RaftGroupId,
         founders: &[NodeId],
     ) -> Result<TableGroup, OpenError> {
         let (group, machine) = self.open(id, founders, Arc::<TableMachine>::clone).await?;
@@ -116,7 +116,7 @@ impl TableMachine {
 }
 
 impl Machine for Arc<TableMachine> {
-    fn restore(_: &Home, _: &GroupState, applied: &AppliedState) -> Result<Self, Invalid> {
+    fn restore(_: &Home, _: &RaftGroupState, applied: &AppliedState) -> Result<Self, Invalid> {
         let table = decode_table(&applied.machine)?.into();
         Ok(Self::new(TableMachine {
             table,

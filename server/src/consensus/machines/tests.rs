@@ -9,7 +9,7 @@ use crate::{
     consensus::{Group, Groups, OpenError, encode::whole},
     peers::Peers,
     storage::{Config, Hooks, Storage},
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 
 /// Counts its commands. It is saved only when the count is even, so that a snapshot may be newer.
@@ -22,7 +22,7 @@ struct Counter {
 impl Groups {
     pub(crate) async fn open_counter(
         &self,
-        id: GroupId,
+        id: RaftGroupId,
         founders: &[NodeId],
     ) -> Result<(Group, watch::Receiver<u64>), OpenError> {
         self.open(id, founders, |it: &Counter| it.view.subscribe())
@@ -31,7 +31,7 @@ impl Groups {
 }
 
 impl Machine for Counter {
-    fn restore(_: &Home, _: &GroupState, applied: &AppliedState) -> Result<Self, Invalid> {
+    fn restore(_: &Home, _: &RaftGroupState, applied: &AppliedState) -> Result<Self, Invalid> {
         let count = whole(&applied.machine, "count")?;
         let view = watch::Sender::new(count);
         Ok(Self { count, view })
@@ -78,7 +78,7 @@ async fn a_third_machine_comes_back_from_its_snapshot_its_state_and_its_log() {
     let groups = Groups::new(storage, Peers::alone());
     let founders = [groups.node()];
     for count in 0..4 {
-        let opened = groups.open_counter(GroupId(1), &founders).await;
+        let opened = groups.open_counter(RaftGroupId(1), &founders).await;
         let (group, view) = opened.expect("opened");
         assert_eq!(*view.borrow(), count);
         let command = Command {

@@ -44,7 +44,7 @@ use super::{
 use crate::{
     peers::{self, Lane, PeerError, Peers},
     telemetry::{Span, SpanKind},
-    types::{GroupId, NodeId},
+    types::{NodeId, RaftGroupId},
 };
 pub(super) use pipeline::InFlight;
 use pipeline::{Answer, Link, Outcome};
@@ -64,7 +64,7 @@ type Append = AppendEntriesRequest<TypeConfig>;
 #[derive(Clone)]
 pub(super) struct Network {
     pub(super) peers: Peers,
-    pub(super) group: GroupId,
+    pub(super) group: RaftGroupId,
     pub(super) stir: Arc<Stir>,
     pub(super) observer: Observer,
     pub(super) log: LogStore,
@@ -74,7 +74,7 @@ pub(super) struct Network {
 /// The way to one member.
 pub(super) struct Way {
     peers: Peers,
-    group: GroupId,
+    group: RaftGroupId,
     stir: Arc<Stir>,
     observer: Observer,
     log: LogStore,

@@ -14,15 +14,15 @@ use crate::{
         groups::leaving,
         timing::{GRACE, LEASE},
     },
-    storage::GroupStore,
-    types::{GroupId, LogIndex, NodeId, lock::Locked as _},
+    storage::RaftGroupStore,
+    types::{LogIndex, NodeId, RaftGroupId, lock::Locked as _},
 };
 
 /// A group on this node.
 pub(in crate::consensus) struct Seat {
-    pub(in crate::consensus) id: GroupId,
+    pub(in crate::consensus) id: RaftGroupId,
     pub(in crate::consensus) raft: Raft,
-    store: GroupStore,
+    store: RaftGroupStore,
     /// The entry that once left this node out of the group.
     left: Option<LogIndex>,
     /// The leader whose entries or heartbeats were taken last, and when.
@@ -49,7 +49,7 @@ pub(in crate::consensus) struct Seat {
 
 impl Seat {
     pub(in crate::consensus) fn new(
-        store: GroupStore,
+        store: RaftGroupStore,
         raft: Raft,
         left: Option<LogIndex>,
         stir: Arc<Stir>,

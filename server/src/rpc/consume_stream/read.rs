@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Stream;
 use crate::{
     broker::{Cost, Error, PartitionReader, Reader, Throttle, Throttled},
-    machine::group::PartitionId,
+    machine::consumer_group::PartitionId,
     middleware::Answer,
     rpc::{
         convert::{Format, READ_BYTES_DEFAULT},

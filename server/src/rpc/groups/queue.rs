@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::{
     broker::{ConsumerGroupCaller, Cost, Error, Outcome, Submitted},
-    machine::group::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX},
+    machine::consumer_group::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX},
     middleware::Answer,
     rpc::{
         convert::{Checks, FETCH_WAIT_MAX_MS},

@@ -7,7 +7,7 @@ use tonic::Status;
 
 use crate::{
     broker::Error,
-    machine::group::Refusal,
+    machine::consumer_group::Refusal,
     middleware::{from_decoder, reply::Reply},
     peers::Doubt,
 };

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 use super::{Context, Slot, outbox::Outbox};
 use crate::{
     broker::{Cost, Error, More, PartitionReader},
-    machine::group::{PartitionId, most_lagging},
+    machine::consumer_group::{PartitionId, most_lagging},
     rpc::{
         consume_stream::{Read, Share},
         convert::{Format, READ_BYTES_DEFAULT},

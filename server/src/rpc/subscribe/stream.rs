@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     broker::{ConsumerGroupCaller, Error, Submitted},
-    machine::group::Refusal,
+    machine::consumer_group::Refusal,
     rpc::{
         consume_stream::Share,
         convert::{Checks, milliseconds},

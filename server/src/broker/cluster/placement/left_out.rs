@@ -1,14 +1,14 @@
 //! Tells a node that is leaving a Raft group whether it may delete its replica. `maintenance/leaving.rs` asks.
 
 use super::Placement;
-use crate::types::{GroupId, LogIndex, NodeId};
+use crate::types::{LogIndex, NodeId, RaftGroupId};
 
 impl Placement {
     /// The entry that left `node` out of a group, if this node leads it and `node` is not to be in it, or is to begin anew
     /// there since its replica is `damaged`.
     pub async fn left_out_here(
         &self,
-        raft_group: GroupId,
+        raft_group: RaftGroupId,
         node: NodeId,
         damaged: bool,
     ) -> Option<LogIndex> {

@@ -35,7 +35,7 @@ use crate::{
         catalog::{Node, TopicRange},
         placement::{self, Change, Move, Placer, Reason, Wanted},
     },
-    types::{GroupId, NodeId, PartitionNumber, TopicId, lock::Locked as _},
+    types::{NodeId, PartitionNumber, RaftGroupId, TopicId, lock::Locked as _},
 };
 
 pub use overview::Overviews;
@@ -310,7 +310,7 @@ fn reason(reason: Reason) -> v1::AssignmentReason {
 }
 
 /// Whether a group has exactly these members.
-fn is_settled(raft_group: GroupId, replicas: &[NodeId], overview: &Overview) -> bool {
+fn is_settled(raft_group: RaftGroupId, replicas: &[NodeId], overview: &Overview) -> bool {
     overview.partitions.get(&raft_group).is_some_and(|known| {
         let wanted: BTreeSet<NodeId> = replicas.iter().copied().collect();
         known.learners.is_empty() && known.voters == wanted

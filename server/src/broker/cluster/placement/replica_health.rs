@@ -20,7 +20,7 @@ use crate::{
     },
     machine::catalog::Partition as Placed,
     storage::Search,
-    types::{GroupId, LogIndex, NodeId, Offset},
+    types::{LogIndex, NodeId, Offset, RaftGroupId},
 };
 
 /// How long a replica may lack records before anybody is told: behind a busy leader each always lacks some.
@@ -56,7 +56,7 @@ impl From<Lagging> for LaggingReplica {
 
 /// How far the members of the groups that this node leads have come.
 #[derive(Default)]
-pub(super) struct Watched(HashMap<(GroupId, NodeId), Goal>);
+pub(super) struct Watched(HashMap<(RaftGroupId, NodeId), Goal>);
 
 /// The end of a log, and when it was there. Who does not have it lags since then.
 struct Goal {
@@ -92,7 +92,7 @@ impl Watched {
     }
 
     /// Forgets the groups that this node leads no more.
-    pub(super) fn retain(&mut self, leads: impl Fn(GroupId) -> bool) {
+    pub(super) fn retain(&mut self, leads: impl Fn(RaftGroupId) -> bool) {
         self.0.retain(|(raft_group, _), _| leads(*raft_group));
     }
 }
@@ -161,7 +161,7 @@ impl Overview {
         replicas
     }
 
-    fn replica(&self, raft_group: GroupId, node: NodeId) -> v1::Replica {
+    fn replica(&self, raft_group: RaftGroupId, node: NodeId) -> v1::Replica {
         let known = self.partitions.get(&raft_group);
         let lagging = known.and_then(|it| it.lagging.iter().find(|it| it.node == node));
         let (state, behind) = match (self.closed.get(&(raft_group, node)), lagging, known) {
@@ -197,7 +197,7 @@ fn replica(state: ReplicaState, node: NodeId, behind: Option<&Lagging>) -> v1::R
 }
 
 /// What is told of lagging replicas, by group.
-pub(super) type Lags = BTreeMap<GroupId, Vec<Lagging>>;
+pub(super) type Lags = BTreeMap<RaftGroupId, Vec<Lagging>>;
 
 /// The replicas that lacked records at the last check, of partitions that this node leads.
-pub(in crate::broker) type LaggingReplicas = Arc<Mutex<BTreeSet<(GroupId, NodeId)>>>;
+pub(in crate::broker) type LaggingReplicas = Arc<Mutex<BTreeSet<(RaftGroupId, NodeId)>>>;

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     broker::{partition::Partition, peer::peer_client},
     consensus::Led,
-    types::{GroupId, NodeId, lock::Locked as _},
+    types::{NodeId, RaftGroupId, lock::Locked as _},
 };
 
 /// Changes within this time go into one report: a node that comes or goes changes many partitions.
@@ -33,7 +33,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 struct Reporting {
     /// Bytes that had come in when the load was last measured.
-    measured: HashMap<GroupId, Measured>,
+    measured: HashMap<RaftGroupId, Measured>,
     watched: Watched,
     /// The result of the last check.
     lags: Lags,

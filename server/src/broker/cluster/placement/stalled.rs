@@ -9,14 +9,14 @@ use std::{
 use tokio::time::Instant;
 
 use super::overview::{Known, Overview};
-use crate::{consensus::CatalogView, machine::catalog::TopicRange, types::GroupId};
+use crate::{consensus::CatalogView, machine::catalog::TopicRange, types::RaftGroupId};
 
 /// How long a partition may take to come any further.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How far partitions have come.
 #[derive(Default)]
-pub(super) struct Moves(BTreeMap<GroupId, Progress>);
+pub(super) struct Moves(BTreeMap<RaftGroupId, Progress>);
 
 struct Progress {
     /// Its members, and the fewest bytes that they lacked in all.
@@ -28,7 +28,7 @@ struct Progress {
 pub(super) fn on_their_way<'a>(
     catalog: &'a CatalogView,
     overview: &'a Overview,
-) -> impl Iterator<Item = (GroupId, &'a Known)> {
+) -> impl Iterator<Item = (RaftGroupId, &'a Known)> {
     let topics = catalog.topics_from(TopicRange::default());
     let partitions = topics.flat_map(|topic| &topic.partitions);
     let moving = partitions.filter(|placed| overview.is_on_its_way(placed.group, &placed.replicas));
@@ -39,8 +39,8 @@ impl Moves {
     /// Takes note of where they are. Returns those that have come no further for too long.
     pub(super) fn check<'a>(
         &mut self,
-        moving: impl Iterator<Item = (GroupId, &'a Known)>,
-    ) -> BTreeSet<GroupId> {
+        moving: impl Iterator<Item = (RaftGroupId, &'a Known)>,
+    ) -> BTreeSet<RaftGroupId> {
         let now = Instant::now();
         let mut before = std::mem::take(&mut self.0);
         for (raft_group, known) in moving {
@@ -83,7 +83,7 @@ mod tests {
         let mut moves = Moves::default();
         let mut check = |bytes| {
             !moves
-                .check([(GroupId(7), &lacking(bytes))].into_iter())
+                .check([(RaftGroupId(7), &lacking(bytes))].into_iter())
                 .is_empty()
         };
         // A large one takes its time.

@@ -19,7 +19,7 @@ use crate::{
     broker::{Liveness, contract::describe_topic},
     consensus::CatalogView,
     machine::catalog::{Partition, Topic, TopicRange},
-    types::{GroupId, NodeId, lock::Locked as _},
+    types::{NodeId, RaftGroupId, lock::Locked as _},
 };
 
 /// Elements of a message at most: the largest stay far below the limit of a message.
@@ -138,7 +138,7 @@ fn share(sent: &LastSent, overview: Arc<Overview>) -> Arc<Overview> {
 
 /// Whether clients are told the same of both. The version alone does not say so: a node that restarts counts anew.
 fn is_same(one: &Overview, other: &Overview) -> bool {
-    let same = |(one, other): ((&GroupId, &Known), (&GroupId, &Known))| {
+    let same = |(one, other): ((&RaftGroupId, &Known), (&RaftGroupId, &Known))| {
         one.0 == other.0
             && one.1.leader == other.1.leader
             && one.1.voters == other.1.voters
@@ -328,7 +328,7 @@ mod tests {
             ..PartitionReport::default()
         };
         let overview = Overview {
-            partitions: [(GroupId(2), Known::from(&report))].into(),
+            partitions: [(RaftGroupId(2), Known::from(&report))].into(),
             ..Overview::default()
         };
         let led = Seen {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     machine::placement::Load,
-    types::{GroupId, LogIndex, NodeId},
+    types::{LogIndex, NodeId, RaftGroupId},
 };
 
 impl From<&PartitionReport> for Known {
@@ -34,7 +34,7 @@ impl From<&PartitionReport> for Known {
     }
 }
 
-fn report(raft_group: GroupId, known: &Known) -> PartitionReport {
+fn report(raft_group: RaftGroupId, known: &Known) -> PartitionReport {
     let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|id| id.0).collect();
     PartitionReport {
         group: raft_group.0,
@@ -80,8 +80,8 @@ impl From<Overview> for GetOverviewResponse {
 
 impl From<GetOverviewResponse> for Overview {
     fn from(response: GetOverviewResponse) -> Self {
-        let known = |report: &PartitionReport| (GroupId(report.group), Known::from(report));
-        let closed = |it: ClosedReplica| ((GroupId(it.group), NodeId(it.node)), it.damaged);
+        let known = |report: &PartitionReport| (RaftGroupId(report.group), Known::from(report));
+        let closed = |it: ClosedReplica| ((RaftGroupId(it.group), NodeId(it.node)), it.damaged);
         Self {
             version: response.version,
             catalog_version: response.catalog_version,
@@ -89,7 +89,7 @@ impl From<GetOverviewResponse> for Overview {
             complete: response.complete,
             partitions: response.partitions.iter().map(known).collect(),
             closed: response.closed.into_iter().map(closed).collect(),
-            stalled: response.stalled.into_iter().map(GroupId).collect(),
+            stalled: response.stalled.into_iter().map(RaftGroupId).collect(),
         }
     }
 }
@@ -123,9 +123,9 @@ mod tests {
             catalog_version: 12,
             alive: [NodeId(1)].into(),
             complete: true,
-            partitions: [(GroupId(7), Known::from(&partition))].into(),
-            closed: [((GroupId(7), NodeId(2)), true)].into(),
-            stalled: [GroupId(7)].into(),
+            partitions: [(RaftGroupId(7), Known::from(&partition))].into(),
+            closed: [((RaftGroupId(7), NodeId(2)), true)].into(),
+            stalled: [RaftGroupId(7)].into(),
         };
         let response = GetOverviewResponse::from(overview.clone());
         assert_eq!(response.partitions, [partition]);

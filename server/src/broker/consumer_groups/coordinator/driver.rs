@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     broker::{Error, blocking::run_blocking, consumer_groups::random},
-    machine::group::{ConsumerGroup, Now},
+    machine::consumer_group::{ConsumerGroup, Now},
     types::lock::Locked as _,
 };
 

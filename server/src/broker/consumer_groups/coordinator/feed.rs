@@ -18,7 +18,7 @@ use tokio::{task::yield_now, time::sleep};
 use super::running::{Running, State};
 use crate::{
     broker::{Error, More, PageRecord, PartitionReader},
-    machine::group::{ConsumerGroup, Dead, Found, PartitionId, TAKE_BYTES_MAX},
+    machine::consumer_group::{ConsumerGroup, Dead, Found, PartitionId, TAKE_BYTES_MAX},
 };
 
 /// Partitions that are read at a time, beside those that failed the last time.

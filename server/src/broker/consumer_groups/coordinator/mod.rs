@@ -38,7 +38,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     broker::{Error, log::Stopped, partition::Partition, timing::POLL_INTERVAL},
     consensus::TableGroup,
-    machine::group::{Refusal, summary},
+    machine::consumer_group::{Refusal, summary},
     types::{NodeId, lock::Locked as _},
 };
 

@@ -20,7 +20,7 @@ use crate::{
         read::remote::{from_position, position},
         timing::CATCH_UP_TIMEOUT,
     },
-    machine::group::{Defaults, PartitionId, Refusal, selected},
+    machine::consumer_group::{Defaults, PartitionId, Refusal, selected},
 };
 
 /// How long the leaders of partitions may take to say where their logs end.

@@ -16,7 +16,7 @@ use crate::{
     consensus::TableGroup,
     machine::{
         catalog::Catalog,
-        group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal, Room},
+        consumer_group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal, TableCapacity},
     },
     types::lock::Locked as _,
 };
@@ -105,14 +105,14 @@ impl Running {
 
     /// Uses the state as of now, and wakes the callers that this concerns. The driver is not woken.
     pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
-        let room = Room::beside(self.table.table().bytes());
+        let room = TableCapacity::beside(self.table.table().bytes());
         let mut state = self.state.locked();
         let catalog = self.context.catalog.view();
         state.group.advance(self.now(), room);
         let node_partitions = self.partitions().load(Relaxed);
         state.group.set_node_partitions(node_partitions);
         let followed = std::mem::replace(&mut state.followed, catalog.version());
-        if followed != catalog.version() || state.group.has_room_again() {
+        if followed != catalog.version() || state.group.has_capacity_again() {
             state.group.follow(&catalog);
         }
         let done = work(&mut state, &catalog);

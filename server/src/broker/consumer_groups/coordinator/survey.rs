@@ -13,7 +13,7 @@ use super::{
 use crate::{
     broker::{directory::lookup::TopicLookup, read::lag::Source},
     machine::{
-        group::{ConsumerGroup, Now, PartitionId, Room},
+        consumer_group::{ConsumerGroup, Now, PartitionId, TableCapacity},
         table,
     },
     telemetry::{GroupState, Lag},
@@ -142,7 +142,7 @@ async fn inspect(
     if !group.is_idle() {
         let _ = tenure.run(context, name, false);
     }
-    group.advance(now, Room::default());
+    group.advance(now, TableCapacity::default());
     group.follow(&context.catalog.view());
     see(&group)
 }

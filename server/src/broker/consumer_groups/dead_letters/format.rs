@@ -12,7 +12,7 @@ use prost::Message as _;
 
 use crate::{
     broker::PageRecord,
-    machine::{group::Dead, topic_config::Effective},
+    machine::{consumer_group::Dead, topic_config::Effective},
 };
 
 const FIELDS: [&str; 8] = [

@@ -21,7 +21,7 @@ use crate::{
     broker::{ConsumerGroupCaller, Content, Cost, Error, directory::TopicHandle},
     machine::{
         catalog::Topic,
-        group::{REDRIVEN_RANGES_MAX, Refusal, join_ranges},
+        consumer_group::{REDRIVEN_RANGES_MAX, Refusal, join_ranges},
     },
     types::{PartitionNumber, TopicId},
 };

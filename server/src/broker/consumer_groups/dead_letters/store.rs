@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     broker::{ConsumerGroupCaller, Cost, Error, Page, Reader, timing::CATCH_UP_TIMEOUT},
-    machine::{catalog::Topic, group::PartitionId},
+    machine::{catalog::Topic, consumer_group::PartitionId},
 };
 
 /// Most dead letters that a scan returns, and their bytes unless it is only one.

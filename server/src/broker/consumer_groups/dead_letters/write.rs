@@ -10,7 +10,7 @@ use crate::{
         Acks, Content, Error, Produce, Producer, Reader, TopicAdmin,
         directory::{TopicHandle, lookup::TopicLookup},
     },
-    machine::{catalog::Topic, group::Dead},
+    machine::{catalog::Topic, consumer_group::Dead},
     middleware::Client,
     types::PartitionNumber,
 };

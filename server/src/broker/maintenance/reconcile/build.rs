@@ -9,7 +9,7 @@ use super::{Closed, Opener};
 use crate::{
     broker::directory::{Directory, NotOpen, Slot, TopicHandle},
     machine::catalog::{Catalog, Topic, TopicRange},
-    types::{GroupId, PartitionNumber},
+    types::{PartitionNumber, RaftGroupId},
 };
 
 /// Names of topics.
@@ -32,7 +32,7 @@ impl Opener {
         &self,
         (catalog, changed): (&Catalog, &Names),
         old: &Directory,
-        busy: impl Fn(&GroupId) -> bool,
+        busy: impl Fn(&RaftGroupId) -> bool,
     ) -> Directory {
         let mut new = Vec::new();
         for topic in changed.iter().filter_map(|name| catalog.shared_topic(name)) {
@@ -63,7 +63,7 @@ impl Opener {
         &self,
         topic: &Arc<Topic>,
         old: &Directory,
-        busy: impl Fn(&GroupId) -> bool,
+        busy: impl Fn(&RaftGroupId) -> bool,
     ) -> Vec<Closed> {
         let me = self.raft_groups.node();
         let known = old.same_topic(topic).map_or(&[][..], |it| it.slots());
@@ -86,7 +86,7 @@ impl Opener {
 fn handle(
     topic: &Arc<Topic>,
     before: Option<&Arc<TopicHandle>>,
-    opened: &mut HashMap<GroupId, Slot>,
+    opened: &mut HashMap<RaftGroupId, Slot>,
 ) -> Arc<TopicHandle> {
     let mut raft_groups = topic.partitions.iter().map(|placed| placed.group);
     if let Some(before) = before.filter(|before| Arc::ptr_eq(&before.topic, topic))

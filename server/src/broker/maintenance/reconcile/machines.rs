@@ -14,14 +14,14 @@ use crate::{
     },
     consensus::{Group, Groups, OpenError},
     machine::catalog::Topic,
-    types::{GroupId, NodeId, PartitionNumber},
+    types::{NodeId, PartitionNumber, RaftGroupId},
 };
 
 /// Opens the Raft group `id`. If it is new, `founders` bootstrap it.
 pub(super) async fn open(
     raft_groups: &Groups,
     (topic, number): (&Topic, PartitionNumber),
-    id: GroupId,
+    id: RaftGroupId,
     founders: &[NodeId],
     runtime: Handle,
 ) -> Result<Arc<Partition>, OpenError> {

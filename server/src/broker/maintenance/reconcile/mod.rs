@@ -27,7 +27,7 @@ use crate::{
     consensus::{CatalogView, Groups, OpenError, Standing},
     machine::catalog::Topic,
     storage::Storage,
-    types::{CATALOG_GROUP, GroupId, NodeId, PartitionNumber},
+    types::{CATALOG_GROUP, NodeId, PartitionNumber, RaftGroupId},
 };
 
 /// Groups that are opened at a time: each waits for a few commits, which it shares with the others.
@@ -49,7 +49,7 @@ pub(in crate::broker) struct Opener {
     pub(in crate::broker) raft_groups: Groups,
     pub(in crate::broker) runtime: Handle,
     /// Groups that had something stored when the node started.
-    pub(in crate::broker) stored: Arc<HashSet<GroupId>>,
+    pub(in crate::broker) stored: Arc<HashSet<RaftGroupId>>,
 }
 
 /// A partition that is not open, and its group.
@@ -57,7 +57,7 @@ pub(in crate::broker) struct Opener {
 pub(in crate::broker) struct Closed {
     pub(in crate::broker) topic: Arc<Topic>,
     pub(in crate::broker) number: PartitionNumber,
-    pub(in crate::broker) raft_group: GroupId,
+    pub(in crate::broker) raft_group: RaftGroupId,
 }
 
 impl Opener {
@@ -113,7 +113,7 @@ impl Opener {
     /// this node out yet, or because its founding may have waited for this node ever since.
     async fn is_still_here(
         &self,
-        raft_group: GroupId,
+        raft_group: RaftGroupId,
         founders: &[NodeId],
     ) -> Result<bool, OpenError> {
         let founds = founders.contains(&self.raft_groups.node());
@@ -133,7 +133,7 @@ impl Opener {
     }
 
     /// Stops and deletes groups that the catalog no longer has.
-    async fn delete(self, gone: Vec<(GroupId, Option<Arc<Partition>>)>) {
+    async fn delete(self, gone: Vec<(RaftGroupId, Option<Arc<Partition>>)>) {
         let running = gone.iter().filter_map(|(_, partition)| partition.as_ref());
         // All first, so that readers and producers need not wait for the deletion to be told.
         future::join_all(running.map(|partition| partition.stop())).await;
@@ -157,7 +157,7 @@ fn is_same(one: &Slot, other: &Slot) -> bool {
 }
 
 /// What is stored, before anything is opened.
-async fn stored(storage: &Storage) -> Vec<GroupId> {
+async fn stored(storage: &Storage) -> Vec<RaftGroupId> {
     let storage = storage.clone();
     match tokio::task::spawn_blocking(move || storage.groups()).await {
         Ok(Ok(raft_groups)) => raft_groups,
@@ -171,7 +171,7 @@ async fn stored(storage: &Storage) -> Vec<GroupId> {
 
 /// What a crash left of deleted topics. Groups that the catalog has never given out are not among it: their data may
 /// be all that is left of something.
-fn leftovers(raft_groups: &[GroupId], catalog: &CatalogView) -> Vec<GroupId> {
+fn leftovers(raft_groups: &[RaftGroupId], catalog: &CatalogView) -> Vec<RaftGroupId> {
     let next = catalog.next_group();
     let mut leftovers = Vec::new();
     for raft_group in raft_groups.iter().copied() {
@@ -198,14 +198,14 @@ struct Reconciler {
     /// At most one task, which opens the groups of `reopening`.
     reopened: JoinSet<Vec<(Closed, Slot)>>,
     /// Nobody else may open or delete these.
-    reopening: HashSet<GroupId>,
+    reopening: HashSet<RaftGroupId>,
     leaving: JoinSet<(Closed, Slot)>,
     /// Nobody else may open or delete these either.
-    leaving_groups: HashSet<GroupId>,
+    leaving_groups: HashSet<RaftGroupId>,
     /// Partitions of the directory that are here, run or not, and are to be elsewhere.
     surplus: Vec<(Closed, Slot)>,
     /// Those of them that had their turn to leave; the others come first.
-    had_turn: HashSet<GroupId>,
+    had_turn: HashSet<RaftGroupId>,
     leave_at: Instant,
     /// Partitions of the directory that failed to open.
     failed: Vec<Closed>,
@@ -215,12 +215,12 @@ struct Reconciler {
     /// Partitions of the directory whose replica here is damaged, whether it runs or not, while there are others.
     damaged: Vec<(Closed, Slot)>,
     /// Those of them that the log has told of.
-    condemned: HashSet<GroupId>,
+    condemned: HashSet<RaftGroupId>,
     /// Changes when damage was found.
     damages: watch::Receiver<u64>,
     /// Those of them that copy their log anew.
-    healing: HashMap<GroupId, Closed>,
-    heal_turns: HashMap<GroupId, Instant>,
+    healing: HashMap<RaftGroupId, Closed>,
+    heal_turns: HashMap<RaftGroupId, Instant>,
     heal_at: Instant,
     /// When damaged replicas are next made to hand over: one may have been elected again.
     hand_over_at: Instant,
@@ -317,7 +317,7 @@ impl Reconciler {
         let old = self.directory.borrow().clone();
         let mut changed = build::changed(&view, &old);
         changed.append(&mut self.left);
-        let busy = |raft_group: &GroupId| {
+        let busy = |raft_group: &RaftGroupId| {
             self.reopening.contains(raft_group) || self.leaving_groups.contains(raft_group)
         };
         let new = self.opener.build((&view, &changed), &old, busy).await;
@@ -347,7 +347,7 @@ impl Reconciler {
         self.retries.expect(failed);
     }
 
-    fn delete(&mut self, gone: Vec<(GroupId, Option<Arc<Partition>>)>) {
+    fn delete(&mut self, gone: Vec<(RaftGroupId, Option<Arc<Partition>>)>) {
         if !gone.is_empty() {
             self.chores.spawn(self.opener.clone().delete(gone));
         }

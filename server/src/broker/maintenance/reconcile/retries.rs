@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::types::GroupId;
+use crate::types::RaftGroupId;
 
 /// When a group that failed is tried again; the time doubles with each failure.
 const AFTER_MIN: Duration = Duration::from_secs(1);
@@ -18,7 +18,7 @@ const FORGET_AFTER: Duration = Duration::from_secs(600);
 
 /// What is known of groups that have failed.
 #[derive(Default)]
-pub(super) struct Retries(HashMap<GroupId, Retry>);
+pub(super) struct Retries(HashMap<RaftGroupId, Retry>);
 
 struct Retry {
     after: Duration,
@@ -28,9 +28,9 @@ struct Retry {
 
 impl Retries {
     /// These groups do not run now, and all others do, or are gone.
-    pub(super) fn expect(&mut self, failed: impl Iterator<Item = GroupId>) {
+    pub(super) fn expect(&mut self, failed: impl Iterator<Item = RaftGroupId>) {
         let now = Instant::now();
-        let failed: HashSet<GroupId> = failed.collect();
+        let failed: HashSet<RaftGroupId> = failed.collect();
         self.0.retain(|raft_group, retry| {
             retry.is_due &= failed.contains(raft_group);
             retry.is_due || retry.at + FORGET_AFTER > now
@@ -50,7 +50,7 @@ impl Retries {
     }
 
     /// Whether the time of a group has come. It counts as tried then.
-    pub(super) fn take(&mut self, raft_group: GroupId) -> bool {
+    pub(super) fn take(&mut self, raft_group: RaftGroupId) -> bool {
         let Some(retry) = self.0.get_mut(&raft_group) else {
             return false;
         };
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    const GROUP: GroupId = GroupId(1);
+    const GROUP: RaftGroupId = RaftGroupId(1);
 
     #[tokio::test(start_paused = true)]
     async fn a_group_that_fails_again_and_again_is_tried_ever_more_seldom() {

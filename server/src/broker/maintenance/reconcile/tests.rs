@@ -150,7 +150,7 @@ async fn a_partition_whose_machine_only_a_later_version_has_is_not_opened() {
     let slot = slot(&directory, "later").expect("there");
     assert!(matches!(slot, Err(NotOpen::Failed)));
     let stored = fixture.storage.groups().expect("listed");
-    assert!(!stored.contains(&GroupId(1)), "nothing was founded");
+    assert!(!stored.contains(&RaftGroupId(1)), "nothing was founded");
 }
 
 #[tokio::test]
@@ -167,12 +167,12 @@ async fn what_a_topic_has_stored_that_is_deleted_while_it_is_being_opened_goes_t
     let mut reconciler = fixture.with_broken().await;
     let opened = fixture
         .raft_groups
-        .open_partition(GroupId(1), &[NodeId(1)])
+        .open_partition(RaftGroupId(1), &[NodeId(1)])
         .await;
     opened.expect("opened").group().stop().await;
     let is_stored = || {
         let raft_groups = fixture.storage.groups().expect("listed");
-        raft_groups.contains(&GroupId(1))
+        raft_groups.contains(&RaftGroupId(1))
     };
     assert!(is_stored());
     sleep_until(reconciler.retries.next().expect("it failed")).await;
@@ -244,7 +244,7 @@ async fn a_group_that_ends_while_it_is_being_opened_again_is_closed() {
     };
     tokio::time::timeout(TIMEOUT, ending).await.expect("ended");
     reconciler.take(vec![(closed, Ok(partition))]);
-    assert_eq!(reconciler.leaving_groups, [GroupId(1)].into());
+    assert_eq!(reconciler.leaving_groups, [RaftGroupId(1)].into());
 }
 
 #[tokio::test]
@@ -253,7 +253,7 @@ async fn a_damaged_leader_hands_over_also_while_it_waits_for_its_turn_to_heal() 
     let mut reconciler = fixture.with_broken().await;
     let (closed, partition) = reopened(&mut reconciler).await;
     assert!(partition.raft_group.may_lead());
-    for other in (100..).map(GroupId).take(unhealthy::HEALING_MAX) {
+    for other in (100..).map(RaftGroupId).take(unhealthy::HEALING_MAX) {
         reconciler.leaving_groups.insert(other);
         reconciler.healing.insert(other, closed.clone());
     }

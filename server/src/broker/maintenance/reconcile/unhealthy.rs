@@ -11,7 +11,7 @@ use crate::{
         directory::{Directory, NotOpen, Slot},
         partition::Partition,
     },
-    types::{GroupId, PartitionNumber},
+    types::{PartitionNumber, RaftGroupId},
 };
 
 /// When the next damaged replica gets its turn: a lost volume may cost thousands.
@@ -114,7 +114,8 @@ impl Reconciler {
                     .spawn(async move { raft_group.hand_over(HAND_OVER_TIMEOUT).await });
             }
         }
-        let damaged: HashSet<GroupId> = self.damaged.iter().map(|(it, _)| it.raft_group).collect();
+        let damaged: HashSet<RaftGroupId> =
+            self.damaged.iter().map(|(it, _)| it.raft_group).collect();
         self.condemned
             .retain(|raft_group| damaged.contains(raft_group));
     }

@@ -17,7 +17,7 @@ use crate::{
     consensus::{Groups, ProposeError},
     peers::Peers,
     storage::{Config, Hooks, Storage},
-    types::{GroupId, Offset, PartitionNumber, TopicId},
+    types::{Offset, PartitionNumber, RaftGroupId, TopicId},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,7 +28,7 @@ async fn partition() -> (Storage, PartitionGroup) {
     let peers = Peers::alone();
     let founders = [peers.node()];
     let raft_groups = Groups::new(storage.clone(), peers);
-    let raft_group = raft_groups.open_partition(GroupId(1), &founders).await;
+    let raft_group = raft_groups.open_partition(RaftGroupId(1), &founders).await;
     (storage, raft_group.expect("a new group opens"))
 }
 

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     consensus::CatalogView,
     machine::placement::Load,
-    types::{COUNTER_MAX, GroupId, LogIndex, NodeId, lock::Locked as _},
+    types::{COUNTER_MAX, LogIndex, NodeId, RaftGroupId, lock::Locked as _},
 };
 
 pub use source::Overviews;
@@ -32,11 +32,11 @@ pub(in crate::broker) struct Overview {
     pub(super) alive: BTreeSet<NodeId>,
     pub(super) complete: bool,
     /// Those that have a leader.
-    pub(super) partitions: BTreeMap<GroupId, Known>,
+    pub(super) partitions: BTreeMap<RaftGroupId, Known>,
     /// Replicas that do not run though they are to, and whether they are damaged.
-    pub(super) closed: BTreeMap<(GroupId, NodeId), bool>,
+    pub(super) closed: BTreeMap<(RaftGroupId, NodeId), bool>,
     /// Groups on their way to other members that get no further.
-    pub(super) stalled: BTreeSet<GroupId>,
+    pub(super) stalled: BTreeSet<RaftGroupId>,
 }
 
 /// A partition, as its leader sees it.
@@ -82,7 +82,7 @@ impl Overview {
     }
 
     /// The leader of a partition and the bytes that it stores of it, as it has reported lately, if it lives.
-    pub(in crate::broker) fn report_of(&self, raft_group: GroupId) -> Option<(NodeId, u64)> {
+    pub(in crate::broker) fn report_of(&self, raft_group: RaftGroupId) -> Option<(NodeId, u64)> {
         let known = self.partitions.get(&raft_group)?;
         let lives = self.alive.contains(&known.leader);
         lives.then_some((known.leader, known.load.disk_bytes))
@@ -90,11 +90,11 @@ impl Overview {
 
     /// Whether a partition's group is on its way to these replicas. One that waits for a silent node, or gets no further,
     /// is not: it may never get there, and must not hold up others.
-    pub(super) fn is_moving(&self, raft_group: GroupId, replicas: &[NodeId]) -> bool {
+    pub(super) fn is_moving(&self, raft_group: RaftGroupId, replicas: &[NodeId]) -> bool {
         !self.stalled.contains(&raft_group) && self.is_on_its_way(raft_group, replicas)
     }
 
-    pub(super) fn is_on_its_way(&self, raft_group: GroupId, replicas: &[NodeId]) -> bool {
+    pub(super) fn is_on_its_way(&self, raft_group: RaftGroupId, replicas: &[NodeId]) -> bool {
         let Some(known) = self.partitions.get(&raft_group) else {
             return false;
         };
@@ -123,15 +123,15 @@ pub(in crate::broker) struct Reports {
 struct Reported {
     /// Of this node as the catalog's leader. What was said in another one is too old.
     term: u64,
-    partitions: BTreeMap<GroupId, Known>,
+    partitions: BTreeMap<RaftGroupId, Known>,
     /// The newest report of each partition, also while nobody says any more that it leads it.
-    newest: BTreeMap<GroupId, ReportEpoch>,
+    newest: BTreeMap<RaftGroupId, ReportEpoch>,
     /// Who has reported since this node leads.
     from: BTreeSet<NodeId>,
     alive: BTreeSet<NodeId>,
     /// Those of them that are silent now: their reports are not waited for.
     silent: BTreeSet<NodeId>,
-    closed: BTreeMap<(GroupId, NodeId), bool>,
+    closed: BTreeMap<(RaftGroupId, NodeId), bool>,
     moves: Moves,
 }
 
@@ -168,24 +168,26 @@ impl Reports {
     fn note(&self, term: u64, from: NodeId, report: &ReportRequest) {
         let partitions = &report.partitions;
         let mut known = self.lock(term);
-        let reported: BTreeSet<GroupId> = partitions.iter().map(|it| GroupId(it.group)).collect();
+        let reported: BTreeSet<RaftGroupId> =
+            partitions.iter().map(|it| RaftGroupId(it.group)).collect();
         let mut changed = known.from.insert(from);
         let closed_before = known.closed.clone();
         known.closed.retain(|(_, node), _| *node != from);
         let closed = report.closed.iter();
-        let closed = closed.map(|it| ((GroupId(it.group), from), it.damaged));
+        let closed = closed.map(|it| ((RaftGroupId(it.group), from), it.damaged));
         known.closed.extend(closed);
         changed |= known.closed != closed_before;
         let mut loads_changed = false;
         let before = known.partitions.len();
-        let keeps =
-            |raft_group: &GroupId, it: &Known| it.leader != from || reported.contains(raft_group);
+        let keeps = |raft_group: &RaftGroupId, it: &Known| {
+            it.leader != from || reported.contains(raft_group)
+        };
         known
             .partitions
             .retain(|raft_group, it| keeps(raft_group, it));
         changed |= known.partitions.len() != before;
         for report in partitions {
-            let raft_group = GroupId(report.group);
+            let raft_group = RaftGroupId(report.group);
             let mut partition = Known::from(report);
             partition.leader = from;
             partition.epoch.leader = from;
@@ -234,7 +236,7 @@ impl Reports {
     }
 
     /// Forgets what is not in the catalog any more.
-    fn forget(&self, term: u64, exists: impl Fn(GroupId) -> bool) {
+    fn forget(&self, term: u64, exists: impl Fn(RaftGroupId) -> bool) {
         let mut known = self.lock(term);
         let Reported {
             newest, partitions, ..
@@ -258,7 +260,12 @@ impl Reports {
     }
 
     /// Takes note of how far the partitions have come that are on their way, and says which get no further.
-    fn stalled(&self, term: u64, catalog: &CatalogView, overview: &Overview) -> BTreeSet<GroupId> {
+    fn stalled(
+        &self,
+        term: u64,
+        catalog: &CatalogView,
+        overview: &Overview,
+    ) -> BTreeSet<RaftGroupId> {
         self.lock(term).moves.check(on_their_way(catalog, overview))
     }
 }

@@ -41,7 +41,7 @@ fn a_partition_is_led_by_who_said_so_last_and_only_changes_count() {
     assert!(version() > first);
     let leader = |raft_group| {
         let overview = reports.overview(1);
-        let known = overview.partitions.get(&GroupId(raft_group));
+        let known = overview.partitions.get(&RaftGroupId(raft_group));
         known.map(|it| it.leader.0)
     };
     assert_eq!((leader(7), leader(8)), (Some(2), Some(1)));
@@ -58,7 +58,7 @@ fn who_was_deposed_is_not_believed_however_late_it_says_that_it_leads() {
         ..report(7, voters)
     };
     let reports = Reports::new(NodeId(1));
-    let known = || reports.overview(1).partitions.get(&GroupId(7)).cloned();
+    let known = || reports.overview(1).partitions.get(&RaftGroupId(7)).cloned();
     let leader = || known().map(|it| it.leader.0);
     reports.note(1, NodeId(2), &led([at(5, 9, &[2, 3])]));
     reports.note(1, NodeId(1), &led([at(4, 10, &[1, 2])]));
@@ -68,7 +68,7 @@ fn who_was_deposed_is_not_believed_however_late_it_says_that_it_leads() {
     assert_eq!((leader(), voters), (Some(2), Some(2)), "older members");
     // Nor once the real one has stepped down.
     reports.note(1, NodeId(2), &led([]));
-    reports.forget(1, |raft_group| raft_group == GroupId(7));
+    reports.forget(1, |raft_group| raft_group == RaftGroupId(7));
     reports.note(1, NodeId(1), &led([at(4, 10, &[1, 2])]));
     assert_eq!(leader(), None);
     reports.note(1, NodeId(1), &led([at(6, 9, &[1, 2])]));
@@ -87,9 +87,9 @@ fn what_waits_for_a_silent_node_is_not_moving() {
     let overview = reports.overview(1);
     assert!(!overview.complete, "2 and 3 have not reported");
     let replicas = |ids: [u64; 2]| ids.map(NodeId);
-    assert!(!overview.is_moving(GroupId(7), &replicas([2, 1])));
-    assert!(overview.is_moving(GroupId(7), &replicas([1, 3])));
-    assert!(!overview.is_moving(GroupId(7), &replicas([1, 4])));
+    assert!(!overview.is_moving(RaftGroupId(7), &replicas([2, 1])));
+    assert!(overview.is_moving(RaftGroupId(7), &replicas([1, 3])));
+    assert!(!overview.is_moving(RaftGroupId(7), &replicas([1, 4])));
 }
 
 /// A catalog in which the partition of group 1 is to be on these of three nodes.
@@ -149,7 +149,7 @@ fn a_replica_that_does_not_run_is_known_until_its_node_says_otherwise() {
         }],
     };
     reports.note(1, NodeId(2), &report);
-    assert_eq!(closed(), [((GroupId(7), NodeId(2)), true)].into());
+    assert_eq!(closed(), [((RaftGroupId(7), NodeId(2)), true)].into());
     let told = version();
     reports.note(1, NodeId(3), &led([]));
     assert_eq!(closed().len(), 1, "another node has nothing to say of it");
