@@ -12,5 +12,6 @@ mod produce_stream;
 mod races;
 mod recreated;
 mod retention;
+mod rpc;
 mod sessions;
 mod topics;

@@ -42,7 +42,6 @@ const HOMES: [(&str, &[&str]); 9] = [
             "server/src/peers",
             "server/src/node",
             "server/src/telemetry/otlp",
-            "server/tests/rpc",
             "cli/",
             "clients/",
             "proto/",

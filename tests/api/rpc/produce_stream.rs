@@ -17,7 +17,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
-use crate::support::{PATIENCE, channel, create_topic, info, node, record};
+use super::support::{PATIENCE, channel, create_topic, info, node, record};
 
 struct Stream {
     requests: mpsc::Sender<ProduceStreamRequest>,

@@ -21,7 +21,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use crate::support::{PATIENCE, channel, consumer, create_topic, info, node, node_with, record};
+use super::support::{PATIENCE, channel, consumer, create_topic, info, node, node_with, record};
 
 /// Sends and receives bytes as they are.
 #[derive(Clone, Copy, Default)]

@@ -11,7 +11,7 @@ use kelda_server::node::Node;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming, transport::Channel};
 
-use crate::support::{PATIENCE, channel, consumer, create_topic, info, node, produce};
+use super::support::{PATIENCE, channel, consumer, create_topic, info, node, produce};
 
 async fn node_with_topic(partition_count: i32) -> (Node, Channel) {
     let node = node().await;

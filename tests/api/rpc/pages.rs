@@ -8,7 +8,7 @@ use tokio::{
 };
 use tonic_reflection::pb::{v1, v1alpha};
 
-use crate::support::{PATIENCE, channel, create_topic, node, produce};
+use super::support::{PATIENCE, channel, create_topic, node, produce};
 
 /// Status line and headers, and the body, of one HTTP/1.1 request.
 async fn http(node: &Node, method: &str, path: &str) -> (String, String) {

@@ -15,7 +15,7 @@ use kelda_server::{
 };
 use tokio::time::timeout;
 
-use crate::support::{PATIENCE, channel, connect, create_topic, info, node, serve_with};
+use super::support::{PATIENCE, channel, connect, create_topic, info, node, serve_with};
 
 /// Longer than any of these answers takes that has room.
 const SOON: Duration = Duration::from_millis(500);

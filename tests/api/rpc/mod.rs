@@ -1,4 +1,4 @@
-//! The RPC room over real connections, with a node in memory behind it.
+//! The RPC module over real connections, with a node in memory behind it.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod consume;

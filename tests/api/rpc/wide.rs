@@ -4,7 +4,7 @@ use kelda_proto::v1::ConsumeRequest;
 use kelda_server::rpc::Options;
 use tokio::time::timeout;
 
-use crate::support::{PATIENCE, channel, connect, consumer, create_topic, info, node, serve_with};
+use super::support::{PATIENCE, channel, connect, consumer, create_topic, info, node, serve_with};
 
 fn follow(topic: &str) -> ConsumeRequest {
     ConsumeRequest {
