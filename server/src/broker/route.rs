@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{FutureExt as _, future::BoxFuture};
 use tokio::{
     task::coop::consume_budget,
     time::{Instant, sleep, timeout},
@@ -217,7 +218,18 @@ impl Router {
     }
 
     /// Asks a partition's leader, wherever it is, until it answers or the time is up.
-    pub(super) async fn call_leader<C: LeaderCall>(
+    ///
+    /// The future is boxed because nearly every call of the broker contains it: the compiler would prove anew for each of
+    /// them that all of it is `Send`.
+    pub(super) fn call_leader<'a, C: LeaderCall>(
+        &'a self,
+        handler: &'a C::Handler,
+        call: &'a C,
+    ) -> BoxFuture<'a, Result<C::Response, Error>> {
+        self.search_and_call(handler, call).boxed()
+    }
+
+    async fn search_and_call<C: LeaderCall>(
         &self,
         handler: &C::Handler,
         call: &C,

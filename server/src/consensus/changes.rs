@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kelda_proto::internal::v1::{
     CatalogCommand, CatalogRejection, ChangeCatalogRequest, ChangeCatalogResponse,
     catalog_rejection::Reason,
@@ -57,75 +58,85 @@ impl CatalogGroup {
     ///
     /// # Errors
     /// Says whether anything may have been changed.
-    pub async fn change(&self, command: &CatalogCommand) -> Result<Changed, ChangeError> {
-        let deadline = Instant::now() + CHANGE_TIMEOUT;
-        let me = self.peers.node();
-        loop {
-            // Others may have a leader, and whoever asks can ask them.
-            if self.group.quorum_silence() >= OUT_OF_TOUCH {
-                return Err(ChangeError::NoLeader);
-            }
-            let answer = match self.group.leader() {
-                Some(leader) => {
-                    let answer = async {
-                        if leader == me {
-                            self.change_here(command).await
-                        } else {
-                            self.change_there(leader, command).await
-                        }
-                    };
-                    let answer = timeout_at(deadline, answer).await;
-                    answer.unwrap_or(Err(ChangeError::Indefinite))
+    pub fn change<'a>(
+        &'a self,
+        command: &'a CatalogCommand,
+    ) -> BoxFuture<'a, Result<Changed, ChangeError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + CHANGE_TIMEOUT;
+            let me = self.peers.node();
+            loop {
+                // Others may have a leader, and whoever asks can ask them.
+                if self.group.quorum_silence() >= OUT_OF_TOUCH {
+                    return Err(ChangeError::NoLeader);
                 }
-                None => Err(ChangeError::NoLeader),
-            };
-            let again = Instant::now() + LOOK_AGAIN;
-            if answer != Err(ChangeError::NoLeader) || again >= deadline {
-                return answer;
+                let answer = match self.group.leader() {
+                    Some(leader) => {
+                        let answer = async {
+                            if leader == me {
+                                self.change_here(command).await
+                            } else {
+                                self.change_there(leader, command).await
+                            }
+                        };
+                        let answer = timeout_at(deadline, answer).await;
+                        answer.unwrap_or(Err(ChangeError::Indefinite))
+                    }
+                    None => Err(ChangeError::NoLeader),
+                };
+                let again = Instant::now() + LOOK_AGAIN;
+                if answer != Err(ChangeError::NoLeader) || again >= deadline {
+                    return answer;
+                }
+                sleep_until(again).await;
             }
-            sleep_until(again).await;
-        }
+        })
     }
 
     /// As [`CatalogGroup::change`], only if this node leads the catalog.
     ///
     /// # Errors
     /// [`ChangeError::NoLeader`] if another node leads it.
-    pub async fn change_here(&self, command: &CatalogCommand) -> Result<Changed, ChangeError> {
-        let failed = |error| match error {
-            ProposeError::NotLeader { .. } => ChangeError::NoLeader,
-            ProposeError::Rejected(rejection) => ChangeError::Rejected(rejection),
-            ProposeError::Indefinite => ChangeError::Indefinite,
-            ProposeError::Stopped => ChangeError::Stopped,
-        };
-        // In the log it would stop the nodes that do not know it.
-        self.view().check_protocol(command)?;
-        // One that is cut off would take it, and never hear that it is committed.
-        if !self.group.confirm_lead().await {
-            return Err(ChangeError::NoLeader);
-        }
-        let proposal = self.group.propose(Command::catalog(command)).await;
-        // Either may be dropped: the command is under way, and nobody needs to hear of it.
-        let reply = tokio::select! {
-            reply = proposal.map_err(failed)?.wait() => reply,
-            () = self.group.left_alone() => return Err(ChangeError::Indefinite),
-        };
-        let reply = reply.map_err(|error| match error {
-            // It was taken, and others may carry it out.
-            ProposeError::Stopped => ChangeError::Indefinite,
-            error => failed(error),
-        })?;
-        match reply {
-            Reply::Catalog(Ok(change)) => Ok(Changed {
-                version: self.view().version(),
-                node: match change {
-                    Change::NodeRegistered { id } => Some(id),
-                    _ => None,
-                },
-            }),
-            Reply::Catalog(Err(rejection)) => Err(rejection.into()),
-            _ => Err(Rejection::Malformed("not a command of the catalog").into()),
-        }
+    pub fn change_here<'a>(
+        &'a self,
+        command: &'a CatalogCommand,
+    ) -> BoxFuture<'a, Result<Changed, ChangeError>> {
+        Box::pin(async move {
+            let failed = |error| match error {
+                ProposeError::NotLeader { .. } => ChangeError::NoLeader,
+                ProposeError::Rejected(rejection) => ChangeError::Rejected(rejection),
+                ProposeError::Indefinite => ChangeError::Indefinite,
+                ProposeError::Stopped => ChangeError::Stopped,
+            };
+            // In the log it would stop the nodes that do not know it.
+            self.view().check_protocol(command)?;
+            // One that is cut off would take it, and never hear that it is committed.
+            if !self.group.confirm_lead().await {
+                return Err(ChangeError::NoLeader);
+            }
+            let proposal = self.group.propose(Command::catalog(command)).await;
+            // Either may be dropped: the command is under way, and nobody needs to hear of it.
+            let reply = tokio::select! {
+                reply = proposal.map_err(failed)?.wait() => reply,
+                () = self.group.left_alone() => return Err(ChangeError::Indefinite),
+            };
+            let reply = reply.map_err(|error| match error {
+                // It was taken, and others may carry it out.
+                ProposeError::Stopped => ChangeError::Indefinite,
+                error => failed(error),
+            })?;
+            match reply {
+                Reply::Catalog(Ok(change)) => Ok(Changed {
+                    version: self.view().version(),
+                    node: match change {
+                        Change::NodeRegistered { id } => Some(id),
+                        _ => None,
+                    },
+                }),
+                Reply::Catalog(Err(rejection)) => Err(rejection.into()),
+                _ => Err(Rejection::Malformed("not a command of the catalog").into()),
+            }
+        })
     }
 
     async fn change_there(

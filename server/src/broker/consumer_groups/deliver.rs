@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{
     internal::v1::{GroupLease, GroupTake},
     v1::{ConsumedRecord, Credit, GroupRecords, LogRecord, ReceiveResponse},
@@ -77,7 +77,7 @@ impl ConsumerGroupCaller {
             self,
             Release::if_cancelled(self.member.as_ref(), &taken.leases),
         );
-        Box::pin(self.fill(&mut delivery, taken.leases, budget)).await;
+        self.fill(&mut delivery, taken.leases, budget).boxed().await;
         cancelled.1.take();
         Ok(delivery)
     }

@@ -18,6 +18,7 @@ use std::{sync::Arc, time::Duration};
 
 use coordinator::{Coordinator, context::CoordinatorContext, dispatch::Serve, survey};
 use dead_letters::write::DeadLetterWriter;
+use futures::FutureExt as _;
 use kelda_proto::{
     GROUPS_TOPIC,
     internal::v1::{CoordinateRequest, MemberStream, coordinate_response::Answer},
@@ -182,7 +183,7 @@ impl ConsumerGroupCaller {
     async fn call_waiting<C: Serve>(&self, call: &C, wait: Duration) -> Result<C::Response, Error> {
         let gateway = &self.gateway;
         // Boxed, as idle members wait here all the time.
-        if !Box::pin(gateway.topic.exists(call.creates())).await? {
+        if !gateway.topic.exists(call.creates()).boxed().await? {
             return Err(self.refused(Refusal::Unknown));
         }
         let header = Header {
@@ -192,7 +193,7 @@ impl ConsumerGroupCaller {
             member: self.member.as_ref(),
             wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
         };
-        Box::pin(gateway.call(header, call)).await
+        gateway.call(header, call).await
     }
 }
 

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
 use tokio::{
     sync::watch,
@@ -96,7 +97,7 @@ impl TopicLookup {
             // The topic may have been deleted while this node was down. If nobody can say, it serves what it has.
             let until = self.started + START_TIMEOUT;
             if Instant::now() < until {
-                let _ = timeout_at(until, Box::pin(self.catch_up())).await;
+                let _ = timeout_at(until, self.catch_up()).await;
             }
         }
         let found = self.directory().topic_of(name, id).cloned();
@@ -132,11 +133,13 @@ impl TopicLookup {
     }
 
     /// Waits until this node has carried out all changes of the catalog that were acknowledged before.
-    pub(in crate::broker) async fn catch_up(&self) {
-        let version = catalog::newest_version(&self.catalog, &self.raft_groups).await;
-        let mut directory = self.watch();
-        // It ends with an error only when the follower has, as the broker then does.
-        let _ = directory.wait_for(|it| it.version >= version).await;
+    pub(in crate::broker) fn catch_up(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let version = catalog::newest_version(&self.catalog, &self.raft_groups).await;
+            let mut directory = self.watch();
+            // It ends with an error only when the follower has, as the broker then does.
+            let _ = directory.wait_for(|it| it.version >= version).await;
+        })
     }
 }
 

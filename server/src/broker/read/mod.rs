@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use local::LocalReader;
 use pages::Pages;
 use remote::{LEADERS_AT_ONCE, RemoteReader};
@@ -374,10 +374,10 @@ impl PartitionReader {
         };
         match self.source() {
             Source::Here(mut reader) => match reader.wait(more).await {
-                Err(error) => Box::pin(moved(error)).await,
+                Err(error) => moved(error).boxed().await,
                 waited => waited,
             },
-            Source::There(reader) => Box::pin(async move { reader.wait(more).await }).await,
+            Source::There(reader) => async move { reader.wait(more).await }.boxed().await,
         }
     }
 

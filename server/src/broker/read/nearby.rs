@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use kelda_proto::internal::v1::{
     ReadRequest, ReadResponse,
     read_request::{Fetch, Question},
@@ -48,7 +49,7 @@ impl Reader {
         {
             return Ok(read);
         }
-        Box::pin(self.ask_log(topic, id, fetch())).await
+        self.ask_log(topic, id, fetch()).boxed().await
     }
 
     fn replica_in_touch(&self, topic: &str, id: PartitionId) -> Option<Arc<Partition>> {

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::FutureExt as _;
 use kelda_proto::{
     batch::{Records, Rules},
     internal::v1::ReadResponse,
@@ -174,7 +175,7 @@ impl Reader {
         if let Some(page) = cached.filter(|page| self.is_still_there(topic, id, page, at)) {
             return Ok(page);
         }
-        let read = Box::pin(self.fetch_nearby(topic, id, at, PAGE_BYTES)).await?;
+        let read = self.fetch_nearby(topic, id, at, PAGE_BYTES).boxed().await?;
         if read.batches.is_empty() {
             return Err(out_of_range(at, &read));
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, future::BoxFuture};
 use kelda_proto::{
     internal::v1::{
         catalog_command::{Command, CreateTopic, DeleteTopic, OpenTopic},
@@ -39,22 +39,24 @@ impl TopicAdmin {
             .await
     }
 
-    async fn create_now(&self, create: CreateTopic) -> Result<(), Error> {
-        let name = create.name.clone();
-        let created = self.change(&name, Command::CreateTopic(create)).await;
-        if matches!(&created, Err(error) if !matches!(error, Error::TopicExists { .. })) {
-            return created;
-        }
-        let handle = match self.lookup.directory().topic(&name) {
-            Ok(handle) => Arc::clone(handle),
-            // This node has not heard yet of a topic that is there, or it is deleted already.
-            Err(gone) => return created.and(Err(gone)),
-        };
-        // Also for whoever repeats the call: it is not done yet.
-        if handle.topic.unopened {
-            self.open_or_take_back(&handle).await?;
-        }
-        created
+    fn create_now(&self, create: CreateTopic) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let name = create.name.clone();
+            let created = self.change(&name, Command::CreateTopic(create)).await;
+            if matches!(&created, Err(error) if !matches!(error, Error::TopicExists { .. })) {
+                return created;
+            }
+            let handle = match self.lookup.directory().topic(&name) {
+                Ok(handle) => Arc::clone(handle),
+                // This node has not heard yet of a topic that is there, or it is deleted already.
+                Err(gone) => return created.and(Err(gone)),
+            };
+            // Also for whoever repeats the call: it is not done yet.
+            if handle.topic.unopened {
+                self.open_or_take_back(&handle).await?;
+            }
+            created
+        })
     }
 
     /// Opens a new topic once its partitions have leaders. Several nodes may do so at a time: what comes first in the
@@ -115,9 +117,15 @@ impl TopicAdmin {
     }
 
     /// Waits for the leaders of the partitions from number `first` on.
-    async fn wait_for_leaders(&self, handle: &TopicHandle, first: usize) -> Result<(), Error> {
-        self.wait_for_leaders_here(handle, first).await?;
-        self.wait_for_leaders_elsewhere(handle, first).await
+    fn wait_for_leaders<'a>(
+        &'a self,
+        handle: &'a TopicHandle,
+        first: usize,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            self.wait_for_leaders_here(handle, first).await?;
+            self.wait_for_leaders_elsewhere(handle, first).await
+        })
     }
 
     /// Waits for the leaders of the partitions with a replica here, where they are known.

@@ -1,5 +1,6 @@
 //! The calls to one consumer group. A call that names topics first waits until this node knows them.
 
+use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{
         GroupJoin, GroupLeave, GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch,
@@ -68,7 +69,7 @@ impl ConsumerGroupCall for GroupTake {
         if let Some(terms) = &self.terms {
             running.wait_for_catalog(header).await?;
             // Boxed, so that this call stays small while it waits for records.
-            Box::pin(running.open(terms, GroupMode::Queue)).await?;
+            running.open(terms, GroupMode::Queue).boxed().await?;
         }
         running.take(header.member, self, header.wait_max()).await
     }

@@ -171,7 +171,11 @@ impl Watch {
                 reader
             }
             None => {
-                let reader = Box::pin(running.reader.reader_of(&self.topic, self.id)).await?;
+                let reader = running
+                    .reader
+                    .reader_of(&self.topic, self.id)
+                    .boxed()
+                    .await?;
                 tell(running, |group| group.set_unreachable(self.id, None));
                 reader
             }

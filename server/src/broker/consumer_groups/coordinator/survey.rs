@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{GROUPS_TOPIC, v1::GroupPosition};
 use tokio::time::{Instant, sleep};
 
@@ -39,7 +39,7 @@ pub(in crate::broker) async fn run(context: Arc<CoordinatorContext>, lookup: Arc
     loop {
         metrics.groups().scraped().await;
         let started = Instant::now();
-        Box::pin(survey(&context, &lookup)).await;
+        survey(&context, &lookup).boxed().await;
         sleep(started.elapsed().max(PAUSE_MIN)).await;
     }
 }

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use kelda_proto::v1::{
     LogRecord, OffsetRange, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
 };
@@ -105,7 +105,7 @@ impl ConsumerGroupCaller {
             redriven_count: 0,
             skipped_count: 0,
         };
-        Box::pin(step.run(rate)).await
+        step.run(rate).boxed().await
     }
 
     /// Produces a round, and marks the records of the produces that have succeeded.

@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
+use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{Redriven, read_request::Question},
     v1::{DeadLetter, DeadLetterFilter, DeadLetterReason, OffsetRange, StartPosition},
@@ -76,7 +77,11 @@ impl ConsumerGroupCaller {
             .await?;
         let Some(topic) = topic else { return Ok(None) };
         let question = Question::Start(StartPosition::default());
-        let log = Box::pin(self.reader.ask_log(&name, partition(&topic), question)).await?;
+        let log = self
+            .reader
+            .ask_log(&name, partition(&topic), question)
+            .boxed()
+            .await?;
         Ok(Some(Store {
             reader: &self.reader,
             topic,
@@ -182,11 +187,10 @@ impl Store<'_> {
     pub(super) async fn trim(&self, end: i64) -> Result<(), Error> {
         let end = self.pending_from(end);
         if end > self.log.start {
-            Box::pin(
-                self.reader
-                    .trim_at_leader(&self.topic, PARTITION, Some(end)),
-            )
-            .await?;
+            self.reader
+                .trim_at_leader(&self.topic, PARTITION, Some(end))
+                .boxed()
+                .await?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use kelda_proto::v1::{LogRecord, TopicConfig};
 
 use super::{PARTITION, format, topic_name};
@@ -52,7 +53,7 @@ impl DeadLetterWriter {
         let Some(first) = dead.first() else {
             return Ok(());
         };
-        let handle = Box::pin(self.find_or_create(&topic_name(group))).await?;
+        let handle = self.find_or_create(&topic_name(group)).boxed().await?;
         let offsets: Vec<_> = dead.iter().map(|it| it.offset).collect();
         let records = reader
             .pick(&first.topic, first.partition, &offsets, |it| it.decode())
@@ -107,7 +108,9 @@ impl DeadLetterWriter {
             session: None,
             expected_offset: None,
         };
-        Box::pin(self.producer.begin_produce(call, &self.client))
+        self.producer
+            .begin_produce(call, &self.client)
+            .boxed()
             .await?
             .wait()
             .await
