@@ -7,10 +7,15 @@ use kelda_proto::{
     batch,
     v1::{self, ErrorReason, RecordFormat, consume_response::Event},
 };
-use kelda_server::config::Config;
+use kelda_server::{
+    config::Config,
+    middleware::BrowserConfig,
+    rpc::{Listener, Options, Server},
+    telemetry::Metrics,
+};
 use prost::{Message as _, bytes::Bytes};
-use tokio::{net::TcpStream, time::timeout};
-use tonic::Code;
+use tokio::net::TcpStream;
+use tonic::{Code, Status, transport::Channel};
 
 use super::{
     overload::assert_healthy,
@@ -18,8 +23,9 @@ use super::{
     transport::{CONSUME, FETCH, begin, framed},
 };
 use support::{
-    PATIENCE, TestNode, assert_refused, config,
+    TestNode, assert_refused, config, connect, consume_service,
     orders::{Orders, packed},
+    wait::soon,
 };
 
 const MIB: usize = 1 << 20;
@@ -156,34 +162,50 @@ async fn a_batch_that_unpacks_to_much_comes_in_messages_that_every_client_takes(
     assert_eq!(records, 60);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reader_that_stops_for_a_minute_is_told_so_and_can_go_on() {
-    const LONG: Duration = Duration::from_secs(70);
-    let orders = node_with_bombs().await;
-    let mut client = orders.node.consume();
+/// Opens a stream and reads it only after a pause. Returns how far it came, and its error.
+async fn read_after(pause: Duration, channel: &Channel) -> (i64, Option<Status>) {
     let request = v1::ConsumeRequest {
         topic: LARGE.to_owned(),
         format: RecordFormat::Records.into(),
         ..Default::default()
     };
-    let mut stream = client.consume(request.clone()).await.expect("a stream");
-    // Its client reads on only after the stream was given up: nothing else shows that from here.
-    tokio::time::sleep(LONG).await;
+    let stream = consume_service(channel).consume(request).await;
+    let mut stream = stream.expect("a stream").into_inner();
+    tokio::time::sleep(pause).await;
     let mut next = 0;
-    let ended = async {
-        loop {
-            match stream.get_mut().message().await {
-                Ok(Some(message)) => {
-                    if let Some(Event::Records(event)) = message.event {
-                        next = event.next_offset;
-                    }
+    loop {
+        match soon("a message", stream.message()).await {
+            Ok(Some(message)) => {
+                if let Some(Event::Records(event)) = message.event {
+                    next = event.next_offset;
                 }
-                Ok(None) => panic!("there was more"),
-                Err(status) => break status,
             }
+            ended => return (next, ended.err()),
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_that_stops_for_a_minute_is_told_so_and_can_go_on() {
+    assert_eq!(Options::default().unread_timeout, Duration::from_secs(60));
+    let orders = node_with_bombs().await;
+    let options = Options {
+        workers: 1,
+        unread_timeout: Duration::from_millis(500),
+        ..Options::default()
     };
-    let status = timeout(PATIENCE, ended).await.expect("it ends");
-    assert_refused(&status, Code::ResourceExhausted, ErrorReason::SlowReader);
-    assert!(0 < next && next < 60, "{next}");
+    let listener = Listener::bind(([127, 0, 0, 1], 0).into(), "--port").expect("a port");
+    let (broker, browsers) = (orders.node.node.broker(), BrowserConfig::default());
+    let server = Server::start(listener, broker, Metrics::new("1"), browsers, options);
+    let server = server.expect("it starts");
+    let channel = connect(server.address()).await;
+    // Only reading shows that the stream was given up, and a busy machine needs a longer pause for that.
+    for seconds in [2, 4, 8, 16] {
+        if let (next, Some(status)) = read_after(Duration::from_secs(seconds), &channel).await {
+            assert_refused(&status, Code::ResourceExhausted, ErrorReason::SlowReader);
+            assert!(0 < next && next < 60, "{next}");
+            return;
+        }
+    }
+    panic!("the stream was never given up");
 }

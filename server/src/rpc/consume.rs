@@ -52,6 +52,7 @@ pub(super) struct Consume {
     pub(super) stopping: CancellationToken,
     /// What streams read.
     pub(super) partitions: Arc<Pool>,
+    pub(super) unread_timeout: Duration,
 }
 
 impl Consume {
@@ -61,6 +62,7 @@ impl Consume {
     ) -> BoxFuture<'static, Result<::http::Response<Body>, Infallible>> {
         let client = Client::of(request.extensions());
         let service = Self {
+            unread_timeout: self.unread_timeout,
             throttle: self.throttle.for_client(&client),
             reader: self.reader.for_client(client),
             consumer_groups: Arc::clone(&self.consumer_groups),
@@ -142,6 +144,7 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
                 throttle,
                 stopping,
                 partitions,
+                unread_timeout,
                 ..
             },
             body,
@@ -150,8 +153,16 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
             let answer = room_of(&request);
             let share = Share::new(&partitions, &Client::of(request.extensions()));
             let request = request.into_inner();
-            let events =
-                consume_stream::events(reader, throttle, stopping, request, answer, share).await;
+            let events = consume_stream::events(
+                reader,
+                throttle,
+                stopping,
+                request,
+                answer,
+                share,
+                unread_timeout,
+            )
+            .await;
             let messages = events
                 .map_err(|error| status(&error))?
                 .map_ok(Encoded::framed);

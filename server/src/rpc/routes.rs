@@ -28,6 +28,7 @@ use tonic_health::pb::health_server::{self, HealthServer};
 use tower::Service;
 
 use super::{
+    Options,
     cluster::Cluster,
     consume::Consume,
     framing::Single,
@@ -65,12 +66,7 @@ struct Services {
 }
 
 impl Routes {
-    /// Streams read at most `partitions_read_max` partitions at a time.
-    pub(super) fn new(
-        broker: &Broker,
-        stopping: &CancellationToken,
-        partitions_read_max: usize,
-    ) -> Self {
+    pub(super) fn new(broker: &Broker, stopping: &CancellationToken, options: &Options) -> Self {
         let names = vec![
             produce_service_server::SERVICE_NAME,
             consume_service_server::SERVICE_NAME,
@@ -90,7 +86,8 @@ impl Routes {
             throttle: Throttle::new(broker.quotas(), &Client::default()),
             consumer_groups: Arc::clone(broker.consumer_groups()),
             stopping: stopping.clone(),
-            partitions: Pool::new(Kind::Partitions, partitions_read_max),
+            partitions: Pool::new(Kind::Partitions, options.partitions_read_max),
+            unread_timeout: options.unread_timeout,
         };
         let groups = Groups {
             consumer_groups: Arc::clone(broker.consumer_groups()),

@@ -50,7 +50,7 @@ pub(super) use share::Share;
 /// Partitions whose start is looked for at a time: their leaders may have to be asked.
 const STARTS_AT_ONCE: usize = 64;
 /// How long a client may read nothing of what there is for it.
-const UNREAD_MAX: Duration = Duration::from_secs(60);
+pub(super) const UNREAD_MAX: Duration = Duration::from_secs(60);
 
 type Message = Result<Encoded<ConsumeResponse>, Status>;
 type Waiting = BoxFuture<'static, Woken>;
@@ -71,6 +71,7 @@ pub(super) async fn events(
     request: ConsumeRequest,
     answer: Arc<Answer>,
     share: Share,
+    unread_timeout: Duration,
 ) -> Result<BoxStream<'static, Message>, Error> {
     let plan = Plan::check(request)?;
     let named: Vec<_> = plan.partitions.keys().copied().collect();
@@ -82,6 +83,7 @@ pub(super) async fn events(
     share.fit(readers.len())?;
     let (sender, receiver) = mpsc::channel(1);
     let mut stream = Stream::new(plan, (sender, answer), share, reader, throttle);
+    stream.unread_timeout = unread_timeout;
     let starts = readers.into_iter().map(|reader| {
         let start = stream.plan.partitions.get(&reader.partition()).copied();
         (start.unwrap_or(stream.plan.start), reader)
@@ -136,6 +138,7 @@ struct Stream {
     ready: VecDeque<usize>,
     waiting: FuturesUnordered<Waiting>,
     heartbeat_due: Instant,
+    unread_timeout: Duration,
     /// Where the next heartbeat goes on, if not each tells of all partitions.
     told: usize,
     /// Those from the start, to be told behind [`ConsumeStarted`].
@@ -173,6 +176,7 @@ impl Stream {
             ready: VecDeque::new(),
             waiting: FuturesUnordered::new(),
             heartbeat_due: Instant::now() + plan.heartbeat,
+            unread_timeout: UNREAD_MAX,
             told: 0,
             throttled: Arc::default(),
             trace: StreamTrace::current(),
@@ -451,7 +455,7 @@ impl Stream {
     async fn slot(&mut self) -> Result<mpsc::OwnedPermit<Message>, Stopped> {
         loop {
             let sent = self.answer.pieces_sent();
-            let waited = timeout(UNREAD_MAX, self.sender.clone().reserve_owned()).await;
+            let waited = timeout(self.unread_timeout, self.sender.clone().reserve_owned()).await;
             if let Ok(slot) = waited {
                 return slot.map_err(|_| Stopped::Left);
             }

@@ -19,6 +19,7 @@ use tower::{Service, util::BoxCloneSyncService};
 
 use super::{
     connections::Connections,
+    consume_stream::UNREAD_MAX,
     dispatch::{Dispatch, only_grpc},
     http::{self, Pages},
     listener::{self, Accepted, Listener},
@@ -67,6 +68,8 @@ pub struct Options {
     pub connection_streams_max: u32,
     /// Partitions that all streams read at a time, but for the first few of each. Default 100,000.
     pub partitions_read_max: usize,
+    /// How long a client may read nothing of its consume stream. Default: a minute; only tests change it.
+    pub unread_timeout: Duration,
     /// Serve profiles, with the statistics of this heap. Default: none.
     pub profiling: Option<Heap>,
     /// Layers.
@@ -81,6 +84,7 @@ impl Default for Options {
             closes_idle: true,
             connection_streams_max: 256,
             partitions_read_max: PARTITIONS_READ_MAX,
+            unread_timeout: UNREAD_MAX,
             profiling: None,
             stack: ClientConfig::default(),
         }
@@ -127,7 +131,7 @@ impl Server {
         let stopping = CancellationToken::new();
         let profiles = profiles::router(options.profiling, stopping.clone());
         let pages = http::router(Pages::new(broker, Arc::clone(&metrics)), profiles);
-        let routes = Routes::new(broker, &stopping, options.partitions_read_max);
+        let routes = Routes::new(broker, &stopping, &options);
         let service = Dispatch::new(stack, browsers, routes, pages);
         Self::serve(
             listener,
