@@ -38,10 +38,9 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::{
     consensus::{CatalogGroup, Groups},
-    middleware::{Client, Exceeded},
     storage::Storage,
     telemetry::Metrics,
-    types::{Amount, quota::Quota},
+    types::quota::Quota,
 };
 
 pub use calls::{
@@ -201,17 +200,6 @@ impl Broker {
     /// has the current catalog, and is not stopping.
     pub fn readiness(&self) -> watch::Receiver<bool> {
         self.readiness.watch()
-    }
-
-    /// [`Throttle::admit_append`] for a client without an address. Only an integration test of quotas calls this.
-    #[doc(hidden)]
-    pub fn admit_append(
-        &self,
-        topic: &str,
-        length: usize,
-        has_waited: bool,
-    ) -> Result<Amount, Exceeded> {
-        Throttle::new(&self.quotas, &Client::default()).admit_append(topic, length, has_waited)
     }
 
     /// Hands the groups that this node leads to others, so that nobody has to wait for an election.

@@ -4,6 +4,8 @@ use std::time::Instant;
 
 use kelda_proto::v1::consume_response::Event;
 
+use kelda_server::broker::Throttle;
+
 use super::*;
 use support::{
     appender::{Appender, hello, outcome},
@@ -99,12 +101,8 @@ async fn of_streams_that_send_together_one_passes_and_the_others_wait_without_ro
 async fn an_append_that_has_waited_keeps_others_waiting_until_its_records_are_counted() {
     let node = node().await;
     set(&node.channel, "topic:records-in", 10).await;
-    let admits = |has_waited| {
-        node.node
-            .broker()
-            .admit_append(TOPIC, 10_000, has_waited)
-            .is_ok()
-    };
+    let throttle = Throttle::new(node.node.broker().quotas(), &Default::default());
+    let admits = |has_waited| throttle.admit_append(TOPIC, 10_000, has_waited).is_ok();
     assert!((0..100).all(|_| admits(false)), "the quota is not reached");
     let started = Instant::now();
     let admitted = (0..100).filter(|_| admits(true)).count() as u64;

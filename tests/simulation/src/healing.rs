@@ -1,4 +1,4 @@
-//! Replaces damaged replicas, as the broker does in `upkeep/reconcile/unwell.rs`: the group leaves the node out, which empties
+//! Replaces damaged replicas, as the broker does in `maintenance/reconcile/unhealthy.rs`: the group leaves the node out, which empties
 //! its replica and is added again.
 
 use std::{sync::Arc, time::Duration};
