@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Lets a real browser open a page of another origin, which tries to use a broker: tests/browser.sh KELDA
 #
-# tests/http/browsers.rs sends what browsers are thought to send; this shows that they do.
+# tests/api/http/browsers.rs sends what browsers are thought to send; this shows that they do.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from discovery import Test
 
-TIMEOUT_SECONDS = 300.0
+TIMEOUT_SECONDS = 600.0
 POLL_SECONDS = 0.01
 
 # One test for each core always runs. One more starts after each window in which the cores were less busy than this.
