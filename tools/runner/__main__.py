@@ -15,7 +15,10 @@ SLOWEST = 5
 
 
 def report(outcome: schedule.Outcome) -> None:
-    print(f"{'ok' if outcome.passed else 'FAILED':6} {outcome.seconds:6.1f} s  {outcome.test}", flush=True)
+    print(
+        f"{'ok' if outcome.passed else 'FAILED':6} {outcome.seconds:6.1f} s {outcome.cpu_seconds:6.1f} s CPU  {outcome.test}",
+        flush=True,
+    )
     for line in outcome.output.splitlines():
         if not outcome.passed or "skipped: " in line:
             print(f"    {line}", flush=True)
