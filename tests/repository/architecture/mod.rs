@@ -37,6 +37,11 @@ fn imports_run_downward_only() {
 }
 
 #[test]
+fn the_parts_of_the_broker_form_no_circle() {
+    check(rules::broker_parts);
+}
+
+#[test]
 fn each_library_stays_in_its_room() {
     check(rules::libraries);
 }

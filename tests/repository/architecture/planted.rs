@@ -93,6 +93,39 @@ fn every_floor_may_import_the_floors_below_only() {
 }
 
 #[test]
+fn a_circle_among_the_parts_of_the_broker_is_found() {
+    let found = |file: &str, text: &str| {
+        lines(
+            rules::broker_parts,
+            &format!("server/src/broker/{file}"),
+            text,
+        )
+    };
+    for text in ["use crate::broker::route::not_led;", "struct A(Router);"] {
+        for file in [
+            "log.rs",
+            "partition.rs",
+            "directory/lookup.rs",
+            "produce/accumulator/mod.rs",
+            "produce/pending.rs",
+            "produce/wide.rs",
+        ] {
+            assert_eq!(found(file, text), [1], "{file}: {text}");
+        }
+        assert_eq!(found("produce/forward/mod.rs", text), [0; 0], "{text}");
+    }
+    for text in ["use crate::broker::Broker;", "impl Broker {}"] {
+        assert_eq!(found("read/mod.rs", text), [1], "{text}");
+        for file in ["mod.rs", "wiring.rs", "tests.rs", "produce/tests.rs"] {
+            assert_eq!(found(file, text), [0; 0], "{file}: {text}");
+        }
+    }
+    for text in ["Failure::Broker(error)", "mod tests { use super::Broker; }"] {
+        assert_eq!(found("produce/mod.rs", text), [0; 0], "{text}");
+    }
+}
+
+#[test]
 fn a_library_outside_its_room_is_found() {
     for (library, home) in [
         ("openraft", "server/src/consensus/groups/mod.rs"),
