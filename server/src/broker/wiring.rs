@@ -1,6 +1,7 @@
 //! Builds the parts of the broker, and starts their background tasks.
 //!
-//! A part is given only parts that were built before it, so the dependencies cannot form a cycle.
+//! A part is given only parts that were built before it, so no two parts depend on each other. At run time there is one
+//! cycle of references all the same: see `Running::context` in `consumer_groups/coordinator/running.rs`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -110,7 +111,7 @@ impl Broker {
             readiness(), metrics(), changes,
         );
         let status = NodeStatus::new(
-            catalog(), raft_groups(), lookup(), readiness(), storage.clone(),
+            catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
             resources.start_time_ms, config.tells_cluster_id,
         );
         Self {
@@ -147,11 +148,7 @@ impl Broker {
         );
         tasks.spawn_on(readiness, metadata);
         tasks.spawn_on(Arc::clone(&self.quotas).follow_catalog(), metadata);
-        let report = placement::report(
-            Arc::clone(&self.placement),
-            Arc::clone(self.status.lagging_replicas()),
-            config.load_report_interval,
-        );
+        let report = placement::report(Arc::clone(&self.placement), config.load_report_interval);
         tasks.spawn_on(report, metadata);
         let balance = placement::balance(Arc::clone(&self.placement), config.rebalance_interval);
         tasks.spawn_on(balance, background);

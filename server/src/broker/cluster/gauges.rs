@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{placement::closed, status::NodeStatus};
 use crate::{
     telemetry::{Metrics, Series},
-    types::{NodeId, lock::Locked as _},
+    types::NodeId,
 };
 
 /// Shows the node's state in its metrics. The gauges hold only a weak reference, so that the storage can close.
@@ -78,7 +78,7 @@ fn cluster(status: &Arc<NodeStatus>, metrics: &Metrics) {
     register(
         "kelda.lagging_replicas",
         "Number of replicas that have been behind for 10 seconds or more, of partitions that this node leads.",
-        |status| i64::try_from(status.lagging_replicas().locked().len()).ok(),
+        |status| i64::try_from(status.placement.lagging_replicas().len()).ok(),
     );
     register(
         "kelda.quiesced_partitions",
@@ -215,7 +215,7 @@ fn peers(status: &Arc<NodeStatus>, metrics: &Metrics) {
 
 fn under_replicated(status: &NodeStatus) -> usize {
     let (directory, me) = (status.lookup.directory(), status.raft_groups.node());
-    let lagging = status.lagging_replicas().locked().clone();
+    let lagging = status.placement.lagging_replicas();
     let places = directory
         .topics()
         .flat_map(|it| it.topic.partitions.iter().zip(it.slots()));

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Instant};
 use kelda_proto::v1;
 use tokio::sync::Mutex;
 
-use super::placement::{LaggingReplicas, from_catalog};
+use super::placement::{Placement, from_catalog};
 use crate::{
     broker::{
         Error,
@@ -34,40 +34,40 @@ pub struct NodeStatus {
     pub(super) catalog: CatalogGroup,
     pub(super) raft_groups: Groups,
     pub(super) lookup: Arc<TopicLookup>,
+    pub(super) placement: Arc<Placement>,
     pub(super) readiness: Arc<Readiness>,
     pub(super) storage: Storage,
     start_time_ms: i64,
     tells_cluster_id: bool,
-    lagging_replicas: LaggingReplicas,
     last_scan: LastScan,
 }
 
 impl NodeStatus {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
     pub(in crate::broker) fn new(
         catalog: CatalogGroup,
         raft_groups: Groups,
         lookup: Arc<TopicLookup>,
+        placement: Arc<Placement>,
         readiness: Arc<Readiness>,
         storage: Storage,
         start_time_ms: i64,
         tells_cluster_id: bool,
     ) -> Self {
         Self {
-            lagging_replicas: LaggingReplicas::default(),
             last_scan: LastScan::default(),
             catalog,
             raft_groups,
             lookup,
+            placement,
             readiness,
             storage,
             start_time_ms,
             tells_cluster_id,
         }
-    }
-
-    /// Placement keeps this set up to date.
-    pub(in crate::broker) fn lagging_replicas(&self) -> &LaggingReplicas {
-        &self.lagging_replicas
     }
 
     /// Status of this node, and of the cluster as it sees it.

@@ -44,7 +44,7 @@ pub use watch::ClusterChanges;
 pub(in crate::broker) use balancer::run as balance;
 pub(in crate::broker) use nodes::from_catalog;
 pub(in crate::broker) use overview::Overview;
-pub(in crate::broker) use replica_health::{LaggingReplicas, closed};
+pub(in crate::broker) use replica_health::closed;
 pub(in crate::broker) use reports::run as report;
 
 /// Most moves of a plan that is shown.
@@ -81,6 +81,7 @@ pub struct Placement {
     overviews: Overviews,
     placer: Mutex<Option<RecentPlacer>>,
     last_sent: LastSent,
+    lagging_replicas: Mutex<BTreeSet<(RaftGroupId, NodeId)>>,
 }
 
 impl Placement {
@@ -97,6 +98,7 @@ impl Placement {
             overviews: Overviews::new(catalog.clone(), raft_groups.clone(), Arc::clone(&lookup)),
             placer: Mutex::default(),
             last_sent: LastSent::default(),
+            lagging_replicas: Mutex::default(),
             catalog,
             raft_groups,
             lookup,
@@ -110,6 +112,11 @@ impl Placement {
     /// The reports of the nodes.
     pub fn overviews(&self) -> &Overviews {
         &self.overviews
+    }
+
+    /// The replicas that lacked records at the last check, of partitions that this node leads.
+    pub(super) fn lagging_replicas(&self) -> BTreeSet<(RaftGroupId, NodeId)> {
+        self.lagging_replicas.locked().clone()
     }
 
     /// The nodes as placement sees them.

@@ -1,8 +1,7 @@
 //! How the replicas of partitions are: those that this node leads, as it sees them, and all, for those who ask.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, Mutex},
+    collections::{BTreeMap, HashMap},
     time::Duration,
 };
 
@@ -198,6 +197,3 @@ fn replica(state: ReplicaState, node: NodeId, behind: Option<&Lagging>) -> v1::R
 
 /// What is told of lagging replicas, by group.
 pub(super) type Lags = BTreeMap<RaftGroupId, Vec<Lagging>>;
-
-/// The replicas that lacked records at the last check, of partitions that this node leads.
-pub(in crate::broker) type LaggingReplicas = Arc<Mutex<BTreeSet<(RaftGroupId, NodeId)>>>;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
     Placement,
-    replica_health::{self, LaggingReplicas, Lags, Watched},
+    replica_health::{self, Lags, Watched},
 };
 use crate::{
     broker::{partition::Partition, peer::peer_client},
@@ -58,11 +58,7 @@ struct Measured {
 }
 
 /// Reports until the broker ends, at least every `interval`.
-pub(in crate::broker) async fn run(
-    placement: Arc<Placement>,
-    lagging_replicas: LaggingReplicas,
-    interval: Duration,
-) {
+pub(in crate::broker) async fn run(placement: Arc<Placement>, interval: Duration) {
     let mut reporting = Reporting::default();
     let mut directory = placement.lookup.watch();
     let mut changes = placement.raft_groups.changes();
@@ -90,14 +86,14 @@ pub(in crate::broker) async fn run(
             },
             Ok(()) = changes.changed() => sleep(GATHER.max(pause)).await,
             () = sleep_until(next) => {}
-            () = placement.raft_groups.rest(LAG_CHECK_INTERVAL, asleep) => reporting.check(&placement, &lagging_replicas).await,
+            () = placement.raft_groups.rest(LAG_CHECK_INTERVAL, asleep) => reporting.check(&placement).await,
         }
     }
 }
 
 impl Reporting {
     /// Checks how far the replicas of the partitions are that this node leads.
-    async fn check(&mut self, placement: &Placement, lagging_replicas: &LaggingReplicas) {
+    async fn check(&mut self, placement: &Placement) {
         let directory = placement.lookup.directory();
         self.lags.clear();
         let mut led = HashSet::new();
@@ -115,7 +111,7 @@ impl Reporting {
         let lags = self.lags.iter();
         let lagging =
             lags.flat_map(|(raft_group, all)| all.iter().map(|it| (*raft_group, it.node)));
-        *lagging_replicas.locked() = lagging.collect();
+        *placement.lagging_replicas.locked() = lagging.collect();
     }
 
     /// Reports if there is something to tell. Returns whether the catalog's leader knows everything now.
