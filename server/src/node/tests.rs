@@ -52,7 +52,7 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
         .map(|it| (PartitionNumber(it.partition), None))
         .collect();
     broker
-        .reader()
+        .topics()
         .delete_records(TOPIC, None, &trims)
         .await
         .unwrap();

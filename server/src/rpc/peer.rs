@@ -214,8 +214,8 @@ impl PeerService for PeerApi {
     }
 
     async fn trim(&self, request: Request<TrimRequest>) -> Result<Response<TrimResponse>, Status> {
-        let reader = self.reader_for(&request).await?;
-        let answer = reader.trim_here(request.get_ref()).await;
+        let topics = self.broker_for(&request).await?.topics();
+        let answer = topics.trim_here(request.get_ref()).await;
         Ok(Response::new(answer.unwrap_or_else(|error| TrimResponse {
             error: Some(item(&error)),
             ..TrimResponse::default()

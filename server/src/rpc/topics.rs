@@ -132,7 +132,7 @@ impl Topics {
         }
         checks.done()?;
         let topic_id = request.topic_id.map(TopicId);
-        let trimmed = self.reader.delete_records(&request.topic, topic_id, &trims);
+        let trimmed = self.topics.delete_records(&request.topic, topic_id, &trims);
         let (topic_id, offsets) = trimmed.await?;
         Ok(DeleteRecordsResponse {
             offsets,

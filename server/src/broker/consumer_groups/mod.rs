@@ -50,6 +50,7 @@ pub struct ConsumerGroups {
     raft_groups: Groups,
     lookup: Arc<TopicLookup>,
     router: Arc<Router>,
+    topics: Arc<TopicAdmin>,
     readiness: Arc<Readiness>,
     metrics: Arc<Metrics>,
     changes: ChangeRunner,
@@ -88,7 +89,11 @@ impl ConsumerGroups {
     ) -> Self {
         let runtime = Handle::current();
         let topic = GroupsTopic::new(Arc::clone(&lookup), Arc::clone(&topics));
-        let dead_letters = Arc::new(DeadLetterWriter::new(Arc::clone(&lookup), topics, producer));
+        let dead_letters = Arc::new(DeadLetterWriter::new(
+            Arc::clone(&lookup),
+            Arc::clone(&topics),
+            producer,
+        ));
         let coordinators = CoordinatorContext::new(
             catalog.clone(),
             raft_groups.clone(),
@@ -103,6 +108,7 @@ impl ConsumerGroups {
             raft_groups,
             lookup,
             router,
+            topics,
             readiness,
             metrics,
             changes,
@@ -183,7 +189,12 @@ impl ConsumerGroupCaller {
     async fn call_waiting<C: Serve>(&self, call: &C, wait: Duration) -> Result<C::Response, Error> {
         let gateway = &self.gateway;
         // Boxed, as idle members wait here all the time.
-        if !gateway.topic.exists(call.creates()).boxed().await? {
+        if !gateway
+            .topic
+            .exists(call.creates())
+            .boxed()
+            .await?
+        {
             return Err(self.refused(Refusal::Unknown));
         }
         let header = Header {

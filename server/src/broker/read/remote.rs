@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future};
 use kelda_proto::{
     errors,
     internal::v1::{
-        ReadRequest, ReadResponse, TrimRequest, TrimResponse,
+        ReadRequest, ReadResponse,
         read_request::{self, Question},
     },
     v1::{self, ErrorReason, start_position::Position},
@@ -213,38 +213,6 @@ impl LeaderCall for ReadRequest {
     }
 }
 
-impl LeaderCall for TrimRequest {
-    type Response = Bounds;
-    type Handler = ();
-
-    fn partition(&self) -> (&str, PartitionNumber) {
-        (&self.topic, PartitionNumber(self.partition))
-    }
-
-    fn topic_id(&self) -> Option<TopicId> {
-        Some(TopicId(self.topic_id))
-    }
-
-    async fn local(&self, (): &(), partition: &Arc<Partition>) -> Result<Bounds, Error> {
-        partition.log()?.trim_checked(self.before_offset).await
-    }
-
-    async fn remote(&self, mut client: PeerClient) -> Result<Result<Bounds, Error>, CallError> {
-        let response = client.trim(self.clone()).await;
-        let response = response
-            .map_err(|status| CallError::from(&status))?
-            .into_inner();
-        Ok(match response.error {
-            Some(error) => Err(Error::Remote(Box::new(error))),
-            None => Ok(Bounds {
-                log_start: offset(response.log_start_offset),
-                end: offset(response.end_offset),
-                end_bytes: response.end_bytes,
-            }),
-        })
-    }
-}
-
 impl Reader {
     pub(in crate::broker) async fn read_at_leader(
         &self,
@@ -321,41 +289,6 @@ impl Reader {
         Ok(response)
     }
 
-    /// Takes records below an offset out of sight, wherever the partition is led.
-    pub(in crate::broker) async fn trim_at_leader(
-        &self,
-        topic: &Topic,
-        number: PartitionNumber,
-        before_offset: Option<i64>,
-    ) -> Result<Bounds, Error> {
-        let request = TrimRequest {
-            topic: topic.name.clone(),
-            topic_id: topic.id.0,
-            partition: number.0,
-            before_offset,
-        };
-        self.path
-            .router
-            .call_leader(&(), &request)
-            .await
-            .map_err(known)
-    }
-
-    /// Trims for another node, if this one leads the partition.
-    pub async fn trim_here(&self, request: &TrimRequest) -> Result<TrimResponse, Error> {
-        let router = &self.path.router;
-        let partition = router
-            .led_here(request.partition(), request.topic_id())
-            .await?;
-        let bounds = partition.log()?.trim_checked(request.before_offset).await?;
-        Ok(TrimResponse {
-            log_start_offset: bounds.log_start.into(),
-            end_offset: bounds.end.into(),
-            end_bytes: bounds.end_bytes,
-            error: None,
-        })
-    }
-
     /// Last sequence of a session in each partition where it has one.
     pub(in crate::broker) async fn last_sequences(
         &self,
@@ -405,7 +338,7 @@ pub(in crate::broker) fn known(error: Error) -> Error {
 }
 
 /// An offset of the contract; none of a node is negative.
-pub(super) fn offset(offset: i64) -> Offset {
+pub(in crate::broker) fn offset(offset: i64) -> Offset {
     Offset(u64::try_from(offset).unwrap_or_default())
 }
 

@@ -1,8 +1,9 @@
-//! Topics: create, look up, change, delete.
+//! Topics: create, look up, change, delete, and delete their oldest records.
 
 pub(super) mod creating;
 
 pub(super) mod describe;
+mod trim;
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,7 +36,7 @@ const CARRY_OUT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Replicas that a topic gets if it does not say, where there are as many nodes.
 const REPLICATION_FACTOR_DEFAULT: i32 = 3;
 
-/// Creates, describes, changes and deletes topics.
+/// Creates, describes, changes and deletes topics, and deletes their oldest records.
 pub struct TopicAdmin {
     catalog: CatalogGroup,
     lookup: Arc<TopicLookup>,

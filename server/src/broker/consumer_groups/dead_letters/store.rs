@@ -16,7 +16,9 @@ use super::{
     topic_name,
 };
 use crate::{
-    broker::{ConsumerGroupCaller, Cost, Error, Page, Reader, timing::CATCH_UP_TIMEOUT},
+    broker::{
+        ConsumerGroupCaller, Cost, Error, Page, Reader, TopicAdmin, timing::CATCH_UP_TIMEOUT,
+    },
     machine::{catalog::Topic, consumer_group::PartitionId},
 };
 
@@ -30,6 +32,7 @@ const READ_RECORDS_MAX: usize = 256;
 /// See the module.
 pub(super) struct Store<'a> {
     reader: &'a Reader,
+    topics: &'a TopicAdmin,
     pub(super) topic: Arc<Topic>,
     /// Start and end of the log.
     pub(super) log: Range<i64>,
@@ -83,6 +86,7 @@ impl ConsumerGroupCaller {
             .boxed()
             .await?;
         Ok(Some(Store {
+            topics: &self.gateway.topics,
             reader: &self.reader,
             topic,
             log: log.log_start_offset..log.end_offset,
@@ -187,7 +191,7 @@ impl Store<'_> {
     pub(super) async fn trim(&self, end: i64) -> Result<(), Error> {
         let end = self.pending_from(end);
         if end > self.log.start {
-            self.reader
+            self.topics
                 .trim_at_leader(&self.topic, PARTITION, Some(end))
                 .boxed()
                 .await?;
