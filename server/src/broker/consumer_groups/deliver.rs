@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{
-    internal::v1::{GroupLease, GroupTake},
+    internal::v1::{GroupLease, GroupSubmit, GroupTake},
     v1::{ConsumedRecord, Credit, GroupRecords, LogRecord, ReceiveResponse},
 };
 use prost::Message as _;
@@ -196,7 +196,7 @@ impl ConsumerGroupCaller {
 
     /// Returns whether the coordinator has confirmed it.
     async fn give_back(&self, release: Release) -> bool {
-        let released = self.call(&release).await;
+        let released = self.call(&GroupSubmit::from(release)).await;
         if let Err(error) = &released {
             tracing::debug!(consumer_group = self.group, %error, "records that were not sent stay leased until their lease ends");
         }

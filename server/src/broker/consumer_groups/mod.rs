@@ -191,7 +191,7 @@ impl ConsumerGroupCaller {
         // Boxed, as idle members wait here all the time.
         if !gateway
             .topic
-            .exists(call.creates())
+            .exists(call.creates_consumer_group())
             .boxed()
             .await?
         {

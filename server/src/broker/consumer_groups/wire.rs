@@ -7,8 +7,8 @@ use std::time::Duration;
 use kelda_proto::{
     internal::v1::{
         CoordinateRequest, GroupJoin, GroupLeases, GroupLeave, GroupNews, GroupSubmit,
-        GroupSubmitted, GroupTake, GroupWatch, MemberStream, Redriven, coordinate_request::Call,
-        coordinate_response::Answer,
+        GroupSubmitted, GroupTake, GroupTerms, GroupWatch, MemberStream, Redriven,
+        coordinate_request::Call, coordinate_response::Answer,
     },
     v1,
 };
@@ -18,6 +18,11 @@ use super::release::Release;
 /// A call to a coordinator. It may be carried out twice.
 pub(super) trait CoordinatorCall: Sync {
     type Response: Send;
+
+    /// Whether it creates a consumer group that does not exist.
+    fn creates_consumer_group(&self) -> bool {
+        false
+    }
 
     fn to_wire(&self) -> Call;
 
@@ -38,10 +43,16 @@ pub(super) struct Header<'a> {
 }
 
 /// Implements [`CoordinatorCall`] for a message of the `oneof`, whose response has the same name there or is absent.
+/// `creates` overrides [`CoordinatorCall::creates_consumer_group`].
 macro_rules! coordinator_call {
-    ($variant:ident: $call:ty => $response:ty) => {
+    ($variant:ident: $call:ty => $response:ty $(, creates: $creates:expr)?) => {
         impl CoordinatorCall for $call {
             type Response = $response;
+
+            $(fn creates_consumer_group(&self) -> bool {
+                let creates: fn(&Self) -> bool = $creates;
+                creates(self)
+            })?
 
             fn to_wire(&self) -> Call {
                 Call::$variant(self.to_owned())
@@ -59,9 +70,14 @@ macro_rules! coordinator_call {
             }
         }
     };
-    ($variant:ident: $call:ty) => {
+    ($variant:ident: $call:ty $(, creates: $creates:expr)?) => {
         impl CoordinatorCall for $call {
             type Response = ();
+
+            $(fn creates_consumer_group(&self) -> bool {
+                let creates: fn(&Self) -> bool = $creates;
+                creates(self)
+            })?
 
             fn to_wire(&self) -> Call {
                 Call::$variant(self.to_owned())
@@ -78,48 +94,35 @@ macro_rules! coordinator_call {
     };
 }
 
-coordinator_call!(Join: GroupJoin => v1::SubscribeWelcome);
+coordinator_call!(Join: GroupJoin => v1::SubscribeWelcome, creates: |it| names_topics(it.terms.as_ref()));
 coordinator_call!(Watch: GroupWatch => GroupNews);
-coordinator_call!(Take: GroupTake => GroupLeases);
+coordinator_call!(Take: GroupTake => GroupLeases, creates: |it| names_topics(it.terms.as_ref()));
 coordinator_call!(Submit: GroupSubmit => GroupSubmitted);
 coordinator_call!(Leave: GroupLeave);
 coordinator_call!(List: v1::ListGroupsRequest => v1::ListGroupsResponse);
 coordinator_call!(Describe: v1::DescribeGroupRequest => v1::DescribeGroupResponse);
 coordinator_call!(Update: v1::UpdateGroupRequest => v1::UpdateGroupResponse);
 coordinator_call!(Delete: v1::DeleteGroupRequest);
-coordinator_call!(Commit: v1::CommitOffsetsRequest);
+coordinator_call!(Commit: v1::CommitOffsetsRequest, creates: |_| true);
 coordinator_call!(Fetch: v1::FetchOffsetsRequest => v1::FetchOffsetsResponse);
 coordinator_call!(Reset: v1::ResetOffsetsRequest => v1::ResetOffsetsResponse);
 coordinator_call!(Cancel: v1::CancelScheduledRequest);
 coordinator_call!(Redriven: Redriven => Redriven);
 
-// Between nodes a release is a submit, whose outcomes nobody needs.
-impl CoordinatorCall for Release {
-    type Response = ();
-
-    fn to_wire(&self) -> Call {
-        Call::Submit(self.into())
-    }
-
-    fn response_to_wire((): ()) -> Option<Answer> {
-        None
-    }
-
-    fn response_from_wire(_: Option<Answer>) -> Option<()> {
-        Some(())
-    }
+fn names_topics(terms: Option<&GroupTerms>) -> bool {
+    terms.is_some_and(|terms| terms.topics.is_some())
 }
 
-impl From<&Release> for GroupSubmit {
-    fn from(release: &Release) -> Self {
+impl From<Release> for GroupSubmit {
+    fn from(release: Release) -> Self {
         let settle = v1::SubscribeSettle {
             correlation_id: 0,
-            settlements: release.settlements.clone(),
+            settlements: release.settlements,
         };
         let message = Some(v1::subscribe_request::Message::Settle(settle));
         Self {
             requests: vec![v1::SubscribeRequest { message }],
-            log_starts: release.log_starts.clone(),
+            log_starts: release.log_starts,
         }
     }
 }

@@ -3,8 +3,8 @@
 use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{
-        GroupJoin, GroupLeave, GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch,
-        MemberStream, Redriven,
+        GroupJoin, GroupLeave, GroupSubmit, GroupSubmitted, GroupTake, GroupWatch, MemberStream,
+        Redriven,
     },
     v1::{
         CancelScheduledRequest, CommitOffsetsRequest, DeleteGroupRequest, DescribeGroupRequest,
@@ -16,19 +16,11 @@ use kelda_proto::{
 use super::running::Running;
 use crate::broker::{
     Error,
-    consumer_groups::{
-        release::Release,
-        wire::{CoordinatorCall, Header},
-    },
+    consumer_groups::wire::{CoordinatorCall, Header},
 };
 
 /// A call to one consumer group.
 pub(super) trait ConsumerGroupCall: CoordinatorCall {
-    /// Whether it creates a consumer group that does not exist.
-    fn creates_consumer_group(&self) -> bool {
-        false
-    }
-
     /// Carries the call out. It MUST return only after its changes are committed, and may be dropped at any point.
     fn apply(
         &self,
@@ -38,10 +30,6 @@ pub(super) trait ConsumerGroupCall: CoordinatorCall {
 }
 
 impl ConsumerGroupCall for GroupJoin {
-    fn creates_consumer_group(&self) -> bool {
-        names_topics(self.terms.as_ref())
-    }
-
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
         running.join(self).await
@@ -57,10 +45,6 @@ impl ConsumerGroupCall for GroupWatch {
 }
 
 impl ConsumerGroupCall for GroupTake {
-    fn creates_consumer_group(&self) -> bool {
-        names_topics(self.terms.as_ref())
-    }
-
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         // It would be woken for each ready record, take none, and never wait.
         if self.credit.is_none_or(|it| it.records.min(it.bytes) <= 0) {
@@ -81,15 +65,6 @@ impl ConsumerGroupCall for GroupSubmit {
             .call(|group, _| group.submit(header.member, self))
             .await?;
         Ok(GroupSubmitted { outcomes })
-    }
-}
-
-impl ConsumerGroupCall for Release {
-    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
-        GroupSubmit::from(self)
-            .apply(running, header)
-            .await
-            .map(drop)
     }
 }
 
@@ -124,10 +99,6 @@ impl ConsumerGroupCall for DeleteGroupRequest {
 }
 
 impl ConsumerGroupCall for CommitOffsetsRequest {
-    fn creates_consumer_group(&self) -> bool {
-        true
-    }
-
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
         running
@@ -169,8 +140,4 @@ fn member(header: Header<'_>) -> Result<&MemberStream, Error> {
     header
         .member
         .ok_or_else(|| Error::invalid("member", "must be given"))
-}
-
-fn names_topics(terms: Option<&GroupTerms>) -> bool {
-    terms.is_some_and(|terms| terms.topics.is_some())
 }

@@ -18,9 +18,6 @@ use crate::broker::{
 pub(in crate::broker::consumer_groups) trait Serve:
     CoordinatorCall
 {
-    /// Whether it creates a consumer group that does not exist.
-    fn creates(&self) -> bool;
-
     fn serve(
         &self,
         coordinator: &Coordinator,
@@ -30,10 +27,6 @@ pub(in crate::broker::consumer_groups) trait Serve:
 }
 
 impl<C: ConsumerGroupCall> Serve for C {
-    fn creates(&self) -> bool {
-        self.creates_consumer_group()
-    }
-
     async fn serve(
         &self,
         coordinator: &Coordinator,
@@ -41,7 +34,11 @@ impl<C: ConsumerGroupCall> Serve for C {
         header: Header<'_>,
     ) -> Result<C::Response, Error> {
         let tenure = coordinator.tenure().await?;
-        let running = tenure.run(context, header.consumer_group, self.creates())?;
+        let running = tenure.run(
+            context,
+            header.consumer_group,
+            self.creates_consumer_group(),
+        )?;
         let applying = async {
             // The first write stands for loading the consumer group.
             running.wait_for_write(1).await;
@@ -56,10 +53,6 @@ impl<C: ConsumerGroupCall> Serve for C {
 }
 
 impl Serve for ListGroupsRequest {
-    fn creates(&self) -> bool {
-        false
-    }
-
     async fn serve(
         &self,
         coordinator: &Coordinator,

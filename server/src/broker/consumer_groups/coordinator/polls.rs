@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use kelda_proto::internal::v1::{GroupLeases, GroupNews, GroupTake, GroupWatch, MemberStream};
+use kelda_proto::internal::v1::{
+    GroupLeases, GroupNews, GroupSubmit, GroupTake, GroupWatch, MemberStream,
+};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::running::{Running, State};
@@ -72,10 +74,11 @@ impl Running {
         let unsent = taken
             .as_ref()
             .ok()
-            .and_then(|it| Release::if_cancelled(member, &it.leases));
+            .and_then(|it| Release::if_cancelled(member, &it.leases))
+            .map(GroupSubmit::from);
         let cancelled = unsent.as_ref().map(|unsent| {
             OnEnd(self, move |state| {
-                _ = state.group.submit(None, &unsent.into());
+                _ = state.group.submit(None, unsent);
             })
         });
         self.commit().await;
