@@ -49,8 +49,6 @@ pub(super) use share::Share;
 
 /// Partitions whose start is looked for at a time: their leaders may have to be asked.
 const STARTS_AT_ONCE: usize = 64;
-/// How long a client may read nothing of what there is for it.
-pub(super) const UNREAD_MAX: Duration = Duration::from_secs(60);
 
 type Message = Result<Encoded<ConsumeResponse>, Status>;
 type Waiting = BoxFuture<'static, Woken>;
@@ -82,8 +80,14 @@ pub(super) async fn events(
     // Some may have been added meanwhile.
     share.fit(readers.len())?;
     let (sender, receiver) = mpsc::channel(1);
-    let mut stream = Stream::new(plan, (sender, answer), share, reader, throttle);
-    stream.unread_timeout = unread_timeout;
+    let mut stream = Stream::new(
+        plan,
+        (sender, answer),
+        share,
+        reader,
+        throttle,
+        unread_timeout,
+    );
     let starts = readers.into_iter().map(|reader| {
         let start = stream.plan.partitions.get(&reader.partition()).copied();
         (start.unwrap_or(stream.plan.start), reader)
@@ -170,13 +174,14 @@ impl Stream {
         share: Share,
         reader: Reader,
         throttle: Throttle,
+        unread_timeout: Duration,
     ) -> Self {
         Self {
             partitions: Vec::new(),
             ready: VecDeque::new(),
             waiting: FuturesUnordered::new(),
             heartbeat_due: Instant::now() + plan.heartbeat,
-            unread_timeout: UNREAD_MAX,
+            unread_timeout,
             told: 0,
             throttled: Arc::default(),
             trace: StreamTrace::current(),

@@ -4,6 +4,7 @@ use super::*;
 use crate::{
     broker::tests::{TOPIC, broker_with_partitions},
     middleware::{Client, Kind, Pool},
+    rpc::Options,
 };
 
 /// The partitions that the next message tells of, a heartbeat.
@@ -27,7 +28,14 @@ async fn a_heartbeat_that_is_left_out_takes_no_turn() {
         broker.reader().clone(),
         Throttle::new(broker.quotas(), &Client::default()),
     );
-    let mut stream = Stream::new(plan, (sender, Answer::alone()), share, reader, throttle);
+    let mut stream = Stream::new(
+        plan,
+        (sender, Answer::alone()),
+        share,
+        reader,
+        throttle,
+        Options::default().unread_timeout,
+    );
     for reader in broker
         .reader()
         .readers(TOPIC, None, &[], true)

@@ -19,7 +19,6 @@ use tower::{Service, util::BoxCloneSyncService};
 
 use super::{
     connections::Connections,
-    consume_stream::UNREAD_MAX,
     dispatch::{Dispatch, only_grpc},
     http::{self, Pages},
     listener::{self, Accepted, Listener},
@@ -51,6 +50,8 @@ const PEER_CONNECTIONS_MAX: usize = 1000;
 const PEER_STREAMS_MAX: u32 = 1 << 17;
 /// Partitions that the streams of a node read at a time, see [`Options`].
 const PARTITIONS_READ_MAX: usize = 100_000;
+/// How long a client may read nothing of what there is for it.
+const UNREAD_MAX: Duration = Duration::from_secs(60);
 
 // One node may lead all that the streams of another read.
 const _: () = assert!(PARTITIONS_READ_MAX < PEER_STREAMS_MAX as usize);
