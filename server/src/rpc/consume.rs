@@ -34,7 +34,7 @@ use super::{
     subscribe,
 };
 use crate::{
-    broker::{ConsumerGroups, Cost, Error, Fetch, Fetched, Reader, Start, Throttle},
+    broker::{ConsumerGroups, Cost, Error, Fetch, Fetched, Quotas, Reader, Start, Throttle},
     middleware::{Answer, Client, Pool, ReceiveBody},
     storage::Damage,
     telemetry::Trace,
@@ -44,15 +44,25 @@ use crate::{
 /// Reads records.
 ///
 /// Served without the generated server, since that would want every record decoded.
-#[derive(Clone)]
 pub(super) struct Consume {
     pub(super) reader: Reader,
-    pub(super) throttle: Throttle,
+    pub(super) quotas: Arc<Quotas>,
     pub(super) consumer_groups: Arc<ConsumerGroups>,
     pub(super) stopping: CancellationToken,
     /// What streams read.
     pub(super) partitions: Arc<Pool>,
     pub(super) unread_timeout: Duration,
+}
+
+/// The service as one client sees it. Only this has handlers, so none can miss the client's quotas.
+#[derive(Clone)]
+struct ClientConsume {
+    reader: Reader,
+    throttle: Throttle,
+    consumer_groups: Arc<ConsumerGroups>,
+    stopping: CancellationToken,
+    partitions: Arc<Pool>,
+    unread_timeout: Duration,
 }
 
 impl Consume {
@@ -61,9 +71,9 @@ impl Consume {
         request: ::http::Request<ReceiveBody<Body>>,
     ) -> BoxFuture<'static, Result<::http::Response<Body>, Infallible>> {
         let client = Client::of(request.extensions());
-        let service = Self {
+        let service = ClientConsume {
             unread_timeout: self.unread_timeout,
-            throttle: self.throttle.for_client(&client),
+            throttle: Throttle::new(&self.quotas, &client),
             reader: self.reader.for_client(client),
             consumer_groups: Arc::clone(&self.consumer_groups),
             stopping: self.stopping.clone(),
@@ -98,7 +108,7 @@ impl Consume {
     }
 }
 
-impl UnaryService<FetchRequest> for Consume {
+impl UnaryService<FetchRequest> for ClientConsume {
     type Response = Encoded<FetchResponse>;
     type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
 
@@ -113,7 +123,7 @@ impl UnaryService<FetchRequest> for Consume {
     }
 }
 
-impl UnaryService<GetRecordRequest> for Consume {
+impl UnaryService<GetRecordRequest> for ClientConsume {
     type Response = Encoded<GetRecordResponse>;
     type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
 
@@ -130,7 +140,7 @@ impl UnaryService<GetRecordRequest> for Consume {
 
 /// Opens a consume stream for tonic, which decodes the request and makes the headers. The body goes past it to the sender,
 /// see `framing.rs`.
-struct Opening(Consume, mpsc::Sender<Body>);
+struct Opening(ClientConsume, mpsc::Sender<Body>);
 
 impl ServerStreamingService<ConsumeRequest> for Opening {
     type Response = Encoded<ConsumeResponse>;
@@ -139,7 +149,7 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
 
     fn call(&mut self, request: Request<ConsumeRequest>) -> Self::Future {
         let (
-            Consume {
+            ClientConsume {
                 reader,
                 throttle,
                 stopping,
@@ -174,7 +184,7 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
     }
 }
 
-impl Consume {
+impl ClientConsume {
     /// tonic checks the request's headers and makes those of the response; both bodies go past it, see `framing.rs`. The hello is
     /// awaited in the stream: a client may wait for the headers before it says anything.
     async fn subscribe(

@@ -32,7 +32,7 @@ use super::{
     cluster::Cluster,
     consume::Consume,
     framing::Single,
-    groups::Groups,
+    groups::ConsumerGroupService,
     health::HealthService,
     produce::Produce,
     reflection::{self, Boxed},
@@ -40,8 +40,8 @@ use super::{
     topics::Topics,
 };
 use crate::{
-    broker::{Broker, Throttle},
-    middleware::{Client, Kind, Pool, ReceiveBody},
+    broker::Broker,
+    middleware::{Kind, Pool, ReceiveBody},
 };
 
 /// Names of reflection's services.
@@ -57,7 +57,7 @@ pub(super) struct Routes {
 struct Services {
     produce: Produce,
     consume: Consume,
-    groups: GroupServiceServer<Groups>,
+    groups: GroupServiceServer<ConsumerGroupService>,
     topics: TopicServiceServer<Topics>,
     cluster: ClusterServiceServer<Cluster>,
     health: HealthServer<HealthService>,
@@ -83,13 +83,13 @@ impl Routes {
         };
         let consume = Consume {
             reader: broker.reader().clone(),
-            throttle: Throttle::new(broker.quotas(), &Client::default()),
+            quotas: Arc::clone(broker.quotas()),
             consumer_groups: Arc::clone(broker.consumer_groups()),
             stopping: stopping.clone(),
             partitions: Pool::new(Kind::Partitions, options.partitions_read_max),
             unread_timeout: options.unread_timeout,
         };
-        let groups = Groups {
+        let groups = ConsumerGroupService {
             consumer_groups: Arc::clone(broker.consumer_groups()),
             reader: broker.reader().clone(),
             quotas: Arc::clone(broker.quotas()),

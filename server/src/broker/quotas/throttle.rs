@@ -97,12 +97,6 @@ impl Throttle {
         }
     }
 
-    /// The same quotas for another client.
-    #[must_use]
-    pub fn for_client(&self, client: &Client) -> Self {
-        Self::new(&self.quotas, client)
-    }
-
     /// The address that the quotas count for.
     pub(in crate::broker) fn site(&self) -> Option<IpAddr> {
         self.site

@@ -25,7 +25,7 @@ pub(super) use queue::{first_topic, outcome};
 const ELEMENTS: usize = 2048;
 
 /// Consumer groups for operators, and for workers that do not stream.
-pub(super) struct Groups {
+pub(super) struct ConsumerGroupService {
     pub(super) consumer_groups: Arc<ConsumerGroups>,
     pub(super) reader: Reader,
     pub(super) quotas: Arc<Quotas>,
@@ -38,7 +38,7 @@ fn respond<T>(answer: Result<T, Error>) -> Answered<T> {
     answer.map(Response::new).map_err(|error| status(&error))
 }
 
-impl Groups {
+impl ConsumerGroupService {
     fn caller<T>(&self, request: &Request<T>, group: &str) -> Result<ConsumerGroupCaller, Status> {
         let client = Client::of(request.extensions());
         let throttle = Throttle::new(&self.quotas, &client);
@@ -49,7 +49,7 @@ impl Groups {
 }
 
 #[tonic::async_trait]
-impl GroupService for Groups {
+impl GroupService for ConsumerGroupService {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answered<v1::ReceiveResponse> {
         let caller = self.caller(&request, &request.get_ref().group)?;
         let answer = room_of(&request);
