@@ -160,7 +160,7 @@ impl Metrics {
     }
 
     /// Lag and counts by consumer group.
-    pub fn groups(&self) -> &GroupMetrics {
+    pub fn consumer_groups(&self) -> &GroupMetrics {
         &self.groups
     }
 

@@ -81,7 +81,10 @@ impl ConsumerGroupCaller {
             Some((_, error)) => Err(error),
             None => {
                 self.call(&commit).await?;
-                self.gateway.metrics.groups().committed(started.elapsed());
+                self.gateway
+                    .metrics
+                    .consumer_groups()
+                    .committed(started.elapsed());
                 Ok(())
             }
         }

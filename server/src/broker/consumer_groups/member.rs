@@ -104,7 +104,7 @@ impl ConsumerGroupCaller {
             });
         }
         let outcomes = self.call(&submit).await?.outcomes;
-        let (metrics, elapsed) = (self.gateway.metrics.groups(), started.elapsed());
+        let (metrics, elapsed) = (self.gateway.metrics.consumer_groups(), started.elapsed());
         (0..commits).for_each(|_| metrics.committed(elapsed));
         (0..settles).for_each(|_| metrics.settled(elapsed));
         let outcomes = outcomes

@@ -179,7 +179,7 @@ impl TopicHandle {
     }
 
     /// The slots with the groups that belong in them, in order of number.
-    pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = (RaftGroupId, &Slot)> {
+    pub(in crate::broker) fn raft_groups(&self) -> impl Iterator<Item = (RaftGroupId, &Slot)> {
         let raft_groups = self.topic.partitions.iter().map(|placed| placed.group);
         raft_groups.zip(self.slots())
     }

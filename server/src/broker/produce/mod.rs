@@ -236,11 +236,11 @@ impl Producer {
     ) -> Result<Vec<PendingBatch>, Error> {
         let targets = batches
             .into_iter()
-            .map(|part| Ok((self.target(topic, part.partition, origin)?, part)))
+            .map(|batch| Ok((self.target(topic, batch.partition, origin)?, batch)))
             .collect::<Result<Vec<_>, Error>>()?;
         let bytes: usize = targets
             .iter()
-            .map(|(_, part)| part.batch.records.len().max(PERMIT_BYTES_MIN))
+            .map(|(_, it)| it.batch.records.len().max(PERMIT_BYTES_MIN))
             .sum();
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let waiting = trace.span("wait for room");
@@ -251,19 +251,23 @@ impl Producer {
         self.capacity.check_free_space(here, bytes.into())?;
         let permit = Arc::new(permit);
         let pace = self.pacer.pace(targets.len());
-        let queue_batch = |(target, part): (Target, PartitionBatch), trace: Trace| {
+        let queue_batch = |(target, partition_batch): (Target, PartitionBatch), trace: Trace| {
             let (sender, response) = oneshot::channel();
-            let number = part.partition;
+            let PartitionBatch {
+                partition: number,
+                batch,
+                record_indexes,
+            } = partition_batch;
             let pending_batch = PendingBatch {
                 topic: Arc::clone(&topic.topic),
                 number,
-                record_count: part.batch.summary.record_count,
-                bytes: part.batch.records.len(),
-                record_indexes: part.record_indexes,
+                record_count: batch.summary.record_count,
+                bytes: batch.records.len(),
+                record_indexes,
                 response,
             };
             let pending = Pending {
-                batch: part.batch,
+                batch,
                 session: session.cloned(),
                 expected_offset,
                 response: sender,
@@ -374,14 +378,14 @@ impl PendingProduce {
         let mut partitions = Vec::with_capacity(self.batches.len());
         let mut failure = None;
         let (mut records, mut bytes) = (0, 0);
-        for part in self.batches {
+        for batch in self.batches {
             let placed = match self.acks {
                 Acks::None => None,
-                Acks::Quorum => match part.response.await {
+                Acks::Quorum => match batch.response.await {
                     Ok(Ok(placed)) => Some(placed),
                     Ok(Err(error)) => {
                         failure.get_or_insert(explain(
-                            (&part.topic.name, part.number),
+                            (&batch.topic.name, batch.number),
                             error,
                             self.session.as_ref(),
                             self.expected_offset,
@@ -395,21 +399,21 @@ impl PendingProduce {
                 },
             };
             let amount = Amount {
-                records: part.record_count.into(),
-                bytes: part.bytes as u64,
+                records: batch.record_count.into(),
+                bytes: batch.bytes as u64,
             };
             (records, bytes) = (records + amount.records, bytes + amount.bytes);
             if self.origin == Origin::Client {
                 let topics = self.metrics.topics();
-                topics.add(&part.topic.name, Direction::In, amount);
+                topics.add(&batch.topic.name, Direction::In, amount);
             }
             partitions.push(PartitionProduced {
-                partition: part.number,
+                partition: batch.number,
                 base_offset: placed.map(|placed| placed.base_offset),
-                record_count: part.record_count,
+                record_count: batch.record_count,
                 duplicate: placed.is_some_and(|placed| placed.duplicate),
                 append_time_ms: placed.map(|placed| placed.append_time_ms),
-                record_indexes: part.record_indexes,
+                record_indexes: batch.record_indexes,
             });
         }
         self.metrics

@@ -149,7 +149,7 @@ fn split<'a>(
         return Err(refused(&batch::Error::Empty));
     }
     let several = placed.len() > 1;
-    let pack_share = |(partition, records): (PartitionNumber, Vec<(u32, &v1::LogRecord)>)| {
+    let pack_batch = |(partition, records): (PartitionNumber, Vec<(u32, &v1::LogRecord)>)| {
         let indexes = records.iter().map(|(index, _)| *index);
         Ok(PartitionBatch {
             partition,
@@ -157,7 +157,7 @@ fn split<'a>(
             record_indexes: indexes.filter(|_| several).collect(),
         })
     };
-    placed.into_iter().map(pack_share).collect()
+    placed.into_iter().map(pack_batch).collect()
 }
 
 /// Packs the records of one partition, each with its position in the request.
@@ -308,19 +308,13 @@ mod tests {
             })
             .collect();
         for partition_count in [1, 10_000] {
-            let slot_reads = Cell::new(0);
-            let looked_at = records
-                .iter()
-                .inspect(|_| slot_reads.set(slot_reads.get() + 1));
+            let visits = Cell::new(0);
+            let looked_at = records.iter().inspect(|_| visits.set(visits.get() + 1));
             let place = |record: &v1::LogRecord| {
                 PartitionNumber(record.timestamp_ms.unwrap_or_default() as i32 % partition_count)
             };
             let batches = split(looked_at, place, &Rules::default()).expect("all are in order");
-            assert_eq!(
-                slot_reads.get(),
-                records.len(),
-                "{partition_count} partitions"
-            );
+            assert_eq!(visits.get(), records.len(), "{partition_count} partitions");
             assert_eq!(batches.len(), partition_count as usize);
             let last = batches.last().expect("there are some");
             assert_eq!(last.partition, PartitionNumber(partition_count - 1));

@@ -202,7 +202,7 @@ impl Driver<'_> {
             written.map_err(|_| Error::Overloaded {
                 limit: "bytes of the coordinator",
             })?;
-            let metrics = running.context.metrics.groups();
+            let metrics = running.context.metrics.consumer_groups();
             metrics.count(&running.name, &counts);
             running.committed.send_modify(|writes| *writes += 1);
             Ok(())

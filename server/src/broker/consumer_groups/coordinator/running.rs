@@ -27,6 +27,9 @@ const PARTITIONS_EXTRA: usize = 8;
 /// See the module.
 pub(super) struct Running {
     pub(super) name: String,
+    /// Closes the broker's one cycle of `Arc`s: `CoordinatorContext` -> `Router` -> `TopicLookup` -> `Directory` -> `Partition`
+    /// -> `Coordinator` -> `Tenure` -> `Running`. However the driver ends, `Ending::drop` in `driver.rs` breaks the cycle by
+    /// taking this consumer group out of its tenure. Otherwise the storage could never close.
     pub(super) context: Arc<CoordinatorContext>,
     /// It takes its own turns at decompression, because it outlives the client that has called first.
     pub(super) reader: Reader,
@@ -105,10 +108,10 @@ impl Running {
 
     /// Uses the state as of now, and wakes the callers that this concerns. The driver is not woken.
     pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
-        let room = TableCapacity::beside(self.table.table().bytes());
+        let capacity = TableCapacity::beside(self.table.table().bytes());
         let mut state = self.state.locked();
         let catalog = self.context.catalog.view();
-        state.group.advance(self.now(), room);
+        state.group.advance(self.now(), capacity);
         let node_partitions = self.partitions().load(Relaxed);
         state.group.set_node_partitions(node_partitions);
         let followed = std::mem::replace(&mut state.followed, catalog.version());

@@ -37,7 +37,7 @@ pub(in crate::broker) async fn run(context: Arc<CoordinatorContext>, lookup: Arc
         || Some(table::BYTES_MAX as i64),
     );
     loop {
-        metrics.groups().scraped().await;
+        metrics.consumer_groups().scraped().await;
         let started = Instant::now();
         survey(&context, &lookup).boxed().await;
         sleep(started.elapsed().max(PAUSE_MIN)).await;
@@ -45,7 +45,7 @@ pub(in crate::broker) async fn run(context: Arc<CoordinatorContext>, lookup: Arc
 }
 
 async fn survey(context: &Arc<CoordinatorContext>, lookup: &TopicLookup) {
-    let (metrics, tenures) = (context.metrics.groups(), tenures(lookup));
+    let (metrics, tenures) = (context.metrics.consumer_groups(), tenures(lookup));
     metrics.set_table_bytes(
         tenures
             .iter()

@@ -201,7 +201,7 @@ struct Reconciler {
     reopening: HashSet<RaftGroupId>,
     leaving: JoinSet<(Closed, Slot)>,
     /// Nobody else may open or delete these either.
-    leaving_groups: HashSet<RaftGroupId>,
+    leaving_raft_groups: HashSet<RaftGroupId>,
     /// Partitions of the directory that are here, run or not, and are to be elsewhere.
     surplus: Vec<(Closed, Slot)>,
     /// Those of them that had their turn to leave; the others come first.
@@ -267,7 +267,7 @@ impl Reconciler {
             reopened: JoinSet::new(),
             reopening: HashSet::new(),
             leaving: JoinSet::new(),
-            leaving_groups: HashSet::new(),
+            leaving_raft_groups: HashSet::new(),
             surplus: Vec::new(),
             had_turn: HashSet::new(),
             leave_at: Instant::now(),
@@ -318,13 +318,13 @@ impl Reconciler {
         let mut changed = build::changed(&view, &old);
         changed.append(&mut self.left);
         let busy = |raft_group: &RaftGroupId| {
-            self.reopening.contains(raft_group) || self.leaving_groups.contains(raft_group)
+            self.reopening.contains(raft_group) || self.leaving_raft_groups.contains(raft_group)
         };
         let new = self.opener.build((&view, &changed), &old, busy).await;
         let mut gone = Vec::new();
         for handle in changed.iter().filter_map(|name| old.topics.get(name)) {
             if new.same_topic(&handle.topic).is_none() {
-                let raft_groups = handle.groups();
+                let raft_groups = handle.raft_groups();
                 // Those that are being opened, or leave, are deleted by `settle`.
                 let free = raft_groups.filter(|(raft_group, _)| !busy(raft_group));
                 gone.extend(
@@ -355,7 +355,7 @@ impl Reconciler {
 
     fn reopen(&mut self) {
         let opener = self.opener.clone();
-        let (busy, retries) = (&self.leaving_groups, &mut self.retries);
+        let (busy, retries) = (&self.leaving_raft_groups, &mut self.retries);
         let failed = self.failed.iter();
         let failed =
             failed.filter(|it| retries.take(it.raft_group) && !busy.contains(&it.raft_group));
@@ -384,7 +384,7 @@ impl Reconciler {
             }
             if !self.reopening.contains(&raft_group)
                 && self.had_turn.insert(raft_group)
-                && self.leaving_groups.insert(raft_group)
+                && self.leaving_raft_groups.insert(raft_group)
             {
                 let leaving = self.opener.clone().leave(closed.clone(), slot.clone());
                 self.leaving.spawn(leaving);
@@ -395,7 +395,7 @@ impl Reconciler {
     fn left(&mut self, left: Result<(Closed, Slot), JoinError>) {
         // A task that panicked leaves its group alone until the node starts again.
         let Ok((closed, slot)) = left else { return };
-        self.leaving_groups.remove(&closed.raft_group);
+        self.leaving_raft_groups.remove(&closed.raft_group);
         self.take_back(vec![(closed, slot)]);
     }
 

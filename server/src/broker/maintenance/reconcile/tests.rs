@@ -244,7 +244,7 @@ async fn a_group_that_ends_while_it_is_being_opened_again_is_closed() {
     };
     tokio::time::timeout(TIMEOUT, ending).await.expect("ended");
     reconciler.take(vec![(closed, Ok(partition))]);
-    assert_eq!(reconciler.leaving_groups, [RaftGroupId(1)].into());
+    assert_eq!(reconciler.leaving_raft_groups, [RaftGroupId(1)].into());
 }
 
 #[tokio::test]
@@ -254,7 +254,7 @@ async fn a_damaged_leader_hands_over_also_while_it_waits_for_its_turn_to_heal() 
     let (closed, partition) = reopened(&mut reconciler).await;
     assert!(partition.raft_group.may_lead());
     for other in (100..).map(RaftGroupId).take(unhealthy::HEALING_MAX) {
-        reconciler.leaving_groups.insert(other);
+        reconciler.leaving_raft_groups.insert(other);
         reconciler.healing.insert(other, closed.clone());
     }
     reconciler.damaged.push((closed, Ok(partition)));

@@ -124,9 +124,11 @@ impl Reconciler {
     pub(super) fn close_ended(&mut self) {
         let directory = self.directory.borrow().clone();
         for handle in directory.topics() {
-            for (number, (raft_group, slot)) in (0..).map(PartitionNumber).zip(handle.groups()) {
+            for (number, (raft_group, slot)) in (0..).map(PartitionNumber).zip(handle.raft_groups())
+            {
                 let Ok(partition) = slot else { continue };
-                if !partition.raft_group.has_ended() || !self.leaving_groups.insert(raft_group) {
+                if !partition.raft_group.has_ended() || !self.leaving_raft_groups.insert(raft_group)
+                {
                     continue;
                 }
                 let closed = Closed {
@@ -155,7 +157,7 @@ impl Reconciler {
             let partition = topic.and_then(|topic| topic.partition(closed.number).ok());
             partition.is_some_and(|it| !it.raft_group.members().voters.contains(&me))
         };
-        let leaving = &self.leaving_groups;
+        let leaving = &self.leaving_raft_groups;
         self.healing
             .retain(|raft_group, closed| leaving.contains(raft_group) || copies(closed));
         // The one that waits longest; whoever is refused gets in line again.
@@ -175,7 +177,7 @@ impl Reconciler {
             return;
         }
         self.heal_turns.insert(next.raft_group, now);
-        if self.leaving_groups.insert(next.raft_group) {
+        if self.leaving_raft_groups.insert(next.raft_group) {
             self.healing.insert(next.raft_group, next.clone());
             self.leaving.spawn(self.opener.clone().heal(next, slot));
         }

@@ -51,7 +51,7 @@ pub(in crate::broker) struct Accumulator {
 }
 
 impl Accumulator {
-    /// In front of `group`, which is that of the partition `key`.
+    /// In front of `raft_group`, which is that of the partition `key`.
     pub(in crate::broker) fn new(raft_group: PartitionGroup, key: Key) -> Self {
         Self {
             inner: Arc::new(Inner {
