@@ -134,7 +134,8 @@ pub struct Threads {
 
 /// The parts of this node's broker. Clones share them.
 ///
-/// It has no verbs of its own, and no part refers to it: `rpc` takes the parts that each service needs.
+/// It has no verbs of its own, and no part refers to it: `rpc` takes the parts that each service needs. The peer service
+/// is the exception and holds all of it: it serves Raft before any part exists, and then gets the parts in one step.
 #[derive(Clone)]
 pub struct Broker {
     catalog: CatalogGroup,

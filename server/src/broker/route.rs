@@ -220,7 +220,7 @@ impl Router {
     /// Asks a partition's leader, wherever it is, until it answers or the time is up.
     ///
     /// The future is boxed because nearly every call of the broker contains it: the compiler would prove anew for each of
-    /// them that all of it is `Send`.
+    /// them that all of it is `Send`. That costs one allocation, which is little for a call that may go to another node.
     pub(super) fn call_leader<'a, C: LeaderCall>(
         &'a self,
         handler: &'a C::Handler,
