@@ -11,6 +11,7 @@
 // The checker is for tests, and says when it is used wrongly by a panic.
 #[allow(
     dead_code,
+    unused_imports,
     unreachable_pub,
     reason = "it is a part of the tests' library"
 )]
