@@ -85,6 +85,15 @@ fn every_floor_may_import_the_floors_below_only() {
         }
     }
     assert_eq!(lines(rooms::imports, "server/src/attic/mod.rs", ""), [1]);
+    let by_crate = "use kelda_storage::Storage;";
+    assert_eq!(
+        lines(rooms::imports, "server/src/middleware/mod.rs", by_crate),
+        [1]
+    );
+    assert_eq!(
+        lines(rooms::imports, "server/src/broker/mod.rs", by_crate),
+        [0; 0]
+    );
     let sideways = "use crate::machine::partition::Partition;";
     assert_eq!(
         lines(rooms::imports, "server/src/telemetry/metrics.rs", sideways),

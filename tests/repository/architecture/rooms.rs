@@ -71,7 +71,14 @@ fn imported(file: &[String], tokens: &[Token]) -> Vec<(usize, String)> {
         if !starts_path {
             continue;
         }
-        if token.text == "crate" {
+        if let Some(module) = token
+            .text
+            .strip_prefix("kelda_")
+            .filter(|it| floor(it).is_some())
+        {
+            // The crates below the server count as its modules.
+            found.push((token.line, module.to_owned()));
+        } else if token.text == "crate" {
             follow(&tokens[at + 2..], 0, &mut found);
         } else if token.text == "super" {
             // How far above the token the path may climb before it is at the root.
