@@ -16,10 +16,18 @@ pub(super) fn kelda() -> PathBuf {
     if let Some(named) = env::var_os(BINARY) {
         return named.into();
     }
+    built("kelda", "run `make build`")
+}
+
+/// The build that stands for the next version.
+pub(super) fn tomorrow() -> PathBuf {
+    built("kelda-tomorrow", "run `make rolling`")
+}
+
+fn built(name: &str, advice: &str) -> PathBuf {
     let tests = env::current_exe().expect("this binary");
     let directory = tests.ancestors().nth(2).expect("target/debug/deps/test");
-    let binary = directory.join("kelda");
-    let advice = "run `cargo test --workspace --no-run`, which builds it together with the tests";
+    let binary = directory.join(name);
     match newer_source(&binary) {
         Ok(None) => binary,
         Ok(Some(source)) => {
@@ -28,19 +36,6 @@ pub(super) fn kelda() -> PathBuf {
         }
         Err(error) => panic!("{}: {error}: {advice}", binary.display()),
     }
-}
-
-/// The build that stands for the next version, which `make rolling` makes.
-pub(super) fn tomorrow() -> PathBuf {
-    let tests = env::current_exe().expect("this binary");
-    let directory = tests.ancestors().nth(2).expect("target/debug/deps/test");
-    let binary = directory.join("kelda-tomorrow");
-    assert!(
-        binary.exists(),
-        "there is no {}: run `make rolling`",
-        binary.display()
-    );
-    binary
 }
 
 /// A source that has changed since the binary was built. Cargo builds the binary only with a whole workspace.
