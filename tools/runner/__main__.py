@@ -16,11 +16,11 @@ SLOWEST = 5
 
 def report(outcome: schedule.Outcome) -> None:
     print(
-        f"{'ok' if outcome.passed else 'FAILED':6} {outcome.seconds:6.1f} s {outcome.cpu_seconds:6.1f} s CPU  {outcome.test}",
+        f"{outcome.verdict:7} {outcome.seconds:6.1f} s {outcome.cpu_seconds:6.1f} s CPU  {outcome.test}",
         flush=True,
     )
     for line in outcome.output.splitlines():
-        if not outcome.passed or "skipped: " in line:
+        if not outcome.passed or schedule.SKIPPED in f"\n{line}":
             print(f"    {line}", flush=True)
 
 
@@ -34,7 +34,7 @@ def main() -> int:
     # An exception lets the schedule end the running tests.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
-    found = [test for test in discovery.build(arguments.name) if arguments.name in test.name]
+    found = [test for test in discovery.build(arguments.name) if arguments.name in str(test)]
     tests = [test for test in found if test.ignored == arguments.ignored or (arguments.name and test.ignored)]
     if not tests:
         print(f"no test has {arguments.name!r} in its name", file=sys.stderr)
@@ -47,9 +47,10 @@ def main() -> int:
             print(f"{outcome.seconds:13.1f} s  {outcome.test}")
     failed = [outcome.test for outcome in outcomes if not outcome.passed]
     for test in failed:
-        print(f"FAILED: make one T={test.name}")
-    print(f"{len(outcomes) - len(failed)} passed, {len(failed)} failed, {len(found) - len(tests)} skipped")
-    return 1 if failed else 0
+        print(f"FAILED: make one T={test}")
+    passed = sum(outcome.verdict == "ok" for outcome in outcomes)
+    print(f"{passed} passed, {len(failed)} failed, {len(found) - passed - len(failed)} skipped")
+    return 0 if passed and not failed else 1
 
 
 try:

@@ -25,7 +25,7 @@ class Test:
     ignored: bool
 
     def __str__(self) -> str:
-        return f"{self.target} {self.name}"
+        return f"{self.target}::{self.name}"
 
 
 def selection(files: list[str]) -> list[str]:
@@ -44,7 +44,7 @@ def selection(files: list[str]) -> list[str]:
 def files_with(name: str) -> list[str]:
     """Returns the files that may define a test with this in its path; none if any file may."""
     word = name.rsplit("::", 1)[-1]
-    if not re.fullmatch(r"\w+", word):
+    if word in FIRST or word.startswith("kelda") or not re.fullmatch(r"\w+", word):
         return []
     command = ["git", "grep", "--untracked", "-lE", rf"(fn|mod) \w*{word}", "--", "*.rs"]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.splitlines()

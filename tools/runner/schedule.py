@@ -14,6 +14,8 @@ from discovery import Test
 
 TIMEOUT_SECONDS = 600.0
 POLL_SECONDS = 0.01
+# `support::skip` prints this when a test cannot run on this machine.
+SKIPPED = "\nskipped: "
 
 # Most tests need a small part of a core, and take one slot.
 SLOTS_PER_CORE = 3
@@ -29,6 +31,12 @@ class Outcome:
     seconds: float
     cpu_seconds: float
     output: str
+
+    @property
+    def verdict(self) -> str:
+        if not self.passed:
+            return "FAILED"
+        return "skipped" if SKIPPED in self.output else "ok"
 
 
 class Running:

@@ -38,6 +38,12 @@ class Schedule(unittest.TestCase):
         outcomes = self.run_all([self.script(name, body) for name, body in bodies.items()])
         self.assertEqual({name: it.passed for name, it in outcomes.items()}, {it: it == "passes" for it in bodies})
 
+    def test_a_test_that_cannot_run_here_is_skipped(self):
+        outcomes = self.run_all(
+            [self.script("skips", f"echo; echo skipped: no root; {PASS}"), self.script("runs", PASS)]
+        )
+        self.assertEqual({name: it.verdict for name, it in outcomes.items()}, {"skips": "skipped", "runs": "ok"})
+
     def test_a_test_that_hangs_fails_with_its_output(self):
         outcome = self.run_all([self.script("hangs", f"{PASS}; sleep 600")], timeout_seconds=1)["hangs"]
         self.assertFalse(outcome.passed)
