@@ -35,6 +35,7 @@ kelda-client = {{ path = "kelda-client-{version}" }}
 [profile.dev]
 opt-level = 1
 debug = false
+lto = "off"
 
 [profile.dev.package]
 kelda-proto.opt-level = 0
