@@ -55,22 +55,26 @@ run: ## Builds a broker quickly and runs it on this machine, with its data in ./
 # The three tiers of docs/testing.md. tools/steps times each target, and runs those after a "|" beside those before it, at the
 # lowest priority: tests with real nodes mostly wait. Those targets must not depend on time or replace target/debug/kelda.
 check: tools ## Runs format, clippy and the unit tests; needs only Rust and a C compiler.
-	@tools/steps 'fmt-check lint unit'
+	@tools/steps 'fmt-check lint unit-tests'
 
 test: tools ## Runs every Rust test that needs no root, a short simulation and the walk-throughs; installs nothing.
 	@tools/install test
 	@BUILT=yes tools/steps build 'rust-tests doc-tests examples | short-simulation'
 
-# `lint` and `doc` lock target/debug, so BUILT keeps the tests from waiting for them. The last steps use what `drivers` has built.
+# `lint` and `doc` lock target/debug: they begin when `root-tests` has begun, and BUILT keeps the other tests from waiting for them.
+# `clients` needs that lock, and the last steps use what `drivers` has built.
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
 	@BUILT=yes tools/steps 'install-all build-all' \
-		'root-tests cookbook h2spec python workers dashboards languages test_cluster compose-test kubernetes | drivers fuzz-build simulation' \
-		'generate-check clients browser conformance-run fuzz | fmt-check buf deny lint lint-all doc tool-tests figures-check'
+		'root-tests cookbook h2spec python workers dashboards languages test_cluster compose-test kubernetes | drivers lint doc fuzz-build' \
+		'generate-check clients browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
 	@[[ -n '$(T)' ]] || { echo "name a test, or a part of its name: make one T=acknowledged_records" >&2; exit 2; }
 	@tools/install test
 	@python3 -B tools/runner '$(T)'
+
+verify: tools ## Runs format, clippy, contract, dependencies, docs and the Rust tests: the checks that a change of the broker meets first.
+	@tools/steps 'fmt-check buf deny lint doc unit'
 
 tools:
 	@tools/install system
@@ -105,7 +109,9 @@ lint-all: tools ## Runs the linters and type checkers on all other code: scripts
 doc: tools ## Builds the documentation of the crates and refuses broken links.
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --quiet
 
-unit: tools
+unit: rust-tests doc-tests
+
+unit-tests: tools
 	cargo test --workspace --locked --lib --bins --quiet
 
 rust-tests: tools
@@ -226,7 +232,7 @@ test_cluster: tools ## Starts clusters of two and three nodes by hand, and kills
 	@$(BINARY)
 	tests/test_cluster.sh $(KELDA)
 
-compose-test: tools ## Runs docker-compose.yml on an engine of its own, and kills a leader under load; installs Docker if it is missing.
+compose-test: tools ## Runs docker-compose.yml on an engine of its own, and kills a leader under load; needs root.
 	@$(BINARY)
 	IMAGE_BINARY=$(IMAGE_BINARY) tests/compose/run.sh $(KELDA)
 
