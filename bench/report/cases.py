@@ -82,9 +82,7 @@ ONE_NODE = (
 STORAGE = (
     Case(
         "size",
-        "Whether a node gets slower as it stores more. Old volumes become holes, so "
-        "the disk can be smaller. The goals for batches are the ratios of one "
-        "earlier run.",
+        "Whether a node gets slower as it stores more. Old volumes become holes, so the disk can be smaller.",
         "for one record of 1 KiB in flight, redb's commit, as in [latency](#latency). None is known for the batches.",
         grids=(r"^(?P<row>\d+ GiB stored), (?:1 KiB, one in flight, )?(?P<column>.+) \[",),
         options=("--stored-gib",),

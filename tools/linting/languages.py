@@ -10,7 +10,7 @@ from pathlib import Path
 
 EXEMPT = Path("tools/linting/exempt.txt")
 
-# `make lint` runs clippy in each of them.
+# `make lint` and `make lint-all` run clippy in them.
 RUST_WORKSPACES = ["Cargo.toml", "fuzz/Cargo.toml", "tests/simulation/Cargo.toml"]
 # The `make check` of the Go client vets these.
 CLIENT_GO_MODULES = [Path("clients/go"), Path("clients/go/tools")]
