@@ -18,7 +18,7 @@ POLL_SECONDS = 0.01
 SKIPPED = "\nskipped: "
 
 # Most tests need a small part of a core, and take one slot.
-SLOTS_PER_CORE = 3
+SLOTS_PER_CORE = 4
 # The tests with this in their path put nodes under load. They take more slots, and start first.
 HEAVY = ("beside::", "cancelled::", "crashes::killed::", "moving::", "quiet::", "storage_files::", "survival::")
 HEAVY_SLOTS = 2
