@@ -146,7 +146,7 @@ async fn deliver(world: &World, partition: i32, batch: &Batch, random: &mut Rand
                 Ok(Ok(base)) => return Ended::Acknowledged(base),
                 Ok(Err(ProposeError::NotLeader { .. } | ProposeError::Rejected(_))) => {}
                 Ok(Err(ProposeError::Indefinite | ProposeError::Stopped)) | Err(_) => {
-                    unknown = true
+                    unknown = true;
                 }
             }
             if unknown && batch.header.session.is_none() {
