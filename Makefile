@@ -112,7 +112,7 @@ doc: tools ## Builds the documentation of the crates and refuses broken links.
 unit: rust-tests doc-tests
 
 unit-tests: tools
-	cargo test --workspace --locked --lib --bins --quiet
+	cargo test --workspace --locked --lib --bins --quiet --config 'target."cfg(all())".runner = ["$(CURDIR)/tools/unless-passed"]'
 
 rust-tests: tools
 	python3 -B tools/runner
