@@ -43,6 +43,11 @@ pub struct Config {
     /// Port for gRPC, gRPC-Web and HTTP; 0: any free port
     #[arg(long, value_name = "PORT", default_value = "8080")]
     pub port: u16,
+    /// Port for programs that were written for the first release, 302415a; by default there is none
+    ///
+    /// It serves the gRPC contract of that release, on --address. See docs/upgrading.md.
+    #[arg(long, value_name = "PORT")]
+    pub legacy_port: Option<u16>,
     /// Port for gossip; calls between nodes use this port + 1000; 0, the default of dev: the node runs alone
     #[arg(long, value_name = "PORT", default_value = "0")]
     pub cluster_port: u16,
