@@ -98,9 +98,11 @@ fn top_and_health_follow_a_cluster_whose_nodes_freeze_and_die() {
 
     terminal.shows(|it| it.contains("3 of 3 nodes ready"));
     kill_process(first.pid(), Signal::STOP).expect("it runs");
+    // First, since the screen says this only until the connection times out, and a produce may take as long.
+    terminal.shows(|it| it.contains("stopped answering"));
     second.produce(&["orders", "--timeout", "1m"], "one\n");
     terminal.shows(|it| it.contains("2 of 3 nodes ready") && is_positive(it, "node1", "LAG"));
-    terminal.shows(|it| it.contains("1 under-replicated") && it.contains("stopped answering"));
+    terminal.shows(|it| it.contains("1 under-replicated"));
 
     second.kill();
     terminal.shows(|it| line(it, "node3").contains("not ready"));
