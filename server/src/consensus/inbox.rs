@@ -25,7 +25,10 @@ use super::{
     wire::{self, Known},
 };
 use crate::{
-    machine::{catalog::Rejection, protocol::FIRST},
+    machine::{
+        catalog::Rejection,
+        protocol::{self, FIRST, PROTOCOL},
+    },
     types::{AHEAD_MAX, CATALOG_GROUP, NodeId, RaftGroupId, lock::Shared as _},
 };
 
@@ -104,11 +107,20 @@ impl Inbox {
         let _ = self.catalog.set(catalog);
     }
 
-    /// Checks that all nodes know a version of the protocol.
+    /// Checks that all nodes understand a command: in the log, it would stop the replicas that do not.
     ///
     /// # Errors
     /// [`Rejection::ProtocolTooNew`] if one may not.
-    pub(super) fn check_protocol(&self, protocol: u32) -> Result<(), Rejection> {
+    pub(super) fn check_command(&self, command: &impl protocol::Command) -> Result<(), Rejection> {
+        if self.check_protocol(PROTOCOL).is_ok() {
+            return Ok(());
+        }
+        protocol::check(command, self.protocol.load(Ordering::Relaxed))
+            .map_err(|protocol| Rejection::ProtocolTooNew { protocol })
+    }
+
+    /// Checks that all nodes know a version of the protocol.
+    fn check_protocol(&self, protocol: u32) -> Result<(), Rejection> {
         // The cluster never goes back, so the catalog, which has a lock, is asked only about a later version.
         if protocol <= self.protocol.load(Ordering::Relaxed) {
             return Ok(());

@@ -17,10 +17,8 @@ impl Catalog {
     /// # Errors
     /// [`Rejection::ProtocolTooNew`] if one may not.
     pub fn check_protocol(&self, command: &CatalogCommand) -> Result<(), Rejection> {
-        match protocol::since(command) {
-            protocol if protocol > self.protocol => Err(Rejection::ProtocolTooNew { protocol }),
-            _ => Ok(()),
-        }
+        protocol::check(command, self.protocol)
+            .map_err(|protocol| Rejection::ProtocolTooNew { protocol })
     }
 
     /// A later version of the protocol that all nodes know, this one too.

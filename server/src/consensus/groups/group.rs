@@ -32,7 +32,7 @@ use crate::{
         state_machine::StateMachine,
         timing::{HEARTBEAT_TIMEOUT, VOTE_TIMEOUT, WRITE_LEASE},
     },
-    machine::{catalog::Rejection, protocol},
+    machine::catalog::Rejection,
     peers::Peers,
     storage::{self, Applied, Part, RaftGroupState, RaftGroupStore},
     telemetry::Metrics,
@@ -361,9 +361,7 @@ impl PartitionGroup {
         parts: Vec<Part>,
         term: Option<u64>,
     ) -> Result<Proposal, ProposeError> {
-        // In the log it would stop the replicas that do not know it.
-        let protocol = protocol::partition_since(command);
-        self.group.inbox.check_protocol(protocol)?;
+        self.group.inbox.check_command(command)?;
         let command = Command::partition(command, parts);
         self.group.write(command, term).await
     }

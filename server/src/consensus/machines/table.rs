@@ -78,6 +78,7 @@ impl TableGroup {
         if write.encoded_len() > BYTES_MAX {
             return Ok(Err(Full));
         }
+        self.group.inbox.check_command(write)?;
         let command = Command {
             header: write.encode_to_vec().into(),
             parts: Vec::new(),
