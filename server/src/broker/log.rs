@@ -132,6 +132,7 @@ impl Log {
             append_time_ms: self.raft_group.group().now_ms(),
             batches: Vec::new(),
             session_bytes_max: Some(session_bytes_max),
+            format_2: false,
         };
         let command = partition_command::Command::Append(append);
         self.carry_out(command).await

@@ -370,6 +370,10 @@ impl Catalog {
             Some(Command::FoundCluster(found)) => self.found(&found.cluster_id),
             Some(Command::RegisterNode(register)) => self.register(register),
             Some(Command::CreateTopic(create)) => self.create(create, command.time_ms),
+            Some(Command::Format2RegisterNode(register)) => self.put_node(register, true),
+            Some(Command::Format2CreateTopic(create)) => {
+                self.add_topic(create, command.time_ms, false)
+            }
             Some(Command::OpenTopic(open)) => self.open(open),
             Some(Command::UpdateTopic(update)) => self.update(update),
             Some(Command::DeleteTopic(delete)) => self.delete(delete),

@@ -9,6 +9,15 @@ impl Catalog {
     pub(super) fn register(&mut self, register: &RegisterNode) -> Result<Change, Rejection> {
         validate_node(register).map_err(Rejection::Malformed)?;
         self.check_node_protocol(register.protocol)?;
+        // Only the node itself learns its id, and it learns it from the catalog.
+        self.put_node(register, register.id != 0)
+    }
+
+    pub(super) fn put_node(
+        &mut self,
+        register: &RegisterNode,
+        is_present: bool,
+    ) -> Result<Change, Rejection> {
         let known = match register.id {
             0 => self.joined_with(&register.token),
             id => Some(self.nodes.get(&NodeId(id)).ok_or(Rejection::UnknownNode)?),
@@ -25,9 +34,8 @@ impl Catalog {
             draining: known.is_some_and(|known| known.draining),
             token: known.map_or_else(|| register.token.clone(), |known| known.token.clone()),
             given_version: known.map_or(0, |known| known.given_version),
-            // Only the node itself learns its id, and it learns it from the catalog.
             protocol: register.protocol,
-            present: register.id != 0 || known.is_some_and(|known| known.present),
+            present: is_present || known.is_some_and(|known| known.present),
         };
         match known {
             // A joining node gets its id in the response, even if it asks again.

@@ -22,11 +22,23 @@ impl Catalog {
         create: &CreateTopic,
         time_ms: i64,
     ) -> Result<Change, Rejection> {
+        if self.topic(&create.name).is_none() && validate_name(&create.name).is_ok() {
+            limited(self.topics.size() + 1, TOPICS_MAX)?;
+        }
+        self.add_topic(create, time_ms, true)
+    }
+
+    /// Adds a topic, even beyond [`TOPICS_MAX`]: storage format 2 allowed as many topics as partitions.
+    pub(super) fn add_topic(
+        &mut self,
+        create: &CreateTopic,
+        time_ms: i64,
+        unopened: bool,
+    ) -> Result<Change, Rejection> {
         validate_name(&create.name).map_err(Rejection::Malformed)?;
         if self.topics.contains_key(create.name.as_str()) {
             return Err(Rejection::TopicExists);
         }
-        limited(self.topics.size() + 1, TOPICS_MAX)?;
         self.check_partitions(0, &create.partitions)?;
         let id = TopicId(self.next_topic_id);
         self.next_topic_id += 1;
@@ -37,7 +49,7 @@ impl Catalog {
             create_time_ms: time_ms,
             partitions: Vec::new(),
             replication_factor: replication_factor(create.partitions.first()),
-            unopened: true,
+            unopened,
             machine: create.machine,
         };
         let name: Arc<str> = create.name.as_str().into();

@@ -249,7 +249,11 @@ impl Partition {
             effects.outcomes = vec![malformed; append.batches.len()];
             return effects;
         }
-        let now_ms = self.tick(append.append_time_ms);
+        let times_before = (self.state.append_time_ms, self.state.active_ms);
+        let now_ms = match append.format_2 {
+            true => self.tick_as_format_2(append.append_time_ms),
+            false => self.tick(append.append_time_ms),
+        };
         let active_ms = self.state.active_ms;
         let mut changed: BTreeSet<Arc<str>> = self.sessions.expire(active_ms).into_iter().collect();
         for (part, (batch, bytes)) in (0..).zip(append.batches.iter().zip(part_bytes)) {
@@ -271,6 +275,10 @@ impl Partition {
                 }
             };
             effects.outcomes.push(outcome);
+        }
+        if append.format_2 && effects.rows.is_empty() {
+            // Format 2 kept the time of accepted batches only.
+            (self.state.append_time_ms, self.state.active_ms) = times_before;
         }
         if let Some(bytes_max) = append.session_bytes_max {
             changed.extend(self.sessions.shrink(bytes_max, active_ms));
@@ -305,6 +313,15 @@ impl Partition {
         let step = now_ms.saturating_sub(newest).clamp(0, ACTIVE_STEP_MAX_MS);
         state.active_ms = state.active_ms.saturating_add(step);
         state.append_time_ms = now_ms;
+        now_ms
+    }
+
+    /// As [`Partition::tick`], by the rules of storage format 2. A new replica applies upgraded entries again, and must forget
+    /// the same sessions as their first replicas did, or it would accept other batches.
+    fn tick_as_format_2(&mut self, clock_ms: i64) -> i64 {
+        let now_ms = clock_ms.max(self.state.append_time_ms);
+        self.state.append_time_ms = now_ms;
+        self.state.active_ms = self.state.active_ms.max(now_ms);
         now_ms
     }
 

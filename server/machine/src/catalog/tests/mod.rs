@@ -1,5 +1,6 @@
 //! Tables for each rule, and properties against a list of topics that is searched.
 
+mod format_2;
 mod moves;
 mod properties;
 mod quotas;

@@ -32,7 +32,10 @@ struct Model {
 impl Model {
     fn apply(&mut self, command: &Command) -> bool {
         match command {
-            Command::FoundCluster(_) | Command::RaiseProtocol(_) => false,
+            Command::FoundCluster(_)
+            | Command::Format2RegisterNode(_)
+            | Command::Format2CreateTopic(_)
+            | Command::RaiseProtocol(_) => false,
             Command::RegisterNode(register) if register.id == 0 => {
                 self.nodes.push(Some((register.address.clone(), false, 0)));
                 true

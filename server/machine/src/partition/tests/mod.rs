@@ -1,5 +1,6 @@
 //! Tables for each rule, and properties against a model that remembers everything.
 
+mod format_2;
 mod model;
 mod properties;
 
@@ -15,7 +16,7 @@ fn command(append_time_ms: i64, batches: Vec<BatchHeader>) -> PartitionCommand {
         command: Some(Command::Append(Append {
             append_time_ms,
             batches,
-            session_bytes_max: None,
+            ..Append::default()
         })),
     }
 }
@@ -310,6 +311,7 @@ fn sessions_are_forgotten_until_they_fit_but_never_the_newest() {
                 append_time_ms: time_ms,
                 batches,
                 session_bytes_max: Some(bytes_max),
+                format_2: false,
             })),
         };
         let effects = partition.apply(LogIndex(1), &entry, &part_bytes);

@@ -78,6 +78,7 @@ impl Entry {
             append_time_ms,
             batches,
             session_bytes_max,
+            format_2: false,
         };
         let command = PartitionCommand {
             command: Some(partition_command::Command::Append(append)),
