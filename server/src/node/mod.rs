@@ -455,6 +455,7 @@ async fn open_storage(
         ..Hooks::exiting(crate::telemetry::logging::end)
     };
     let (config, writers) = (config.storage(), config.writers());
+    storage::upgrade(&config, &writers).await?;
     let open = move || {
         let storage = Storage::open_with(config, &writers, hooks)?;
         roll.resume(storage.commit_sequence_at_start(), &storage.notes());

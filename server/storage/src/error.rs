@@ -212,9 +212,9 @@ pub enum OpenError {
         /// What was found.
         detail: String,
     },
-    /// Written by a version of Kelda before the first release.
+    /// Written in a format that no release had.
     #[error(
-        "{} has format version {found} from before the first release, but this program reads {supported}: choose an empty --data-dir, or read it with the kelda that wrote it",
+        "{} has format version {found}, but this program reads {supported} and has no upgrade for it: choose an empty --data-dir, or read it with the kelda that wrote it",
         path.display()
     )]
     OlderFormat {
@@ -224,6 +224,36 @@ pub enum OpenError {
         found: u32,
         /// The oldest version that this program knows.
         supported: u32,
+    },
+    /// The disk cannot hold the upgraded data beside the old. Nothing was changed.
+    #[error(
+        "{} has format version {found}, and its upgrade needs {} MiB of free disk space, but {} MiB are free: free more, move the directory to a larger disk, or trim topics with the kelda that wrote it. Nothing was changed",
+        path.display(),
+        needed_bytes.div_ceil(1 << 20),
+        free_bytes >> 20
+    )]
+    NoRoomToUpgrade {
+        /// The directory.
+        path: PathBuf,
+        /// Its version.
+        found: u32,
+        /// What the upgrade needs.
+        needed_bytes: u64,
+        /// What the disk has.
+        free_bytes: u64,
+    },
+    /// An upgrade failed before it replaced anything.
+    #[error(
+        "cannot upgrade {} from format version {found}: {detail}. Its data are unchanged, and the kelda that wrote them still reads them; see docs/upgrading.md",
+        path.display()
+    )]
+    Upgrade {
+        /// The directory.
+        path: PathBuf,
+        /// Its version.
+        found: u32,
+        /// Why.
+        detail: String,
     },
     /// Written by a later version of Kelda.
     #[error(

@@ -27,6 +27,7 @@ mod store;
 mod tail;
 mod token;
 mod types;
+mod upgrade;
 mod writer;
 mod writers;
 
@@ -46,7 +47,8 @@ pub use types::{
     Applied, BatchRead, CommitReport, Config, Done, Entry, EntryHead, EntryId, EntryKind, Hooks,
     Part, RaftGroupState, Search, Statistics, Status,
 };
+pub use upgrade::upgrade;
 pub use writers::{WRITERS_MAX, Writers};
 
-/// Version of everything on disk: the marker, the tables and the entries. The ones before it were never released.
+/// Version of everything on disk: the marker, the tables and the entries. [`upgrade()`] converts the released ones before it.
 pub const FORMAT_VERSION: u32 = 6;

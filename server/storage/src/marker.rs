@@ -8,6 +8,7 @@ use std::path::Path;
 use kelda_types::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::upgrade::is_upgradable;
 use super::{FORMAT_VERSION, OpenError};
 
 /// Name of the marker in the data directory.
@@ -18,7 +19,7 @@ pub(super) const MARKER_TEMPORARY: &str = "kelda.marker.new";
 /// What the marker says. What a difference means is for the node to decide.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// See [`FORMAT_VERSION`].
+    /// [`FORMAT_VERSION`], or an older one until [`upgrade`](super::upgrade()) has run.
     pub format_version: u32,
     /// The cluster, given when it was founded.
     pub cluster_id: String,
@@ -59,7 +60,9 @@ pub fn read_marker(dir: &Path) -> Result<Option<Marker>, OpenError> {
         detail: error.to_string(),
     };
     let version: Version = serde_json::from_slice(&text).map_err(corrupt)?;
-    check_format(version.format_version, &path)?;
+    if !is_upgradable(version.format_version) {
+        check_format(version.format_version, &path)?;
+    }
     let stored: Stored = serde_json::from_slice(&text).map_err(corrupt)?;
     Ok(Some(Marker {
         format_version: stored.format_version,
@@ -119,7 +122,7 @@ pub(super) fn write_whole(
     File::open(dir)?.sync_all()
 }
 
-/// Checks that this program knows the format of a file.
+/// Checks that a file has the present format.
 pub(super) fn check_format(found: u32, path: &Path) -> Result<(), OpenError> {
     let path = path.to_owned();
     let supported = FORMAT_VERSION;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::backend::{Backend, COMMIT_MARKER_FILE, Engine, METADATA_FILE};
 use super::directory::{Directory, Files, Memory};
 use super::founder::{FOUNDER_FILE, FOUNDER_TEMPORARY};
-use super::marker::{MARKER_FILE, MARKER_TEMPORARY, private, read_marker, remove};
+use super::marker::{MARKER_FILE, MARKER_TEMPORARY, check_format, private, read_marker, remove};
 use super::reserve::{RESERVE_FILE, Reserve, disk_bytes, free_bytes};
 use super::token::{TOKEN_FILE, TOKEN_TEMPORARY};
 use super::types::{Config, Status};
@@ -18,7 +18,7 @@ use super::{Error, OpenError};
 /// The metadata database until it is complete, so that a crash while it is made leaves nothing half-made behind.
 const METADATA_TEMPORARY: &str = "kelda.redb.new";
 /// Locked by the process that works here. redb locks its file too, but only once there is one.
-const LOCK_FILE: &str = "kelda.lock";
+pub(super) const LOCK_FILE: &str = "kelda.lock";
 /// What a data directory may hold before it is ours: file systems put the last one there.
 const OWN_FILES: [&str; 14] = [
     METADATA_FILE,
@@ -65,6 +65,9 @@ pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
     };
     make_dir(dir).map_err(io)?;
     let marker = read_marker(dir)?;
+    if let Some(marker) = &marker {
+        check_format(marker.format_version, &dir.join(MARKER_FILE))?;
+    }
     let path = dir.join(METADATA_FILE);
     let exists = path.try_exists().map_err(io)?;
     if marker.is_none() && !exists && holds_foreign_files(dir).map_err(io)? {
@@ -192,7 +195,7 @@ fn holds_foreign_files(dir: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-fn lock(dir: &Path) -> Result<File, OpenError> {
+pub(super) fn lock(dir: &Path) -> Result<File, OpenError> {
     let path = dir.join(LOCK_FILE);
     let file = private().truncate(false).open(&path);
     let locked = file.and_then(|file| match file.try_lock() {
@@ -209,7 +212,7 @@ fn lock(dir: &Path) -> Result<File, OpenError> {
     }
 }
 
-fn check_magic(path: &Path) -> Result<(), OpenError> {
+pub(super) fn check_magic(path: &Path) -> Result<(), OpenError> {
     let mut start = Vec::new();
     let read = File::open(path).and_then(|file| {
         let length = MAGIC.len() as u64;

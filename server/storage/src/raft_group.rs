@@ -379,7 +379,7 @@ impl RaftGroupStore {
     }
 
     /// Reads from the database on a thread that may block.
-    async fn view<T: Send + 'static>(
+    pub(super) async fn view<T: Send + 'static>(
         &self,
         work: impl Fn(&dyn Read) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {

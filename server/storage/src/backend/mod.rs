@@ -13,6 +13,7 @@ mod journal;
 mod memtable;
 mod redb;
 mod sealed;
+mod single_file;
 mod transaction;
 mod view;
 mod volumes;
@@ -24,6 +25,7 @@ use std::sync::{Arc, Mutex, RwLock};
 pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, Pressure};
 pub(super) use extents::check_extents;
 pub(super) use redb::guarded;
+pub(super) use single_file::SingleFile;
 pub(super) use transaction::Transaction;
 
 use super::keys::Table;
@@ -142,7 +144,7 @@ pub(super) fn get(
 }
 
 /// A key and its value.
-type Row = (Vec<u8>, Vec<u8>);
+pub(super) type Row = (Vec<u8>, Vec<u8>);
 
 /// The first row of `[from, to)` in this order.
 fn first(
@@ -161,7 +163,7 @@ fn first(
 }
 
 /// All rows of `[from, to)`, ascending.
-fn all(
+pub(super) fn all(
     view: &(impl Read + ?Sized),
     table: Table,
     from: &[u8],

@@ -2,6 +2,7 @@
 
 mod files;
 mod memory;
+mod overlay;
 
 use std::io;
 
@@ -9,6 +10,7 @@ use redb::StorageBackend;
 
 pub(super) use files::Files;
 pub(super) use memory::Memory;
+pub(super) use overlay::Overlay;
 
 /// An open file.
 pub type File = Box<dyn StorageBackend>;

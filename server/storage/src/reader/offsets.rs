@@ -125,13 +125,13 @@ fn entry_of(view: &dyn Read, place: Place, index: LogIndex) -> Result<(Head, Byt
 const OFFSETS: &str = "an offset row";
 
 /// Offset rows that stand in one row of the table.
-struct Block {
+pub(crate) struct Block {
     base: Offset,
     /// At least one.
-    rows: Vec<OffsetRow>,
+    pub(crate) rows: Vec<OffsetRow>,
 }
 
-fn decode_block(place: Place, key: &[u8], value: &[u8]) -> Result<Block, Error> {
+pub(crate) fn decode_block(place: Place, key: &[u8], value: &[u8]) -> Result<Block, Error> {
     let decode = || {
         let base = Offset(keys::second(key)?);
         let rows = rows::decode_block(base, rows::unseal(Table::Offsets, key, value)?)?;

@@ -111,7 +111,8 @@ pub(crate) fn digest(
     Digest::decode(&body).ok_or_else(|| corrupt_row(place, kind.name()))
 }
 
-fn state_rows(view: &dyn Read, place: Place) -> Result<Vec<(Bytes, Bytes)>, Error> {
+/// The verified rows of a state machine, in ascending order of key.
+pub(crate) fn state_rows(view: &dyn Read, place: Place) -> Result<Vec<(Bytes, Bytes)>, Error> {
     let mut found = Vec::new();
     let mut counted = Digest::default();
     let mut intact = true;

@@ -4,12 +4,15 @@ use std::ops::ControlFlow;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, TableHandle as _, WriteTransaction};
+use redb::{
+    ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, TableHandle as _,
+    WriteTransaction,
+};
 
 use super::file::reading;
 use super::{definition, storage_error, table_error};
 use crate::Error;
-use crate::backend::{Order, Read, Visit};
+use crate::backend::{Order, Read, Row, Visit};
 use crate::keys::Table;
 
 type ReadTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
@@ -34,6 +37,19 @@ impl Snapshot {
         reading(|| {
             let tables = self.transaction.list_tables().map_err(storage_error)?;
             Ok(tables.map(|table| table.name().to_owned()).collect())
+        })
+    }
+
+    /// All rows of a table that only an older format has.
+    pub(in crate::backend) fn rows_of(&self, name: &str) -> Result<Vec<Row>, Error> {
+        reading(|| {
+            let table = self.transaction.open_table(TableDefinition::new(name));
+            let table: ReadTable = table.map_err(table_error)?;
+            let rows = table.iter().map_err(storage_error)?.map(|row| {
+                let (key, value) = row.map_err(storage_error)?;
+                Ok((key.value().to_vec(), value.value().to_vec()))
+            });
+            rows.collect()
         })
     }
 
