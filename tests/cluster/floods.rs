@@ -92,6 +92,7 @@ async fn flood((client, raft, cluster_id): (SocketAddr, SocketAddr, String), sen
     let mut request = Request::new(messages);
     let headers = request.metadata_mut();
     headers.insert("kelda-cluster", cluster_id.parse().expect("text"));
+    headers.insert("kelda-age", 0.into());
     headers.insert("kelda-from", from.into());
     headers.insert("kelda-to", to.into());
     let mut service = PeerServiceClient::new(connect(raft).await);

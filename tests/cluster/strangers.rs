@@ -54,6 +54,7 @@ impl Caller {
         let mut request = Request::new(tokio_stream::iter([message]));
         let headers = request.metadata_mut();
         headers.insert("kelda-cluster", self.cluster.parse().expect("text"));
+        headers.insert("kelda-age", 0.into());
         headers.insert("kelda-from", self.from.into());
         headers.insert("kelda-to", self.to.into());
         let mut service = PeerServiceClient::new(connect(address).await);

@@ -212,6 +212,7 @@ impl Nodes {
             .header("te", "trailers")
             .header("grpc-timeout", "10S")
             .header("kelda-cluster", node.cluster_id())
+            .header("kelda-age", "0")
             .header("kelda-from", (at % NODES + 1).to_string())
             .header("kelda-to", at.to_string())
             .body(Body::new(Full::new(messages.into())))

@@ -38,6 +38,7 @@ impl Member {
             "kelda-cluster",
             cluster[to].cluster_id().parse().expect("text"),
         );
+        headers.insert("kelda-age", 0.into());
         for (header, at) in [("kelda-from", from), ("kelda-to", to)] {
             let name = format!("node{}", at + 1);
             let node = nodes.iter().find(|node| node.name == name);

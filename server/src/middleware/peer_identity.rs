@@ -39,6 +39,8 @@ pub const BEGAN_HEADER: &str = "kelda-began";
 pub const AGE_HEADER: &str = "kelda-age";
 /// How a node hears that its cluster has removed it: the refusal ends so.
 pub const REMOVED: &str = "does not belong to this cluster, or was removed";
+/// Why a node of release 302415a is refused: the refusal ends so.
+pub const FIRST_RELEASE: &str = "runs the first release, which cannot share a cluster with this one: stop it, and start it with this version of kelda";
 /// The one call of a node that does not belong to a cluster yet.
 const JOIN_PATH: &str = "/kelda.internal.v1.PeerService/Join";
 /// Strangers that are remembered, so that each is logged once.
@@ -149,6 +151,10 @@ impl Shared {
         }
         match id(FROM_HEADER) {
             Some(from) if known(from) => {
+                // That release sent no age and no proof. Its entries use other numbers for compressions, and would be stored as they come.
+                if !headers.contains_key(AGE_HEADER) {
+                    return Err(format!("node {from} {FIRST_RELEASE}"));
+                }
                 keys.check(&said(cluster_id, from, *node), text(PROOF_HEADER))?;
                 Ok(Caller(from))
             }
@@ -279,7 +285,12 @@ mod tests {
         request
     }
 
-    const GOOD: [(&str, &str); 3] = [(CLUSTER_HEADER, "c1"), (FROM_HEADER, "2"), (TO_HEADER, "1")];
+    const GOOD: [(&str, &str); 4] = [
+        (CLUSTER_HEADER, "c1"),
+        (FROM_HEADER, "2"),
+        (TO_HEADER, "1"),
+        (AGE_HEADER, "0"),
+    ];
 
     #[tokio::test]
     async fn a_node_of_the_cluster_is_let_in_and_named() {
@@ -319,6 +330,13 @@ mod tests {
                 "nothing came through"
             );
         }
+    }
+
+    #[test]
+    fn a_node_of_the_first_release_is_refused_and_named() {
+        let without_age = request(PATH, &GOOD[..3]);
+        let refusal = layer().shared.identify(without_age.headers());
+        assert_eq!(refusal, Err(format!("node 2 {FIRST_RELEASE}")));
     }
 
     #[tokio::test]

@@ -22,7 +22,10 @@ use tonic::{
 use super::{
     AddressBook, Asides, Claim, Credentials, Lane, PeerError, Presence, client, connector, endpoint,
 };
-use crate::{middleware::REMOVED, types::NodeId};
+use crate::{
+    middleware::{FIRST_RELEASE, REMOVED},
+    types::NodeId,
+};
 
 /// Messages that may wait for the stream. Most groups have one append and few votes under way, and a produce may write to
 /// 10,000 at once.
@@ -161,7 +164,12 @@ impl Stream {
     /// Who answers must be the node that is meant, with all that it ever promised.
     fn meet(&mut self, headers: &MetadataMap) -> Result<(), String> {
         let Some(claim) = Claim::read(headers) else {
-            return Ok(());
+            // It would misread the messages, and store entries that it does not understand.
+            let refusal = format!("node {} {FIRST_RELEASE}", self.to);
+            if self.lane == Lane::Control && !std::mem::replace(&mut self.said, true) {
+                tracing::error!(refusal, "refused to talk to another node");
+            }
+            return Err(refusal);
         };
         let met = self.asides.roll.meet(self.to, claim);
         self.presence = Some(met.map_err(|doubt| doubt.to_string())?);

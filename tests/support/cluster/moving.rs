@@ -111,6 +111,7 @@ impl Cluster {
         let id = id.to_string();
         for (name, value) in [
             ("kelda-cluster", &node.cluster_id()),
+            ("kelda-age", &"0".to_owned()),
             ("kelda-from", &id),
             ("kelda-to", &id),
         ] {
