@@ -24,6 +24,7 @@ mod placement;
 mod quiet;
 mod recreated;
 mod refusals;
+mod releases;
 mod rolling;
 mod room;
 mod sessions;

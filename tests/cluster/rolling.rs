@@ -1,11 +1,11 @@
 //! The next version comes into a cluster of this one, node by node, and goes again.
 
-use support::{cluster::Cluster, wait::eventually};
+use support::{cluster::{Build, Cluster}, wait::eventually};
 
 /// Restarts a node as the build of today or of tomorrow.
 async fn restart(cluster: &mut Cluster, at: usize, is_tomorrow: bool) {
     assert!(cluster[at].terminate().await.success());
-    cluster[at].options.is_tomorrow = is_tomorrow;
+    cluster[at].options.build = if is_tomorrow { Build::Tomorrow } else { Build::This };
     cluster[at].start();
     cluster.ready().await;
 }
@@ -60,7 +60,7 @@ async fn the_next_version_rolls_through_a_cluster_and_back_until_all_nodes_have_
     cluster.create_topic("refunds", 3, 3).await;
     // Now there is no way back: the old build says so and harms nobody.
     assert!(cluster[2].terminate().await.success());
-    cluster[2].options.is_tomorrow = false;
+    cluster[2].options.build = Build::This;
     cluster[2].start();
     says(
         &cluster,

@@ -1,11 +1,12 @@
 // Stands in front of the C library. Notes in the file SYNCS what is synced and renamed, by path and in order. Lets reads of
 // the file UNREADABLE_FILE fail that touch one of the bytes whose places are in UNREADABLE, separated by commas. Lets
-// syncs last as long as the file STALLED exists.
+// syncs last as long as the file STALLED exists. Kills the process after so many syncs and renames as KILLED_AFTER says.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +14,8 @@
 #include <unistd.h>
 
 static void note(const char *what, const char *path) {
+    static _Atomic long count;
+    if (getenv("KILLED_AFTER") && ++count == atol(getenv("KILLED_AFTER"))) kill(getpid(), SIGKILL);
     if (!getenv("SYNCS")) return;
     char line[2 * PATH_MAX + 16];
     int length = snprintf(line, sizeof line, "%s %s\n", what, path);

@@ -15,6 +15,7 @@ pub mod process;
 pub mod queue;
 pub mod reader;
 pub mod refusals;
+pub mod releases;
 pub mod wait;
 
 use std::{net::SocketAddr, path::Path, time::Duration};

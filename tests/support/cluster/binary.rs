@@ -11,17 +11,30 @@ const BINARY: &str = "KELDA_TEST_BINARY";
 /// What the binary is built from.
 const SOURCES: [&str; 4] = ["server", "cli/src", "clients/rust/src", "proto"];
 
-/// The binary to test.
-pub(super) fn kelda() -> PathBuf {
-    if let Some(named) = env::var_os(BINARY) {
-        return named.into();
-    }
-    built("kelda", "run `make build`")
+/// Which `kelda` a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Build {
+    /// The binary to test.
+    This,
+    /// This source, with the feature that stands for the next protocol version.
+    Tomorrow,
+    /// The release of this commit, which `tools/build-release` builds from the history.
+    Release(&'static str),
 }
 
-/// The build that stands for the next version.
-pub(super) fn tomorrow() -> PathBuf {
-    built("kelda-tomorrow", "run `make rolling`")
+impl Build {
+    pub(super) fn path(self) -> PathBuf {
+        match self {
+            Self::This => env::var_os(BINARY)
+                .map_or_else(|| built("kelda", "run `make build`"), PathBuf::from),
+            Self::Tomorrow => built("kelda-tomorrow", "run `make rolling`"),
+            Self::Release(commit) => {
+                let binary = crate::root().join(format!("target/releases/{commit}/kelda"));
+                assert!(binary.exists(), "run `tools/build-release {commit}`");
+                binary
+            }
+        }
+    }
 }
 
 fn built(name: &str, advice: &str) -> PathBuf {

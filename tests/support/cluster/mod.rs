@@ -19,6 +19,7 @@ mod ports;
 mod proxy;
 mod workload;
 
+pub use binary::Build;
 pub use clock::Clock;
 pub use damage::Damage;
 pub use network::Network;
@@ -32,6 +33,7 @@ use std::{
     net::SocketAddr,
     ops::{Index, IndexMut},
     os::unix::fs::PermissionsExt as _,
+    path::Path,
 };
 
 use kelda_proto::v1::{
@@ -81,6 +83,17 @@ impl Cluster {
     pub async fn start_with<'a>(arguments: &[impl AsRef<[&'a str]>]) -> Self {
         let nodes = (1..).zip(arguments).map(|(number, arguments)| Options {
             arguments: arguments.as_ref().iter().map(ToString::to_string).collect(),
+            ..Options::new(&format!("node{number}"), &Ports::cluster())
+        });
+        let mut cluster = Self::empty();
+        cluster.found(nodes.collect()).await;
+        cluster
+    }
+
+    /// The same as [`Cluster::start`] with another binary.
+    pub async fn start_as(build: Build, count: usize) -> Self {
+        let nodes = (1..=count).map(|number| Options {
+            build,
             ..Options::new(&format!("node{number}"), &Ports::cluster())
         });
         let mut cluster = Self::empty();
@@ -166,10 +179,15 @@ impl Cluster {
         }
     }
 
+    /// The parent of the nodes' directories.
+    pub fn directory(&self) -> &Path {
+        let directory = self.directory.as_ref().expect("it is there until the end");
+        directory.path()
+    }
+
     /// Adds a node, which is still to be started.
     pub fn add(&mut self, options: Options) {
-        let directory = self.directory.as_ref().expect("it is there until the end");
-        self.nodes.push(Node::new(directory.path(), options));
+        self.nodes.push(Node::new(self.directory(), options));
     }
 
     /// Starts one more node, which the first one is the seed of, and returns its place.

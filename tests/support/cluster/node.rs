@@ -14,7 +14,7 @@ use kelda_proto::v1::{
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
-use super::{binary, ports::Ports, workload};
+use super::{Build, ports::Ports, workload};
 use crate::wait::eventually;
 
 /// Lines of a log that a failed test shows.
@@ -38,8 +38,7 @@ pub struct Options {
     pub seeds: Vec<String>,
     /// More flags.
     pub arguments: Vec<String>,
-    /// Whether it is the build that stands for the next version.
-    pub is_tomorrow: bool,
+    pub build: Build,
     /// More of its environment.
     pub environment: Vec<(String, String)>,
 }
@@ -53,18 +52,14 @@ impl Options {
             space: None,
             seeds: Vec::new(),
             arguments: Vec::new(),
-            is_tomorrow: false,
+            build: Build::This,
             environment: Vec::new(),
         }
     }
 
     /// The binary, where the node is.
     pub fn command(&self) -> Command {
-        let binary = if self.is_tomorrow {
-            binary::tomorrow()
-        } else {
-            binary::kelda()
-        };
+        let binary = self.build.path();
         let mut command = match &self.space {
             // It becomes the binary, with the same process id.
             Some(space) => {
