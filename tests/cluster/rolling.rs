@@ -1,11 +1,44 @@
-//! The next version comes into a cluster of this one, node by node, and goes again.
+//! A later version comes into a cluster, node by node, and goes again.
 
-use support::{cluster::{Build, Cluster}, wait::eventually};
+use std::time::Duration;
 
-/// Restarts a node as the build of today or of tomorrow.
-async fn restart(cluster: &mut Cluster, at: usize, is_tomorrow: bool) {
+use support::{
+    cluster::{Build, Cluster},
+    faults::Stage,
+    group_faults::{Kind, Plan, run},
+    releases::LATEST,
+    wait::eventually,
+};
+
+#[ignore = "needs the latest release: make rolling"]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn this_build_rolls_through_a_loaded_cluster_of_the_latest_release() {
+    let release = Build::Release(LATEST);
+    let mut stage = Stage::on(Cluster::start_as(release, 3).await, Duration::ZERO).await;
+    // Until the last node has the new version, the others may go back.
+    for (nodes, build) in [(0..2, Build::This), (0..2, release), (0..3, Build::This)] {
+        for at in nodes {
+            stage.restart_as(at, build).await;
+        }
+    }
+    stage.finish().await.assert_valid();
+}
+
+#[ignore = "needs the latest release: make rolling"]
+#[tokio::test]
+async fn consumer_groups_lose_and_repeat_nothing_while_this_build_replaces_the_latest_release() {
+    let plan = Plan {
+        rounds: 3,
+        pace: Duration::ZERO,
+    };
+    let outcome = Box::pin(run(Kind::Upgrade, plan)).await;
+    let outcome = outcome.expect("it needs no root");
+    assert!(outcome.found.is_empty(), "{:#?}", outcome.found);
+}
+
+async fn restart(cluster: &mut Cluster, at: usize, build: Build) {
     assert!(cluster[at].terminate().await.success());
-    cluster[at].options.build = if is_tomorrow { Build::Tomorrow } else { Build::This };
+    cluster[at].options.build = build;
     cluster[at].start();
     cluster.ready().await;
 }
@@ -39,11 +72,11 @@ async fn the_next_version_rolls_through_a_cluster_and_back_until_all_nodes_have_
     cluster.create_topic("orders", 3, 3).await;
     // Some go ahead, whoever leads the catalog, and come back.
     for at in [0, 1] {
-        restart(&mut cluster, at, true).await;
+        restart(&mut cluster, at, Build::Tomorrow).await;
         places_answer(&cluster, at, TOO_NEW).await;
     }
     for at in [0, 1] {
-        restart(&mut cluster, at, false).await;
+        restart(&mut cluster, at, Build::This).await;
     }
     cluster.create_topic("payments", 3, 3).await;
     for at in 0..3 {
@@ -52,7 +85,7 @@ async fn the_next_version_rolls_through_a_cluster_and_back_until_all_nodes_have_
     }
     // All do.
     for at in 0..3 {
-        restart(&mut cluster, at, true).await;
+        restart(&mut cluster, at, Build::Tomorrow).await;
     }
     for at in 0..3 {
         places_answer(&cluster, at, TAKEN).await;

@@ -3,7 +3,10 @@
 use std::{ops::Range, time::Duration};
 
 use super::{Kind, replicas};
-use crate::cluster::{Cluster, Settings, Verdict, Workload};
+use crate::{
+    cluster::{Build, Cluster, Settings, Verdict, Workload, operator},
+    wait::eventually,
+};
 
 pub(super) const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 3;
@@ -39,13 +42,18 @@ impl Stage {
             _ if kind.is_cut() => Cluster::start_apart(NODES).await?,
             _ => Cluster::start(NODES).await,
         };
+        Some(Self::on(cluster, lasts).await)
+    }
+
+    /// Starts clients on three nodes that run.
+    pub async fn on(cluster: Cluster, lasts: Duration) -> Self {
         cluster.create_topic(TOPIC, PARTITIONS, 3).await;
         let settings = Settings {
             probes: NODES,
             pause: PAUSE,
             ..Settings::new(TOPIC, PARTITIONS)
         };
-        Some(Self {
+        Self {
             workload: Workload::start(settings, cluster.addresses()),
             cluster,
             nodes: NODES,
@@ -53,7 +61,23 @@ impl Stage {
             lasts,
             injected: 0,
             windows: Vec::new(),
-        })
+        }
+    }
+
+    /// Stops a node in order and starts it as another binary. Clients get on before, meanwhile, and with it as the leader.
+    pub async fn restart_as(&mut self, at: usize, build: Build) {
+        self.workload.progress(BETWEEN).await;
+        let from = self.workload.moment();
+        let ended = self.cluster[at].terminate().await;
+        assert!(ended.success(), "it does not stop in order: {ended}");
+        self.get_on().await;
+        self.cluster[at].options.build = build;
+        self.cluster[at].start();
+        let node = self.cluster[at].ready(self.nodes).await.node;
+        let id = node.expect("it says who it is").id;
+        let lead = async || operator::transfer(&self.cluster, at, TOPIC, id).await.ok();
+        eventually("the node leads", lead).await;
+        self.windows.push(from..self.workload.moment());
     }
 
     /// Waits until clients get on, injects a fault, and waits until all nodes that run serve.

@@ -53,6 +53,9 @@ pub enum Kind {
     JumpCoordinatorClock,
     /// Ten of 50 members of 100 partitions leave, and ten join.
     RebalanceMembers,
+    /// The nodes run the latest release. In each round one is killed with -9, and started as this build. Not in [`Kind::ALL`],
+    /// since it needs that release.
+    Upgrade,
 }
 
 /// How much of a fault.
@@ -98,6 +101,7 @@ impl Kind {
             Self::CutGateway => "cut-gateway",
             Self::JumpCoordinatorClock => "jump-coordinator-clock",
             Self::RebalanceMembers => "rebalance-members",
+            Self::Upgrade => "upgrade",
         }
     }
 
@@ -110,6 +114,7 @@ impl Kind {
             Self::FreezeMember | Self::JumpCoordinatorClock => (20.0, 600.0),
             Self::CutGateway => (16.0, 600.0),
             Self::RebalanceMembers => (5.0, 10.0),
+            Self::Upgrade => (3.0, 10.0),
         };
         let rounds = ((scale * rounds).round() as u32).max(1);
         Plan {
@@ -179,6 +184,7 @@ pub async fn run(kind: Kind, plan: Plan) -> Option<Outcome> {
             Kind::FreezeMember => of_members::freeze(stage).await,
             Kind::CutGateway => of_nodes::cut_gateway(stage, round).await,
             Kind::JumpCoordinatorClock => of_nodes::jump_clock(stage).await,
+            Kind::Upgrade => of_nodes::upgrade(stage, round as usize % NODES).await,
             Kind::RebalanceMembers => unreachable!("it needs no stage"),
         }
     }

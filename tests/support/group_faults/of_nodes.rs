@@ -7,6 +7,7 @@ use super::{
     member::Order,
     stage::{QUEUES, Stage},
 };
+use crate::cluster::Build;
 
 const HOUR_SECONDS: i64 = 3600;
 
@@ -21,6 +22,12 @@ pub(super) async fn kill_coordinator(stage: &mut Stage) {
 pub(super) async fn kill_gateway(stage: &mut Stage) {
     let gateway = stage.gateway().await;
     kill(stage, gateway, gateway).await;
+}
+
+pub(super) async fn upgrade(stage: &mut Stage, node: usize) {
+    stage.cluster[node].options.build = Build::This;
+    let gateway = stage.gateway().await;
+    kill(stage, gateway, node).await;
 }
 
 /// No member is struck, so the checker allows no duplicate.

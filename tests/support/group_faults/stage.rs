@@ -19,7 +19,8 @@ use super::{
 };
 use crate::{
     checker::Kind as Operation,
-    cluster::{Cluster, Settings, Workload},
+    cluster::{Build, Cluster, Settings, Workload},
+    releases::LATEST,
     wait::eventually,
 };
 
@@ -53,6 +54,7 @@ impl Stage {
         let cluster = match kind {
             Kind::JumpCoordinatorClock => Cluster::start_with_clocks(NODES).await?,
             Kind::CutGateway => Cluster::start_apart(NODES).await?,
+            Kind::Upgrade => Cluster::start_as(Build::Release(LATEST), NODES).await,
             _ => Cluster::start(NODES).await,
         };
         cluster.create_topic(TOPIC, PARTITIONS, 3).await;
