@@ -1,8 +1,8 @@
 //! What is wrong with a configuration: all mistakes at once, each with the flag to change.
 
-use std::{collections::BTreeSet, fs, ops::RangeInclusive, path, time::Duration};
+use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 
-use super::{Config, Error, RAFT_PORT_OFFSET, peer_address};
+use super::{Config, Error, RAFT_PORT_OFFSET, directories::identity, peer_address};
 use crate::{
     machine::catalog::{validate_node_name, validate_rack},
     storage::WRITERS_MAX,
@@ -13,7 +13,7 @@ use crate::{
 const CLUSTER_PORT_MAX: u16 = u16::MAX.saturating_add_signed(-RAFT_PORT_OFFSET);
 const MIB: usize = 1 << 20;
 /// Two of the largest request or answer, and what the last frame of one may bring of the next: a connection takes half.
-const TRANSFER_BYTES_MIN: usize = 34 * MIB;
+pub(super) const TRANSFER_BYTES_MIN: usize = 34 * MIB;
 /// Nodes that found a cluster together, at most: all of them must be there at once.
 const BOOTSTRAP_EXPECT_MAX: usize = 9;
 /// Shorter intervals only burn a core; longer ones make gossip blind.
@@ -41,6 +41,12 @@ impl Config {
                 .is_none_or(|raft| ![self.cluster_port, raft].contains(&self.port)),
             "--port must differ from --cluster-port, and from that port + 1000",
         );
+        let taken = [Some(self.port), Some(self.cluster_port), self.raft_port()];
+        require(
+            self.legacy_port
+                .is_none_or(|port| port == 0 || !taken.contains(&Some(port))),
+            "--legacy-port must differ from --port, from --cluster-port, and from that port + 1000",
+        );
         require(
             self.cluster_port != 0 || self.seeds.is_empty(),
             "--seeds needs a --cluster-port other than 0",
@@ -65,12 +71,7 @@ impl Config {
             self.ephemeral || (1..=WRITERS_MAX).contains(&dirs),
             "--data-dir must name 1 to 32 directories",
         );
-        // A directory that does not exist yet has no canonical name.
-        let place = |dir: &path::PathBuf| {
-            let place = fs::canonicalize(dir).or_else(|_| path::absolute(dir));
-            place.unwrap_or_else(|_| dir.clone())
-        };
-        let places: BTreeSet<_> = self.data_dir.iter().map(place).collect();
+        let places: BTreeSet<_> = self.data_dir.iter().map(|it| identity(it)).collect();
         require(places.len() == dirs, "--data-dir names a directory twice");
         require(
             self.storage_writers == 0 || (dirs..=WRITERS_MAX).contains(&self.storage_writers),

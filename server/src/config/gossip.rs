@@ -11,7 +11,10 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustix::process::geteuid;
 
-use super::{Config, Error};
+use super::{
+    Config, Error,
+    text::{clean, decode},
+};
 use crate::membership::{self, Key};
 
 /// Keys of a file: the one that is used, and those that it replaces or that replace it.
@@ -52,15 +55,19 @@ impl Config {
 
 /// What is wrong must be told without telling what the file says.
 fn read_keys(file: &Path) -> Result<Vec<Key>, String> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let open = |file| File::open(file).and_then(|file| Ok((file.metadata()?, file)));
     let (metadata, file) = open(file).map_err(|error| error.to_string())?;
     check_readers(&metadata)?;
     file.take(KEY_FILE_BYTES_MAX)
-        .read_to_string(&mut text)
+        .read_to_end(&mut bytes)
         .map_err(|error| error.to_string())?;
-    let lines = (1..).zip(text.lines().map(str::trim));
-    let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    let text = decode(&bytes);
+    let lines = text.lines().map(|line| {
+        let (key, _comment) = line.split_once('#').unwrap_or((line, ""));
+        clean(key)
+    });
+    let lines = (1..).zip(lines).filter(|(_, line)| !line.is_empty());
     let mut keys = Vec::new();
     for (number, line) in lines {
         let key = parse_key(line);
@@ -109,9 +116,9 @@ mod tests {
 
     use super::*;
 
-    fn keys(text: &str) -> Result<Vec<Key>, String> {
+    fn keys(text: impl AsRef<[u8]>) -> Result<Vec<Key>, String> {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
-        file.write_all(text.as_bytes()).expect("written");
+        file.write_all(text.as_ref()).expect("written");
         read_keys(file.path())
     }
 
@@ -132,6 +139,20 @@ mod tests {
         let base64 = STANDARD.encode([7; 32]);
         let text = format!("# new\n{base64}\n\n  {hex}  \n");
         assert_eq!(keys(&text), Ok(vec![Key([7; 32]), Key([10; 32])]));
+    }
+
+    #[test]
+    fn a_key_is_the_same_however_its_file_was_saved() {
+        let key = STANDARD.encode([7; 32]);
+        let windows = format!("\u{feff}{key}\r\n");
+        for bytes in [
+            windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            windows.into_bytes(),
+            format!("# old Mac\r\"{key}\" # new\r").into_bytes(),
+            [b"# cl\xe9\n", key.as_bytes()].concat(),
+        ] {
+            assert_eq!(keys(&bytes), Ok(vec![Key([7; 32])]), "{bytes:?}");
+        }
     }
 
     #[test]

@@ -1,11 +1,24 @@
 //! The configuration of a node: defaults, then a TOML file, then `KELDA_…` of the environment, then flags.
+//!
+//! It is also the one place that reads each kind of value, for the broker and for every command. Start at `sources` for the
+//! sum of the settings, and at `argument` for the kinds of values.
 
+pub mod argument;
 mod check;
+mod directories;
 pub mod duration;
+mod environment;
+mod file;
+mod flags;
+mod former;
 mod gossip;
+mod network;
+pub mod number;
+mod path;
 pub mod quota;
 pub mod size;
 mod sources;
+pub mod text;
 
 use std::{
     net::IpAddr,
@@ -13,9 +26,12 @@ use std::{
     time::Duration,
 };
 
-use clap::{Arg, ArgAction, Args, ValueEnum, builder::BoolishValueParser};
+use clap::{
+    Arg, ArgAction, Args, ValueEnum,
+    builder::{BoolishValueParser, OsStringValueParser, TypedValueParser as _},
+};
 
-pub use sources::{Flags, unknown_variables};
+pub use self::{environment::unknown_variables, flags::Flags, sources::Loaded};
 
 use crate::{
     broker, middleware, storage,
@@ -38,7 +54,7 @@ pub struct Config {
     #[arg(long, value_name = "NAME", default_value = "node1")]
     pub node_id: String,
     /// Address to listen on and advertise to clients; any other than loopback needs --insecure, since there is no TLS yet
-    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    #[arg(long, value_name = "IP", value_parser = network::ip, default_value = "127.0.0.1")]
     pub address: IpAddr,
     /// Port for gRPC, gRPC-Web and HTTP; 0: any free port
     #[arg(long, value_name = "PORT", default_value = "8080")]
@@ -78,6 +94,8 @@ pub struct Config {
         long,
         value_name = "DIRECTORY",
         value_delimiter = ',',
+        // A path's own parser would refuse the empty name behind a trailing comma.
+        value_parser = OsStringValueParser::new().map(PathBuf::from),
         default_value = "kelda-data"
     )]
     pub data_dir: Vec<PathBuf>,

@@ -1,6 +1,10 @@
 //! Quotas as a setting.
 
-use super::size::size;
+use super::{
+    number::{per_second, whole},
+    size::size,
+    text::{clean, word},
+};
 use crate::{
     machine::topic_config::validate_name,
     types::quota::{Key, Kind, Quota, Subject},
@@ -9,10 +13,14 @@ use crate::{
 /// Reads `SUBJECT:KIND=RATE`.
 pub(super) fn quota(text: &str) -> Result<Quota, String> {
     let example = "expected SUBJECT:KIND=RATE, such as topic/orders:bytes-in=10MiB";
+    if text.starts_with(|c: char| c.is_ascii_digit()) {
+        let cause = "a comma separates quotas, so a rate cannot have one";
+        return Err(format!("{example}: {cause}"));
+    }
     let (key, rate) = text.split_once('=').ok_or(example)?;
     // An IPv6 address has colons too.
-    let (whose, kind) = key.rsplit_once(':').ok_or(example)?;
-    let (subject, kind) = (subject(whose)?, kind.parse()?);
+    let (whose, counted) = key.rsplit_once(':').ok_or(example)?;
+    let (subject, kind) = (subject(whose)?, kind(counted)?);
     with_rate(Key { subject, kind }, rate)
 }
 
@@ -20,12 +28,24 @@ pub(super) fn quota(text: &str) -> Result<Quota, String> {
 ///
 /// # Errors
 /// Says how to write it, or the name of its topic.
-pub fn subject(text: &str) -> Result<Subject, String> {
-    let subject = text.parse()?;
+pub fn subject(typed: &str) -> Result<Subject, String> {
+    // The name of a topic keeps its case.
+    let subject = match clean(typed).split_once('/') {
+        Some((scope, name)) => format!("{}/{}", word(scope), clean(name)).parse()?,
+        None => word(typed).parse()?,
+    };
     if let Subject::Topic(Some(topic)) = &subject {
         validate_name(topic)?;
     }
     Ok(subject)
+}
+
+/// Reads a kind.
+///
+/// # Errors
+/// Names the kinds.
+pub fn kind(typed: &str) -> Result<Kind, &'static str> {
+    word(typed).parse()
 }
 
 /// The quota of `key` with a rate per second: a size for bytes, otherwise a number.
@@ -33,13 +53,13 @@ pub fn subject(text: &str) -> Result<Subject, String> {
 /// # Errors
 /// Says how to write the rate.
 pub fn with_rate(key: Key, rate: &str) -> Result<Quota, String> {
-    // As `kelda quota list` prints it.
-    let rate = rate.strip_suffix("/s").unwrap_or(rate);
-    let per_second = match (rate.parse(), key.kind) {
-        (Ok(number), _) => number,
-        (Err(_), Kind::BytesIn | Kind::BytesOut) => i64::try_from(size(rate)?).unwrap_or(i64::MAX),
-        (Err(_), _) => return Err("the rate must be a number, such as 1000".to_owned()),
+    let rate = per_second(rate);
+    let number = match key.kind {
+        // A size has no sign.
+        Kind::BytesIn | Kind::BytesOut if !rate.starts_with(['-', '+']) => size(rate)?.into(),
+        _ => whole(rate).map_err(|cause| format!("the rate is wrong: {cause}"))?,
     };
+    let per_second = i64::try_from(number).unwrap_or(i64::MAX);
     Quota::new(key, per_second).map_err(|invalid| format!("the rate {}", invalid.rule))
 }
 
@@ -56,6 +76,8 @@ mod tests {
             ("node:requests=1", "node", QuotaKind::Requests, 1),
             ("topic:records-in=9007199254740992", "topic", QuotaKind::RecordsIn, 1 << 53),
             ("topic/a.b:bytes-in=10MiB", "topic/a.b", QuotaKind::BytesIn, 10 << 20),
+            ("Topic/Aa : BYTES_IN = 1.50 KiB/s", "topic/Aa", QuotaKind::BytesIn, 1536),
+            ("NODE:Records-Out=12k records/s", "node", QuotaKind::RecordsOut, 12_000),
             ("address/::ffff:10.0.0.1:records-out=5", "address/10.0.0.1", QuotaKind::RecordsOut, 5),
             ("address/1:2:3:4:5:6:7:8:bytes-out=5", "address/1:2:3:4::", QuotaKind::BytesOut, 5),
         ] {
@@ -71,6 +93,8 @@ mod tests {
     fn a_wrong_quota_is_told_how_to_write_it() {
         for (text, advice) in [
             ("node:requests", "SUBJECT:KIND=RATE"),
+            ("000", "a comma separates quotas"),
+            ("node:requests=0.5", "whole number"),
             ("node=5", "SUBJECT:KIND=RATE"),
             ("node/1:requests=5", "expected node, address"),
             ("address/10.0.0.1:80:requests=5", "address/IP"),

@@ -1,40 +1,44 @@
-//! Byte sizes with units: `512`, `64KiB`, `1MB`.
+//! Byte sizes with units: `512`, `64KiB`, `1.5GB`, `512M`.
 
-/// Units and their bytes. `Ki` and `k` alone follow the field's habit: binary with an `i`, decimal without.
-const UNITS: [(&str, u64); 13] = [
-    ("", 1),
-    ("b", 1),
-    ("kb", 1_000),
-    ("mb", 1_000_000),
-    ("gb", 1_000_000_000),
-    ("tb", 1_000_000_000_000),
-    ("kib", 1 << 10),
-    ("mib", 1 << 20),
-    ("gib", 1 << 30),
-    ("tib", 1 << 40),
-    ("ki", 1 << 10),
-    ("mi", 1 << 20),
-    ("gi", 1 << 30),
-];
+use super::{
+    number::{self, Decimal, Fraction},
+    text::{clean, word},
+};
 
-/// Reads a number of bytes.
-pub fn size(text: &str) -> Result<u64, String> {
-    let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number
-        .parse()
-        .map_err(|_| "expected a size such as 512, 64KiB or 1MB".to_owned())?;
-    let unit = unit.trim().to_ascii_lowercase();
-    let (_, bytes) = UNITS
-        .iter()
-        .find(|(name, _)| *name == unit)
-        .ok_or_else(|| {
-            format!("unknown unit '{unit}': use B, KB, MB, GB, TB, KiB, MiB, GiB or TiB")
-        })?;
-    number
-        .checked_mul(*bytes)
-        .filter(|bytes| *bytes <= i64::MAX as u64)
-        .ok_or_else(|| "the size is too large".to_owned())
+/// First letters of the units, in rising order.
+const PREFIXES: [char; 6] = ['k', 'm', 'g', 't', 'p', 'e'];
+
+/// Reads a number of bytes. A fraction of a unit is rounded to the nearest byte.
+pub fn size(typed: &str) -> Result<u64, String> {
+    let (number, unit) =
+        number::split(clean(typed)).ok_or("expected a size such as 512, 64KiB or 1.5GB")?;
+    let unit_bytes = unit_bytes(&unit.to_ascii_lowercase()).ok_or_else(|| {
+        format!("unknown unit '{unit}': use B, KB, MB, GB, TB, KiB, MiB, GiB or TiB")
+    })?;
+    let fraction = match unit_bytes {
+        1 => Fraction::Impossible,
+        _ => Fraction::Possible,
+    };
+    let amount = Decimal::read(number, fraction)?;
+    let bytes = amount.times(unit_bytes).ok_or("the size is too large")?;
+    if (unit_bytes == 1 || bytes == 0) && !amount.is_whole_times(unit_bytes) {
+        return Err("it is a fraction of a byte: add a larger unit, such as MiB".to_owned());
+    }
+    Ok(bytes.cast_unsigned())
+}
+
+/// Units follow the SI and Kubernetes: binary with an `i`, decimal without, whether they end in `B` or not.
+fn unit_bytes(unit: &str) -> Option<u64> {
+    if matches!(unit, "" | "b" | "byte" | "bytes") {
+        return Some(1);
+    }
+    (1..)
+        .zip(PREFIXES)
+        .find_map(|(power, prefix)| match unit.strip_prefix(prefix)? {
+            "" | "b" => Some(1000_u64.pow(power)),
+            "i" | "ib" => Some(1024_u64.pow(power)),
+            _ => None,
+        })
 }
 
 /// Reads a number of bytes that a buffer in memory may have.
@@ -44,7 +48,7 @@ pub fn size_in_memory(text: &str) -> Result<usize, String> {
 
 /// Reads a size for a field in which -1 means no limit: `1GiB` or `unlimited`.
 pub fn size_or_unlimited(text: &str) -> Result<i64, String> {
-    if matches!(text, "unlimited" | "-1") {
+    if matches!(word(text).as_str(), "unlimited" | "-1") {
         return Ok(-1);
     }
     size(text).map(|bytes| bytes as i64)
@@ -93,12 +97,47 @@ mod tests {
     }
 
     #[test]
+    fn ordinary_forms_are_understood() {
+        for (text, bytes) in [
+            ("1.5GB", 1_500_000_000),
+            ("1,5 GB", 1_500_000_000),
+            ("1.500GB", 1_500_000_000),
+            ("1.5GiB", 3 << 29),
+            ("0,125KiB", 128),
+            ("512M", 512_000_000),
+            ("1g", 1_000_000_000),
+            ("1Ti", 1 << 40),
+            ("1,024", 1024),
+            ("1_048_576 bytes", 1 << 20),
+            (" '64\u{a0}KiB'\r", 65_536),
+            ("1.06 KiB", 1085),
+        ] {
+            assert_eq!(size(text), Ok(bytes), "{text:?}");
+        }
+        assert_eq!(size_or_unlimited("Unlimited\r"), Ok(-1));
+    }
+
+    #[test]
+    fn a_refusal_names_its_cause() {
+        for (text, cause) in [
+            ("1,500GB", "write 1500, or 1.5"),
+            ("1.024", "ambiguous"),
+            ("1.5", "fraction of a byte"),
+            ("0.0001KB", "fraction of a byte"),
+            ("1.5Gbit", "unknown unit 'Gbit'"),
+        ] {
+            let error = size(text).unwrap_err();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
+    }
+
+    #[test]
     fn nonsense_is_refused() {
         for text in [
             "",
             "MiB",
             "-5",
-            "1.5GiB",
+            "1MiB/s",
             "3 parsecs",
             "99999999999TiB",
             "9223372036854775808",
@@ -124,7 +163,14 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_it_panic(text in ".{0,40}") {
+        fn what_is_written_is_read_back_to_its_last_digit(value in 0..1_i64 << 62, shift in 0..62) {
+            let bytes = value >> shift;
+            let read = size(&human(bytes)).expect("it is a size").cast_signed();
+            prop_assert!((read - bytes).abs() <= bytes / 190, "{bytes} as {read}");
+        }
+
+        #[test]
+        fn no_text_makes_it_panic(text in ".{0,40}|[0-9.,]{0,60}[EK]i") {
             let _ = size(&text);
         }
     }

@@ -2,260 +2,240 @@
 //! parser, that of the command line, reads them: a value is written the same way everywhere.
 
 use std::{
-    collections::BTreeMap,
-    error::Error as _,
     ffi::{OsStr, OsString},
     path::Path,
 };
 
-use clap::{
-    ArgMatches, Args, Command, FromArgMatches,
-    error::{ContextKind, ContextValue, ErrorKind},
-    parser::ValueSource,
+use clap::Command;
+
+use super::{
+    Config, Error,
+    argument::plain_values,
+    directories::DataDir,
+    environment::{self, variable_of},
+    file,
+    flags::{Flags, Settings, find_flag, nearest, parser, read},
+    former,
+    text::{clean, word},
 };
-use toml::{Table, Value};
 
-use super::{Config, Error};
+const DATA_DIR: &str = "data-dir";
 
-/// Prefix of the variables of the environment.
-const PREFIX: &str = "KELDA_";
-
-/// Texts by the names of flags, without the dashes before them.
-type Settings = BTreeMap<String, OsString>;
-
-/// The flags of a broker, as they were typed.
-#[derive(Clone, Debug, Default)]
-pub struct Flags {
-    defaults: Settings,
-    given: Settings,
+/// A configuration, with the warnings that the user should see once.
+#[derive(Debug)]
+pub struct Loaded {
+    /// It is valid.
+    pub config: Config,
+    /// One line each.
+    pub warnings: Vec<String>,
 }
 
-impl Flags {
-    /// Changes what holds where nothing is said.
-    pub fn set_default(&mut self, name: &str, text: &str) {
-        self.defaults.insert(name.to_owned(), text.into());
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    File,
+    Environment,
+    CommandLine,
 }
 
-impl FromArgMatches for Flags {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut flags = Self::default();
-        for flag in parser().get_arguments() {
-            let id = flag.get_id().as_str();
-            let (Some(name), Some(texts)) = (flag.get_long(), matches.get_raw(id)) else {
-                continue;
-            };
-            let text = texts.collect::<Vec<_>>().join(OsStr::new(","));
-            let source = match matches.value_source(id) {
-                Some(ValueSource::CommandLine) => &mut flags.given,
-                _ => &mut flags.defaults,
-            };
-            source.insert(name.to_owned(), text);
-        }
-        Ok(flags)
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = Self::from_arg_matches(matches)?;
-        Ok(())
-    }
+/// A setting as one source has it.
+struct Entry {
+    /// Where the user finds it.
+    place: String,
+    /// The name of its flag.
+    name: String,
+    value: OsString,
 }
 
-impl Args for Flags {
-    fn augment_args(command: Command) -> Command {
-        Config::augment_args(command)
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        Config::augment_args_for_update(command)
-    }
+/// The sources so far; a later one wins.
+struct Sum {
+    parser: Command,
+    settings: Settings,
+    data_dir: DataDir,
+    mistakes: Vec<String>,
+    warnings: Vec<String>,
 }
 
 impl Config {
     /// Sums up the sources: flags win over the variables of the environment, which win over the file, which wins over the
-    /// defaults. Variables that are not settings are passed over.
+    /// defaults. Variables that are not settings are passed over. Blocks.
     pub fn load(
         file: Option<&Path>,
         variables: impl IntoIterator<Item = (OsString, OsString)>,
         flags: &Flags,
-    ) -> Result<Self, Error> {
-        let mut mistakes = Vec::new();
-        let mut settings = flags.defaults.clone();
+    ) -> Result<Loaded, Error> {
+        let mut sum = Sum::new(&flags.defaults);
         if let Some(file) = file {
-            settings.extend(of_file(file, &mut mistakes));
+            sum.add_file(file);
         }
-        settings.extend(of_environment(variables, &mut mistakes));
-        settings.extend(flags.given.clone());
-        if !mistakes.is_empty() {
-            return Err(Error(mistakes));
+        sum.add_environment(variables);
+        let given = flags.given.iter().map(|(name, value)| Entry {
+            place: Source::CommandLine.spell(name),
+            name: name.clone(),
+            value: value.clone(),
+        });
+        sum.add(Source::CommandLine, given.collect());
+        sum.finish()
+    }
+}
+
+impl Source {
+    /// The name of a flag in this source.
+    fn spell(self, name: &str) -> String {
+        match self {
+            Self::File => name.replace('-', "_"),
+            Self::Environment => variable_of(name),
+            Self::CommandLine => format!("--{name}"),
         }
-        let config = read(&settings).map_err(|error| Error(vec![in_short(&error)]))?;
+    }
+}
+
+impl Sum {
+    fn new(defaults: &Settings) -> Self {
+        let directory = Config::default().first_dir().as_os_str().to_owned();
+        Self {
+            parser: parser(),
+            settings: defaults.clone(),
+            data_dir: DataDir {
+                typed: directory.clone(),
+                literal: directory,
+            },
+            mistakes: Vec::new(),
+            warnings: Vec::new(),
+        }
+    }
+
+    fn knows(&self, name: &str) -> bool {
+        find_flag(&self.parser, name).is_some() || former::has(name)
+    }
+
+    fn add_file(&mut self, path: &Path) {
+        let rows = file::read(path).unwrap_or_else(|error| {
+            self.mistakes.push(format!("{}: {error}", path.display()));
+            Vec::new()
+        });
+        let mut entries = Vec::new();
+        for (key, value) in rows {
+            let (place, name) = (format!("{}: {key}", path.display()), word(&key));
+            match value {
+                Err(mistake) => self.mistakes.push(format!("{place}: {mistake}")),
+                Ok(_) if !self.knows(&name) => {
+                    let meant = nearest(parser(), &name).map(|it| Source::File.spell(&it));
+                    let hint = meant.map_or_else(String::new, |it| format!(": did you mean {it}?"));
+                    self.mistakes
+                        .push(format!("{place}: unknown setting{hint}"));
+                }
+                Ok(value) if value.is_empty() => {}
+                Ok(value) => {
+                    let value = value.into();
+                    entries.push(Entry { place, name, value });
+                }
+            }
+        }
+        self.add(Source::File, entries);
+    }
+
+    fn add_environment(&mut self, variables: impl IntoIterator<Item = (OsString, OsString)>) {
+        let mut entries = Vec::new();
+        let mut literal = self.data_dir.literal.clone();
+        for variable in environment::variables(variables) {
+            let (place, name, value) = (variable.shown, variable.flag, variable.value);
+            match (name.as_str(), variable.is_exact) {
+                (DATA_DIR, true) => literal.clone_from(&value),
+                // Without its file, the node would found a cluster in the default directory.
+                ("config", false) => self.mistakes.push(format!(
+                    "{place}: its name has a byte order mark (BOM) or a space: remove that"
+                )),
+                _ => {}
+            }
+            if self.knows(&name) {
+                entries.push(Entry { place, name, value });
+            }
+        }
+        self.add(Source::Environment, entries);
+        self.data_dir.literal = literal;
+    }
+
+    fn add(&mut self, source: Source, mut entries: Vec<Entry>) {
+        // Today's name wins over a former one.
+        entries.sort_by_key(|entry| !former::has(&entry.name));
+        let mut taken: Vec<Entry> = Vec::new();
+        for entry in entries {
+            if entry.name == DATA_DIR {
+                self.data_dir.literal.clone_from(&entry.value);
+            }
+            // A blank variable or key says nothing. A flag may be empty, to override them.
+            let is_blank = entry.value.to_str().is_some_and(|it| clean(it).is_empty());
+            if is_blank && source != Source::CommandLine {
+                continue;
+            }
+            let Some(entry) = self.renamed(source, entry) else {
+                continue;
+            };
+            if let Some(earlier) = taken.iter().rfind(|it| it.name == entry.name) {
+                let (earlier, later) = (&earlier.place, &entry.place);
+                self.warnings
+                    .push(format!("{earlier} is ignored, since {later} sets the same"));
+            }
+            if let Err(mistake) = self.set(&entry) {
+                self.mistakes.push(format!("{}: {mistake}", entry.place));
+            }
+            taken.push(entry);
+        }
+    }
+
+    /// The entry under today's name, unless it has no effect any more.
+    fn renamed(&mut self, source: Source, entry: Entry) -> Option<Entry> {
+        if !former::has(&entry.name) {
+            return Some(entry);
+        }
+        let place = entry.place;
+        let Some((name, value)) = former::today(&entry.name, &entry.value) else {
+            self.warnings.push(format!(
+                "{place} has no effect any more: a connection may take half of {}",
+                source.spell("receive-bytes")
+            ));
+            return None;
+        };
+        let (today, shown) = (source.spell(name), value.to_string_lossy());
+        let instead = match source {
+            Source::File => format!("{today} = {:?}", clean(&shown)),
+            Source::Environment | Source::CommandLine => format!("{today}={}", clean(&shown)),
+        };
+        self.warnings
+            .push(format!("{place} is deprecated: use {instead}"));
+        let name = name.to_owned();
+        Some(Entry { place, name, value })
+    }
+
+    fn set(&mut self, Entry { name, value, .. }: &Entry) -> Result<(), String> {
+        if name == DATA_DIR {
+            self.data_dir.typed.clone_from(value);
+            return Ok(());
+        }
+        let flag = find_flag(&self.parser, name).expect("a source has only known names");
+        let values = plain_values(flag, value)?;
+        if values.is_empty() {
+            self.settings.remove(name);
+            return Ok(());
+        }
+        let setting = Settings::from([(name.clone(), values.join(OsStr::new(",")))]);
+        read(&setting)?;
+        self.settings.extend(setting);
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<Loaded, Error> {
+        if !self.mistakes.is_empty() {
+            return Err(Error(self.mistakes));
+        }
+        let mut config = read(&self.settings).map_err(|mistake| Error(vec![mistake]))?;
+        if !config.ephemeral {
+            let directories = self.data_dir.resolve(&mut self.warnings);
+            config.data_dir = directories.map_err(|it| Error(vec![format!("--data-dir: {it}")]))?;
+        }
+        former::raise(&mut config, &mut self.warnings);
         config.validate()?;
-        Ok(config)
+        let warnings = self.warnings;
+        Ok(Loaded { config, warnings })
     }
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        read(&Settings::new()).expect("a test reads the defaults")
-    }
-}
-
-fn parser() -> Command {
-    Config::augment_args(Command::new("kelda"))
-        .no_binary_name(true)
-        .disable_help_flag(true)
-}
-
-fn has_flag(command: &Command, name: &str) -> bool {
-    let mut flags = command.get_arguments();
-    flags.any(|flag| flag.get_long() == Some(name))
-}
-
-fn read(settings: &Settings) -> Result<Config, clap::Error> {
-    let flags = settings.iter().map(|(name, text)| {
-        let mut flag = OsString::from(format!("--{name}="));
-        flag.push(text);
-        flag
-    });
-    Config::from_arg_matches(&parser().try_get_matches_from(flags)?)
-}
-
-/// What is wrong with a setting, if anything is.
-fn mistake(name: &str, text: &OsStr) -> Option<String> {
-    let setting = Settings::from([(name.to_owned(), text.to_owned())]);
-    read(&setting).err().map(|error| in_short(&error))
-}
-
-/// The reason alone, in one line: the parser writes for a command line.
-fn in_short(error: &clap::Error) -> String {
-    match error.source() {
-        Some(reason) => reason.to_string(),
-        None => {
-            let text = error.to_string();
-            let line = text.lines().next().unwrap_or_default();
-            line.trim_start_matches("error: ").to_owned()
-        }
-    }
-}
-
-/// The flag that is most like `name`, among those of `command`.
-fn nearest(command: Command, name: &str) -> Option<String> {
-    let error = command
-        .no_binary_name(true)
-        .try_get_matches_from([format!("--{name}")])
-        .err()?;
-    match error.get(ContextKind::SuggestedArg) {
-        Some(ContextValue::String(flag)) if error.kind() == ErrorKind::UnknownArgument => {
-            Some(flag.trim_start_matches('-').to_owned())
-        }
-        _ => None,
-    }
-}
-
-fn of_file(file: &Path, mistakes: &mut Vec<String>) -> Settings {
-    let mut settings = Settings::new();
-    let shown = file.display();
-    let table = std::fs::read_to_string(file)
-        .map_err(|error| error.to_string())
-        .and_then(|text| text.parse::<Table>().map_err(|error| error.to_string()));
-    let table = match table {
-        Ok(table) => table,
-        Err(error) => {
-            mistakes.push(format!("{shown}: {error}"));
-            return settings;
-        }
-    };
-    for (key, value) in table {
-        let name = key.replace('_', "-");
-        let mistake = match text(&value) {
-            _ if !has_flag(&parser(), &name) => {
-                let nearest = nearest(parser(), &name).map(|name| name.replace('-', "_"));
-                let hint = nearest.map_or_else(String::new, |it| format!(": did you mean {it}?"));
-                Some(format!("unknown setting{hint}"))
-            }
-            None => {
-                Some("expected a string, a number, true, false, or a list of strings".to_owned())
-            }
-            Some(text) if text.is_empty() => None,
-            Some(text) => {
-                let mistake = mistake(&name, OsStr::new(&text));
-                settings.insert(name, text.into());
-                mistake
-            }
-        };
-        mistakes.extend(mistake.map(|mistake| format!("{shown}: {key}: {mistake}")));
-    }
-    settings
-}
-
-/// A value as it is written behind a flag.
-fn text(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Integer(number) => Some(number.to_string()),
-        Value::Boolean(on) => Some(on.to_string()),
-        Value::Array(elements) => {
-            let texts: Option<Vec<&str>> = elements.iter().map(Value::as_str).collect();
-            texts.map(|texts| texts.join(","))
-        }
-        Value::Float(_) | Value::Datetime(_) | Value::Table(_) => None,
-    }
-}
-
-fn of_environment(
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
-    mistakes: &mut Vec<String>,
-) -> Settings {
-    let parser = parser();
-    let mut settings = Settings::new();
-    for (variable, text) in variables {
-        let Some(name) = setting_of(&variable, &text) else {
-            continue;
-        };
-        if has_flag(&parser, &name) {
-            let mistake = mistake(&name, &text);
-            let variable = variable.display();
-            mistakes.extend(mistake.map(|mistake| format!("{variable}: {mistake}")));
-            settings.insert(name, text);
-        }
-    }
-    settings
-}
-
-/// The name of the flag that a variable of the environment stands for, whether there is one or not. An empty variable says
-/// nothing.
-fn setting_of(variable: &OsStr, text: &OsStr) -> Option<String> {
-    let name = variable.to_str()?.strip_prefix(PREFIX)?;
-    let is_setting = !text.is_empty() && !is_service_link(name, text);
-    is_setting.then(|| name.to_lowercase().replace('_', "-"))
-}
-
-/// Kubernetes tells every process where its services are: one that is named kelda makes `KELDA_PORT=tcp://10.0.0.1:8080`,
-/// `KELDA_SERVICE_HOST`, `KELDA_PORT_8080_TCP_ADDR` and more.
-fn is_service_link(name: &str, text: &OsStr) -> bool {
-    let is_address = |text: &str| text.starts_with("tcp://") || text.starts_with("udp://");
-    text.to_str().is_some_and(is_address)
-        || ["SERVICE_HOST", "SERVICE_PORT", "_TCP_", "_UDP_"]
-            .iter()
-            .any(|part| name.contains(part))
-}
-
-/// Variables that look like settings but are no flag of `command`, each with the one that may be meant.
-pub fn unknown_variables(
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
-    command: &Command,
-) -> Vec<(String, Option<String>)> {
-    let mut unknown = Vec::new();
-    for (variable, text) in variables {
-        let Some(name) = setting_of(&variable, &text) else {
-            continue;
-        };
-        if !has_flag(command, &name) {
-            let nearest = nearest(command.clone(), &name)
-                .map(|name| format!("{PREFIX}{}", name.to_uppercase().replace('-', "_")));
-            unknown.push((variable.display().to_string(), nearest));
-        }
-    }
-    unknown
 }

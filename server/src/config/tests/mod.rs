@@ -1,5 +1,9 @@
 //! Tests of the configuration.
 
+mod directories;
+mod former;
+mod ordinary;
+
 use std::fmt::Debug;
 
 use clap::{Command, Parser};
@@ -15,6 +19,10 @@ struct Line {
 
 /// The configuration that a file, variables of the environment and flags make.
 fn load(file: &str, variables: &[(&str, &str)], flags: &[&str]) -> Result<Config, Error> {
+    load_bytes(file.as_bytes(), variables, flags).map(|loaded| loaded.config)
+}
+
+fn load_bytes(file: &[u8], variables: &[(&str, &str)], flags: &[&str]) -> Result<Loaded, Error> {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("kelda.toml");
     std::fs::write(&path, file).expect("written");
@@ -80,6 +88,18 @@ fn a_setting_has_one_name_and_one_value_wherever_it_is_written() {
         assert_eq!(by_variable, by_flag);
         let by_key = load(&format!("{key} = {text:?}"), &[], &[]).expect("valid");
         assert_eq!(by_key, by_flag);
+        for typed in [
+            format!("{text}\r"),
+            format!("\u{feff} {text}\u{a0}"),
+            format!("\"{text}\""),
+        ] {
+            let by_variable = load("", &[(variable.as_str(), &typed)], &[]);
+            assert_eq!(by_variable.expect(&variable), by_flag, "{typed:?}");
+        }
+        let by_key = load(&format!("{key} = ' {text} '"), &[], &[]).expect("valid");
+        assert_eq!(by_key, by_flag);
+        let blank = load("", &[(variable.as_str(), " \r")], &[]).expect("valid");
+        assert_eq!(blank, Config::default(), "{name}");
     }
 }
 
@@ -125,7 +145,7 @@ fn mistakes_of_file_and_environment_name_their_place_all_at_once() {
         "kelda.toml: retention_interval: expected a duration such as",
         "kelda.toml: log: expected a string",
         "KELDA_LOG_FORMAT: invalid value 'xml'",
-        "KELDA_PORT: invalid digit",
+        "KELDA_PORT: it must be a number",
     ] {
         assert!(error.contains(part), "{part} in {error}");
     }
@@ -226,6 +246,20 @@ fn nodes_that_found_together_name_each_other_and_nobody_else() {
         ..config(1, &[])
     };
     assert!(mistakes(&alone).contains("--cluster-port"));
+}
+
+#[test]
+fn the_legacy_port_is_no_other_port_of_the_node() {
+    let config = |port, legacy_port| Config {
+        port,
+        legacy_port: Some(legacy_port),
+        ..Config::of_cluster()
+    };
+    for taken in [8080, 7946, 8946] {
+        assert!(mistakes(&config(8080, taken)).contains("--legacy-port"));
+    }
+    assert_eq!(mistakes(&config(8080, 8081)), "");
+    assert_eq!(mistakes(&config(0, 0)), "");
 }
 
 #[test]

@@ -1,0 +1,34 @@
+//! Addresses to listen on, and origins of web pages.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::text::clean;
+use crate::types::Address;
+
+/// Reads an IP address, with or without brackets, or `localhost`.
+pub(super) fn ip(typed: &str) -> Result<IpAddr, String> {
+    let text = clean(typed);
+    if text.eq_ignore_ascii_case("localhost") {
+        return Ok(Ipv4Addr::LOCALHOST.into());
+    }
+    let inner = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    inner.unwrap_or(text).parse().map_err(|_| {
+        let cause = match text.parse::<Address>() {
+            Ok(_) => "give the port with --port",
+            Err(_) => "other host names are not looked up",
+        };
+        format!("expected localhost or an IP address, such as 127.0.0.1 or ::1: {cause}")
+    })
+}
+
+/// An origin as a browser sends it, of one as its address bar shows it.
+pub(super) fn origin(typed: &str) -> String {
+    let text = clean(typed).to_ascii_lowercase();
+    let text = text.strip_suffix('/').unwrap_or(&text);
+    let usual = if text.starts_with("https://") {
+        ":443"
+    } else {
+        ":80"
+    };
+    text.strip_suffix(usual).unwrap_or(text).to_owned()
+}

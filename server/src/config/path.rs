@@ -1,0 +1,83 @@
+//! Paths where no shell has expanded them: in the file, in variables, and in `--flag=~/name`.
+
+use std::{
+    env,
+    ffi::OsStr,
+    os::unix::ffi::OsStrExt as _,
+    path::{Path, PathBuf},
+};
+
+use super::text::{clean, is_blank};
+
+/// Names of the home directory.
+const HOME: [&str; 3] = ["~", "$HOME", "${HOME}"];
+
+/// The file that a value names. A file that exists under the very name that was typed is the one.
+pub fn file(typed: &OsStr) -> PathBuf {
+    let literal = Path::new(typed);
+    if literal.symlink_metadata().is_ok() {
+        return literal.to_owned();
+    }
+    match typed.to_str().map(clean) {
+        Some(text) => from_home(text).unwrap_or_else(|| text.into()),
+        None => OsStr::from_bytes(typed.as_bytes().trim_ascii()).into(),
+    }
+}
+
+/// The directory that a clean text names. Refuses a name that nobody can mean, since the node would create it.
+pub(super) fn directory(text: &str) -> Result<PathBuf, String> {
+    if text.contains(|c: char| c.is_control() || (is_blank(c) && !c.is_whitespace())) {
+        return Err(format!(
+            "{text:?} has an invisible character, such as a carriage return: remove it"
+        ));
+    }
+    if let Some(path) = from_home(text) {
+        return Ok(path);
+    }
+    if text.starts_with(['~', '$', '"', '\'']) {
+        return Err(format!(
+            "{text:?} begins with a character that only a shell understands: write the full path, or put ./ before it"
+        ));
+    }
+    Ok(text.into())
+}
+
+fn from_home(text: &str) -> Option<PathBuf> {
+    let (first, rest) = text.split_once('/').unwrap_or((text, ""));
+    let home = HOME.contains(&first).then(env::home_dir)??;
+    Some(home.join(rest.trim_start_matches('/')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_home_directory_is_expanded() {
+        let home = env::home_dir().expect("the user has one");
+        for text in ["~/a", "~//a", "$HOME/a", "${HOME}/a"] {
+            assert_eq!(directory(text), Ok(home.join("a")), "{text}");
+        }
+        for text in ["./~/a", "a/~", "a b", "/a$b"] {
+            assert_eq!(directory(text), Ok(text.into()));
+        }
+        for (text, cause) in [
+            ("~anna/a", "shell"),
+            ("$DATA/a", "shell"),
+            ("\"a", "shell"),
+            ("/srv\r/a", "carriage return"),
+            ("/srv/\u{feff}a", "invisible"),
+        ] {
+            assert!(directory(text).unwrap_err().contains(cause), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_file_that_exists_keeps_its_strange_name() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let strange = directory.path().join("keys ");
+        assert_eq!(file(strange.as_os_str()), directory.path().join("keys"));
+        std::fs::write(&strange, "").expect("written");
+        assert_eq!(file(strange.as_os_str()), strange);
+    }
+}
