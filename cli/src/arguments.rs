@@ -26,6 +26,7 @@ use crate::{
     },
     failure::{EXIT_CODES_HELP, Failure},
     output::write_stderr,
+    parse::line::Line,
 };
 
 /// Kelda: a durable, partitioned log that speaks gRPC. Broker and command line in one binary.
@@ -77,8 +78,13 @@ impl Arguments {
     /// Reads the command line and the environment; ends the process where they are wrong, or ask for help.
     pub(crate) fn read() -> Self {
         let mut command = Self::command();
-        let matches = command.get_matches_mut();
-        if let Some(mistake) = option_without_use(&matches) {
+        let line = Line::read(&command, std::env::args_os().collect());
+        let Line {
+            matches,
+            typed,
+            notes,
+        } = line.unwrap_or_else(|error| error.exit());
+        if let Some(mistake) = option_without_use(&typed) {
             command.error(ErrorKind::ArgumentConflict, mistake).exit();
         }
         // Other programs may have variables that begin so: no reason to refuse.
@@ -90,6 +96,9 @@ impl Arguments {
             write_stderr(&format!(
                 "warning: the environment variable {variable} is not a setting{hint}"
             ));
+        }
+        for note in notes {
+            write_stderr(&format!("note: {note}"));
         }
         let mut arguments = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         arguments.client.is_server_given =

@@ -2,6 +2,8 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 
+use kelda_server::config::text::word;
+
 use crate::printable::printable;
 
 /// Whether the person at the terminal says yes. A script is not asked.
@@ -12,5 +14,5 @@ pub(super) fn confirmed(question: &str) -> io::Result<bool> {
     write!(io::stderr(), "{} [y/N] ", printable(question))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
+    Ok(matches!(word(&answer).as_str(), "y" | "yes"))
 }

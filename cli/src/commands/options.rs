@@ -30,6 +30,15 @@ pub(crate) fn milliseconds<T: TryFrom<u128>>(text: &str) -> Result<T, String> {
     T::try_from(duration(text)?.as_millis()).map_err(|_| "the duration is too long".to_owned())
 }
 
+/// Reads a number of seconds, or a duration with its unit.
+pub(crate) fn seconds(text: &str) -> Result<f64, String> {
+    text.parse().or_else(|_| {
+        let has_unit = text.ends_with(char::is_alphabetic);
+        let text = format!("{text}{}", if has_unit { "" } else { "s" });
+        duration(&text).map(|duration| duration.as_secs_f64())
+    })
+}
+
 /// A parser of partition numbers.
 pub(crate) fn partition() -> RangedI64ValueParser<i32> {
     clap::value_parser!(i32).range(0..)

@@ -6,13 +6,14 @@ use std::{
     time::Duration,
 };
 
-use clap::{Subcommand, value_parser};
+use clap::Subcommand;
 use kelda_server::telemetry::profile::{SECONDS_DEFAULT, SECONDS_MAX};
 use rustix::fs::{Access, access};
 use serde_json::Value;
 
 use crate::{
     client::ClientOptions,
+    commands::options::seconds,
     failure::{Exit, Failure},
     output::write_stderr,
     page,
@@ -27,7 +28,7 @@ pub(crate) enum Profile {
     /// Sample the call stacks of the first node of --server
     Cpu {
         /// How long to sample
-        #[arg(long, value_name = "N", default_value_t = SECONDS_DEFAULT, value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
+        #[arg(long, value_name = "SECONDS", default_value_t = SECONDS_DEFAULT, value_parser = whole_seconds)]
         seconds: u64,
         /// File to write: a flame graph if its name ends in .svg, otherwise a profile for `go tool pprof`
         #[arg(short, long, value_name = "FILE", value_parser = file)]
@@ -75,9 +76,15 @@ impl Profile {
     }
 }
 
+fn whole_seconds(text: &str) -> Result<u64, String> {
+    let seconds = seconds(text)?;
+    let whole = (1..=SECONDS_MAX).find(|whole| *whole as f64 == seconds);
+    whole.ok_or_else(|| format!("expected whole seconds from 1 to {SECONDS_MAX}"))
+}
+
 /// Other commands take a format after `-o`, and that habit should not make a file named `json`.
 fn file(name: &str) -> Result<PathBuf, &'static str> {
-    match name {
+    match name.to_ascii_lowercase().as_str() {
         "" | "-" | "json" | "text" => Err("name a file, such as flame.svg or profile.pb.gz"),
         _ => Ok(name.into()),
     }

@@ -1,18 +1,23 @@
 //! Where to start reading: `earliest`, `latest`, an offset, or `@` and a time.
 
 use kelda_proto::v1::{Boundary, StartPosition, start_position::Position};
+use kelda_server::config::{
+    number::whole,
+    text::{clean, word},
+};
 
-use super::time;
+use super::{
+    epoch,
+    time::{self, Time},
+};
 
 /// Reads the value of `--from`.
-pub(crate) fn start(text: &str) -> Result<StartPosition, String> {
-    let position = match text {
+pub(crate) fn start(typed: &str) -> Result<StartPosition, String> {
+    let position = match word(typed).as_str() {
         "earliest" => Position::Boundary(Boundary::Earliest.into()),
         "latest" => Position::Boundary(Boundary::Latest.into()),
-        _ => match text.strip_prefix('@') {
-            Some(time) => Position::TimestampMs(timestamp_ms(time)?),
-            None => Position::Offset(offset(text)?),
-        },
+        _ if is_time(typed) => Position::TimestampMs(moment(typed)?),
+        _ => Position::Offset(offset(typed)?),
     };
     Ok(StartPosition {
         position: Some(position),
@@ -20,24 +25,47 @@ pub(crate) fn start(text: &str) -> Result<StartPosition, String> {
 }
 
 /// Reads a time as milliseconds since 1970. It may have the `@` that a position needs.
-pub(crate) fn moment(text: &str) -> Result<i64, String> {
-    let expected = "expected a time such as 2026-01-31T12:00:00Z, or milliseconds since 1970";
-    timestamp_ms(text.strip_prefix('@').unwrap_or(text)).map_err(|_| expected.to_owned())
+pub(crate) fn moment(typed: &str) -> Result<i64, String> {
+    read_time(typed).map(|time| time.ms)
 }
 
-fn offset(text: &str) -> Result<i64, String> {
+/// How [`start`] understands a time that leaves its unit or zone open.
+pub(super) fn note_on_start(typed: &str) -> Option<String> {
+    is_time(typed).then(|| note_on_moment(typed))?
+}
+
+/// How [`moment`] understands such a time.
+pub(super) fn note_on_moment(typed: &str) -> Option<String> {
+    let Time { ms, assumption } = read_time(typed).ok()?;
+    let (text, time) = (clean(typed), time::written(ms));
+    Some(format!("{text} is read as {}: {time}", assumption?))
+}
+
+/// A number needs the `@`, since it could be an offset. A date does not.
+fn is_time(typed: &str) -> bool {
+    let text = clean(typed);
+    let has_date = text.starts_with(|c: char| c.is_ascii_digit()) && text.contains(['-', '/']);
+    text.starts_with('@') || has_date
+}
+
+fn read_time(typed: &str) -> Result<Time, String> {
+    let text = clean(typed);
+    let text = clean(text.strip_prefix('@').unwrap_or(text));
+    epoch::read(text).unwrap_or_else(|| time::read(text))
+}
+
+fn offset(typed: &str) -> Result<i64, String> {
     let expected = "expected earliest, latest, an offset such as 1500, or a time such as \
                     @2026-01-31T12:00:00Z or @1769860800000";
-    text.parse()
-        .ok()
-        .filter(|offset| *offset >= 0)
-        .ok_or_else(|| expected.to_owned())
-}
-
-fn timestamp_ms(text: &str) -> Result<i64, String> {
-    let milliseconds = text.parse().ok().or_else(|| time::parse(text));
-    let expected = "expected after the @ milliseconds since 1970, or an RFC 3339 time such as 2026-01-31T12:00:00Z";
-    milliseconds.ok_or_else(|| expected.to_owned())
+    let number = match whole(typed) {
+        Ok(number) => number,
+        Err(cause) if clean(typed).ends_with(|c: char| c.is_ascii_digit()) => {
+            return Err(format!("{expected}: {cause}"));
+        }
+        Err(_) => return Err(expected.to_owned()),
+    };
+    let offset = i64::try_from(number).ok().filter(|offset| *offset >= 0);
+    offset.ok_or_else(|| expected.to_owned())
 }
 
 #[cfg(test)]
@@ -66,6 +94,29 @@ mod tests {
             Some(Position::TimestampMs(1_000))
         );
         assert_eq!(position("@-5"), Some(Position::TimestampMs(-5)));
+    }
+
+    #[test]
+    fn ordinary_forms_mean_the_same_as_clean_ones() {
+        for (typed, clean) in [
+            ("LATEST\r", "latest"),
+            ("1,500", "1500"),
+            ("2026-01-31T12:00:00Z", "@1769860800000"),
+            (" @1769860800 ", "@1769860800000"),
+        ] {
+            assert_eq!(start(typed), Ok(start(clean).expect("it is clean")));
+        }
+    }
+
+    #[test]
+    fn a_note_shows_the_time_where_its_unit_or_zone_was_assumed() {
+        let note = "@1769860800 is read as seconds since 1970: 2026-01-31T12:00:00Z";
+        assert_eq!(note_on_start("@1769860800").as_deref(), Some(note));
+        assert!(note_on_moment("1769860800").is_some());
+        assert!(note_on_start("@2026-01-31").is_some_and(|it| it.contains("UTC")));
+        for text in ["1769860800", "@0", "@1769860800000", "@2026-01-31T12:00Z"] {
+            assert_eq!(note_on_start(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -1,34 +1,95 @@
 //! Points in time as RFC 3339 text and as milliseconds since the Unix epoch.
 //!
-//! Written here because the two functions need a page, and a calendar library would be the larger half of the
+//! Written here because it takes two pages, and a calendar library would be the larger half of the
 //! command line. The calendar is the proleptic Gregorian one; leap seconds do not exist in Unix time.
 
+use prost_types::Timestamp;
+
 const DAY_MS: i64 = 86_400_000;
+const EXPECTED: &str =
+    "expected a time such as 2026-01-31T12:00:00Z, with the year first, or a number since 1970";
+
+/// A point in time as it was understood.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Time {
+    /// Since the Unix epoch.
+    pub(super) ms: i64,
+    /// The unit or zone that the text left open, and that was assumed.
+    pub(super) assumption: Option<String>,
+}
+
+impl Time {
+    pub(super) fn exact(ms: i64) -> Self {
+        let assumption = None;
+        Self { ms, assumption }
+    }
+
+    pub(super) fn assumed(ms: i64, assumption: String) -> Self {
+        let assumption = Some(assumption);
+        Self { ms, assumption }
+    }
+}
 
 /// Reads `2026-01-31T12:30:00Z`, with a fraction or an offset if need be, or a date alone for its midnight in UTC.
 pub(crate) fn parse(text: &str) -> Option<i64> {
-    let date = text.get(..10)?;
-    let (year, month_day) = date.split_once('-')?;
-    let (month, day) = month_day.split_once('-')?;
-    let days = days_from_date(fixed(year, 4)?, fixed(month, 2)?, fixed(day, 2)?)?;
-    let rest = &text[10..];
+    read(text).ok().map(|time| time.ms)
+}
+
+/// The same, with the cause of a refusal. The seconds may be missing, and the zone may be `UTC`, `+0100` or `+01`.
+pub(super) fn read(text: &str) -> Result<Time, String> {
+    let (date, rest) = text.split_at_checked(10).ok_or(EXPECTED)?;
+    let (year, month, day) = date_parts(date).ok_or(EXPECTED)?;
+    let days = days_from_date(year, month, day).ok_or_else(|| format!("there is no day {date}"))?;
     if rest.is_empty() {
-        return Some(days * DAY_MS);
+        let assumption = "midnight in UTC, since it has no zone".to_owned();
+        return Ok(Time::assumed(days * DAY_MS, assumption));
     }
-    let rest = rest.strip_prefix(['T', 't', ' '])?;
-    let clock = rest.get(..8)?;
-    let mut parts = clock.split(':').map(|part| fixed(part, 2));
-    let (hour, minute, second) = (parts.next()??, parts.next()??, parts.next()??);
-    if hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    let rest = &rest[8..];
-    let (fraction_ms, zone) = match rest.strip_prefix('.') {
+    let rest = rest.strip_prefix(|c: char| matches!(c, 'T' | 't') || c.is_whitespace());
+    let (clock_ms, zone) = rest.and_then(clock).ok_or(EXPECTED)?;
+    let advice = "add Z for UTC, or an offset such as +01:00";
+    let offset_minutes = match zone.trim_start() {
+        "" => return Err(format!("the time zone is missing: {advice}")),
+        zone => {
+            offset_minutes(zone).ok_or_else(|| format!("unknown time zone '{zone}': {advice}"))?
+        }
+    };
+    Ok(Time::exact(
+        days * DAY_MS + clock_ms - offset_minutes * 60_000,
+    ))
+}
+
+/// Writes a time as RFC 3339, in UTC.
+pub(super) fn written(ms: i64) -> String {
+    let timestamp = Timestamp {
+        seconds: ms.div_euclid(1000),
+        nanos: ms.rem_euclid(1000) as i32 * 1_000_000,
+    };
+    timestamp.to_string()
+}
+
+fn date_parts(date: &str) -> Option<(i64, i64, i64)> {
+    let (year, month_day) = date.split_once(['-', '/'])?;
+    let (month, day) = month_day.split_once(['-', '/'])?;
+    Some((fixed(year, 4)?, fixed(month, 2)?, fixed(day, 2)?))
+}
+
+/// Milliseconds since midnight, and what follows them.
+fn clock(text: &str) -> Option<(i64, &str)> {
+    let (hour, rest) = text.split_once(':')?;
+    let (minute, rest) = rest.split_at_checked(2)?;
+    let (second, rest) = match rest.strip_prefix(':') {
+        Some(rest) => rest.split_at_checked(2)?,
+        None if rest.starts_with(['.', ',']) => return None,
+        None => ("00", rest),
+    };
+    let hour = fixed(hour, 2).or_else(|| fixed(hour, 1))?;
+    let (minute, second) = (fixed(minute, 2)?, fixed(second, 2)?);
+    let (fraction_ms, zone) = match rest.strip_prefix(['.', ',']) {
         Some(rest) => fraction(rest)?,
         None => (0, rest),
     };
     let seconds = (hour * 60 + minute) * 60 + second;
-    Some(days * DAY_MS + seconds * 1_000 + fraction_ms - offset_minutes(zone)? * 60_000)
+    (hour <= 23 && minute <= 59 && second <= 59).then_some((seconds * 1000 + fraction_ms, zone))
 }
 
 /// A number of exactly `digits` digits.
@@ -38,7 +99,7 @@ fn fixed(text: &str, digits: usize) -> Option<i64> {
 }
 
 /// Milliseconds of a fraction (digits beyond the third are dropped), and what follows it.
-fn fraction(text: &str) -> Option<(i64, &str)> {
+pub(super) fn fraction(text: &str) -> Option<(i64, &str)> {
     let digits = text
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(text.len());
@@ -52,7 +113,7 @@ fn fraction(text: &str) -> Option<(i64, &str)> {
 }
 
 fn offset_minutes(zone: &str) -> Option<i64> {
-    if matches!(zone, "Z" | "z") {
+    if matches!(&*zone.to_ascii_uppercase(), "Z" | "UTC" | "GMT") {
         return Some(0);
     }
     let (sign, clock) = match zone.split_at_checked(1)? {
@@ -60,7 +121,10 @@ fn offset_minutes(zone: &str) -> Option<i64> {
         ("-", clock) => (-1, clock),
         _ => return None,
     };
-    let (hour, minute) = clock.split_once(':')?;
+    let (hour, minute) = match clock.split_at_checked(2)? {
+        (hour, "") => (hour, "00"),
+        (hour, rest) => (hour, rest.strip_prefix(':').unwrap_or(rest)),
+    };
     let (hour, minute) = (fixed(hour, 2)?, fixed(minute, 2)?);
     (hour <= 23 && minute <= 59).then_some(sign * (hour * 60 + minute))
 }
@@ -90,7 +154,6 @@ fn days_of_month(year: i64, month: i64) -> i64 {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use prost_types::Timestamp;
 
     use super::*;
 
@@ -103,6 +166,33 @@ mod tests {
         assert_eq!(parse("2001-09-08T20:16:40-05:30"), Some(1_000_000_000_000));
         assert_eq!(parse("2000-02-29"), Some(951_782_400_000));
         assert_eq!(parse("1969-12-31T23:59:59.999Z"), Some(-1));
+    }
+
+    #[test]
+    fn times_are_read_as_people_and_the_date_command_write_them() {
+        for text in [
+            "2026-12-01 09:00Z",
+            "2026/12/01 9:00 utc",
+            "2026-12-01 10:00:00 +0100",
+            "2026-12-01 10:00:00+01",
+            "2026-12-01T10:00:00,000000000+01:00",
+        ] {
+            assert_eq!(read(text), Ok(Time::exact(1_796_115_600_000)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_its_cause() {
+        for (text, cause) in [
+            ("2026-12-01 10:00", "zone is missing"),
+            ("2026-12-01T10:00:00.5", "zone is missing"),
+            ("2026-12-01 10:00 CET", "unknown time zone 'CET'"),
+            ("2026-02-30", "no day 2026-02-30"),
+            ("01/12/2026", "year first"),
+        ] {
+            let error = read(text).unwrap_err();
+            assert!(error.contains(cause), "{text}: {error}");
+        }
     }
 
     #[test]
@@ -134,11 +224,7 @@ mod tests {
     proptest! {
         #[test]
         fn what_brokers_tell_is_read_back(milliseconds in -62_167_219_200_000..253_402_300_800_000_i64) {
-            let written = Timestamp {
-                seconds: milliseconds.div_euclid(1000),
-                nanos: milliseconds.rem_euclid(1000) as i32 * 1_000_000,
-            };
-            prop_assert_eq!(parse(&written.to_string()), Some(milliseconds));
+            prop_assert_eq!(parse(&written(milliseconds)), Some(milliseconds));
         }
 
         #[test]

@@ -33,7 +33,7 @@ pub(crate) struct Consume {
     #[arg(long, conflicts_with = "seconds")]
     to_end: bool,
     /// Read from the start to the end repeatedly, for this many seconds
-    #[arg(long, value_name = "N", value_parser = seconds)]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     seconds: Option<f64>,
     /// Concurrent streams; each reads all partitions
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = positive)]

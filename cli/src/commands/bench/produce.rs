@@ -56,7 +56,7 @@ pub(crate) struct Produce {
     #[arg(long, value_enum, default_value_t = Compression::None)]
     compression: Compression,
     /// Seconds to measure
-    #[arg(long, value_name = "N", default_value_t = 10.0, value_parser = seconds)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = seconds)]
     seconds: f64,
     /// How long to run before the measurement
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
@@ -133,9 +133,7 @@ pub(super) fn positive(text: &str) -> Result<usize, String> {
 
 /// A time between a millisecond and a day.
 pub(super) fn seconds(text: &str) -> Result<f64, String> {
-    let seconds = text
-        .parse()
-        .ok()
-        .filter(|seconds| (0.001..=86_400.0).contains(seconds));
+    let seconds =
+        Some(crate::commands::options::seconds(text)?).filter(|it| (0.001..=86_400.0).contains(it));
     seconds.ok_or_else(|| "expected seconds between 0.001 and 86400".to_owned())
 }

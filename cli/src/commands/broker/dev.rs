@@ -1,6 +1,6 @@
 //! `kelda dev`.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use clap::{Args, value_parser};
 use kelda_server::{config::Config, node::Node, types::Address};
@@ -19,8 +19,8 @@ const DEFAULT_SERVER: &str = "127.0.0.1:8080";
 /// Run a broker for development: like serve, but alone by default, and prints commands to try
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// Number of nodes to run in this process, as a cluster; they use consecutive ports from --port and --cluster-port,
-    /// and subdirectories of --data-dir
+    /// Number of nodes to run in this process, as a cluster; they use consecutive ports from --port, --legacy-port
+    /// and --cluster-port, and subdirectories of --data-dir
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
     #[command(flatten)]
@@ -61,7 +61,9 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
     }
     let behind = |port: u16, number: u16| {
         let next = port.checked_add(number);
-        next.ok_or_else(|| refuse("--nodes needs more ports: lower --port or --cluster-port"))
+        next.ok_or_else(|| {
+            refuse("--nodes needs more ports: lower --port, --legacy-port or --cluster-port")
+        })
     };
     let mut cluster_ports = Vec::new();
     for number in 0..count {
@@ -75,11 +77,13 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
     let mut nodes = Vec::new();
     for (number, cluster_port) in (0..).zip(cluster_ports) {
         let name = directory::name(number + 1);
+        let client_port = |first| match first {
+            0 => Ok(0),
+            port => behind(port, number),
+        };
         let node = Config {
-            port: match config.port {
-                0 => 0,
-                port => behind(port, number)?,
-            },
+            port: client_port(config.port)?,
+            legacy_port: config.legacy_port.map(client_port).transpose()?,
             cluster_port,
             seeds: seeds.clone(),
             bootstrap_expect: usize::from(count),
@@ -90,7 +94,23 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
         node.validate()?;
         nodes.push(node);
     }
+    if let Some(port) = shared_port(&nodes) {
+        return Err(refuse(&format!(
+            "two of the nodes would use port {port}: keep --port, --legacy-port and --cluster-port at least {count} apart"
+        )));
+    }
     Ok(nodes)
+}
+
+fn shared_port(nodes: &[Config]) -> Option<u16> {
+    let ports = nodes.iter().flat_map(|node| {
+        let (port, cluster_port) = (Some(node.port), Some(node.cluster_port));
+        [port, node.legacy_port, cluster_port, node.raft_port()]
+    });
+    let mut seen = BTreeSet::new();
+    ports
+        .flatten()
+        .find(|port| *port != 0 && !seen.insert(*port))
 }
 
 fn data(config: &Config) -> String {
@@ -159,6 +179,22 @@ mod tests {
             text.contains("create demo --partitions 2 --server 127.0.0.1:8080,127.0.0.1:8081 "),
             "{text}"
         );
+    }
+
+    #[test]
+    fn legacy_ports_are_consecutive_and_clash_with_no_port_of_another_node() {
+        let ports = |legacy_port| {
+            let config = Config {
+                legacy_port,
+                ..Config::of_cluster()
+            };
+            let nodes = cluster(&config, 2).map_err(|error| error.to_string())?;
+            Ok::<_, String>(Vec::from_iter(nodes.iter().filter_map(|it| it.legacy_port)))
+        };
+        assert_eq!(ports(None), Ok(vec![]));
+        assert_eq!(ports(Some(0)), Ok(vec![0, 0]));
+        assert_eq!(ports(Some(8082)), Ok(vec![8082, 8083]));
+        assert!(ports(Some(8081)).is_err_and(|it| it.contains("port 8081")));
     }
 
     #[test]

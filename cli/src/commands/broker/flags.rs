@@ -1,6 +1,6 @@
 //! The flags of a broker.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Arg, Args, Command};
 use kelda_server::config::{self, Config};
@@ -8,6 +8,7 @@ use kelda_server::config::{self, Config};
 use crate::{
     client::ClientOptions,
     failure::{Exit, Failure},
+    output::write_stderr,
 };
 
 /// Flags of a broker, and where else its configuration is.
@@ -41,9 +42,17 @@ impl Flags {
 
     /// The configuration that these flags, the environment and the file make.
     pub(super) fn load(&self) -> Result<Config, Failure> {
-        let file = self.config.as_deref();
-        Ok(Config::load(file, std::env::vars_os(), &self.settings)?)
+        load(self.config.as_deref(), &self.settings)
     }
+}
+
+/// The configuration that a file, the environment and flags make. Prints its warnings.
+pub(crate) fn load(file: Option<&Path>, flags: &config::Flags) -> Result<Config, Failure> {
+    let loaded = Config::load(file, std::env::vars_os(), flags)?;
+    for warning in loaded.warnings {
+        write_stderr(&format!("warning: {warning}"));
+    }
+    Ok(loaded.config)
 }
 
 impl From<config::Error> for Failure {

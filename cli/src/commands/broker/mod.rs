@@ -6,4 +6,4 @@ mod flags;
 mod run;
 mod serve;
 
-pub(crate) use self::{dev::Dev, serve::Serve};
+pub(crate) use self::{dev::Dev, flags::load, serve::Serve};

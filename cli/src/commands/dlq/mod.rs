@@ -23,12 +23,13 @@ pub(crate) enum DeadLetters {
 impl DeadLetters {
     /// Runs the command.
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
-        let groups = options.connect().await?.groups();
+        let client = options.connect().await?;
+        let groups = client.groups();
         match self {
             Self::List(command) => command.run(&groups).await,
             Self::Peek(command) => command.run(&groups).await,
             Self::Redrive(command) => command.run(&groups).await,
-            Self::Purge(command) => command.run(&groups).await,
+            Self::Purge(command) => command.run(&client).await,
         }
     }
 }

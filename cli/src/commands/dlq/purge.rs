@@ -1,13 +1,17 @@
 //! `kelda dlq purge`.
 
 use clap::Args;
-use kelda_client::Groups;
+use kelda_client::Client;
+use kelda_proto::{
+    DEAD_LETTER_SUFFIX,
+    v1::{Boundary, StartPosition, start_position::Position},
+};
 use serde_json::json;
 
 use crate::{
     commands::confirm::confirmed,
     failure::Failure,
-    output::{OutputOption, counted},
+    output::{OutputOption, counted, write_stderr},
 };
 
 /// Delete dead letters; asks for confirmation in a terminal
@@ -28,16 +32,46 @@ pub(crate) struct Purge {
 }
 
 impl Purge {
-    pub(super) async fn run(self, groups: &Groups) -> Result<(), Failure> {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        self.announce(client).await?;
         let below = self.before.map(|offset| format!(" below offset {offset}"));
         let (group, below) = (&self.group, below.unwrap_or_default());
         if !self.yes && !confirmed(&format!("Delete all dead letters of {group}{below}?"))? {
             return Err(Failure::failed("no dead letters were deleted"));
         }
-        let count = groups.purge_dead_letters(group, self.before).await?;
+        let count = client
+            .groups()
+            .purge_dead_letters(group, self.before)
+            .await?;
         let text = format!("purged {}", counted(count, "dead letter"));
         self.output
             .output
             .print(&json!({ "purged_count": count }), |_| text)
+    }
+
+    /// Names offsets, since only a scan of the whole topic could tell the exact number of dead letters.
+    async fn announce(&self, client: &Client) -> Result<(), Failure> {
+        let topic = format!("{}{DEAD_LETTER_SUFFIX}", self.group);
+        let latest = StartPosition {
+            position: Some(Position::Boundary(Boundary::Latest.into())),
+        };
+        let found = match client.topics().list_offsets(&topic, &[], latest).await {
+            Ok(found) => found,
+            // There may be no such topic yet. The purge itself says if that is a mistake.
+            Err(error) if !error.retryable() => Vec::new(),
+            Err(error) => return Err(error.into()),
+        };
+        for partition in found {
+            let start = partition.log_start_offset;
+            let end = partition.end_offset.min(self.before.unwrap_or(i64::MAX));
+            if start < end {
+                write_stderr(&format!(
+                    "note: about to delete up to {}: offsets {start} to {} of topic {topic}",
+                    counted(end - start, "dead letter"),
+                    end - 1
+                ));
+            }
+        }
+        Ok(())
     }
 }

@@ -18,6 +18,7 @@ use kelda_server::config::{self, CLUSTER_PORT, Config};
 use self::finding::{Finding, Report, Status};
 use crate::{
     client::ClientOptions,
+    commands::broker,
     failure::Failure,
     output::{OutputOption, counted},
     page,
@@ -60,7 +61,7 @@ impl Doctor {
             page::host_and_port(server)?;
         }
         self.settings.set_default("cluster-port", CLUSTER_PORT);
-        let config = Config::load(self.config.as_deref(), std::env::vars_os(), &self.settings)?;
+        let config = broker::load(self.config.as_deref(), &self.settings)?;
         let report = Report::new(Box::pin(examine(&config, options)).await);
         self.output.output.print(&report, Report::text)?;
         let least = if self.strict {

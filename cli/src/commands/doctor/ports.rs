@@ -17,6 +17,11 @@ pub(super) fn check(config: &Config, running: Option<&Node>) -> Vec<Finding> {
     let mut wanted = Vec::new();
     if running.is_none() {
         wanted.push(("TCP", config.port, "--port"));
+        wanted.extend(
+            config
+                .legacy_port
+                .map(|port| ("TCP", port, "--legacy-port")),
+        );
     }
     if let Some(raft_port) = config.raft_port()
         && !running.is_some_and(|it| it.peer_address().ends_with(&format!(":{raft_port}")))

@@ -9,7 +9,7 @@ use kelda_proto::v1::{
 use crate::{
     commands::options::{milliseconds, partition},
     failure::Failure,
-    output::{OutputOption, Table, write_stderr},
+    output::{OutputOption, Table, counted, write_stderr},
     parse::start::start,
 };
 
@@ -55,6 +55,14 @@ impl Reset {
             dry_run: self.dry_run,
             force: self.force,
         };
+        if !self.dry_run {
+            let trial = ResetOffsetsRequest {
+                dry_run: true,
+                ..request.clone()
+            };
+            let resets = groups.reset_offsets(trial).await?;
+            write_stderr(&announcement(&request.group, &resets));
+        }
         let resets = groups.reset_offsets(request).await?;
         self.output.output.print(&resets, |resets| table(resets))?;
         if self.dry_run {
@@ -62,6 +70,29 @@ impl Reset {
         }
         Ok(())
     }
+}
+
+fn announcement(group: &str, resets: &[OffsetReset]) -> String {
+    let (mut skipped, mut repeated, mut unread) = (0, 0, 0);
+    for reset in resets {
+        match reset.from_offset {
+            Some(from) if from < reset.to_offset => skipped += reset.to_offset - from,
+            Some(from) => repeated += from - reset.to_offset,
+            None => unread += 1,
+        }
+    }
+    let unread = match unread {
+        0 => String::new(),
+        count => format!(
+            ", and gets its first offset in {}",
+            counted(count, "partition")
+        ),
+    };
+    format!(
+        "note: about to move consumer group {group}: it skips {} and reads {} again{unread}",
+        counted::<i64>(skipped, "record"),
+        counted::<i64>(repeated, "record")
+    )
 }
 
 fn table(resets: &[OffsetReset]) -> String {

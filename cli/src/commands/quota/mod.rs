@@ -30,6 +30,7 @@ struct KeyArguments {
     #[arg(value_parser = quota::subject)]
     subject: Subject,
     /// The unit to count: requests, records-in, bytes-in, records-out or bytes-out
+    #[arg(value_parser = quota::kind)]
     kind: Kind,
 }
 

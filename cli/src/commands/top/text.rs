@@ -119,7 +119,20 @@ fn short(mut value: f64, step: f64, units: [&str; 7]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use kelda_server::config::number::whole;
+    use proptest::prelude::*;
+
     use super::*;
+
+    proptest! {
+        #[test]
+        fn flags_take_the_short_numbers(value in 0..1_u64 << 48, shift in 0..48) {
+            let value = (value >> shift) as f64;
+            let is_near = |read: f64| (read - value).abs() <= value * 0.051;
+            prop_assert!(whole(&count(value)).is_ok_and(|it| is_near(it as f64)));
+            prop_assert!(size::size(&bytes(value)).is_ok_and(|it| is_near(it as f64)));
+        }
+    }
 
     #[test]
     fn numbers_fit_their_columns() {

@@ -3,14 +3,15 @@
 use clap::Args;
 use kelda_client::Client;
 use kelda_proto::v1::{
-    Boundary, PartitionTrim, StartPosition, partition_trim::Records, start_position::Position,
+    Boundary, PartitionOffset, PartitionTrim, StartPosition, partition_trim::Records,
+    start_position::Position,
 };
 use serde::Serialize;
 
 use crate::{
     client::ClientOptions,
     failure::Failure,
-    output::{OutputOption, Table},
+    output::{OutputOption, Table, counted, write_stderr},
     parse::start::start,
 };
 
@@ -42,7 +43,12 @@ struct Trimmed {
 impl Trim {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let client = options.connect().await?;
-        let partitions = self.trims(&client).await?;
+        let found = self.find(&client).await?;
+        let partitions = Vec::from_iter(found.iter().map(|found| PartitionTrim {
+            partition: found.partition,
+            records: Some(Records::BeforeOffset(found.offset)),
+        }));
+        write_stderr(&announcement(&self.name, &found));
         let offsets = client
             .topics()
             .delete_records(&self.name, partitions)
@@ -58,8 +64,8 @@ impl Trim {
         self.output.output.print(&trimmed, |trimmed| table(trimmed))
     }
 
-    /// What to delete in each partition: a time is a different offset in each.
-    async fn trims(&self, client: &Client) -> Result<Vec<PartitionTrim>, Failure> {
+    /// The offset before which to delete in each partition: a time is a different one in each.
+    async fn find(&self, client: &Client) -> Result<Vec<PartitionOffset>, Failure> {
         let position = match self.before.position {
             Some(Position::TimestampMs(_)) => self.before,
             // The partitions are wanted, wherever they end.
@@ -71,18 +77,32 @@ impl Trim {
             .topics()
             .list_offsets(&self.name, &self.partitions, position)
             .await?;
-        let trim = found.into_iter().map(|found| PartitionTrim {
-            partition: found.partition,
-            records: Some(Records::BeforeOffset(match self.before.position {
+        let trim = found.into_iter().map(|found| PartitionOffset {
+            offset: match self.before.position {
                 Some(Position::Offset(offset)) => offset,
                 Some(Position::Boundary(boundary)) if boundary == i32::from(Boundary::Earliest) => {
                     found.log_start_offset
                 }
                 _ => found.offset,
-            })),
+            },
+            ..found
         });
         Ok(trim.collect())
     }
+}
+
+fn announcement(topic: &str, found: &[PartitionOffset]) -> String {
+    let (mut deleted, mut held) = (0, 0);
+    for partition in found {
+        let start = partition.log_start_offset;
+        deleted += (partition.offset.min(partition.end_offset) - start).max(0);
+        held += partition.end_offset - start;
+    }
+    format!(
+        "note: about to delete {deleted} of {} in {} of topic {topic}",
+        counted(held, "record"),
+        counted(found.len(), "partition")
+    )
 }
 
 fn table(trimmed: &[Trimmed]) -> String {

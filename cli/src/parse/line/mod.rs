@@ -1,0 +1,172 @@
+//! Brings every value of the command line, and of the variables that stand for flags, into its plain form.
+//!
+//! clap offers no way to wrap the parser of any flag. So the line is parsed twice: first with every value taken as typed,
+//! which tells whose value each word is, and then, written anew with plain values, by the real parsers.
+
+use std::{
+    ffi::{OsStr, OsString},
+    os::unix::ffi::OsStrExt as _,
+};
+
+use clap::{
+    Arg, ArgMatches, Command, Error,
+    builder::{PossibleValue, TypedValueParser},
+    error::ErrorKind,
+    parser::ValueSource,
+};
+use kelda_server::config::{
+    argument::{plain_values, value_name},
+    text::clean,
+};
+
+use super::start;
+
+/// A command line that was understood.
+#[derive(Debug)]
+pub(crate) struct Line {
+    /// The values.
+    pub(crate) matches: ArgMatches,
+    /// The values as text, and whether each is from a flag or a variable.
+    pub(crate) typed: ArgMatches,
+    /// How values were understood that could have meant something else.
+    pub(crate) notes: Vec<String>,
+}
+
+/// The line with plain values, while it is written.
+#[derive(Default)]
+struct Plain {
+    words: Vec<OsString>,
+    notes: Vec<String>,
+}
+
+/// Takes any value, and keeps the possible ones for the help.
+#[derive(Clone)]
+struct AsTyped(Option<Vec<PossibleValue>>);
+
+impl Line {
+    /// Reads `words`, the first of which names the program. An error may be the help.
+    pub(crate) fn read(command: &Command, mut words: Vec<OsString>) -> Result<Self, Error> {
+        let lenient = each_flag(command.clone(), as_typed);
+        let typed = lenient.clone().try_get_matches_from(&words).or_else(|_| {
+            // In a script from Windows the last word has a carriage return, also if it is a switch or a command.
+            if let Some(last) = words.last_mut() {
+                let bytes = last.as_bytes();
+                *last = OsStr::from_bytes(bytes.strip_suffix(b"\r").unwrap_or(bytes)).to_owned();
+            }
+            lenient.try_get_matches_from(&words)
+        })?;
+        let mut plain = Plain::default();
+        plain.words.extend(words.into_iter().take(1));
+        plain.write(command, &typed)?;
+        // The variables have become flags.
+        let strict = each_flag(command.clone(), |flag| flag.env(None));
+        Ok(Self {
+            matches: strict.try_get_matches_from(plain.words)?,
+            typed,
+            notes: plain.notes,
+        })
+    }
+}
+
+impl Plain {
+    fn write(&mut self, command: &Command, typed: &ArgMatches) -> Result<(), Error> {
+        let mut positionals = Vec::new();
+        for flag in command.get_arguments() {
+            let id = flag.get_id().as_str();
+            if matches!(
+                typed.value_source(id),
+                None | Some(ValueSource::DefaultValue)
+            ) {
+                continue;
+            }
+            let mut values = Vec::new();
+            if flag.get_action().takes_values() {
+                for value in typed.get_raw(id).into_iter().flatten() {
+                    values.extend(self.values(flag, value)?);
+                }
+            }
+            if flag.is_positional() {
+                positionals.extend(values);
+            } else if values.is_empty() {
+                self.words.push(name(flag).into());
+            } else {
+                let word = |value| [name(flag).into(), value].join(OsStr::new("="));
+                self.words.extend(values.into_iter().map(word));
+            }
+        }
+        if !positionals.is_empty() {
+            self.words.push("--".into());
+            self.words.extend(positionals);
+        }
+        let Some((name, typed)) = typed.subcommand() else {
+            return Ok(());
+        };
+        self.words.push(name.into());
+        let command = command.find_subcommand(name);
+        self.write(command.expect("the parser has found it"), typed)
+    }
+
+    fn values(&mut self, flag: &Arg, typed: &OsStr) -> Result<Vec<OsString>, Error> {
+        let invalid = |cause: &str| {
+            let message = format!("invalid value {typed:?} for '{}': {cause}\n", name(flag));
+            Error::raw(ErrorKind::ValueValidation, message)
+        };
+        let values = plain_values(flag, typed).map_err(|cause| invalid(&cause))?;
+        // Without any --partition, a trim would take all of them.
+        if values.is_empty() {
+            return Err(invalid("the list is empty"));
+        }
+        let note = match value_name(flag) {
+            "TIME" => start::note_on_moment(&typed.to_string_lossy()),
+            "POSITION" => start::note_on_start(&typed.to_string_lossy()),
+            _ => None,
+        };
+        self.notes
+            .extend(note.map(|note| format!("{}: {note}", name(flag))));
+        Ok(values)
+    }
+}
+
+impl TypedValueParser for AsTyped {
+    type Value = OsString;
+
+    fn parse_ref(&self, _: &Command, _: Option<&Arg>, value: &OsStr) -> Result<OsString, Error> {
+        Ok(value.to_owned())
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        Some(Box::new(self.0.as_ref()?.iter().cloned()))
+    }
+}
+
+fn name(flag: &Arg) -> String {
+    match (flag.get_long(), flag.get_short()) {
+        (Some(long), _) => format!("--{long}"),
+        (None, Some(short)) => format!("-{short}"),
+        (None, None) => format!("<{}>", value_name(flag)),
+    }
+}
+
+fn each_flag(command: Command, change: fn(Arg) -> Arg) -> Command {
+    command
+        .mut_args(change)
+        .mut_subcommands(|command| each_flag(command, change))
+}
+
+fn as_typed(flag: Arg) -> Arg {
+    if !flag.get_action().takes_values() {
+        return flag;
+    }
+    let possible = flag
+        .get_value_parser()
+        .possible_values()
+        .map(Vec::from_iter);
+    // A blank variable says nothing.
+    let variable = flag.get_env().and_then(std::env::var_os);
+    let is_blank = variable.is_some_and(|it| clean(&it.to_string_lossy()).is_empty());
+    let flag = if is_blank { flag.env(None) } else { flag };
+    flag.value_parser(AsTyped(possible)).value_delimiter(None)
+}
+
+#[cfg(test)]
+mod tests;
