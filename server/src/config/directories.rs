@@ -37,11 +37,14 @@ impl DataDir {
             }
             [literal] if !has_data_beside(clean, literal) => {
                 let instead = match &meant {
-                    Ok(clean) => format!("stop the node and move the data to {}", shown(clean)),
-                    Err(_) => "stop the node and give the directory a plain name".to_owned(),
+                    Ok(clean) if clean.len() == literal.len() => {
+                        format!("move the data to {}", shown(clean))
+                    }
+                    // The number of a node's directories cannot change.
+                    _ => "give the directory a plain name, also in --data-dir".to_owned(),
                 };
                 warnings.push(format!(
-                    "--data-dir: the node uses {}, since an earlier release put its data there; to end this warning, {instead}",
+                    "--data-dir: the node uses {}, since an earlier release put its data there; to end this warning, stop the node and {instead}",
                     shown(literal)
                 ));
                 Ok(literal.clone())

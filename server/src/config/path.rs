@@ -13,7 +13,7 @@ use super::text::{clean, is_blank};
 const HOME: [&str; 3] = ["~", "$HOME", "${HOME}"];
 
 /// The file that a value names. A file that exists under the very name that was typed is the one.
-pub fn file(typed: &OsStr) -> PathBuf {
+pub(super) fn file(typed: &OsStr) -> PathBuf {
     let literal = Path::new(typed);
     if literal.symlink_metadata().is_ok() {
         return literal.to_owned();

@@ -63,6 +63,8 @@ fn a_strange_name_with_data_is_used_with_a_warning() {
         let (directories, warning) = of(&disk(files), typed).expect(typed);
         assert_eq!(directories, expected);
         assert!(warning.contains("an earlier release"), "{warning}");
+        let has_no_clean_twin = ["@f,g", "@a\r/b"].contains(&typed);
+        assert_eq!(warning.contains("a plain name"), has_no_clean_twin);
     }
 }
 
