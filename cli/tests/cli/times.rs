@@ -100,6 +100,7 @@ fn a_reset_a_purge_and_a_trim_say_what_they_are_about_to_do() {
         assert_eq!(notes, format!("note: about to {note}\n"));
         assert!(!output.contains("note"), "{output}");
     }
-    let purged = said(&broker, "dlq purge g");
+    said(&broker, "consume t -g clean --mode queue");
+    let purged = said(&broker, "dlq purge clean");
     assert_eq!(purged, ("purged 0 dead letters\n".into(), String::new()));
 }
