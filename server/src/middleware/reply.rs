@@ -95,6 +95,14 @@ impl Reply {
         self
     }
 
+    /// Adds advice to the message.
+    #[must_use]
+    pub fn with_advice(mut self, advice: &str) -> Self {
+        self.message = shortened(self.message, MESSAGE_BYTES_MAX - advice.len() - 2);
+        self.message = format!("{}; {advice}", self.message);
+        self
+    }
+
     /// Says when to try again (`google.rpc.RetryInfo`).
     #[must_use]
     pub fn with_retry_after(mut self, delay: Duration) -> Self {

@@ -7,6 +7,7 @@ use futures::{
     future::BoxFuture,
     stream::{Empty, empty},
 };
+use kelda_legacy::old_form;
 use kelda_proto::{
     limits::TOPIC_NAME_BYTES_MAX,
     v1::{
@@ -25,6 +26,7 @@ use tower::service_fn;
 
 use super::{
     answers::room_of,
+    checked::Checked,
     consume_stream::{self, Share},
     convert::{self, Format},
     encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
@@ -86,6 +88,7 @@ impl Consume {
         match request.uri().path() {
             "/kelda.v1.ConsumeService/Fetch" => async move {
                 let codec = EncodedCodec::<FetchResponse, FetchRequest>::default();
+                let codec = Checked(codec, old_form::fetch);
                 Ok(grpc(codec).unary(service, request).await)
             }
             .boxed(),

@@ -19,7 +19,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX};
 use tonic::{Status, body::Body, codec::Codec, server::Grpc};
 
-use super::status::trailers;
+use super::{checked::Check, status::trailers};
 use crate::middleware::{too_large, undecodable};
 
 /// Bytes before each message: a flag and the length.
@@ -55,10 +55,19 @@ impl Requests {
 
     /// The next message, or `None` after the last. Safe to cancel.
     pub(super) async fn message<M: Guard>(&mut self) -> Result<Option<M>, Status> {
+        self.checked_message(|_| Ok(())).await
+    }
+
+    /// As [`Requests::message`], for one that must pass a check first.
+    pub(super) async fn checked_message<M: Guard>(
+        &mut self,
+        check: Check,
+    ) -> Result<Option<M>, Status> {
         if !self.read_up_to(usize::MAX).await? {
             return Ok(None);
         }
         let encoded = mem::take(&mut self.begun).freeze().slice(PREFIX_BYTES..);
+        check(&encoded).map_err(|detail| undecodable(detail).into_status())?;
         let decoded = M::decode_guarded(encoded).map(Some);
         decoded.map_err(|detail| undecodable(&detail).into_status())
     }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use futures::{FutureExt as _, future::BoxFuture};
+use kelda_legacy::old_form;
 use kelda_proto::v1::ProduceStreamRequest;
 use tonic::Status;
 
@@ -81,7 +82,10 @@ impl Paced {
                 }
             }
         };
-        let message = self.requests.message().await?;
+        let message = self
+            .requests
+            .checked_message(old_form::produce_stream)
+            .await?;
         self.state = State::New;
         Ok(message.map_or(Next::End, |it| Next::Message(it, estimate)))
     }

@@ -3,6 +3,7 @@
 use std::{convert::Infallible, future, sync::Arc};
 
 use futures::{FutureExt as _, future::BoxFuture};
+use kelda_legacy::old_form;
 use kelda_proto::{
     codec::GuardedCodec,
     v1::{ProduceRequest, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse},
@@ -12,6 +13,7 @@ use tonic::{Request, Response, Status, body::Body};
 use tower::service_fn;
 
 use super::{
+    checked::Checked,
     framing::{Requests, Single, grpc},
     produce_messages,
     produce_stream::{self, Context},
@@ -45,6 +47,7 @@ impl Produce {
             "/kelda.v1.ProduceService/Produce" => {
                 let service = service_fn(move |request| produce(context.clone(), request));
                 let codec = GuardedCodec::<ProduceResponse, ProduceRequest>::default();
+                let codec = Checked(codec, old_form::produce);
                 async move { Ok(grpc(codec).unary(service, request.map(Single::new)).await) }
                     .boxed()
             }

@@ -1,5 +1,6 @@
 //! The messages of `kelda.v1.ProduceService` as the broker's calls, and its answers as messages.
 
+use kelda_legacy::old_form;
 use kelda_proto::v1::{self, ProduceAppend, ProduceHello, produce_request::Payload};
 
 use super::convert::{Checks, number, offset};
@@ -27,9 +28,10 @@ fn content(payload: Option<Payload>) -> Result<Content, Violation> {
         Some(Payload::RecordSet(set)) if !set.records.is_empty() => {
             Ok(Content::Records(set.records))
         }
+        // In the first release, these bytes were one record without any field.
         Some(Payload::RecordSet(_)) => Err(Violation::new(
             "record_set.records",
-            "must have at least one record",
+            format!("must have at least one record; {}", old_form::ADVICE),
         )),
         None => Err(Violation::new("record_set", "or batch must be given")),
     }

@@ -8,8 +8,8 @@ use kelda_proto::{
         AddPartitionsRequest, AddPartitionsResponse, CreateTopicRequest, CreateTopicResponse,
         DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicRequest, DeleteTopicResponse,
         GetTopicRequest, GetTopicResponse, ListOffsetsRequest, ListOffsetsResponse,
-        ListTopicsRequest, ListTopicsResponse, UpdateTopicRequest, UpdateTopicResponse,
-        partition_trim, topic_service_server::TopicService,
+        ListTopicsRequest, ListTopicsResponse, PartitionTrim, UpdateTopicRequest,
+        UpdateTopicResponse, partition_trim, topic_service_server::TopicService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use super::{
     answers::List,
     convert::{self, Checks},
-    status::status,
+    status::{of_old_request, status},
 };
 use crate::{
     broker::{Error, Reader, TopicAdmin},
@@ -261,6 +261,17 @@ impl TopicService for Topics {
         let partitions = request.get_ref().partitions.len();
         few(partitions)?;
         let list = List::of(&request, partitions).await;
-        list.made(self.trimmed(request.into_inner()).await)
+        // The first release said "all" with -1, and wrote no field for 0.
+        let is_old = |trim: &PartitionTrim| {
+            matches!(
+                trim.records,
+                None | Some(partition_trim::Records::BeforeOffset(-1))
+            )
+        };
+        let may_be_old = request.get_ref().partitions.iter().any(is_old);
+        match self.trimmed(request.into_inner()).await {
+            Err(error) if may_be_old => Err(of_old_request(&error)),
+            trimmed => list.made(trimmed),
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kelda_legacy::old_form;
 use kelda_proto::{rpc, v1::ErrorReason};
 use tonic::Status;
 
@@ -20,6 +21,11 @@ const OVERLOAD_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// As the end of a call or a stream.
 pub(super) fn status(error: &Error) -> Status {
     reply(error).into_status()
+}
+
+/// As [`status`], for a request that the first release would have carried out.
+pub(super) fn of_old_request(error: &Error) -> Status {
+    reply(error).with_advice(old_form::ADVICE).into_status()
 }
 
 /// For a process that is not taken for the node that it says it is.
