@@ -89,10 +89,9 @@ impl Node {
     ) -> Result<Self, StartError> {
         let start_time_ms = clock::now_ms();
         let address = |port| SocketAddr::new(config.address, port);
-        let peer_listener = match config.raft_port() {
-            Some(port) => Some(rpc::Listener::bind(address(port), "--cluster-port")?),
-            None => None,
-        };
+        let bind = |port: Option<u16>, flag| port.map(|it| rpc::Listener::bind(address(it), flag));
+        let peer_listener = bind(config.raft_port(), "--cluster-port").transpose()?;
+        let legacy_listener = bind(config.legacy_port, "--legacy-port").transpose()?;
         let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
@@ -116,7 +115,7 @@ impl Node {
             Ok(gossip) => {
                 let start = Start {
                     config,
-                    listener,
+                    listeners: (listener, legacy_listener),
                     peer_listener,
                     marker,
                     this,
@@ -217,7 +216,8 @@ impl Node {
 /// A start that has its ports and its storage.
 struct Start {
     config: Config,
-    listener: rpc::Listener,
+    /// For today's clients, and for those of the first release.
+    listeners: (rpc::Listener, Option<rpc::Listener>),
     peer_listener: Option<rpc::Listener>,
     marker: Option<Marker>,
     this: RegisterNode,
@@ -391,8 +391,8 @@ impl Start {
             ..rpc::Options::default()
         };
         let browsers = config.browsers();
-        let (listener, metrics) = (self.listener, self.metrics);
-        match rpc::Server::start(listener, &broker, metrics, browsers, options) {
+        let (listeners, metrics) = (self.listeners, self.metrics);
+        match rpc::Server::start_with_legacy(listeners, &broker, metrics, browsers, options) {
             Ok(server) => Ok(Node {
                 broker,
                 tasks,

@@ -1,6 +1,9 @@
 //! Takes connections and deals them out to the workers in turn.
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible, future::poll_fn, io, net::SocketAddr, sync::Arc, task::Poll,
+    time::Duration,
+};
 
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -51,6 +54,8 @@ pub enum BindError {
 /// A connection on its way to its worker, which puts it on its own runtime.
 pub(super) struct Accepted {
     pub(super) stream: std::net::TcpStream,
+    /// Position of its listener among those of the server.
+    pub(super) port: usize,
     pub(super) connection: Arc<Connection>,
     pub(super) traffic: Traffic,
 }
@@ -105,19 +110,19 @@ impl Listener {
     }
 }
 
-/// Accepts until it is dropped. Connections for which there is no permit are closed at once.
+/// Accepts until it is dropped. All ports share the permits; connections for which there is none are closed at once.
 pub(super) async fn accept(
-    (listener, lobby): (TcpListener, Lobby),
+    ports: Vec<(TcpListener, Lobby)>,
     workers: Vec<mpsc::Sender<Accepted>>,
     mut connections: Connections,
     metrics: Arc<Metrics>,
     plane: Plane,
 ) {
+    let mut first = 0;
     for worker in workers.iter().cycle() {
-        let (stream, address) = match lobby.take() {
-            Some(early) => early,
-            None => next(&listener, &mut connections).await,
-        };
+        let (port, (stream, address)) = next(&ports, first, &mut connections).await;
+        // A flood at one port must not keep the others waiting.
+        first = port + 1;
         let connection = match connections.admit(address.ip()).await {
             Ok(connection) => connection,
             Err(_full) => {
@@ -132,6 +137,7 @@ pub(super) async fn accept(
                 let traffic = metrics.traffic(plane);
                 let accepted = Accepted {
                     stream,
+                    port,
                     connection,
                     traffic,
                 };
@@ -143,10 +149,26 @@ pub(super) async fn accept(
     }
 }
 
-/// The next connection, however many fail.
-async fn next(listener: &TcpListener, connections: &mut Connections) -> (TcpStream, SocketAddr) {
+/// The next connection, however many fail, with the position of its port. Ports are asked from position `first` on.
+async fn next(
+    ports: &[(TcpListener, Lobby)],
+    first: usize,
+    connections: &mut Connections,
+) -> (usize, (TcpStream, SocketAddr)) {
     loop {
-        match listener.accept().await {
+        let accepting = poll_fn(|cx| {
+            for port in (first..first + ports.len()).map(|port| port % ports.len()) {
+                let (listener, lobby) = &ports[port];
+                if let Some(early) = lobby.take() {
+                    return Poll::Ready(Ok((port, early)));
+                }
+                if let Poll::Ready(accepted) = listener.poll_accept(cx) {
+                    return Poll::Ready(accepted.map(|accepted| (port, accepted)));
+                }
+            }
+            Poll::Pending
+        });
+        match accepting.await {
             Ok(accepted) => return accepted,
             Err(error) if concerns_one_connection(&error) => {}
             Err(error) => {

@@ -16,6 +16,7 @@ mod framing;
 mod groups;
 mod health;
 mod http;
+mod legacy;
 mod listener;
 mod lobby;
 mod paced;

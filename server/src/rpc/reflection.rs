@@ -15,7 +15,7 @@ use crate::middleware::ReceiveBody;
 pub(super) type Boxed = BoxCloneSyncService<Request<ReceiveBody<Body>>, Response<Body>, Infallible>;
 
 /// Descriptors of everything that a node serves, on both ports, and stores, and of the details of its errors, which a
-/// tool can then show in words.
+/// tool can then show in words. The contract comes first.
 pub(super) const DESCRIPTORS: [&[u8]; 5] = [
     kelda_proto::DESCRIPTORS,
     tonic_types::pb::FILE_DESCRIPTOR_SET,
@@ -27,10 +27,11 @@ pub(super) const DESCRIPTORS: [&[u8]; 5] = [
 /// Package of what nodes say to each other, on another port.
 const INTERNAL: &str = "kelda.internal.v1";
 
-/// The services of v1 and v1alpha.
-pub(super) fn services() -> Result<(Boxed, Boxed), Error> {
+/// The services of v1 and v1alpha, for a port with the contract of these descriptors.
+pub(super) fn services(contract: &[u8]) -> Result<(Boxed, Boxed), Error> {
     let mut files = Vec::new();
-    for descriptors in DESCRIPTORS {
+    let [_, others @ ..] = DESCRIPTORS;
+    for descriptors in [contract].into_iter().chain(others) {
         files.extend(FileDescriptorSet::decode(descriptors)?.file);
     }
     files.retain(|file| file.package() != INTERNAL);

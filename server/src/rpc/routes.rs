@@ -45,8 +45,8 @@ use crate::{
 };
 
 /// Names of reflection's services.
-const REFLECTION_V1: &str = "grpc.reflection.v1.ServerReflection";
-const REFLECTION_V1ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
+pub(super) const REFLECTION_V1: &str = "grpc.reflection.v1.ServerReflection";
+pub(super) const REFLECTION_V1ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
 
 /// All gRPC services of a node. A clone costs one reference.
 #[derive(Clone)]
@@ -74,8 +74,8 @@ impl Routes {
             topic_service_server::SERVICE_NAME,
             cluster_service_server::SERVICE_NAME,
         ];
-        let (reflection_v1, reflection_v1alpha) =
-            reflection::services().expect("the descriptors were compiled by our own build");
+        let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_proto::DESCRIPTORS)
+            .expect("the descriptors were compiled by our own build");
         let produce = Produce {
             producer: Arc::clone(broker.producer()),
             quotas: Arc::clone(broker.quotas()),
@@ -158,7 +158,7 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
 }
 
 /// The service in `/package.Service/Method`; empty if there is none.
-fn service_name(path: &str) -> &str {
+pub(super) fn service_name(path: &str) -> &str {
     path.strip_prefix('/')
         .and_then(|path| path.split_once('/'))
         .map_or("", |(service, _method)| service)

@@ -35,9 +35,10 @@ const LEAVE_MAX: Duration = Duration::from_millis(250);
 /// How long HTTP/1.1 waits for the headers of the next request: longer than the minute for which proxies keep connections.
 const HEADERS_WAIT: Duration = Duration::from_secs(75);
 
-/// Serves what is accepted until `stopping` is cancelled, and then until all connections have ended.
+/// Serves what is accepted, with the service of its port, until `stopping` is cancelled, and then until all connections have
+/// ended.
 pub(super) async fn serve<S>(
-    service: S,
+    services: Vec<S>,
     mut accepted: mpsc::Receiver<Accepted>,
     streams_max: u32,
     stopping: CancellationToken,
@@ -59,7 +60,7 @@ pub(super) async fn serve<S>(
         };
         let Some(next) = next else { break };
         let serving = serve_one(
-            service.clone(),
+            services[next.port].clone(),
             next,
             Arc::clone(&protocol),
             stopping.clone(),
@@ -87,6 +88,7 @@ async fn serve_one<S>(
         stream,
         connection,
         traffic,
+        ..
     } = accepted;
     let stream = match TcpStream::from_std(stream) {
         Ok(stream) => stream,

@@ -145,6 +145,7 @@ fn a_library_outside_its_room_is_found() {
         ("pprof", "server/src/telemetry/metrics.rs"),
         ("prometheus", "server/src/telemetry/metrics.rs"),
         ("tonic", "server/src/rpc/produce.rs"),
+        ("kelda_legacy", "server/src/rpc/legacy.rs"),
     ] {
         for text in [
             format!("\nuse {library}::X;"),

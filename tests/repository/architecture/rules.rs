@@ -18,7 +18,7 @@ const SERVER: [&str; 4] = [
 const LINES_MAX: usize = 500;
 
 /// Names of libraries, as their paths start, and where they may be used. A name stands for all that start with it.
-const HOMES: [(&str, &[&str]); 9] = [
+const HOMES: [(&str, &[&str]); 10] = [
     ("openraft", &["server/src/consensus"]),
     ("redb", &["server/storage"]),
     ("memberlist", &["server/src/membership"]),
@@ -32,11 +32,13 @@ const HOMES: [(&str, &[&str]); 9] = [
     ),
     ("prometheus", &["server/src/telemetry"]),
     ("pprof", &["server/src/telemetry"]),
+    ("kelda_legacy", &["server/src/rpc"]),
     ("clap", &["server/src/config", "cli/"]),
     ("toml", &["server/src/config"]),
     (
         "tonic",
         &[
+            "server/legacy",
             "server/src/rpc",
             "server/src/middleware",
             "server/src/peers",

@@ -70,6 +70,11 @@ impl NodeStatus {
         }
     }
 
+    /// Id of this node.
+    pub fn node_id(&self) -> NodeId {
+        self.raft_groups.node()
+    }
+
     /// Status of this node, and of the cluster as it sees it.
     pub async fn get(self: &Arc<Self>) -> Result<v1::GetStatusResponse, Error> {
         // Before the scan, so that its result is not older.

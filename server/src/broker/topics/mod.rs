@@ -25,7 +25,7 @@ use crate::{
     },
     consensus::{CatalogGroup, ChangeError},
     machine::{
-        catalog::{Rejection, TopicRange},
+        catalog::{Rejection, Topic, TopicRange},
         topic_config,
     },
     types::{PartitionNumber, TopicId},
@@ -158,6 +158,12 @@ impl TopicAdmin {
             return Err(Error::invalid("name", "must be given"));
         }
         self.lookup.directory().topic_of(name, id).cloned()
+    }
+
+    /// A topic as this node serves it now. The catalog may be ahead of that.
+    pub fn served(&self, name: &str) -> Option<Arc<Topic>> {
+        let handle = self.named(name, None).ok()?;
+        Some(Arc::clone(&handle.topic))
     }
 
     /// A topic with its partitions.

@@ -187,6 +187,7 @@ where
             patience: None,
             messages: method.client_streaming.then(Messages::default),
             keeps_buffer: method.probe,
+            is_counted: false,
         }))
     }
 }
@@ -207,6 +208,8 @@ pin_project! {
         messages: Option<Messages>,
         // Whether its handler keeps the memory of a large message, as reflection does.
         keeps_buffer: bool,
+        // Whether a body inside `inner` takes the room for it.
+        is_counted: bool,
     }
 }
 
@@ -214,6 +217,27 @@ impl<Q> ReceiveBody<Q> {
     /// Its room.
     pub fn received(&self) -> Arc<Received> {
         Arc::clone(&self.received)
+    }
+}
+
+impl ReceiveBody<tonic::body::Body> {
+    /// The body that `change` makes of this one. Bytes take room as they come, before the change. They keep it during a
+    /// [`Received::pause`], because `change` may hold a whole message then.
+    pub fn through(self, change: impl FnOnce(tonic::body::Body) -> tonic::body::Body) -> Self {
+        let received = Arc::new(Received {
+            taken: self.received.taken.split(0),
+            metrics: Arc::clone(&self.received.metrics),
+        });
+        Self {
+            inner: change(tonic::body::Body::new(self)),
+            received,
+            held: 0,
+            came: 0,
+            patience: None,
+            messages: None,
+            keeps_buffer: false,
+            is_counted: true,
+        }
     }
 }
 
@@ -226,6 +250,9 @@ impl<Q: Body<Data = Bytes, Error = Status>> Body for ReceiveBody<Q> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.project();
+        if *this.is_counted {
+            return this.inner.poll_frame(cx);
+        }
         if let Some(messages) = this.messages
             && *this.held != messages.begun
             && !(*this.keeps_buffer && *this.held > FREE_BYTES)

@@ -15,12 +15,16 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
-use tower::{Service, util::BoxCloneSyncService};
+use tower::{
+    Service,
+    util::{BoxCloneSyncService, Either},
+};
 
 use super::{
     connections::Connections,
     dispatch::{Dispatch, only_grpc},
     http::{self, Pages},
+    legacy,
     listener::{self, Accepted, Listener},
     peer::PeerApi,
     profiles, reflection,
@@ -102,7 +106,8 @@ pub struct StartError(#[from] io::Error);
 /// A server that runs. Dropped without [`Server::shutdown`], it closes its connections at once.
 #[derive(Debug)]
 pub struct Server {
-    address: SocketAddr,
+    /// Of its ports, at least one.
+    addresses: Vec<SocketAddr>,
     acceptor: JoinHandle<()>,
     workers: Vec<Worker>,
     stopping: CancellationToken,
@@ -125,6 +130,18 @@ impl Server {
         browsers: BrowserConfig,
         options: Options,
     ) -> Result<Self, StartError> {
+        Self::start_with_legacy((listener, None), broker, metrics, browsers, options)
+    }
+
+    /// As [`Server::start`], perhaps with a second port for the contract of the first release. Both share the workers and
+    /// all limits.
+    pub fn start_with_legacy(
+        (listener, legacy_listener): (Listener, Option<Listener>),
+        broker: &Broker,
+        metrics: Arc<Metrics>,
+        browsers: BrowserConfig,
+        options: Options,
+    ) -> Result<Self, StartError> {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
         let limiter = Arc::clone(broker.quotas().limiter());
@@ -133,15 +150,20 @@ impl Server {
         let profiles = profiles::router(options.profiling, stopping.clone());
         let pages = http::router(Pages::new(broker, Arc::clone(&metrics)), profiles);
         let routes = Routes::new(broker, &stopping, &options);
-        let service = Dispatch::new(stack, browsers, routes, pages);
-        Self::serve(
-            listener,
-            &service,
-            Plane::Client,
-            metrics,
-            options,
-            stopping,
-        )
+        let service = Dispatch::new(
+            stack.clone(),
+            browsers.clone(),
+            routes.clone(),
+            pages.clone(),
+        );
+        let mut ports = vec![(listener, Either::Left(service))];
+        if let Some(listener) = legacy_listener {
+            let address = listener.address();
+            tracing::info!(%address, "the legacy port serves the contract of release 302415a");
+            let service = legacy::service(address.port(), broker, stack, browsers, routes, pages);
+            ports.push((listener, Either::Right(service)));
+        }
+        Self::serve(ports, Plane::Client, metrics, options, stopping)
     }
 
     /// Serves the other nodes of the cluster, with at most `workers` threads. Must be called on the runtime that is to accept connections.
@@ -165,14 +187,19 @@ impl Server {
         };
         let stopping = api.stopping();
         let service = only_grpc(stack.service(api.service()));
-        Self::serve(listener, &service, Plane::Peer, metrics, options, stopping)
+        Self::serve(
+            vec![(listener, service)],
+            Plane::Peer,
+            metrics,
+            options,
+            stopping,
+        )
     }
 
-    /// Serves anything. Whoever is behind `service` should end its streams when `stopping` is cancelled, which
+    /// Serves anything, on at least one port. Whoever is behind a service should end its streams when `stopping` is cancelled, which
     /// [`Server::shutdown`] does.
     fn serve<S>(
-        listener: Listener,
-        service: &S,
+        ports: Vec<(Listener, S)>,
         plane: Plane,
         metrics: Arc<Metrics>,
         options: Options,
@@ -185,8 +212,10 @@ impl Server {
             + Sync
             + 'static,
     {
-        let address = listener.address();
-        let listener = listener.start()?;
+        let (listeners, services): (Vec<_>, Vec<_>) = ports.into_iter().unzip();
+        let addresses = listeners.iter().map(Listener::address).collect();
+        let listeners = listeners.into_iter().map(Listener::start);
+        let listeners = listeners.collect::<Result<_, _>>()?;
         let killed = CancellationToken::new();
         // If a later worker cannot be started, those before it must not stay.
         let kill_on_failure = killed.clone().drop_guard();
@@ -197,7 +226,7 @@ impl Server {
             let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
             let worker = Worker::start(
                 format!("kelda-{name}-{number}"),
-                service.clone(),
+                services.clone(),
                 accepted,
                 options.connection_streams_max,
                 stopping.clone(),
@@ -207,21 +236,26 @@ impl Server {
             senders.push(sender);
         }
         let connections = Connections::new(options.connections_max, options.closes_idle);
-        let accept = listener::accept(listener, senders, connections, metrics, plane);
+        let accept = listener::accept(listeners, senders, connections, metrics, plane);
         let killed = kill_on_failure.disarm();
         Ok(Self {
-            address,
+            addresses,
             acceptor: tokio::spawn(accept),
             workers,
             stopping,
             killed,
-            service: BoxCloneSyncService::new(service.clone()),
+            service: BoxCloneSyncService::new(services[0].clone()),
         })
     }
 
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.addresses[0]
+    }
+
+    /// Where it serves the contract of the first release, if it does.
+    pub fn legacy_address(&self) -> Option<SocketAddr> {
+        self.addresses.get(1).copied()
     }
 
     /// Carries a call out on the current runtime, as if it had come by a connection. Dropped, it is cancelled.
@@ -266,7 +300,7 @@ impl Drop for Server {
 impl Worker {
     fn start<S>(
         name: String,
-        service: S,
+        services: Vec<S>,
         accepted: mpsc::Receiver<Accepted>,
         streams_max: u32,
         stopping: CancellationToken,
@@ -291,7 +325,7 @@ impl Worker {
                 // Both branches may be dropped at any time: connections are tasks of their own, and the runtime
                 // ends them below.
                 tokio::select! {
-                    () = serve(service, accepted, streams_max, stopping) => {}
+                    () = serve(services, accepted, streams_max, stopping) => {}
                     () = killed.cancelled() => {}
                 }
             });

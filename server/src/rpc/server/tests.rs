@@ -44,8 +44,7 @@ fn start(options: Options) -> Fixture {
     let service = Dispatch::new(stack, browsers, health, axum::Router::new());
     let listener = Listener::bind(anywhere(), "--port").unwrap();
     let server = Server::serve(
-        listener,
-        &service,
+        vec![(listener, service)],
         Plane::Client,
         Arc::clone(&metrics),
         options,
