@@ -6,6 +6,7 @@ mod consume;
 mod durability;
 mod fetch;
 mod http;
+mod legacy;
 mod offsets;
 mod produce;
 mod produce_stream;
