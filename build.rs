@@ -60,6 +60,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         let attribute = format!("#[serde(serialize_with = \"crate::json::{function}\")]");
         config = config.field_attribute(field, attribute);
     }
+    for field in JSON_RENAMED {
+        let (_, name) = field.rsplit_once('.').ok_or("a field has a message")?;
+        let function = format!("crate::json::renamed::{name}");
+        let attribute = format!("#[serde(flatten, serialize_with = \"{function}\")]");
+        config = config.field_attribute(field, attribute);
+    }
     config
         .bytes(".")
         // Maps that are stored have one byte form, whatever the order of insertion.
@@ -96,14 +102,26 @@ const JSON: [&str; 22] = [
     ".kelda.v1.TopicConfig",
 ];
 /// Their fields that are no plain data, with the functions of `proto/json.rs` that write them.
-const JSON_FIELDS: [(&str, &str); 7] = [
+const JSON_FIELDS: [(&str, &str); 6] = [
     (".kelda.v1.AssignmentMove.reason", "assignment_reason"),
     (".kelda.v1.ConsumerGroup.mode", "group_mode"),
-    (".kelda.v1.GetStatusResponse.start_time", "time"),
     (".kelda.v1.GroupMember.state", "member_state"),
     (".kelda.v1.GroupThrottle.reason", "throttle_reason"),
     (".kelda.v1.Replica.state", "replica_state"),
     (".kelda.v1.Topic.create_time", "time"),
+];
+/// Their fields that had another name in a release. `proto/json.rs` writes them under both.
+const JSON_RENAMED: [&str; 10] = [
+    ".kelda.v1.AssignmentMove.new_leader_id",
+    ".kelda.v1.AssignmentMove.new_replica_ids",
+    ".kelda.v1.AssignmentMove.old_leader_id",
+    ".kelda.v1.AssignmentMove.old_replica_ids",
+    ".kelda.v1.GetStatusResponse.catalog_leader_id",
+    ".kelda.v1.GetStatusResponse.start_time",
+    ".kelda.v1.Node.peer_address",
+    ".kelda.v1.PartitionAssignment.leader_id",
+    ".kelda.v1.PartitionAssignment.replica_ids",
+    ".kelda.v1.PartitionInfo.leader_id",
 ];
 
 /// A directory with the protos that the next version changes. It is empty unless this build stands for that version.

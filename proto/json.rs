@@ -48,3 +48,62 @@ impl fmt::Display for DeadLetterReason {
 fn lower(name: &str, prefix: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_str(&name.strip_prefix(prefix).unwrap_or(name).to_lowercase())
 }
+
+/// Fields that had another name in a release. Each function writes its field under both names, since scripts still read the
+/// old one. The old names have no null for a node or an address: they have 0, or the empty string.
+pub(crate) mod renamed {
+    use prost_types::Timestamp;
+    use serde::{Serialize, Serializer, ser::SerializeMap as _};
+
+    macro_rules! renamed {
+        ($name:ident: $type:ty, $old_name:literal, $old_value:expr) => {
+            pub(crate) fn $name<S: Serializer>(value: &$type, to: S) -> Result<S::Ok, S::Error> {
+                both(
+                    (stringify!($name), value),
+                    ($old_name, $old_value(value)),
+                    to,
+                )
+            }
+        };
+    }
+
+    renamed!(catalog_leader_id: Option<u64>, "catalog_leader", or_zero);
+    renamed!(leader_id: Option<u64>, "leader", or_zero);
+    renamed!(new_leader_id: Option<u64>, "leader_after", or_zero);
+    renamed!(new_replica_ids: [u64], "replicas_after", std::convert::identity);
+    renamed!(old_leader_id: Option<u64>, "leader_before", or_zero);
+    renamed!(old_replica_ids: [u64], "replicas_before", std::convert::identity);
+    renamed!(peer_address: Option<String>, "raft_address", or_empty);
+    renamed!(replica_ids: [u64], "replicas", std::convert::identity);
+
+    pub(crate) fn start_time<S: Serializer>(
+        time: &Option<Timestamp>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let milliseconds = time.map(|time| {
+            let whole = time.seconds.saturating_mul(1000);
+            whole.saturating_add(i64::from(time.nanos / 1_000_000))
+        });
+        let text = time.map(|time| time.to_string());
+        both(("start_time", text), ("start_time_ms", milliseconds), to)
+    }
+
+    fn both<S: Serializer>(
+        (name, value): (&str, impl Serialize),
+        (old_name, old_value): (&str, impl Serialize),
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let mut fields = to.serialize_map(Some(2))?;
+        fields.serialize_entry(name, &value)?;
+        fields.serialize_entry(old_name, &old_value)?;
+        fields.end()
+    }
+
+    fn or_zero(id: &Option<u64>) -> u64 {
+        id.unwrap_or_default()
+    }
+
+    fn or_empty(address: &Option<String>) -> &str {
+        address.as_deref().unwrap_or_default()
+    }
+}
