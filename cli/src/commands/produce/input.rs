@@ -1,12 +1,11 @@
 //! Reads the input on a thread of its own, ahead of what is sent.
 
-use std::{fs::File, io, path::Path, thread};
+use std::{cell::Cell, fs::File, io, path::Path, thread};
 
-use kelda_proto::v1::LogRecord;
 use tokio::sync::mpsc;
 
 use super::{
-    lines::{self, Lines},
+    format::{Entry, Error, Format, Records},
     record::Template,
 };
 use crate::failure::Failure;
@@ -15,13 +14,25 @@ use crate::failure::Failure;
 const BLOCKS: usize = 4;
 
 /// Records of the input, in blocks in the order of the lines.
-pub(super) type Blocks = mpsc::Receiver<Result<Vec<LogRecord>, lines::Error>>;
+pub(super) type Blocks = mpsc::Receiver<Result<Block, Error>>;
+
+pub(super) struct Block {
+    pub(super) entries: Vec<Entry>,
+    /// Bytes of the input that have been read so far.
+    pub(super) read_bytes: u64,
+}
 
 /// Input that is open.
 pub(super) struct Input {
     source: Box<dyn io::Read + Send>,
     /// Bytes that will come, where that is known.
     pub(super) bytes: Option<u64>,
+}
+
+/// A source that counts its bytes, of which records tell little once they are decoded.
+struct Counted<'a> {
+    source: Box<dyn io::Read + Send>,
+    bytes: &'a Cell<u64>,
 }
 
 impl Input {
@@ -46,32 +57,44 @@ impl Input {
 
     /// Starts to read. The thread ends with the input, on an error, or when nobody takes its blocks; it may stay
     /// behind waiting for input, which does not keep the process.
-    pub(super) fn read(self, template: Template) -> Blocks {
+    pub(super) fn read(self, format: Format, template: Template) -> Blocks {
         let (sender, blocks) = mpsc::channel(BLOCKS);
         thread::spawn(move || {
-            let mut lines = Lines::new(self.source);
-            loop {
-                let mut block = Vec::new();
-                let read = lines.read(&mut block);
-                let ends = block.is_empty();
-                let records: Vec<LogRecord> = block
-                    .into_iter()
-                    .map(|line| template.record(line))
-                    .collect();
-                if !ends && sender.blocking_send(Ok(records)).is_err() {
-                    return;
-                }
-                match read {
-                    Err(error) => {
-                        // If nobody listens any more, nobody misses the error.
-                        let _ = sender.blocking_send(Err(error));
-                        return;
-                    }
-                    Ok(()) if ends => return,
-                    Ok(()) => {}
-                }
+            if let Err(error) = self.send(format, template, &sender) {
+                // If nobody listens any more, nobody misses the error.
+                let _ = sender.blocking_send(Err(error));
             }
         });
         blocks
+    }
+
+    fn send(
+        self,
+        format: Format,
+        template: Template,
+        sender: &mpsc::Sender<Result<Block, Error>>,
+    ) -> Result<(), Error> {
+        let bytes = &Cell::new(0);
+        let source = self.source;
+        let mut records = Records::open(Counted { source, bytes }, format, template)?;
+        loop {
+            let mut entries = Vec::new();
+            let has_more = records.read(&mut entries);
+            let block = Block {
+                entries,
+                read_bytes: bytes.get(),
+            };
+            if sender.blocking_send(Ok(block)).is_err() || !has_more? {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl io::Read for Counted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.source.read(buffer)?;
+        self.bytes.update(|bytes| bytes + read as u64);
+        Ok(read)
     }
 }

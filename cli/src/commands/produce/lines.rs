@@ -3,7 +3,6 @@
 use std::io::{self, ErrorKind, Read};
 
 use bytes::{Bytes, BytesMut};
-use kelda_proto::limits::RECORD_BYTES_MAX;
 
 /// Bytes to ask the input for at once.
 const READ_BYTES: usize = 256 * 1024;
@@ -16,11 +15,13 @@ pub(super) enum Error {
     Read(#[from] io::Error),
     /// A line is larger than any record may be.
     #[error(
-        "line {line} is longer than {RECORD_BYTES_MAX} bytes, the largest record that a broker takes"
+        "line {line} is longer than {limit} bytes, too long for any record that a broker takes"
     )]
     TooLong {
         /// Its number, from 1.
         line: u64,
+        /// Most bytes.
+        limit: usize,
     },
 }
 
@@ -30,15 +31,17 @@ pub(super) struct Lines<R> {
     /// Read, but the end of the line is missing.
     rest: BytesMut,
     lines: u64,
+    line_bytes_max: usize,
 }
 
 impl<R: Read> Lines<R> {
-    /// Lines of this source.
-    pub(super) fn new(source: R) -> Self {
+    /// Lines of this source. It stops to look for the end of a line after `line_bytes_max`.
+    pub(super) fn new(source: R, line_bytes_max: usize) -> Self {
         Self {
             source,
             rest: BytesMut::new(),
             lines: 0,
+            line_bytes_max,
         }
     }
 
@@ -62,9 +65,10 @@ impl<R: Read> Lines<R> {
                 split(&complete, lines);
                 break;
             }
-            if self.rest.len() > RECORD_BYTES_MAX {
+            if self.rest.len() > self.line_bytes_max {
                 return Err(Error::TooLong {
                     line: self.lines + 1,
+                    limit: self.line_bytes_max,
                 });
             }
         }
@@ -97,15 +101,16 @@ fn split(block: &Bytes, lines: &mut Vec<Bytes>) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use kelda_proto::limits::RECORD_BYTES_MAX;
     use proptest::prelude::*;
 
     use super::*;
 
     /// A source that gives a few bytes at a time.
-    struct Drops<'a> {
-        input: &'a [u8],
-        sizes: Vec<usize>,
+    pub(crate) struct Drops<'a> {
+        pub(crate) input: &'a [u8],
+        pub(crate) sizes: Vec<usize>,
     }
 
     impl Read for Drops<'_> {
@@ -116,7 +121,7 @@ mod tests {
     }
 
     fn all(source: impl Read) -> Result<Vec<Bytes>, Error> {
-        let (mut reader, mut lines) = (Lines::new(source), Vec::new());
+        let (mut reader, mut lines) = (Lines::new(source, RECORD_BYTES_MAX), Vec::new());
         loop {
             let before = lines.len();
             reader.read(&mut lines)?;
@@ -139,7 +144,7 @@ mod tests {
     fn a_line_without_end_is_refused_by_its_number() {
         let endless = b"one\ntwo\n".chain(io::repeat(b'x'));
         let error = all(endless).expect_err("line 3 never ends");
-        assert!(matches!(error, Error::TooLong { line: 3 }), "{error}");
+        assert!(matches!(error, Error::TooLong { line: 3, .. }), "{error}");
     }
 
     #[test]

@@ -1,10 +1,16 @@
 //! `kelda produce`: lines to records of a topic.
 
+mod encoding;
+mod format;
 mod input;
+mod json;
 mod lines;
+mod notes;
 mod progress;
 mod record;
+mod send;
 mod summary;
+mod text;
 
 use std::{convert::Infallible, path::PathBuf, pin::pin, time::Duration};
 
@@ -13,14 +19,16 @@ use clap::{Args, ValueEnum};
 use kelda_client::{Producer, ProducerOptions};
 use kelda_proto::{
     limits::BATCH_BYTES_DEFAULT,
-    v1::{Acks as WireAcks, Header, LogRecord},
+    v1::{Acks as WireAcks, Header},
 };
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use self::{
-    input::{Blocks, Input},
+    format::Format,
+    input::Input,
     progress::Progress,
     record::Template,
+    send::{TICK, send},
     summary::{Counts, Stop},
 };
 use crate::{
@@ -29,7 +37,7 @@ use crate::{
         options::{Compression, milliseconds},
         quota::note_throttled,
     },
-    failure::Failure,
+    failure::{Exit, Failure},
     interrupt::{self, SETTLE_MAX},
     output::OutputOption,
     parse::{
@@ -38,14 +46,14 @@ use crate::{
     },
 };
 
-/// How often it is looked whether records have failed, and the progress is shown, while input is slow.
-const TICK: Duration = Duration::from_millis(250);
-
 /// Write lines of text as records to a topic, and wait until all are acknowledged
 ///
 /// Each line, without its line feed, is the value of a record. Stops at the first failure. A summary goes to standard
 /// error, or with -o json to standard output: topic, sent, acknowledged, failed (not written, or not known to be
 /// written), seconds, bytes (of keys and values sent), throttled_seconds (only if a quota slowed it), error.
+///
+/// With --input-format json each line is a whole record, as `kelda consume -o json` writes it. Then --key, --delay,
+/// --deliver-at and --ttl apply to the records that have no key or no such time, and --header adds to their headers.
 #[derive(Debug, Args)]
 pub(crate) struct Produce {
     /// Name of the topic
@@ -53,6 +61,9 @@ pub(crate) struct Produce {
     /// Read this file instead of standard input
     #[arg(long, short = 'F', value_name = "FILE")]
     file: Option<PathBuf>,
+    /// How to read the input
+    #[arg(long, short, value_enum, default_value_t = Format::Bytes, value_name = "FORMAT")]
+    input_format: Format,
     /// Key of every record
     #[arg(long, short, value_name = "KEY")]
     key: Option<String>,
@@ -74,7 +85,10 @@ pub(crate) struct Produce {
     /// Write all records to this partition [default: by key; without keys, each batch goes to the next partition]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u32).range(..=i64::from(i32::MAX)))]
     partition: Option<u32>,
-    /// When to acknowledge: quorum, after fsync on a majority of the replicas; none, once in the broker's memory
+    /// With --input-format json: write each record to the partition that its line names
+    #[arg(long, conflicts_with = "partition")]
+    keep_partitions: bool,
+    /// When to acknowledge: quorum (or all), after fsync on a majority of the replicas; none, once in the broker's memory
     #[arg(long, value_enum, default_value_t = Acks::Quorum, value_name = "ACKS")]
     acks: Acks,
     /// Compression of batches
@@ -95,12 +109,15 @@ pub(crate) struct Produce {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Acks {
+    // Kafka's name for its strongest acknowledgement.
+    #[value(alias = "all")]
     Quorum,
     None,
 }
 
 impl Produce {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        self.check()?;
         let input = Input::open(self.file.as_deref())?;
         let client = options.connect().await?;
         let producer = client
@@ -113,7 +130,7 @@ impl Produce {
         let stop = tokio::select! {
             // Cancelled only to end: what was posted is counted by the producer, the rest was never sent.
             stop = send(
-                input.read(self.template()),
+                input.read(self.input_format, self.template()),
                 &producer,
                 &mut counts,
                 &mut progress,
@@ -136,6 +153,19 @@ impl Produce {
         counts
             .end(&self.topic, producer.summary(), settled)
             .finish(self.output.output)
+    }
+
+    /// Refuses the flags that would have no effect on this input format.
+    fn check(&self) -> Result<(), Failure> {
+        let is_json = self.input_format == Format::Json;
+        let mistake = if is_json && self.key_separator.is_some() {
+            "--key-separator and --input-format json cannot be combined: a line of JSON has its key in \"key\""
+        } else if !is_json && self.keep_partitions {
+            "--keep-partitions needs --input-format json: other lines name no partition"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Exit::Usage, mistake))
     }
 
     fn producer_options(&self) -> ProducerOptions {
@@ -163,6 +193,7 @@ impl Produce {
             delay_ms: self.delay,
             deliver_at_ms: self.deliver_at,
             ttl_ms: self.ttl,
+            keeps_partitions: self.keep_partitions,
         }
     }
 }
@@ -174,53 +205,6 @@ async fn watch_quotas(producer: &Producer) -> Infallible {
     }
     note_throttled();
     std::future::pending().await
-}
-
-/// Sends blocks until there are no more, or something stops it.
-async fn send(
-    mut blocks: Blocks,
-    producer: &Producer,
-    counts: &mut Counts,
-    progress: &mut Progress,
-) -> Stop {
-    let mut tick = interval(TICK);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        let block = tokio::select! {
-            // Each branch may be cancelled: a block is either taken or still in the channel.
-            block = blocks.recv() => block,
-            _ = tick.tick() => Some(Ok(Vec::new())),
-        };
-        let posted = match block {
-            None => return Stop::End,
-            Some(Err(error)) => return Stop::input(&error),
-            Some(Ok(records)) => post(records, producer, counts).await,
-        };
-        if let Err(stop) = posted {
-            return stop;
-        }
-        // With their line feeds, so that the end of a file is the end of the bar.
-        progress.update(counts.bytes + counts.lines, counts.lines);
-        if producer.summary().failed > 0 {
-            return Stop::End;
-        }
-    }
-}
-
-/// Hands records to the producer, as fast as it takes them.
-async fn post(
-    records: Vec<LogRecord>,
-    producer: &Producer,
-    counts: &mut Counts,
-) -> Result<(), Stop> {
-    for record in records {
-        producer
-            .post(&record)
-            .await
-            .map_err(|error| Stop::refused(counts.lines + 1, error))?;
-        counts.sent(&record);
-    }
-    Ok(())
 }
 
 fn separator(text: &str) -> Result<Bytes, String> {

@@ -19,28 +19,33 @@ pub(super) struct Template {
     pub(super) deliver_at_ms: Option<i64>,
     /// Time to live of every record.
     pub(super) ttl_ms: Option<i64>,
+    /// Each record goes to the partition that its line names.
+    pub(super) keeps_partitions: bool,
 }
 
 impl Template {
-    /// The record of a line.
-    pub(super) fn record(&self, line: Bytes) -> LogRecord {
-        let (key, value) = match self
-            .separator
-            .as_deref()
-            .and_then(|separator| cut(&line, separator))
-        {
+    /// The key and the value of a line.
+    pub(super) fn split(&self, line: Bytes) -> LogRecord {
+        let separator = self.separator.as_deref();
+        let (key, value) = match separator.and_then(|separator| cut(&line, separator)) {
             Some((key, value)) => (Some(key), value),
-            None => (self.key.clone(), line),
+            None => (None, line),
         };
-        let delayed = self.delay_ms.map(|delay| now_ms().saturating_add(delay));
         LogRecord {
             key,
             value: Some(value),
-            headers: self.headers.clone(),
-            timestamp_ms: None,
-            deliver_at_ms: delayed.or(self.deliver_at_ms),
-            ttl_ms: self.ttl_ms,
+            ..LogRecord::default()
         }
+    }
+
+    /// Adds the headers to a record, and the key and the times that it lacks.
+    pub(super) fn complete(&self, mut record: LogRecord) -> LogRecord {
+        let delayed = self.delay_ms.map(|delay| now_ms().saturating_add(delay));
+        record.key = record.key.or_else(|| self.key.clone());
+        record.headers.extend_from_slice(&self.headers);
+        record.deliver_at_ms = record.deliver_at_ms.or(delayed).or(self.deliver_at_ms);
+        record.ttl_ms = record.ttl_ms.or(self.ttl_ms);
+        record
     }
 }
 
@@ -67,7 +72,7 @@ mod tests {
             separator,
             ..Default::default()
         }
-        .record(Bytes::from_static(line.as_bytes()));
+        .split(Bytes::from_static(line.as_bytes()));
         (record.key, record.value.expect("a line is a value"))
     }
 
@@ -94,15 +99,16 @@ mod tests {
             separator: Some(":".into()),
             ..Default::default()
         };
-        assert_eq!(template.record("value".into()).key, Some("all".into()));
-        assert_eq!(template.record("own:value".into()).key, Some("own".into()));
+        let key = |line: &'static str| template.complete(template.split(line.into())).key;
+        assert_eq!(key("value"), Some("all".into()));
+        assert_eq!(key("own:value"), Some("own".into()));
     }
 
     proptest! {
         #[test]
         fn key_separator_and_value_make_the_line(line in "[ab:]{0,12}", separator in "[ab:]{1,3}") {
             let template = Template { separator: Some(separator.clone().into()), ..Default::default() };
-            let record = template.record(line.clone().into());
+            let record = template.split(line.clone().into());
             let value = record.value.expect("a line is a value");
             let joined = match &record.key {
                 Some(key) => [key.as_ref(), separator.as_bytes(), &value].concat(),

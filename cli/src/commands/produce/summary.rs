@@ -6,7 +6,7 @@ use kelda_client::Error;
 use kelda_proto::{batch, v1::LogRecord};
 use serde::Serialize;
 
-use super::lines;
+use super::{format, lines};
 use crate::{
     failure::{Exit, Failure},
     output::{Output, counted, write_stderr, write_stdout},
@@ -16,10 +16,9 @@ use crate::{
 /// What has been handed to the producer.
 pub(super) struct Counts {
     started: Instant,
-    /// Lines.
-    pub(super) lines: u64,
+    pub(super) records: u64,
     /// Bytes of their keys and values.
-    pub(super) bytes: u64,
+    bytes: u64,
 }
 
 /// Why no more is sent.
@@ -49,10 +48,10 @@ impl Stop {
     }
 
     /// The input is at fault.
-    pub(super) fn input(error: &lines::Error) -> Self {
+    pub(super) fn input(error: &format::Error) -> Self {
         match error {
-            lines::Error::TooLong { .. } => Self::Refused(error.to_string()),
-            lines::Error::Read(_) => Self::Input(error.to_string()),
+            format::Error::Lines(lines::Error::Read(_)) => Self::Input(error.to_string()),
+            _ => Self::Refused(error.to_string()),
         }
     }
 }
@@ -62,7 +61,7 @@ impl Counts {
     pub(super) fn start() -> Self {
         Self {
             started: Instant::now(),
-            lines: 0,
+            records: 0,
             bytes: 0,
         }
     }
@@ -71,7 +70,7 @@ impl Counts {
     pub(super) fn sent(&mut self, record: &LogRecord) {
         let bytes =
             |field: &Option<bytes::Bytes>| field.as_ref().map_or(0, |bytes| bytes.len() as u64);
-        self.lines += 1;
+        self.records += 1;
         self.bytes += bytes(&record.key) + bytes(&record.value);
     }
 

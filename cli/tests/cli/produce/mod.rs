@@ -1,5 +1,8 @@
 //! `kelda produce`.
 
+mod round_trip;
+mod text;
+
 use std::io::Write;
 
 use serde_json::Value;
@@ -126,4 +129,12 @@ fn acks_none_counts_what_was_taken() {
     let two_batches = ["orders", "--acks=none", "--batch-bytes=1", "-o", "json"];
     let summary = json(&broker.produce(&two_batches, "a\nb\n"));
     assert_eq!(summary["acknowledged"], 2);
+}
+
+#[test]
+fn acks_all_waits_for_the_commit() {
+    let broker = Broker::ephemeral();
+    broker.ok(&["topic", "create", "orders"]);
+    broker.produce(&["orders", "--acks", "all"], "a\n");
+    assert_eq!(broker.ok(&["consume", "orders"]), "a\n");
 }
