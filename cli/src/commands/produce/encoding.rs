@@ -74,12 +74,24 @@ impl ByteOrder {
             _ => &characters,
         };
         let text: Vec<char> = whole.iter().cloned().collect::<Result<_, _>>().ok()?;
-        let is_binary = |it: &char| it.is_ascii_control() && !"\t\n\x0c\r\x1b".contains(*it);
         let has_line_feed = text.contains(&'\n');
         let ascii = text.iter().filter(|it| it.is_ascii()).count();
-        let is_text = !text.iter().any(is_binary) && (has_line_feed || 2 * ascii > text.len());
+        // A stray zero byte before a line feed must not turn UTF-8 into Chinese.
+        let is_other_script = has_line_feed && !is_utf8_but_for_zeros(head);
+        let is_text =
+            !text.iter().copied().any(is_binary) && (2 * ascii > text.len() || is_other_script);
         is_text.then_some((has_line_feed, ascii))
     }
+}
+
+fn is_utf8_but_for_zeros(head: &[u8]) -> bool {
+    // The head may end within a character.
+    let is_utf8 = !std::str::from_utf8(head).is_err_and(|it| it.error_len().is_some());
+    is_utf8 && !head.iter().any(|it| *it != 0 && is_binary(char::from(*it)))
+}
+
+fn is_binary(character: char) -> bool {
+    character.is_ascii_control() && !"\t\n\x0c\r\x1b".contains(character)
 }
 
 #[cfg(test)]
@@ -88,7 +100,14 @@ mod tests {
 
     #[test]
     fn utf_16_is_recognised_in_any_script_with_and_without_its_mark() {
-        for text in ["a\n", "no line feed", "привет\r\n", "一上\n", "😀\n", "\nx"] {
+        for text in [
+            "a\n",
+            "no line feed",
+            "привет\r\n",
+            "一上语言\n",
+            "😀\n",
+            "\nx",
+        ] {
             for mark in ["", "\u{feff}"] {
                 let units = || mark.encode_utf16().chain(text.encode_utf16());
                 let little = Vec::from_iter(units().flat_map(u16::to_le_bytes));
@@ -104,12 +123,14 @@ mod tests {
 
     #[test]
     fn other_input_is_not_taken_for_utf_16() {
-        let others: [&[u8]; 7] = [
+        let others: [&[u8]; 9] = [
             b"",
             b"a",
             "привет\n".as_bytes(),
             b"caf\xe9\n",
             b"k\0v\n",
+            b"anna\0\n",
+            "zoë\tend\0\nanna\n".as_bytes(),
             b"key\0value\nother\0more\n",
             b"\x01\0\x02\0\n\0",
         ];
