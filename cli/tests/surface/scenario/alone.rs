@@ -140,7 +140,7 @@ fn group(session: &mut Session<'_>) {
         group delete env -o json",
     );
     let _member = session.spawn("consume -g g --follow", b"");
-    let known = [".partitions[].member_id string", ".lag_ms integer"];
+    let known = [".members[].member_id", ".lag_ms integer"];
     session.until("group describe g -o json", &known);
 }
 
