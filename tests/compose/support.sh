@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Functions for the scripts of this directory.
+# Functions for the scripts of this directory and of tests/install.
 
 ok() { echo "ok: $1"; }
 
@@ -8,10 +8,10 @@ fail() {
     exit 1
 }
 
-# skip REASON: ends the test on a machine that cannot run an engine.
+# skip REASON: ends the test on a machine that cannot run it.
 skip() {
-    [[ ${CI:-} != true ]] || fail "compose-test cannot run: $1"
-    echo "compose-test skipped: $1"
+    [[ ${CI:-} != true ]] || fail "$0 cannot run: $1"
+    echo "$0 skipped: $1"
     exit 0
 }
 
