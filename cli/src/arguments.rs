@@ -18,6 +18,7 @@ use crate::{
         doctor::Doctor,
         group::Group,
         health::Health,
+        man_pages::ManPages,
         produce::Produce,
         profile::Profile,
         quota::Quotas,
@@ -31,7 +32,8 @@ use crate::{
 
 /// Kelda: a durable, partitioned log that speaks gRPC. Broker and command line in one binary.
 #[derive(Debug, Parser)]
-#[command(name = "kelda", version, after_help = EXIT_CODES_HELP, propagate_version = true)]
+#[command(name = "kelda", after_help = EXIT_CODES_HELP)]
+#[command(version = env!("VERSION_WITH_COMMIT"), propagate_version = true)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     client: ClientOptions,
@@ -72,6 +74,7 @@ enum Command {
     #[command(subcommand)]
     Profile(Profile),
     Completions(Completions),
+    ManPages(ManPages),
 }
 
 impl Arguments {
@@ -125,6 +128,7 @@ impl Arguments {
             Command::Bench(command) => command.run(&options),
             Command::Profile(command) => block_on(command.run(&options)),
             Command::Completions(command) => command.run(),
+            Command::ManPages(command) => command.run(),
         }
     }
 }

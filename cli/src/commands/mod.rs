@@ -10,6 +10,7 @@ pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod health;
+pub(crate) mod man_pages;
 mod options;
 pub(crate) mod produce;
 pub(crate) mod profile;
