@@ -3,18 +3,25 @@
 # "source" compiles the binary; "prebuilt" takes dist/kelda.
 ARG BINARY=source
 
-# Docker's classic builder runs every stage, needed or not. ONBUILD defers the steps to the stage that is chosen.
-FROM rust:1.95.0-slim-trixie AS source
-WORKDIR /src
-ONBUILD COPY . .
-ONBUILD RUN cargo build --release --locked -p kelda-cli && mv target/release/kelda /kelda && rm -r target
-
-FROM debian:trixie-slim AS prebuilt
-ONBUILD COPY dist/kelda /kelda
+# Docker's classic builder runs every stage, needed or not. So these two only choose a base, and the next one does the work.
+FROM docker.io/library/rust:1.95.0-slim-trixie AS source
+FROM docker.io/library/debian:trixie-slim AS prebuilt
 
 FROM ${BINARY} AS binary
+ARG BINARY
+# The profile of Cargo.toml: "image" builds in less time, "release" runs faster.
+ARG PROFILE=image
+# The commit for --version, where the context cannot tell it: in a git worktree.
+ARG BUILD_KELDA_COMMIT=""
+WORKDIR /src
+COPY . .
+RUN if [ "$BINARY" = prebuilt ]; then \
+        install dist/kelda /kelda; \
+    else \
+        cargo build --locked --profile "$PROFILE" -p kelda-cli && mv target/*/kelda /kelda && rm -r target; \
+    fi
 
-FROM debian:trixie-slim
+FROM docker.io/library/debian:trixie-slim
 LABEL org.opencontainers.image.title="Kelda" \
       org.opencontainers.image.description="A durable, partitioned log that speaks gRPC" \
       org.opencontainers.image.licenses="Apache-2.0"

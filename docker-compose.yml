@@ -40,6 +40,8 @@ services:
       context: .
       args:
         BINARY: ${IMAGE_BINARY:-source}
+        PROFILE: ${IMAGE_PROFILE:-image}
+        BUILD_KELDA_COMMIT: ${BUILD_KELDA_COMMIT:-}
     command: [serve, --node-id=node1]
     ports: ["127.0.0.1:8081:8080"]
     volumes: ["node1:/var/lib/kelda"]

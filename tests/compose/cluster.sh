@@ -65,9 +65,23 @@ is_whole() {
 the_readme_starts_a_cluster() {
     expect "Compose $(docker compose version --short) accepts the profile" "collector grafana jaeger node1 node2 node3 prometheus" \
         "$(docker compose --profile observability config --services | sort | xargs)"
+    expect "one service builds the image for all" 1 "$(docker compose config | grep -c '^ *build:')"
     documented README.md start
     expect "the commands of the README print the record" hello "$(tail -n 1 start.log)"
     expect "the cluster has three nodes" 3 "$(json 'len(it)' cluster nodes)"
+}
+
+# Also with a prebuilt binary, so that a mistake in .dockerignore shows without a build.
+the_context_has_the_sources() {
+    local stage
+    docker build --build-arg "BINARY=$IMAGE_BINARY" --build-arg PROFILE=image --build-arg BUILD_KELDA_COMMIT= \
+        --target binary --tag stage . >stage.log 2>&1
+    stage=$(docker create stage true)
+    docker cp "$stage:/src" "$HOME/context"
+    docker rm "$stage" >/dev/null
+    expect "the build sees the commit" "$(<.git/HEAD)" "$(<"$HOME/context/.git/HEAD")"
+    [[ $IMAGE_BINARY == prebuilt ]] ||
+        expect "the image names it" "($(cut -c -12 .git/HEAD))" "$(docker exec "$(container node1)" kelda --version | cut -d ' ' -f 3-)"
 }
 
 the_containers_are_confined() {
@@ -146,6 +160,7 @@ a_volume_is_lost() {
 is_silent() { [[ $(json '*(node["id"] for node in it if not node["alive"])' cluster nodes) == "$1" ]]; }
 
 the_readme_starts_a_cluster
+the_context_has_the_sources
 the_containers_are_confined
 the_leader_is_killed_under_load
 nodes_restart

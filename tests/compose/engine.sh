@@ -21,7 +21,7 @@ wait_for "the engine answers" has_started_or_ended >/dev/null
 kill -0 "$engine" 2>/dev/null || skip "dockerd does not start: $(tail -n 1 "$work/engine.log")"
 
 awk '$1 == "FROM" && $2 ~ /:/ && !seen[$2]++ {print $2}' Dockerfile | while read -r image; do
-    docker import "$work/${image%:*}.tar" "$image" >/dev/null
+    docker import "$work/$(basename "${image%:*}").tar" "$image" >/dev/null
 done
 ok "Docker $(docker version --format '{{.Server.Version}}') runs and has the base images"
 

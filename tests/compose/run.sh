@@ -13,7 +13,8 @@ kelda=$(realpath -m "${1:-target/release/kelda}")
 export IMAGE_BINARY=${IMAGE_BINARY:-prebuilt}
 
 rust=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
-grep -q "^FROM rust:$rust-" Dockerfile || fail "the Dockerfile must use Rust $rust, as rust-toolchain.toml does"
+grep -q "^FROM docker.io/library/rust:$rust-" Dockerfile || fail "the Dockerfile must use Rust $rust, as rust-toolchain.toml does"
+! grep -qi '^ *ONBUILD' Dockerfile || fail "the Dockerfile must not use ONBUILD, which podman and buildah drop"
 
 isolated=(unshare --net --mount --pid --mount-proc --kill-child)
 "${isolated[@]}" true 2>/dev/null || skip "its engine needs Linux, root and the right to create namespaces"
@@ -70,6 +71,9 @@ fi
 # A copy, whose directory gives the Compose project the name that the docs assume.
 mkdir -p "$work/kelda/dist"
 git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$work/kelda"
+# The least of a repository that names a commit.
+mkdir "$work/kelda/.git"
+git rev-parse HEAD >"$work/kelda/.git/HEAD"
 strip -o "$work/kelda/dist/kelda" "$kelda"
 chmod 755 "$work/kelda/dist/kelda"
 
@@ -78,3 +82,11 @@ cd "$work/kelda"
 env -i PATH="$PWD/dist:$PATH" HOME="$work" CI="${CI:-}" IMAGE_BINARY="$IMAGE_BINARY" \
     "${isolated[@]}" tests/compose/engine.sh "$work" "$cgroup" &
 wait $!
+
+# cluster.sh has left the files that the Dockerfile sees. Cargo loads the workspace from them, and they have all of each crate.
+cd - >/dev/null
+cargo metadata --no-deps --format-version 1 --manifest-path "$work/context/Cargo.toml" >/dev/null
+for crate in $(cargo tree --locked -p kelda-cli --edges normal,build --prefix none | sed -n "s|.*($PWD/\([^)]*\)).*|\1|p" | sort -u) proto; do
+    diff -r "$work/kelda/$crate" "$work/context/$crate" || fail ".dockerignore holds back files of $crate"
+done
+ok "the context has the sources of the binary"
