@@ -221,8 +221,8 @@ has_old_layout() { compgen -G "$TOOLS/*.version" >/dev/null; }
 provide() {
     refuse_what_cannot_be_installed
     if [[ -z ${apt[*]}${deb[*]}${conda[*]}${pypi[*]}${npm[*]}${go[*]}${cargo[*]} ]]; then
-        # `system` and `test` use nothing in .tools/.
-        [[ ! $* =~ ^((system|test) ?)+$ ]] && has_old_layout || return 0
+        # These use nothing in .tools/.
+        [[ ! $* =~ ^((system|test|package) ?)+$ ]] && has_old_layout || return 0
     fi
     if [[ -z ${TOOLS_ARE_LOCKED:-} ]]; then
         # Starts anew, as the call that held the lock may have done the work. With --close, a service that apt starts

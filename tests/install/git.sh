@@ -1,0 +1,44 @@
+#!/usr/bin/env bash
+# Runs `cargo install --git` of docs/install.md on a repository outside the checkout: tests/install/git.sh [release]
+#
+# It compiles Kelda's own crates without optimisation, and takes the other crates from the build of the tests. With
+# `release`, it runs the command unchanged, which compiles everything.
+set -euo pipefail
+shopt -s inherit_errexit
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+source tests/install/support.sh
+[[ $* =~ ^(release)?$ ]] || fail "usage: tests/install/git.sh [release]"
+unset BUILD_KELDA_COMMIT
+
+work=$(mktemp -d)
+# Cargo names its own copies of a repository after the end of the URL.
+name=kelda-install-test-$$
+trap 'rm -rf "$work" "${CARGO_HOME:-$HOME/.cargo}"/git/{db,checkouts}/"$name"-*' EXIT
+snapshot "$work/$name" .
+
+options=(--root "$work/root" --target-dir "$work/target")
+if (($# == 0)); then
+    # Only the intermediate files are shared, so target/debug/kelda stays as it is.
+    export CARGO_BUILD_BUILD_DIR=${CARGO_TARGET_DIR:-$PWD/target}
+    # The features that the tests add. Without them, cargo would compile all that depends on tokio again.
+    options+=(--debug --features "kelda-client/tls,rustix/thread,tokio/test-util")
+    for member in $(cargo tree --workspace --locked --edges normal --depth 0 | cut -d ' ' -f 1); do
+        # No other build has 5 units, so these files never replace those of the checkout.
+        options+=(--config "profile.dev.package.$member.opt-level=0" --config "profile.dev.package.$member.codegen-units=5")
+    done
+    export CARGO_INCREMENTAL=0
+fi
+cargo() { command cargo "$@" "${options[@]}" --color=never; }
+
+# Outside the checkout, rustup would choose its default.
+RUSTUP_TOOLCHAIN=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
+export RUSTUP_TOOLCHAIN PATH=$work/root/bin:$PATH
+(cd "$work" && URL=file://$work/$name documented cargo) 2>"$work/cargo.log" || fail "$(tail -n 30 "$work/cargo.log")"
+ok "cargo install compiles $(grep -c Compiling "$work/cargo.log") crates"
+
+# Cargo reads every Cargo.toml of the repository, and warns of a broken one and of two packages with one name.
+expect "it has no warning about the repository" "" "$(grep '^warning' "$work/cargo.log" | grep -v yanked)"
+grep -q "Compiling base2histogram .*$name" "$work/cargo.log" || fail "cargo has ignored [patch.crates-io]"
+expect "it installs one program" kelda "$(ls "$work/root/bin")"
+expect "--version names the commit" "kelda $(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) ($(head_of "$work/$name"))" "$(kelda --version)"
+quick_start "$PWD/tools/with-broker" kelda
