@@ -12,18 +12,7 @@ pub mod limits;
 pub mod partitioner;
 pub mod payload;
 mod position;
-
-/// Messages, clients and servers of package `kelda.v1`.
-#[allow(
-    clippy::all,
-    clippy::pedantic,
-    unreachable_pub,
-    unused_qualifications,
-    reason = "generated code"
-)]
-pub mod v1 {
-    tonic::include_proto!("kelda.v1");
-}
+pub mod v1;
 
 /// Messages of package `kelda.internal.v1`.
 pub mod internal {
