@@ -35,7 +35,8 @@ type Client struct {
 }
 
 // NewClient returns a client of the cluster that has nodes at these addresses, each "host:port". It connects on first use,
-// to the node that answers first, and then spreads calls and streams over all that can serve.
+// to the node that answers first, and then spreads calls and streams over all that can serve. Commas or line breaks may join
+// several addresses; white space and a byte order mark around them do not count.
 //
 // It fails with the code InvalidArgument if an address or an option is not valid, or a file cannot be read.
 func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
@@ -43,6 +44,7 @@ func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
 	for _, option := range options {
 		option(&config)
 	}
+	addresses = entries(addresses)
 	if len(addresses) == 0 || config.timeout <= 0 {
 		return nil, invalid("give at least one address, and a timeout above 0")
 	}

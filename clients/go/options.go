@@ -44,9 +44,10 @@ func WithClientCertificate(certFile, keyFile string) ClientOption {
 	return func(c *clientConfig) { c.certFile, c.keyFile = &certFile, &keyFile }
 }
 
-// WithToken sends a bearer token with each call. Without TLS, it travels in plain text.
+// WithToken sends a bearer token with each call. Without TLS, it travels in plain text. White space and a byte order mark
+// around it do not count.
 func WithToken(token string) ClientOption {
-	return func(c *clientConfig) { c.token, c.tokenFile = token, "" }
+	return func(c *clientConfig) { c.token, c.tokenFile = trim(token), "" }
 }
 
 // WithTokenFile is like [WithToken], with the trimmed content of a file. The client reads the file again when its copy is

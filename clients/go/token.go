@@ -3,7 +3,6 @@ package kelda
 import (
 	"context"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
@@ -30,7 +29,7 @@ func (s *tokenSource) get(ageMax time.Duration) (string, error) {
 		return s.token, nil
 	}
 	content, err := os.ReadFile(s.path)
-	if token := strings.TrimSpace(string(content)); err == nil && token != "" {
+	if token := trim(decodeText(content)); err == nil && token != "" {
 		s.token, s.readAt = token, time.Now()
 	}
 	return s.token, err

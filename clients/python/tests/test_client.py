@@ -105,7 +105,7 @@ async def test_a_new_token_is_tried_and_a_wrong_one_is_final(broker: Broker, tmp
         await client.admin.delete_topic("t")
 
 
-@pytest.mark.parametrize("servers", ["", "localhost", "http://host:1", "::1:8080", "a:1,"])
+@pytest.mark.parametrize("servers", ["", "localhost", "http://host:1", "::1:8080", " ,", "a:1,b"])
 def test_an_address_needs_a_host_and_a_port(servers: str) -> None:
     with pytest.raises(errors.InvalidArgumentError):
         kelda.Client(servers)
@@ -178,7 +178,7 @@ def test_an_empty_ca_file_does_not_trust_the_default_roots(tmp_path: Path) -> No
 
 
 def test_the_error_of_a_bad_token_file_does_not_hold_the_token(tmp_path: Path) -> None:
-    (file := tmp_path / "token").write_text("secret", "utf-8-sig")
+    (file := tmp_path / "token").write_bytes(b"secret\xff")
     with pytest.raises(errors.InvalidArgumentError) as raised:
         kelda.Client(token_file=file)
     assert "secret" not in repr(raised.value)

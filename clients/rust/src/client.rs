@@ -18,6 +18,7 @@ use crate::connection::{Connections, Pool};
 use crate::error::Error;
 use crate::groups::Groups;
 use crate::retry::{Backoff, Retry};
+use crate::text;
 use crate::tls::Tls;
 use crate::token::{Token, TokenVersion};
 use crate::topics::Topics;
@@ -41,7 +42,8 @@ pub(crate) const FOREVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Addresses of nodes, `host:port`. Any node takes any call. The first that says that it can serve is used at once,
-    /// and until it does not any more while another one does.
+    /// and until it does not any more while another one does. Commas or line breaks may join several addresses; white space
+    /// and a byte order mark around them do not count.
     pub servers: Vec<String>,
     /// Whether further calls and streams take turns on all servers that can serve. Otherwise they use one at a time.
     /// The bare stubs take turns too, and leave a server once a call has lost its connection.
@@ -127,6 +129,11 @@ impl Client {
             &mut options.call_timeout,
         ] {
             *timeout = FOREVER.min(*timeout);
+        }
+        let servers = text::entries(&options.servers);
+        // A list of blanks stays, so that the error shows it.
+        if !servers.is_empty() {
+            options.servers = servers;
         }
         let connections = Connections::open(&options).await?;
         Ok(Client {

@@ -34,6 +34,14 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Compatibility
+//!
+//! - The messages of [`v1`] may gain fields, and its enums and oneofs variants. Build a message with `..Default::default()`, end
+//!   a struct pattern with `..`, and give a `match` a `_` arm.
+//! - [`Error`] and [`Notice`] may gain variants. A variant gains no fields.
+//! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
+//! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
 mod choice;
 mod client;
@@ -48,6 +56,7 @@ mod producer;
 mod random;
 mod reader;
 mod retry;
+mod text;
 mod tls;
 mod token;
 mod topics;

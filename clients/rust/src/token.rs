@@ -11,18 +11,20 @@ use http::HeaderValue;
 use tokio::time::Instant;
 
 use crate::error::Error;
+use crate::text;
 
 /// A call reads the file again if the last reading is this old.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 /// More than any proxy takes in a header.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// The token that each call carries as `authorization: Bearer <token>`.
+/// The token that each call carries as `authorization: Bearer <token>`. White space and a byte order mark around it do not
+/// count.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Token {
     /// This one, for good.
     Text(String),
-    /// The trimmed content of a file. A call reads it again after 2 seconds, and at once after UNAUTHENTICATED: if it has
+    /// The content of a file. A call reads it again after 2 seconds, and at once after UNAUTHENTICATED: if it has
     /// changed, the call or stream is repeated. While the file is missing or empty, the last token stays.
     File(PathBuf),
 }
@@ -99,19 +101,20 @@ impl Bearer {
 }
 
 fn read(path: &Path) -> Result<HeaderValue, Error> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text))
+        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
         .map_err(|error| Error::unreadable(path, &error))?;
-    header(&text)
+    header(&text::decode(&bytes))
 }
 
 fn header(token: &str) -> Result<HeaderValue, Error> {
-    let token = token.trim();
+    let token = text::trim(token);
     let header = HeaderValue::try_from(format!("Bearer {token}")).ok();
-    let header = header.filter(|_| !token.is_empty());
+    let header =
+        header.filter(|_| !token.is_empty() && !token.contains(char::REPLACEMENT_CHARACTER));
     let mut header = header.ok_or_else(|| Error::Credentials {
-        detail: "a token must be one line, and not empty".to_owned(),
+        detail: "a token must be one line of text, and not empty".to_owned(),
     })?;
     header.set_sensitive(true);
     Ok(header)

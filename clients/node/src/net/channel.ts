@@ -14,7 +14,10 @@ import { authorization, type TokenSource } from "./token.js";
 
 /** Options of every client. */
 export interface ConnectionOptions {
-  /** Addresses of nodes. Any node takes any call. A text may hold several, with commas between. */
+  /**
+   * Addresses of nodes. Any node takes any call. A text may hold several, with commas or line breaks
+   * between.
+   */
   servers: string | readonly string[];
   /** A bearer token for a proxy before the broker. */
   token?: string | TokenSource | undefined;
@@ -45,7 +48,8 @@ interface Persistence {
 }
 
 export function addresses(servers: ConnectionOptions["servers"]): string[] {
-  const list = typeof servers === "string" ? servers.split(",") : servers;
+  const list = [servers].flat().join(",").split(/[,\n]/);
+  // `trim` also removes a byte order mark.
   return list.map((address) => address.trim()).filter(Boolean);
 }
 

@@ -12,10 +12,17 @@ export function tokenFile(path: string): TokenSource {
     readAt = performance.now();
     // While the other program replaces the file, it may be empty or missing.
     try {
-      token = (await readFile(path, "utf8")).trim() || token;
+      token = decode(await readFile(path)).trim() || token;
     } catch (error) {
       if (!token) throw error;
     }
     return token ?? "";
   };
+}
+
+/** UTF-16 if the byte order mark says so, as Windows PowerShell writes it, otherwise UTF-8. */
+function decode(bytes: Buffer): string {
+  const mark = bytes.toString("hex", 0, 2);
+  if (mark === "feff") return bytes.swap16().toString("utf16le");
+  return bytes.toString(mark === "fffe" ? "utf16le" : "utf8");
 }

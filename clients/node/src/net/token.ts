@@ -13,7 +13,7 @@ export async function authorization(
 ): Promise<RequestHeaders> {
   if (token === undefined) return {};
   try {
-    const text = typeof token === "string" ? token : await token(refused);
+    const text = (typeof token === "string" ? token : await token(refused)).trim();
     // The transport would quote a malformed token in its error.
     if (!/^[ -~]+$/.test(text)) throw new Error("it is empty or not printable ASCII");
     return { authorization: `Bearer ${text}` };

@@ -16,6 +16,7 @@ from kelda._producer.producer import Producer
 from kelda._reader.progress import Gap
 from kelda._reader.reader import Reader
 from kelda._resource import Resource, cancel, logger
+from kelda._text import entries
 from kelda.batch import Compression
 from kelda.errors._base import require
 from kelda.v1.group_pb2 import GroupMode, GroupTopics, QueueConfig
@@ -35,8 +36,9 @@ class Client:
     """Connections to a cluster, for one event loop. It connects at its first use.
 
     Args:
-        servers: Addresses of nodes as `host:port`, in a list or with commas between. The client uses the
-            first that answers at once, and then spreads calls and streams over all that can serve.
+        servers: Addresses of nodes as `host:port`, in a list or with commas or line breaks between. The
+            client uses the first that answers at once, and then spreads calls and streams over all that can
+            serve.
         tls: Turns TLS on. The broker has no TLS and no tokens yet: put a proxy such as nginx before it.
         token: A bearer token for every call.
         token_file: A file with that token. The client reads it again after a second, and after
@@ -57,7 +59,7 @@ class Client:
         token_file: File | None = None,
         timeout: float = 60.0,
     ) -> None:
-        addresses = [each.strip() for each in (servers.split(",") if isinstance(servers, str) else servers)]
+        addresses = entries(servers)
         require(bool(addresses), "give at least one server")
         for address in addresses:
             is_valid = re.fullmatch(r"(\[[^]\s]+\]|[^:/\s]+):[0-9]+", address) is not None

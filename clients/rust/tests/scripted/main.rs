@@ -2,6 +2,7 @@
 
 mod choice;
 mod consumer;
+mod input;
 mod manners;
 mod producer;
 mod support;

@@ -7,6 +7,7 @@ from time import monotonic
 
 import grpc
 
+from kelda._text import decode, trim
 from kelda.errors._base import require
 
 File = str | os.PathLike[str]
@@ -46,8 +47,7 @@ class Token:
         require(text is None or file is None, "give token or token_file, not both")
         self._file = None if file is None else Path(file)
         if self._file is not None:
-            # A UnicodeDecodeError would hold the token.
-            text = self._file.read_text("ascii", errors="replace")
+            text = decode(self._file.read_bytes())
         self._metadata = () if text is None else _bearer(text)
         self._read_at = monotonic()
 
@@ -57,11 +57,11 @@ class Token:
             self._read_at = monotonic()
             # A file that is being replaced may be missing or empty for a moment.
             with suppress(OSError, ValueError):
-                self._metadata = _bearer(self._file.read_text("ascii"))
+                self._metadata = _bearer(decode(self._file.read_bytes()))
         return self._metadata
 
 
 def _bearer(text: str) -> Metadata:
-    token = text.strip()
+    token = trim(text)
     require(bool(token) and token.isascii() and token.isprintable(), "a token must be one line of ASCII")
     return (("authorization", f"Bearer {token}"),)

@@ -8,7 +8,6 @@ import java.io.UncheckedIOException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 import java.util.Set;
@@ -39,13 +38,17 @@ public final class Client implements AutoCloseable {
   /**
    * {@return a builder of a client}
    *
-   * @param servers addresses of nodes, each as {@code host:port}; commas may join several. With
-   *     TLS, the JVM refuses a host name with {@code _}
+   * @param servers addresses of nodes, each as {@code host:port}; commas or line breaks may join
+   *     several. With TLS, the JVM refuses a host name with {@code _}
    * @throws IllegalArgumentException if there is none, or one has another form
    */
   public static Builder builder(String... servers) {
-    return new Builder(
-        Arrays.stream(String.join(",", servers).split(",", -1)).map(Client::address).toList());
+    List<String> addresses = Text.entries(servers);
+    if (addresses.isEmpty()) {
+      throw new IllegalArgumentException("give at least one address, as host:port");
+    }
+    addresses.forEach(Client::checkAddress);
+    return new Builder(addresses);
   }
 
   /** {@return the calls that manage topics, consumer groups, quotas and the cluster} */
@@ -123,13 +126,11 @@ public final class Client implements AutoCloseable {
     }
   }
 
-  private static String address(String text) {
-    String address = text.strip();
+  private static void checkAddress(String address) {
     if (!address.matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")
         || Integer.parseInt(address.substring(address.lastIndexOf(':') + 1)) > PORT_MAX) {
-      throw new IllegalArgumentException("write an address as host:port, not as '" + text + "'");
+      throw new IllegalArgumentException("write an address as host:port, not as '" + address + "'");
     }
-    return address;
   }
 
   /** Settings of a client. */
@@ -209,7 +210,7 @@ public final class Client implements AutoCloseable {
      * Takes the token from a file. The client reads it again when it is a second old, and after
      * UNAUTHENTICATED. If the token has changed then, the call is repeated.
      *
-     * @param file has the token; white space around it does not count
+     * @param file has the token; white space and a byte order mark around it do not count
      * @return this builder
      */
     public Builder tokenFile(Path file) {

@@ -24,7 +24,8 @@ final class Token {
     this.text = text;
   }
 
-  static Token of(String text) {
+  static Token of(String typed) {
+    String text = Text.trim(typed);
     if (!PRINTABLE.matcher(text).matches()) {
       throw new IllegalArgumentException("a token must be one line of printable ASCII");
     }
@@ -63,7 +64,7 @@ final class Token {
   }
 
   private static String read(Path file) throws IOException {
-    String text = Files.readString(file).strip();
+    String text = Text.trim(Text.decode(Files.readAllBytes(file)));
     if (!PRINTABLE.matcher(text).matches()) {
       throw new IOException(file + " must have one line of printable ASCII");
     }
