@@ -2,7 +2,7 @@
 MODULE := github.com/kelda-io/kelda/clients/go
 PROTO := ../../proto
 PROTOS := $(sort $(patsubst $(PROTO)/%,%,$(wildcard $(PROTO)/kelda/v1/*.proto)))
-# The M options move the stubs into this module, whatever go_package says.
+# The M options move the stubs into this module, whatever go_package says. The package that it names forwards to them.
 OPTIONS := "module=$(MODULE)" $(foreach file,$(PROTOS),, "M$(file)=$(MODULE)/keldav1;keldav1")
 plugin = {"local": "build/bin/protoc-gen-$(1)", "out": ".", "opt": [$(OPTIONS)]}
 
@@ -21,6 +21,7 @@ generate:
 	rm -f *.pb.go keldav1/*.pb.go
 	@buf generate $(PROTO) --path $(PROTO)/kelda/v1 \
 		--template '{"version": "v2", "plugins": [$(call plugin,go), $(call plugin,go-grpc), $(call plugin,reasons)]}'
+	go run -C tools ./forward ../keldav1 >../../gen/go/kelda/v1/forward.go
 
 driver:
 	go build -C tools -o ../build/driver ./driver
