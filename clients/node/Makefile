@@ -8,21 +8,23 @@ BUNDLE := $(BIN)/esbuild --bundle --format=esm --target=es2022 --log-level=warni
 .PHONY: generate dist driver check format smoke browser page
 .DELETE_ON_ERROR:
 
-dist: build/dist.done
+# The script `prepare` calls this when npm packs the package, or installs it from git.
+dist: dist/cjs/package.json
 
+# Below `prepare`, this npm inherits the options of the one above it.
 $(INSTALLED): package.json package-lock.json
-	npm ci --prefer-offline
+	npm ci --prefer-offline --ignore-scripts --include=dev --no-dry-run --no-global --location=project --prefix .
 
 generate: $(INSTALLED)
 	buf generate
 
 # `check` has the type check.
-build/dist.done: $(INSTALLED) $(SOURCES) tsconfig.json tsconfig.dist.json
+dist/cjs/package.json: $(INSTALLED) $(SOURCES) tsconfig.json tsconfig.dist.json
 	rm -rf dist
 	$(BIN)/tsc -p tsconfig.dist.json --noCheck --outDir dist/esm
 	$(BIN)/tsc -p tsconfig.dist.json --noCheck --outDir dist/cjs --module commonjs --moduleResolution node10
-	echo '{ "type": "commonjs" }' >dist/cjs/package.json
-	mkdir -p build && touch $@
+	echo '{ "type": "module" }' >dist/esm/package.json
+	echo '{ "type": "commonjs" }' >$@
 
 # Without the paths of tsconfig.json, the name of the package stands for dist.
 driver: dist
@@ -40,7 +42,7 @@ check: $(INSTALLED)
 format: $(INSTALLED)
 	$(BIN)/biome check --write
 
-smoke: dist
+smoke: $(INSTALLED)
 	scripts/smoke.sh
 
 page: dist
