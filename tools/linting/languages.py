@@ -30,12 +30,14 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 # Documents, data and configuration. Whatever is not named here counts as code, so a new language cannot slip in.
 NOT_CODE = re.compile(
     r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|png|proptest-regressions|svg|toml|txt|xml|ya?ml)$
-    | (^|/)(\.(docker|git)ignore|\.gitattributes|\.npmrc|Dockerfile|LICENSE|Makefile|go\.(mod|sum)|hosts|py\.typed)$""",
+    | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc|Dockerfile|LICENSE|Makefile|go\.(mod|sum)|hosts|py\.typed)$""",
     re.VERBOSE,
 )
 GENERATED = re.compile(
-    r"clients/(go/.*\.pb\.go|node/src/gen/.*|python/src/kelda/v1/\w+_pb2(_grpc)?\.pyi?)",
+    r"clients/(go/.*\.pb\.go|node/src/gen/.*|python/src/kelda/v1/\w+_pb2(_grpc)?\.pyi?)|gen/go/.*\.go",
 )
+# The programs of releases never change, so no newer linter may judge them. The clients' smoke tests compile them.
+FROZEN = re.compile(r"tests/releases/\w+/clients/.*")
 # What `make buf` and the clients' own Makefiles check, besides the Go modules.
 CHECKED_ELSEWHERE = re.compile(
     r"""proto/.*\.proto
@@ -66,7 +68,7 @@ def survey() -> Survey:
         found.problems.append(f"{EXEMPT}: there is no {path}: remove the line, or let it follow a moved file")
     for path in sorted(paths - exempt()):
         name = path.as_posix()
-        if GENERATED.fullmatch(name) or CHECKED_ELSEWHERE.fullmatch(name):
+        if GENERATED.fullmatch(name) or FROZEN.fullmatch(name) or CHECKED_ELSEWHERE.fullmatch(name):
             continue
         language = language_of(path)
         if reason := why_unchecked(path, language):

@@ -70,6 +70,7 @@ class Lint(unittest.TestCase):
                 "c/good.js": "export const x = 1;\n",
                 "c/good.ts": "export const x: number = process.pid;\n",
                 "c/wrong.test.ts": 'export const x: number = "x";\n',
+                "tests/releases/0388e2d/clients/python/program.py": "import os\n",
                 "d/Good.java": "class Good {}\n",
                 ".github/workflows/a.yml": WORKFLOW % "github.sha",
             }
