@@ -18,4 +18,10 @@
 //
 // A producer makes an OpenTelemetry span "send <topic>" for each record, and writes its context to the header
 // "traceparent". A member makes a span "process <topic>" below that context. Both pass a trace on without an SDK, too.
+//
+// # Compatibility
+//
+// A later version may add fields to any struct, also in keldav1, values to [Reason], [Mode], [Compression] and the enums
+// and oneofs of keldav1, and methods to its interfaces. Name the fields in a literal, give a switch a default, and embed
+// an interface that you implement.
 package kelda

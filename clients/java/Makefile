@@ -1,4 +1,4 @@
-# The Java client. Maven runs once for the package, once for the unit tests, and once as a user in the smoke test.
+# The Java client. Maven runs once for the package, once for the unit tests, and twice as a user in the smoke test.
 
 # These programs end before the optimising compiler or a parallel collector would pay off.
 QUICK := -XX:+UseSerialGC -XX:TieredStopAtLevel=1
@@ -28,7 +28,7 @@ format:
 clean:
 	rm -rf build target
 
-# Stubs, classes without warnings, Javadoc without warnings, the three jars, target/lib and target/repository.
+# Stubs, classes without warnings, Javadoc without warnings, the three jars and target/lib.
 build/package: pom.xml LICENSE $(shell find src) $(wildcard ../../proto/kelda/v1/*.proto)
 	rm -rf target
 	$(MVN) --quiet -Ptools -DskipTests verify

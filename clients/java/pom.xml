@@ -199,7 +199,7 @@
   </build>
 
   <profiles>
-    <!-- For the Makefile: the jars that the driver and the formatter run on, and a repository for the smoke test. -->
+    <!-- For the Makefile: the jars that the driver and the formatter run on. -->
     <profile>
       <id>tools</id>
       <build>
@@ -236,25 +236,6 @@
                     </artifactItem>
                   </artifactItems>
                   <outputDirectory>target/tools</outputDirectory>
-                </configuration>
-              </execution>
-            </executions>
-          </plugin>
-          <plugin>
-            <artifactId>maven-install-plugin</artifactId>
-            <executions>
-              <execution>
-                <id>repository</id>
-                <phase>verify</phase>
-                <goals>
-                  <goal>install-file</goal>
-                </goals>
-                <configuration>
-                  <file>target/${project.build.finalName}.jar</file>
-                  <sources>target/${project.build.finalName}-sources.jar</sources>
-                  <javadoc>target/${project.build.finalName}-javadoc.jar</javadoc>
-                  <pomFile>pom.xml</pomFile>
-                  <localRepositoryPath>target/repository</localRepositoryPath>
                 </configuration>
               </execution>
             </executions>

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds the quick start and the examples in a user's Maven project, and runs them with a broker at $KELDA_SERVER. `make smoke` calls it.
+# Installs the library as the README says, builds the quick start, the examples and the programs of the releases on it, and runs them
+# with a broker at $KELDA_SERVER. `make smoke` calls it.
 set -euo pipefail
 cd "$(dirname "$0")"
 work=$(mktemp -d)
@@ -32,15 +33,20 @@ block() {
     awk -v heading="$1" '$0 == heading { found = 1 } found && /^```/ { if (inside) exit; inside = 1; next } inside' README.md
 }
 
-cp -r target/repository "$work"
+# The test has a local repository of its own. It shares all but our package with the usual one, which saves the downloads.
+mkdir -p "$work/repository/io"
+for entry in ~/.m2/repository/* ~/.m2/repository/io/*; do
+    name=${entry#~/.m2/repository/}
+    [[ ! -d $entry || $name == io || $name == io/kelda ]] || ln -s "$entry" "$work/repository/$name"
+done
+export MAVEN_OPTS="${MAVEN_OPTS:-} -Dmaven.repo.local=$work/repository"
+(follow=$PWD/../follow-readme && cd "$work" && "$follow" java 'From a git URL')
 for jar in "$work"/repository/io/kelda/kelda-client/*/*.jar; do jar tf "$jar"; done >"$work/files"
 has "$work/files" META-INF/LICENSE io/kelda/v1/LogRecord.class io/kelda/v1/LogRecord.java io/kelda/client/Producer.html
 
 mkdir -p "$work/src/main/java"
 cp examples/*.java "$work/src/main/java"
 block '## Quick start' >"$work/src/main/java/QuickStart.java"
-# The project has a local repository of its own, with only our package. The usual one saves it the downloads.
-cache='<id>cache</id><url>file://${user.home}/.m2/repository</url><releases><checksumPolicy>ignore</checksumPolicy></releases>'
 cat >"$work/pom.xml" <<POM
 <project>
   <modelVersion>4.0.0</modelVersion>
@@ -51,9 +57,7 @@ cat >"$work/pom.xml" <<POM
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
-  <dependencies>$(block '# Kelda client for Java')</dependencies>
-  <repositories><repository>$cache</repository></repositories>
-  <pluginRepositories><pluginRepository>$cache</pluginRepository></pluginRepositories>
+  <dependencies>$(block '### The dependency')</dependencies>
   <build><plugins>
     <plugin>
       <artifactId>maven-compiler-plugin</artifactId>
@@ -67,8 +71,7 @@ cat >"$work/pom.xml" <<POM
   </plugins></build>
 </project>
 POM
-mvn --batch-mode --quiet --file "$work/pom.xml" -Dmaven.repo.local="$work/repository" -Dmdep.outputFile="$work/path" \
-    compiler:compile dependency:build-classpath
+mvn --batch-mode --quiet --file "$work/pom.xml" -Dmdep.outputFile="$work/path" compiler:compile dependency:build-classpath
 grep -E '/(lz4-java|zstd-jni|opentelemetry|junit)/' "$work/path" && fail "a user gets a dependency that should be optional"
 path="$work/target/classes:$(cat "$work/path")"
 java="$JAVA -Dslf4j.internal.verbosity=ERROR"
@@ -81,6 +84,10 @@ has "$work/bare" 'add the dependency com.github.luben:zstd-jni'
 
 timeout 120 $java -cp "$path:$(echo target/lib/zstd-jni-*.jar)" Tasks >"$work/tasks"
 has "$work/tasks" '^offset 0$' '^read one anvil$' '^resumed with order' '^billed 101$' '^shipped or rejected 101$' '^no topic java-missing$'
+
+for program in ../../tests/releases/*/clients/java/Program.java; do
+    timeout 240 $java -cp "$path:$(printf '%s:' target/lib/{lz4-java,zstd-jni}-*.jar)" "$program" || fail "$program has failed"
+done
 
 touch "$work/service"
 PORT=0 $java -cp "$path" OrderService >"$work/service" 2>&1 &
@@ -97,4 +104,4 @@ wait "$service" || (($? == 143)) || fail "the service did not end by SIGTERM"
 service=
 has "$work/service" '^stopped$'
 
-echo "java smoke: 3 passed, 0 failed"
+echo "java smoke: the quick start, the examples and the programs of the releases work"

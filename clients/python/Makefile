@@ -4,6 +4,7 @@ PROTO := ../../proto
 BIN := build/venv/bin
 PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
 INSTALLED := build/venv/installed
+RELEASES := $(wildcard ../../tests/releases/*/clients/python/program.py)
 # pip compiles nothing, which is faster. Then Python must keep what it compiles, or every start is slow.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -39,11 +40,8 @@ package: $(INSTALLED)
 	$(PIP) wheel --no-deps --no-build-isolation --no-index --no-cache-dir --wheel-dir build/dist build/dist/*.tar.gz
 
 smoke: package
-	rm -rf build/smoke
-	$(PYTHON) -m venv --without-pip build/smoke
-	$(PIP) --python build/smoke/bin/python install --no-compile --constraint requirements-dev.txt \
-		build/dist/*.whl fastapi uvicorn
-	build/smoke/bin/python scripts/smoke.py
+	for program in $(RELEASES); do $(BIN)/mypy $$program || exit; done
+	PYTHON=$(PYTHON) scripts/smoke.sh $(RELEASES)
 
 $(INSTALLED): requirements-dev.txt
 	$(PYTHON) -m venv --clear build/venv

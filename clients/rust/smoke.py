@@ -1,4 +1,7 @@
-"""Packages both crates, builds the quick start and the examples on the packages alone, and runs them against KELDA_SERVER."""
+"""Runs the quick start, the examples and the programs of the releases against KELDA_SERVER, in a project outside the checkout.
+
+The project has the packages of both crates at first. Then it takes them from a git URL, as the README says.
+"""
 
 import json
 import os
@@ -7,6 +10,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import urllib.request
 from contextlib import contextmanager
@@ -15,7 +19,9 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 TARGET = Path(sys.argv[1])
-PROJECT = TARGET / "smoke-rust"
+WORK = tempfile.TemporaryDirectory()
+PROJECT = Path(WORK.name)
+RELEASES = {folder.parts[-3]: folder for folder in ROOT.glob("tests/releases/*/clients/rust")}
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
 # Seconds that a program may take.
 PATIENCE = 120
@@ -26,10 +32,6 @@ MANIFEST = """
 [package]
 name = "smoke"
 edition = "2024"
-
-[patch.crates-io]
-kelda-proto = {{ path = "kelda-proto-{version}" }}
-kelda-client = {{ path = "kelda-client-{version}" }}
 
 # As in the workspace, to share its compiled dependencies.
 [profile.dev]
@@ -43,11 +45,21 @@ kelda-client.opt-level = 0
 smoke.opt-level = 0
 
 [dependencies]
-kelda-client = "{version}"
 {dependencies}
 
 [build-dependencies]
 {build_dependencies}
+"""
+PACKAGES = f"""
+[dependencies.kelda-client]
+version = "{VERSION}"
+
+[dependencies.kelda-proto]
+version = "{VERSION}"
+
+[patch.crates-io]
+kelda-proto = {{ path = "kelda-proto-{VERSION}" }}
+kelda-client = {{ path = "kelda-client-{VERSION}" }}
 """
 
 
@@ -77,15 +89,13 @@ def manifest_line(crate):
     name, version, features = crate
     version = version.split("+")[0]
     # The programs can name only the crates that a user would add.
-    key = name if name in ("axum", "futures", "tokio") else f"{name}-{version.replace('.', '-')}"
+    key = name if name in ("axum", "futures", "tokio", "tower-service") else f"{name}-{version.replace('.', '-')}"
     return f'{key} = {{ package = "{name}", version = "={version}", default-features = false, features = {features} }}'
 
 
-def build():
-    shutil.rmtree(PROJECT, ignore_errors=True)
+def build_on_packages(manifest):
     programs = PROJECT / "src/bin"
     programs.mkdir(parents=True)
-    dependencies = compiled_dependencies()
     # The build below verifies the packages.
     cargo("package", "-p", "kelda-proto", "-p", "kelda-client", "--offline", "--locked", "--allow-dirty", "--no-verify", "--quiet")
     for crate in ("kelda-proto", "kelda-client"):
@@ -97,11 +107,20 @@ def build():
     (programs / "smoke-quick-start.rs").write_text(quick_start[1])
     for example in (package / "examples").iterdir():
         shutil.copy(example, programs / f"smoke-{example.name}")
+    for release, folder in RELEASES.items():
+        shutil.copytree(folder, programs / f"smoke-{release}")
     (PROJECT / "build.rs").write_text("fn main() {}")
-    (PROJECT / "Cargo.toml").write_text(MANIFEST.format(version=VERSION, **dependencies))
+    (PROJECT / "Cargo.toml").write_text(manifest + PACKAGES)
     shutil.copy(ROOT / "Cargo.lock", PROJECT)
     shutil.copy(ROOT / "rust-toolchain.toml", PROJECT)
     cargo("build", "--offline", cwd=PROJECT)
+
+
+def build_on_git(manifest):
+    (PROJECT / "Cargo.toml").write_text(manifest)
+    shutil.copy(ROOT / "Cargo.lock", PROJECT)
+    subprocess.run([HERE.parent / "follow-readme", "rust", "From a git URL"], cwd=PROJECT, check=True)
+    cargo("build", "--offline", "--bin", "smoke-quick-start", cwd=PROJECT)
 
 
 @contextmanager
@@ -129,10 +148,19 @@ def expect(process, start):
     sys.exit(f"{process.args[0]} did not print {start!r}")
 
 
-def main():
-    build()
+def run_quick_start():
     with running("quick-start") as quick_start:
         expect(quick_start, 'read: b"hello"')
+
+
+def main():
+    manifest = MANIFEST.format(**compiled_dependencies())
+    build_on_packages(manifest)
+    run_quick_start()
+    assert RELEASES, "no release has a program"
+    for release in RELEASES:
+        with running(release) as program:
+            expect(program, f"the program of {release} has passed")
     with running("tasks") as tasks:
         for start in ("partition ", "resumed with ", "audited ", "no such topic"):
             expect(tasks, start)
@@ -147,6 +175,9 @@ def main():
     with running("worker", "rust-orders") as worker:
         expect(worker, "144")
         worker.send_signal(signal.SIGINT)
+    build_on_git(manifest)
+    run_quick_start()
 
 
-main()
+with WORK:
+    main()

@@ -26,7 +26,6 @@ require (
 require (
 	github.com/kelda-io/kelda/clients/go v0.0.0
 	go.opentelemetry.io/otel v1.43.0
-	golang.org/x/mod v0.32.0
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260825221802-da73d73af1c5
 	google.golang.org/grpc v1.81.1
 	google.golang.org/protobuf v1.36.12

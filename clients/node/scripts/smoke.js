@@ -1,8 +1,10 @@
-// Checks the output of the quick start and the examples. smoke.sh runs it beside them.
+// Checks the output of the quick start, the examples and the programs of the releases.
+// smoke.sh runs it beside them.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
+import { readdirSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 
@@ -23,6 +25,12 @@ test("the ten tasks run", () => {
   assert.match(output, /resumed with one anvil/);
   assert.match(output, /log member has left\nthe queue worker has left/);
   assert.match(output, /no-such-topic is missing; retryable: false/);
+});
+
+test("the programs of the releases pass", () => {
+  const programs = readdirSync(".").filter((name) => /^release-.*\.js$/.test(name));
+  assert.ok(programs.length > 0);
+  for (const program of programs) assert.match(run(program), /has passed/);
 });
 
 test("the worker ships an order and stops at SIGTERM", { timeout }, async (t) => {

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Installs the real package in a fresh folder, and runs the quick start and the examples on it.
+# Installs the package in fresh folders, in each way that the README names. There it runs the quick start, the examples and the
+# programs of the releases.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 : "${KELDA_SERVER:?name a broker}"
@@ -7,19 +8,23 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 package=$PWD
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+export npm_config_prefer_offline=true npm_config_audit=false
 
 # The dependencies have the versions of the lock file.
-mapfile -t pinned < <(node -p '
+manifest=$(node -p '
     const { packages } = require("./package-lock.json");
-    Object.keys(packages[""].dependencies).map((name) => `${name}@${packages[`node_modules/${name}`].version}`).join("\n")')
-npm pack --silent --pack-destination "$work" >/dev/null
-awk '/^## Quick start/ { found = 1 } found && /^```/ { if (inside++) exit; next } inside' README.md >"$work/quick-start.mjs"
-cp examples/*.ts scripts/smoke.js .npmrc "$work"
-cd "$work"
-echo '{ "type": "module" }' >package.json
-npm install --prefer-offline ./*.tgz "${pinned[@]}"
+    const pins = Object.keys(packages[""].dependencies).map((name) => [name, packages[`node_modules/${name}`].version]);
+    JSON.stringify({ type: "module", overrides: Object.fromEntries(pins) })')
 
-cat >common.cts <<'END'
+# install FOLDER HEADING: makes a project, and enters it.
+install() {
+    mkdir "$work/$1"
+    cd "$work/$1"
+    echo "$manifest" >package.json
+    "$package/../follow-readme" node "$2"
+    awk '/^## Quick start/ { found = 1 } found && /^```/ { if (inside++) exit; next } inside' "$package/README.md" >quick-start.mjs
+    cp "$package/scripts/smoke.js" .
+    cat >common.cts <<'END'
 import { Client } from "@kelda/client";
 import { Acks } from "@kelda/client/proto";
 import { WebClient } from "@kelda/client/web";
@@ -31,6 +36,21 @@ client.reader("greetings-node").then(async (reader) => {
   await client.close();
 });
 END
-"$package/node_modules/.bin/tsc" --strict --target es2022 --module nodenext \
-    --typeRoots "$package/node_modules/@types" --types node --skipLibCheck ./*.ts common.cts
+}
+
+compile() {
+    "$package/node_modules/.bin/tsc" --strict --target es2022 --module nodenext \
+        --typeRoots "$package/node_modules/@types" --types node --skipLibCheck "$@"
+}
+
+install from-package "From a package"
+cp "$package"/examples/*.ts .
+for program in "$package"/../../tests/releases/*/clients/node/program.ts; do
+    cp "$program" "release-$(basename "${program%/clients/node/*}").ts"
+done
+compile ./*.ts common.cts
 node smoke.js
+
+install from-url "From a git URL"
+compile common.cts
+node --test-name-pattern='quick start|CommonJS' smoke.js

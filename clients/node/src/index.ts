@@ -1,6 +1,10 @@
 /**
  * The client for Node. Start with {@link Client}.
  *
+ * A later version may add optional properties to options, properties to results and messages, and
+ * members to unions and enums. Give each `switch` a `default` without a check for `never`, and build
+ * messages with `create`.
+ *
  * @module @kelda/client
  */
 

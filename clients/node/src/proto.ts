@@ -1,6 +1,10 @@
 /**
  * The generated messages and services of `kelda.v1`, for protobuf-es.
  *
+ * A later version may add optional properties to options, properties to results and messages, and
+ * members to unions and enums. Give each `switch` a `default` without a check for `never`, and build
+ * messages with `create`.
+ *
  * @module @kelda/client/proto
  */
 

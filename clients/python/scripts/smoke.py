@@ -1,4 +1,7 @@
-"""Runs the README's programs and the examples against the broker at KELDA_SERVER, with this Python."""
+"""Runs the quick start against the broker at KELDA_SERVER, with this Python.
+
+The arguments are the programs of the releases. If there are any, it also runs them and all examples.
+"""
 
 import json
 import os
@@ -82,8 +85,11 @@ if __name__ == "__main__":
     )
     assert Path(kelda.__file__).with_name("py.typed").exists()
     run("-c", readme_block("Quick start"), expected=["stored at offset", "b'hello'"])
-    run("-c", readme_block("Without asyncio"), expected=["stored at offset", "handled b'hello'"])
-    tasks = ["offset 0", "order 99", "resumed at", "audited", "shipped", "exists already"]
-    run("examples/tasks.py", expected=tasks)
-    run_fastapi()
-    print("python: the quick starts, the tasks and the FastAPI service work")
+    if releases := sys.argv[1:]:
+        run("-c", readme_block("Without asyncio"), expected=["stored at offset", "handled b'hello'"])
+        tasks = ["offset 0", "order 99", "resumed at", "audited", "shipped", "exists already"]
+        run("examples/tasks.py", expected=tasks)
+        run_fastapi()
+        for program in releases:
+            run(program, expected=["has passed"])
+        print("python: the quick starts, the tasks, the FastAPI service and the programs of releases work")

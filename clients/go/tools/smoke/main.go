@@ -1,138 +1,97 @@
-// Smoke packs the module in the folder of its argument as a module proxy would serve it, and installs that in a new module.
-// There it runs the quick start and the examples against the broker at KELDA_SERVER.
+// Smoke installs the module in the folder of its argument into new modules, in each way that its README names. There it runs
+// the quick start, the examples and the programs of the releases against the broker at KELDA_SERVER.
 package main
 
 import (
-	"archive/zip"
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
-
-	"golang.org/x/mod/module"
-	modzip "golang.org/x/mod/zip"
 )
 
 const modulePath = "github.com/kelda-io/kelda/clients/go"
+
+var quickStartLines = []string{"stored at offset", "hello, world"}
 
 func main() {
 	log.SetFlags(0)
 	if err := run(os.Args[1]); err != nil {
 		log.Fatal("smoke: ", err)
 	}
-	log.Print("smoke: the quick start, the tasks and the service work")
+	log.Print("smoke: the quick start, the tasks, the service and the programs of the releases work")
 }
 
 func run(source string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Minute)
 	defer cancel()
+	source, err := filepath.Abs(source)
+	if err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "kelda-smoke-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if err := install(ctx, source, dir); err != nil {
+	if err := fromURL(ctx, project{source, filepath.Join(dir, "from-url")}); err != nil {
 		return err
 	}
-	for program, lines := range map[string][]string{
-		"quickstart": {"stored at offset", "hello, world"},
+	return fromClone(ctx, project{source, filepath.Join(dir, "from-clone")})
+}
+
+func fromURL(ctx context.Context, p project) error {
+	if err := p.install(ctx, "From a git URL"); err != nil {
+		return err
+	}
+	releases, err := p.addReleases()
+	if err = errors.Join(err, p.addImporter(), p.follow(ctx, "With your own protos")); err != nil {
+		return err
+	}
+	if err := p.build(ctx, "./...", modulePath+"/examples/tasks", modulePath+"/examples/service"); err != nil {
+		return err
+	}
+	programs := map[string][]string{
+		"quickstart": quickStartLines,
 		"tasks":      {"stored at offset", "read 1001 records", "resumed with", "log member got", "worker got", "no such topic"},
-	} {
-		printed, err := output(exec.CommandContext(ctx, filepath.Join(dir, "bin", program)))
-		if err = errors.Join(err, expect(printed, lines...)); err != nil {
-			return fmt.Errorf("%s: %w", program, err)
-		}
+		"importer":   {"packed true <nil>"},
 	}
-	return useService(ctx, filepath.Join(dir, "bin", "service"))
-}
-
-// install builds the programs into dir/bin, against nothing but the zip.
-func install(ctx context.Context, source, dir string) error {
-	// A folder with a go.mod is left out of the zip, as git leaves this one out of a release.
-	if err := writeFiles(source, map[string][]byte{"build/go.mod": []byte("module build\n")}); err != nil {
-		return err
+	for _, release := range releases {
+		programs[release] = []string{"has passed"}
 	}
-	version, packed, err := pack(source)
-	if err != nil {
-		return err
-	}
-	archive, err := zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
-	if err != nil {
-		return err
-	}
-	content := map[string][]byte{}
-	for _, name := range []string{"LICENSE", "README.md", "go.mod", "go.sum"} {
-		if content[name], err = fs.ReadFile(archive, modulePath+"@"+version+"/"+name); err != nil {
+	for name, lines := range programs {
+		if err := expect(ctx, p.program(name), lines); err != nil {
 			return err
 		}
 	}
-	_, quickStart, _ := strings.Cut(string(content["README.md"]), "## Quick start")
-	_, quickStart, _ = strings.Cut(quickStart, "```go\n")
-	quickStart, _, _ = strings.Cut(quickStart, "```")
-	served := "proxy/" + modulePath + "/@v/" + version
-	if err := writeFiles(dir, map[string][]byte{
-		served + ".zip":  packed,
-		served + ".mod":  content["go.mod"],
-		served + ".info": fmt.Appendf(nil, `{"Version": %q}`, version),
-		"app/go.mod":     fmt.Appendf(nil, "module quickstart\n\ngo 1.25.0\n\nrequire %s %s\n", modulePath, version),
-		"app/go.sum":     content["go.sum"],
-		"app/main.go":    []byte(quickStart),
-	}); err != nil {
+	return useService(ctx, p.program("service"))
+}
+
+func fromClone(ctx context.Context, p project) error {
+	if err := p.install(ctx, "From a clone"); err != nil {
 		return err
 	}
-	upstream, err := output(exec.CommandContext(ctx, "go", "env", "GOPROXY"))
-	if err != nil {
+	if err := p.build(ctx, "."); err != nil {
 		return err
 	}
-	build := exec.CommandContext(ctx, "go", "build", "-mod=mod", "-ldflags=-s -w", "-o", "../bin/",
-		".", modulePath+"/examples/tasks", modulePath+"/examples/service")
-	build.Dir = filepath.Join(dir, "app")
-	build.Env = append(os.Environ(), "GOWORK=off", "GONOSUMDB="+modulePath,
-		"GOPROXY=file://"+filepath.Join(dir, "proxy")+","+strings.TrimSpace(upstream))
-	_, err = output(build)
-	return err
+	return expect(ctx, p.program("quickstart"), quickStartLines)
 }
 
-// pack names the version after the content. So the test can share the module cache, and need not compile gRPC again.
-func pack(source string) (version string, packed []byte, err error) {
-	var unnamed, named bytes.Buffer
-	if err := modzip.CreateFromDir(&unnamed, module.Version{Path: modulePath, Version: "v0.0.0"}, source); err != nil {
-		return "", nil, err
-	}
-	hash := sha256.Sum256(unnamed.Bytes())
-	version = fmt.Sprintf("v0.0.0-smoke%x", hash[:8])
-	err = modzip.CreateFromDir(&named, module.Version{Path: modulePath, Version: version}, source)
-	return version, named.Bytes(), err
-}
-
-func writeFiles(dir string, files map[string][]byte) error {
-	for name, content := range files {
-		path := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func output(command *exec.Cmd) (string, error) {
+// expect runs a program, which must end well and print all parts.
+func expect(ctx context.Context, program string, parts []string) error {
+	command := exec.CommandContext(ctx, program)
 	command.Stderr = os.Stderr
 	printed, err := command.Output()
-	return string(printed), err
-}
-
-func expect(printed string, parts ...string) error {
+	if err != nil {
+		return fmt.Errorf("%s: %w", filepath.Base(program), err)
+	}
 	for _, part := range parts {
-		if !strings.Contains(printed, part) {
-			return fmt.Errorf("%q is missing in:\n%s", part, printed)
+		if !strings.Contains(string(printed), part) {
+			return fmt.Errorf("%s: %q is missing in:\n%s", filepath.Base(program), part, printed)
 		}
 	}
 	return nil

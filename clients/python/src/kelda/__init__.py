@@ -3,6 +3,10 @@
 Start with `Client`. Open its producers, readers and members with `async with`, or with `await` and a later
 `close`. `kelda.sync` has the same API for programs without an event loop. Durations are seconds, unless
 their name ends in `_ms`. The logger `kelda` tells of reconnects and failed handlers.
+
+A later version may add fields to `Record`, `Gap`, `Position`, `Tls` and the messages of `kelda.v1`, values to
+enums and literal types, and classes to `kelda.errors`. Use attributes by name, give a `match` a `case _`, and
+catch `KeldaError` last. `Receipt` is a tuple, and gains nothing.
 """
 
 from kelda import batch, errors, sync
