@@ -29,15 +29,16 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 
 # Documents, data and configuration. Whatever is not named here counts as code, so a new language cannot slip in.
 NOT_CODE = re.compile(
-    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|png|proptest-regressions|svg|toml|txt|xml|ya?ml)$
-    | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc|Dockerfile|LICENSE|Makefile|go\.(mod|sum)|hosts|py\.typed)$""",
+    r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
+    | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc)$
+    | (^|/)(Dockerfile|LICENSE|Makefile|SHA256SUMS|go\.(mod|sum)|hosts|py\.typed)$""",
     re.VERBOSE,
 )
 GENERATED = re.compile(
     r"clients/(go/.*\.pb\.go|node/src/gen/.*|python/src/kelda/v1/\w+_pb2(_grpc)?\.pyi?)|gen/go/.*\.go",
 )
-# The programs of releases never change, so no newer linter may judge them. The clients' smoke tests compile them.
-FROZEN = re.compile(r"tests/releases/\w+/clients/.*")
+# The programs, data and protos of releases never change, so no newer linter may judge them. `make buf` guards them.
+FROZEN = re.compile(r"tests/releases/\w+/(clients|data)/.*|server/legacy/proto/.*\.proto")
 # What `make buf` and the clients' own Makefiles check, besides the Go modules.
 CHECKED_ELSEWHERE = re.compile(
     r"""proto/.*\.proto

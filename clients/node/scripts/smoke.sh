@@ -11,6 +11,7 @@ trap 'rm -rf "$work"' EXIT
 export npm_config_prefer_offline=true npm_config_audit=false
 
 # The dependencies have the versions of the lock file.
+# shellcheck disable=SC2016 # The template is JavaScript's.
 manifest=$(node -p '
     const { packages } = require("./package-lock.json");
     const pins = Object.keys(packages[""].dependencies).map((name) => [name, packages[`node_modules/${name}`].version]);
