@@ -15,7 +15,15 @@ pub(crate) fn time<S: Serializer>(
     time: &Option<Timestamp>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
-    time.map(|time| time.to_string()).serialize(serializer)
+    time.map(with_fraction).serialize(serializer)
+}
+
+/// Also a whole second has its fraction: a script that parses a fixed format would otherwise fail on one time in a thousand.
+fn with_fraction(time: Timestamp) -> String {
+    match time.nanos {
+        0 => time.to_string().replace('Z', ".000Z"),
+        _ => time.to_string(),
+    }
 }
 
 /// Shows the values of an enum in lower case and without their prefix, and defines the function that writes a field so.
@@ -84,7 +92,7 @@ pub(crate) mod renamed {
             let whole = time.seconds.saturating_mul(1000);
             whole.saturating_add(i64::from(time.nanos / 1_000_000))
         });
-        let text = time.map(|time| time.to_string());
+        let text = time.map(super::with_fraction);
         both(("start_time", text), ("start_time_ms", milliseconds), to)
     }
 
