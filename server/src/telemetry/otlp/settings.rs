@@ -258,7 +258,9 @@ impl Variables<'_> {
 
     /// An empty variable says nothing.
     fn text(&self, name: &str) -> Option<String> {
-        (self.look_up)(name).filter(|text| !text.is_empty())
+        // A file of variables may leave spaces or a carriage return around a value.
+        let text = (self.look_up)(name)?;
+        Some(text.trim().to_owned()).filter(|text| !text.is_empty())
     }
 }
 
