@@ -20,7 +20,7 @@ FROM ?= 1
 BENCH ?= all
 # Which faults `make chaos` injects and how often, such as "--scale 0.1", "groups" or "kill-leader wipe": see tests/chaos/main.rs.
 CHAOS ?=
-# The binary in the image of `make compose-test`: prebuilt, the debug binary; or source, a release build inside Docker.
+# The binary in the image of `make compose-test`: prebuilt, the debug binary; or source, a build inside Docker.
 IMAGE_BINARY ?= prebuilt
 # The folders in clients/ whose Makefiles are called.
 CLIENTS ?= rust python go node java
@@ -30,6 +30,10 @@ KELDA ?= target/debug/kelda
 EACH_CLIENT = for client in $(CLIENTS); do echo "-- $$client"; $(MAKE) -C clients/$$client $(1); done
 # The part of a test's name that `make one` looks for.
 T ?=
+# The release that `make rolling` starts from; tests/support/releases/mod.rs names it too.
+LATEST_RELEASE = 0388e2d
+# The commit of a new release, for `make record-release`.
+COMMIT ?=
 # Workspaces with a lock file of their own, beside the one at the top.
 OTHER_WORKSPACES = fuzz tests/simulation
 # Makes target/debug/kelda as the tests do: another set of packages would have other features, and build them anew.
@@ -64,8 +68,8 @@ test: tools ## Runs every Rust test that needs no root, a short simulation and t
 # `lint` and `doc` lock target/debug: they begin when `root-tests` has begun, and BUILT keeps the other tests from waiting for them.
 # `clients` needs that lock, and the last steps use what `drivers` has built.
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
-	@BUILT=yes tools/steps 'install-all build-all' \
-		'root-tests cookbook h2spec python workers dashboards languages test_cluster compose-test kubernetes | drivers lint doc fuzz-build' \
+	@BUILT=yes tools/steps 'install-all build-all | latest-release' \
+		'root-tests cookbook h2spec python legacy workers dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test fuzz-build' \
 		'generate-check clients browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
@@ -90,6 +94,9 @@ build-all: tools
 	cargo test --workspace --locked --no-run --quiet --test cli --features kelda-cli/tomorrow
 	cp target/debug/kelda target/debug/kelda-tomorrow
 	cargo test --workspace --locked --no-run --quiet
+
+latest-release: tools
+	tools/build-release $(LATEST_RELEASE)
 
 fmt: tools ## Formats the Rust sources.
 	cargo fmt --all
@@ -120,12 +127,14 @@ rust-tests: tools
 doc-tests: tools
 	cargo test --workspace --locked --doc --quiet
 
-root-tests: tools ## Runs the Rust tests that cut networks or fill disks, which need root, and the rolling upgrade.
+root-tests: tools ## Runs the Rust tests that cut networks or fill disks, which need root, and the rolling upgrades.
 	@tools/install ip
-	@$(if $(BUILT),,$(MAKE) build-all)
+	@$(if $(BUILT),,$(MAKE) build-all latest-release)
 	python3 -B tools/runner --ignored
 
 tool-tests:
+	@tools/install buf
+	python3 -B -m unittest discover -s tools/baseline
 	python3 -B tools/linting/test_lint.py
 	python3 -B -m unittest discover -s tools/runner
 	python3 -B -m unittest discover -s bench/report
@@ -142,14 +151,24 @@ deny: tools ## Checks licences, banned crates and sources of the dependencies, a
 		echo "advisories not checked: their database cannot be fetched from here"; \
 	fi
 
-buf: ## Lints the protos, and compares them with the released contract.
+buf: ## Lints the protos, and compares them with the baseline of every release.
 	@tools/install buf
 	buf lint proto
-	buf breaking proto --against proto/baseline/v1.binpb
+	python3 -B tools/baseline check
 
-baseline: ## Makes the present protos the released contract that `make buf` compares with.
+baseline: ## Records the protos of a new release, once: make baseline COMMIT=abc1234.
 	@tools/install buf
-	buf build proto --path proto/kelda/v1 --exclude-source-info -o proto/baseline/v1.binpb
+	python3 -B tools/baseline record '$(COMMIT)'
+
+record-release: build ## Records all that later builds must keep of a new release, once: make record-release COMMIT=abc1234.
+	@[[ -n '$(COMMIT)' ]] || { echo "name the release: make record-release COMMIT=abc1234" >&2; exit 2; }
+	tools/build-release '$(COMMIT)'
+	target/debug/kelda-record-data '$(COMMIT)'
+	RECORD_COMMIT='$(COMMIT)' RECORD_BINARY='$(CURDIR)/target/releases/$(COMMIT)/kelda' $(MAKE) one T=this_build_has_every_line_of_every_release
+	$(MAKE) baseline
+
+package: ## Builds the release binary, and puts a tarball, a Debian package and their checksums into dist/; needs no root.
+	tools/package
 
 generate: ## Regenerates the stubs of all clients from proto/, and docs/ten-tasks.md from their examples.
 	@tools/install clients
@@ -157,7 +176,7 @@ generate: ## Regenerates the stubs of all clients from proto/, and docs/ten-task
 	tools/ten-tasks
 
 generate-check:
-	@tools/unchanged "$(MAKE) generate" clients docs/ten-tasks.md
+	@tools/unchanged "$(MAKE) generate" clients gen docs/ten-tasks.md
 
 clients: clients-check clients-smoke ## Checks each client, and runs its package with quick start and examples against a broker (CLIENTS=go for one).
 
@@ -207,6 +226,11 @@ python: tools ## Runs the Python of docs/clients.md against three nodes.
 	@$(BINARY)
 	tests/python.sh $(KELDA)
 
+legacy: tools ## Runs a Python program for the first release against --legacy-port.
+	@tools/install grpcio
+	@$(BINARY)
+	tests/legacy.sh $(KELDA)
+
 workers: tools ## Runs the workers of examples/workers against a broker, breaks their streams, and checks their results.
 	@tools/install grpcio grpcurl jq
 	@$(BINARY)
@@ -236,13 +260,22 @@ compose-test: tools ## Runs docker-compose.yml on an engine of its own, and kill
 	@$(BINARY)
 	IMAGE_BINARY=$(IMAGE_BINARY) tests/compose/run.sh $(KELDA)
 
+install-test: tools ## Installs the Debian package and the tarball in namespaces of their own, and runs the quick start; needs root.
+	@$(BINARY)
+	tests/install/packages.sh $(KELDA)
+
+install-git-test: tools ## Runs cargo install on a git URL outside the checkout, and the quick start; checks the commit in --version.
+	@$(BINARY)
+	tests/install/version.sh
+	tests/install/git.sh
+
 # The API types are large: optimising and vetting them would take longer than the test.
 kubernetes: tools ## Checks deploy/kubernetes against the API types, and starts nodes with the arguments of its pods.
 	@tools/install go
 	@$(BINARY)
 	cd tests/kubernetes && go test -count=1 -vet=off -gcflags='k8s.io/...=-N -l' . -kelda "$(abspath $(KELDA))"
 
-rolling: build-all ## Rolls a build that stands for the next version through a cluster of this one, and back.
+rolling: build-all latest-release ## Rolls this build through a cluster of the latest release, and one that stands for the next version through a cluster of this build.
 	python3 -B tools/runner rolling::
 
 # In its directory, for the flags in its .cargo.
