@@ -20,8 +20,9 @@ const STORED: [&str; 4] = [
     "kelda/internal/v1/storage.proto",
 ];
 
-/// The number of lines of each released version. A line that is added to one would claim that old nodes know it.
-const RELEASED: [(u32, usize); 1] = [(1, 288)];
+/// The checksum of the lines of each version that is final. Stored data and older nodes depend on them, so no line may come, go or
+/// change there.
+const RELEASED: [(u32, u32); 2] = [(0, 0x269c7672), (1, 0x2ac8be5b)];
 
 /// The lines that the list must have, without their versions.
 #[derive(Default)]
@@ -123,15 +124,20 @@ fn every_field_that_is_stored_has_its_version() {
 }
 
 #[test]
-fn no_field_joins_a_version_that_was_released() {
-    let versions: Vec<u32> = lines().map(|it| Item::parse(it).unwrap().version).collect();
-    let count = |version| versions.iter().filter(|it| **it == version).count();
-    for (version, lines) in RELEASED {
-        assert_eq!(count(version), lines, "a new field needs a new version");
+fn the_fields_of_a_released_version_never_change() {
+    let version_of = |line: &str| Item::parse(line).unwrap().version;
+    for (version, checksum) in RELEASED {
+        let lines: Vec<_> = lines().filter(|it| version_of(it) == version).collect();
+        let found = kelda_proto::batch::crc32c(lines.join("\n").as_bytes());
+        assert_eq!(
+            found, checksum,
+            "a new field needs a new version, and version {version} stays as it is"
+        );
     }
-    assert!(versions.iter().all(|it| *it <= PROTOCOL), "raise PROTOCOL");
-    let mut upgraded = lines().filter(|line| line.starts_with("0 "));
-    assert!(upgraded.all(|line| line.contains(".format_")));
+    assert!(
+        lines().all(|it| version_of(it) <= PROTOCOL),
+        "raise PROTOCOL"
+    );
 }
 
 #[test]
