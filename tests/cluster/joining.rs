@@ -39,6 +39,7 @@ fn ghost(name: &str) -> CatalogNode {
         address: "127.0.0.1:1".to_owned(),
         peer_address: format!("{name}.invalid:1"),
         version: "0.1.0".to_owned(),
+        protocol: 1,
         ..Default::default()
     }
 }
@@ -127,6 +128,11 @@ async fn a_node_that_says_nonsense_of_itself_is_not_taken_in() {
         },
         CatalogNode {
             version: "1\n2".to_owned(),
+            ..ghost("a")
+        },
+        // As the first release asks.
+        CatalogNode {
+            protocol: 0,
             ..ghost("a")
         },
     ];

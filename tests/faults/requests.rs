@@ -167,6 +167,7 @@ fn between_nodes(call: &str, next: u64, topic_id: u64) -> Vec<u8> {
                 address: "127.0.0.1:1".to_owned(),
                 peer_address: "127.0.0.1:2".to_owned(),
                 version: "1".to_owned(),
+                protocol: 1,
                 ..Default::default()
             }),
             ..Default::default()

@@ -11,6 +11,7 @@ use kelda_proto::internal::v1::{
 use crate::{
     consensus::{self, CatalogGroup, ChangeError, Groups},
     machine::catalog::{Node, validate_node},
+    middleware::FIRST_RELEASE,
     peers,
     telemetry::clock,
     types::NodeId,
@@ -70,6 +71,10 @@ impl Registrar {
                     .to_owned(),
                 false,
             );
+        }
+        // Only that release names no protocol. It could never take part, and would keep the cluster's version from rising.
+        if node.protocol == 0 {
+            return refuse(format!("this node {FIRST_RELEASE}"), false);
         }
         if let Some(namesake) = self.living_namesake(&node).await {
             return refuse(
