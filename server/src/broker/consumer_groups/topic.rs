@@ -5,7 +5,10 @@ use std::sync::Arc;
 use kelda_proto::{GROUPS_TOPIC, internal::v1::MachineKind, v1::UpdateTopicRequest};
 use tokio::time::{Duration, sleep, timeout};
 
-use crate::broker::{Error, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT};
+use crate::{
+    broker::{Error, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT},
+    machine::catalog::Topic,
+};
 
 /// The name of a consumer group decides its partition, so this never changes.
 pub(super) const PARTITIONS: u32 = 16;
@@ -31,6 +34,19 @@ impl GroupsTopic {
 
     /// Whether the topic exists; with `create` it does afterwards.
     pub(super) async fn exists(&self, create: bool) -> Result<bool, Error> {
+        // The first release let users create a topic of this name.
+        let catalog = self.lookup.catalog();
+        if catalog.topic(GROUPS_TOPIC).is_some_and(Topic::has_records) {
+            let rule = format!(
+                "cannot be used while {GROUPS_TOPIC} is a topic of records: copy them, and delete it"
+            );
+            return if create {
+                Err(Error::invalid("group", &rule))
+            } else {
+                Ok(false)
+            };
+        }
+        drop(catalog);
         let is_open = || {
             self.lookup
                 .directory()
@@ -68,7 +84,8 @@ impl GroupsTopic {
             Some(
                 self.lookup
                     .catalog()
-                    .topic(GROUPS_TOPIC)?
+                    .topic(GROUPS_TOPIC)
+                    .filter(|topic| !topic.has_records())?
                     .replication_factor
                     .cast_signed(),
             )
