@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use kelda_proto::batch::crc32c;
 use support::{
     calls,
     cluster::{Build, Cluster, Node},
@@ -32,6 +33,43 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     paths
         .map(|it| (it.clone(), fs::read(it).expect("readable")))
         .collect()
+}
+
+type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// The numbers of two tables of format 2.
+const META: u8 = 4;
+const PENDING: u8 = 5;
+
+fn seal(table: u8, key: &[u8], body: &[u8]) -> u32 {
+    crc32c(&[&[table], &(key.len() as u64).to_be_bytes()[..], key, body].concat())
+}
+
+/// Edits the tables `meta` and `pending` as the first release would have, for states that last too briefly to be recorded.
+fn edit(node: &Node, change: impl FnOnce(&mut Rows, &mut Rows)) {
+    let edit = || -> anyhow::Result<()> {
+        let database = redb::Database::open(node.directory().join("kelda.redb"))?;
+        let transaction = database.begin_write()?;
+        let open = |name| transaction.open_table(redb::TableDefinition::<&[u8], &[u8]>::new(name));
+        let (mut meta, mut pending) = (Rows::new(), Rows::new());
+        while let Some((key, value)) = open("meta")?.pop_first()? {
+            meta.insert(key.value().to_vec(), value.value().to_vec());
+        }
+        change(&mut meta, &mut pending);
+        for (name, rows) in [("meta", &meta), ("pending", &pending)] {
+            for (key, value) in rows {
+                open(name)?.insert(key.as_slice(), value.as_slice())?;
+            }
+        }
+        let marks = meta.keys().map(|key| seal(META, key, &[]));
+        let marks = marks.chain(pending.iter().map(|(key, value)| seal(PENDING, key, value)));
+        let count = (meta.len() + pending.len()) as u64;
+        let combined = marks.fold(0, |all, mark| all ^ mark);
+        let census = [&count.to_be_bytes()[..], &combined.to_be_bytes()].concat();
+        open("format")?.insert(b"census".as_slice(), census.as_slice())?;
+        Ok(transaction.commit()?)
+    };
+    edit().expect("the database is edited");
 }
 
 /// Starts a node that must refuse its directory with these words, and leave it as it is.
@@ -110,6 +148,67 @@ async fn the_upgrade_is_logged_and_runs_once() {
 }
 
 #[tokio::test]
+async fn each_stage_of_the_upgrade_is_durable_before_the_next() {
+    let (mut cluster, _) = old_node();
+    let scratch = tempfile::tempdir().unwrap();
+    let log = scratch.path().join("calls");
+    cluster[0].options.environment = vec![
+        (
+            "LD_PRELOAD".to_owned(),
+            calls::library(scratch.path()).display().to_string(),
+        ),
+        ("SYNCS".to_owned(), log.display().to_string()),
+    ];
+    start(&mut cluster).await;
+    let directory = cluster[0].directory().display().to_string();
+    let log = fs::read_to_string(log).unwrap().replace(&directory, ".");
+    let calls: Vec<_> = log
+        .lines()
+        .skip_while(|it| !it.contains("kelda.marker"))
+        .collect();
+    assert_eq!(
+        calls[..3],
+        ["sync ./kelda.marker.new", "rename ./kelda.marker", "sync ."]
+    );
+    let last = calls
+        .iter()
+        .position(|it| *it == "rename ./kelda.redb")
+        .unwrap();
+    assert!(
+        calls[..last].contains(&"rename ./volume-00000001.redb"),
+        "{log}"
+    );
+    assert_eq!([calls[last - 1], calls[last + 1]], ["sync ."; 2], "{log}");
+}
+
+#[tokio::test]
+async fn deletions_that_were_not_finished_stay_deleted() {
+    let (mut cluster, answers) = old_node();
+    let (live, deleted) = (3_u64.to_be_bytes(), 99_u64.to_be_bytes());
+    edit(&cluster[0], |meta, pending| {
+        // The id of its last entry, which is gone.
+        let last = [deleted.as_slice(), &[2]].concat();
+        let sealed = [
+            seal(META, &last, &[1; 24]).to_be_bytes().as_slice(),
+            &[1; 24],
+        ]
+        .concat();
+        meta.insert(last, sealed);
+        pending.extend([(live.to_vec(), vec![1]), (deleted.to_vec(), vec![2])]);
+    });
+    start(&mut cluster).await;
+    answers.assert_given_by(&mut cluster).await;
+}
+
+#[tokio::test]
+async fn a_node_that_never_joined_starts_anew() {
+    let (mut cluster, _) = old_node();
+    edit(&cluster[0], |meta, _| meta.clear());
+    fs::remove_file(cluster[0].directory().join("kelda.marker")).unwrap();
+    start(&mut cluster).await;
+}
+
+#[tokio::test]
 async fn a_damaged_record_stops_the_upgrade_and_is_named() {
     let (mut cluster, _) = old_node();
     let path = cluster[0].directory().join("kelda.redb");
@@ -128,7 +227,7 @@ async fn old_data_without_their_marker_or_with_more_writers_are_refused() {
     let (mut cluster, _) = old_node();
     let node = &mut cluster[0];
     node.options.arguments = vec!["--storage-writers".to_owned(), "2".to_owned()];
-    assert_refused(node, "number of storage writers is 1").await;
+    assert_refused(node, "it has one storage writer").await;
     node.options.arguments.clear();
     fs::remove_file(node.directory().join("kelda.marker")).unwrap();
     assert_refused(node, "has data but no file kelda.marker").await;

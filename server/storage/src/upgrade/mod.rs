@@ -91,7 +91,10 @@ async fn run(step: &Step, job: Job, marker: Marker) -> Result<(), OpenError> {
     let (directory, began) = (dir.display(), Instant::now());
     tracing::info!(%directory, from = step.from, to = step.to, "upgrading the storage format; the node serves when that is done");
     remove_dir(&staging)?;
-    if let Err(error) = (step.build)(job).await {
+    let mut unfinished = Unfinished(Some(&staging));
+    let built = (step.build)(job).await;
+    unfinished.0 = None;
+    if let Err(error) = built {
         // The first error is the one to report, and the next start removes what stays.
         let _ = remove_dir(&staging);
         return Err(error);
@@ -104,6 +107,18 @@ async fn run(step: &Step, job: Job, marker: Marker) -> Result<(), OpenError> {
     let seconds = began.elapsed().as_secs();
     tracing::info!(%directory, format = step.to, seconds, "upgraded the storage format");
     Ok(())
+}
+
+/// Tells the operator about the staging directory if a step is cancelled. Its writer may still run, so it cannot be removed here.
+struct Unfinished<'a>(Option<&'a Path>);
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        if let Some(staging) = self.0 {
+            let staging = staging.display();
+            tracing::warn!(%staging, "the upgrade was interrupted, and the old data are unchanged: the next start begins it again; otherwise delete this directory");
+        }
+    }
 }
 
 fn remove_dir(path: &Path) -> Result<(), OpenError> {

@@ -47,7 +47,8 @@ const EMPTY_BYTES: u64 = 8 << 20;
 async fn build(job: Job) -> Result<(), OpenError> {
     let path = job.dir.clone();
     if job.writers.check(&path)? != 1 {
-        return Err(OpenError::WriterCount { path, found: 1 });
+        let detail = "it has one storage writer: give one --data-dir, and no --storage-writers";
+        return Err(failure(&path, detail.to_owned()));
     }
     let failed = |error: Error| failure(&path, error.to_string());
     let file = path.join(METADATA_FILE);
@@ -228,6 +229,23 @@ pub(super) fn discard_if_unused(dir: &Path) -> Result<(), OpenError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_verification_notices_a_copy_that_differs() {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
+        let place = Place::first(kelda_types::RaftGroupId(1)).unwrap();
+        let store = storage.group(place.group());
+        store.save_vote("vote".into()).await.unwrap();
+        let progress = Progress::begin("verifying", 0);
+        for (vote, is_equal) in [("vote", true), ("other", false)] {
+            let copied = Summary::of(&RaftGroupState {
+                vote: Some(vote.into()),
+                ..RaftGroupState::default()
+            });
+            let verified = verify(&storage, &[place], &[copied], &progress).await;
+            assert_eq!(verified.is_ok(), is_equal, "{verified:?}");
+        }
+    }
 
     #[test]
     fn the_copy_needs_somewhat_more_room_than_the_data() {
