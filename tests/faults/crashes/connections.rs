@@ -14,6 +14,8 @@ use support::{
 
 /// Records between two faults.
 const BETWEEN: u64 = 200;
+/// Most cuts that may be needed until one loses an answer.
+const CUTS_MAX: u32 = 30;
 
 /// How many records a node has.
 async fn stored(mut topics: TopicServiceClient<Channel>) -> u64 {
@@ -49,7 +51,11 @@ async fn lost_connections_requests_and_answers_lose_and_double_nothing() {
     let slow = Direction::delayed(Duration::from_millis(30));
     proxy.set(slow, slow);
     workload.progress(BETWEEN).await;
-    for _ in 0..3 {
+    for cuts in 0..CUTS_MAX {
+        // A cut loses nothing if the answers had just passed the proxy.
+        if cuts >= 3 && workload.repeats() > 0 {
+            break;
+        }
         // Records arrive, and nobody hears of it: each must be sent again, and stored once.
         proxy.set(Direction::default(), Direction::CUT);
         eventually("records arrive", async || {

@@ -152,6 +152,11 @@ impl Workload {
         self.shared.recorder.acknowledged()
     }
 
+    /// How many sends have been acknowledged as duplicates so far.
+    pub fn repeats(&self) -> u64 {
+        self.shared.repeats.load(Ordering::Relaxed)
+    }
+
     /// The offset after the highest that was acknowledged, of each partition.
     pub fn ends(&self) -> Vec<i64> {
         let ends = self.shared.ends.iter();
@@ -198,7 +203,7 @@ impl Workload {
         let refusals = self.shared.refusals.lock();
         Verdict {
             refusals: refusals.unwrap_or_else(PoisonError::into_inner).clone(),
-            repeats: self.shared.repeats.load(Ordering::Relaxed),
+            repeats: self.repeats(),
             report: check(self.shared.recorder.history()),
         }
     }
