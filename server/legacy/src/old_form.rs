@@ -93,22 +93,23 @@ fn record_set(set: &[u8]) -> Checked {
 }
 
 /// Whether a client of today's may mean these bytes as a record, rather than an old one as a key. Many keys, such as
-/// `invoice-1`, read as unknown fields alone, of which the broker would store nothing; `0001` reads as `ttl_ms` twice.
+/// `invoice-1`, read as unknown fields alone, of which the broker would store nothing; `0001` reads as `ttl_ms` twice, and `8001`
+/// as `ttl_ms` beside an unknown field.
 fn is_log_record(bytes: &[u8]) -> bool {
-    let (mut has_content, mut times, mut repeats_time) = (bytes.is_empty(), 0_u8, false);
+    let (mut has_content, mut times, mut is_odd) = (bytes.is_empty(), 0_u8, false);
     for field in fields(bytes) {
         match field.map(|field| (field.tag, field.value)) {
             // Key, value and headers.
             Ok((1..=3, Value::Bytes(_))) => has_content = true,
             Ok((tag @ 4..=6, Value::Number(_))) => {
-                repeats_time |= times & (1 << tag) != 0;
+                is_odd |= times & (1 << tag) != 0;
                 times |= 1 << tag;
             }
             Ok((1..=6, _)) | Err(_) => return false,
-            Ok(_) => {}
+            Ok(_) => is_odd = true,
         }
     }
-    has_content || (times != 0 && !repeats_time)
+    has_content || (times != 0 && !is_odd)
 }
 
 /// Each old number is today's for another compression, which never begins with the same magic number. The broker would refuse

@@ -16,12 +16,14 @@ use crate::{
         produce_stream_request::Hello,
         produce_stream_response::{Ack, Message as OldResponse, Welcome, ack},
     },
-    wire::{Malformed, Value, decode, fields, put_bytes, undecodable},
+    wire::{Malformed, Value, decode, fields, put_bytes, refuse_later_field, undecodable},
 };
 
 /// Fields of `ProduceStreamRequest`.
 const HELLO: u32 = 1;
 pub(crate) const APPEND: u32 = 2;
+/// Field of today's hello.
+const HELLO_TOPIC_ID: u32 = 6;
 /// Fields of `ProduceRequest` and of an append. The first was a list of records, and is one `RecordSet` today.
 pub(crate) const RECORDS: u32 = 3;
 pub(crate) const BATCH: u32 = 4;
@@ -32,6 +34,9 @@ pub(crate) const RECORD: u32 = 1;
 pub(crate) const UNKNOWN: i64 = -1;
 
 pub(crate) fn request(_: &mut Call, message: &Bytes) -> Translation {
+    const TOPIC_ID: u32 = 8;
+
+    refuse_later_field(message, TOPIC_ID)?;
     with_payload(message, &[1, 2, 5, 6, 7]).map(Some)
 }
 
@@ -41,6 +46,7 @@ pub(crate) fn stream_request(call: &mut Call, message: &Bytes) -> Translation {
         let field = field?;
         match (field.tag, field.value) {
             (HELLO, Value::Bytes(hello)) => {
+                refuse_later_field(hello, HELLO_TOPIC_ID)?;
                 let mut hello: Hello = decode(&message.slice_ref(hello))?;
                 call.has_session = !hello.session_id.is_empty();
                 // Without a session the old broker ignored epoch and sequence. Today's refuses them.

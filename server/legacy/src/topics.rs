@@ -8,7 +8,7 @@ use crate::{
     call::{Call, Translation},
     errors, old,
     produce::UNKNOWN,
-    wire::{Value, decode, fields},
+    wire::{Value, decode, fields, refuse_later_field},
 };
 
 /// Today a call that adds nothing succeeds.
@@ -26,6 +26,7 @@ pub(crate) fn add_partitions(call: &mut Call, message: &Bytes) -> Translation {
 
 pub(crate) fn delete_records(_: &mut Call, message: &Bytes) -> Translation {
     const PARTITIONS: u32 = 2;
+    const TRIM_ALL: u32 = 3;
     const ALL: i64 = -1;
 
     let mut translated = Vec::new();
@@ -35,6 +36,7 @@ pub(crate) fn delete_records(_: &mut Call, message: &Bytes) -> Translation {
             translated.extend_from_slice(field.encoded);
             continue;
         };
+        refuse_later_field(trim, TRIM_ALL)?;
         let trim: old::PartitionTrim = decode(&message.slice_ref(trim))?;
         let trim = match trim.before_offset {
             ALL => new::PartitionTrim::all(trim.partition),

@@ -39,6 +39,15 @@ pub(crate) fn undecodable(detail: impl Into<String>) -> Status {
     Status::internal(detail)
 }
 
+/// Refuses a message with a field that only today's contract has: its sender has the wrong port, and would be misread.
+pub(crate) fn refuse_later_field(message: &[u8], tag: u32) -> Result<(), Status> {
+    if fields(message).flatten().any(|field| field.tag == tag) {
+        let detail = "the request has today's form, but this is the --legacy-port: use --port";
+        return Err(undecodable(detail));
+    }
+    Ok(())
+}
+
 /// The fields in their order. Nothing comes after an error.
 pub(crate) fn fields(mut message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, Malformed>> {
     std::iter::from_fn(move || {

@@ -100,6 +100,7 @@ fn a_key_alone_is_refused_unless_it_is_also_a_record_of_todays() {
         "account-1",
         "alexander",
         "pl",
+        "8001",
         "h1",
         "88",
         "anna",
@@ -162,4 +163,30 @@ fn a_fetch_is_refused_with_a_number_for_its_start() {
         ..Default::default()
     };
     assert_eq!(old_form::fetch(&new.encode_to_vec()), Ok(()));
+}
+
+#[test]
+fn the_legacy_port_refuses_fields_that_only_today_has() {
+    let produce = new::ProduceRequest {
+        topic_id: Some(7),
+        ..Default::default()
+    };
+    let hello = new::produce_stream_request::Message::Hello(new::ProduceHello {
+        topic_id: Some(7),
+        ..Default::default()
+    });
+    let hello = new::ProduceStreamRequest {
+        message: Some(hello),
+    };
+    let trim = new::DeleteRecordsRequest {
+        partitions: vec![new::PartitionTrim::all(0)],
+        ..Default::default()
+    };
+    for refused in [
+        request::<()>(&call("ProduceService/Produce"), &produce),
+        request::<()>(&call("ProduceService/ProduceStream"), &hello),
+        request::<()>(&call("TopicService/DeleteRecords"), &trim),
+    ] {
+        assert!(refused.unwrap_err().message().contains("use --port"));
+    }
 }

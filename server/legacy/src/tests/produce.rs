@@ -78,8 +78,8 @@ fn a_request_keeps_all_that_it_says() {
 
 #[test]
 fn a_timestamp_of_zero_and_unknown_fields_get_no_new_meaning() {
-    // A record with a value, timestamp 0, and fields 5 and 6; then field 8 of the request.
-    let sent = b"\x1a\x09\x12\x01v\x20\x00\x28\x01\x30\x01\x40\x07".to_vec();
+    // A record with a value, timestamp 0, and fields 5 and 6; then field 9 of the request.
+    let sent = b"\x1a\x09\x12\x01v\x20\x00\x28\x01\x30\x01\x48\x07".to_vec();
     let got: new::ProduceRequest = only(read(call(PRODUCE).requests(messages(&[sent]))).unwrap());
     let record = new::LogRecord {
         value: Some("v".into()),
