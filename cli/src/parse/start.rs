@@ -1,15 +1,23 @@
 //! Where to start reading: `earliest`, `latest`, an offset, or `@` and a time.
 
 use kelda_proto::v1::{Boundary, StartPosition, start_position::Position};
-use kelda_server::config::{
-    number::whole,
-    text::{clean, word},
+use kelda_server::{
+    config::{
+        number::whole,
+        text::{clean, word},
+    },
+    telemetry::clock::now_ms,
 };
 
 use super::{
     epoch,
     time::{self, Time},
 };
+
+/// Two days allow for wrong clocks, and for the date of tomorrow.
+const CUT_AHEAD_MS_MAX: i64 = 2 * 86_400_000;
+/// The smallest number of nine digits, from which on a number is taken for seconds.
+const DUE_MS_MIN: i64 = 100_000_000;
 
 /// Reads the value of `--from`.
 pub(crate) fn start(typed: &str) -> Result<StartPosition, String> {
@@ -27,6 +35,29 @@ pub(crate) fn start(typed: &str) -> Result<StartPosition, String> {
 /// Reads a time as milliseconds since 1970. It may have the `@` that a position needs.
 pub(crate) fn moment(typed: &str) -> Result<i64, String> {
     read_time(typed).map(|time| time.ms)
+}
+
+/// Reads the position before which a command drops records. A guessed time that lies far ahead would drop all of them.
+pub(crate) fn cut(typed: &str) -> Result<StartPosition, String> {
+    let time = is_time(typed).then(|| read_time(typed)).transpose()?;
+    let is_doubtful = |it: &Time| it.assumption.is_some() && it.ms > now_ms() + CUT_AHEAD_MS_MAX;
+    match time.filter(is_doubtful).and_then(|_| note_on_moment(typed)) {
+        Some(note) => Err(format!(
+            "{note}, which is in the future: write latest for all records, or the time with its zone"
+        )),
+        None => start(typed),
+    }
+}
+
+/// Reads the time at which records are due. A small number is more likely a delay or a year than a moment of 1970.
+pub(crate) fn due_time(typed: &str) -> Result<i64, String> {
+    let time = read_time(typed)?;
+    match note_on_moment(typed).filter(|_| time.ms < DUE_MS_MIN) {
+        Some(note) => Err(format!(
+            "{note}, which is long past: write the time with its zone, or use --delay"
+        )),
+        None => Ok(time.ms),
+    }
 }
 
 /// How [`start`] understands a time that leaves its unit or zone open.

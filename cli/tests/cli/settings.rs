@@ -89,7 +89,7 @@ fn former_settings_start_a_node_and_warn_once() {
 #[test]
 fn the_variables_of_a_client_may_come_from_an_env_file() {
     let root = tempfile::tempdir().expect("a directory");
-    let blank = [("KELDA_CONFIG", "\r"), ("KELDA_TIMEOUT", "")];
+    let blank = [("KELDA_RACK", "\r"), ("KELDA_TIMEOUT", "")];
     let (broker, _) = start(
         root.path(),
         &blank,

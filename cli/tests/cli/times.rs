@@ -46,6 +46,20 @@ fn seconds_and_nanoseconds_mean_the_time_that_they_are() {
 }
 
 #[test]
+fn a_guessed_time_that_would_drop_or_deliver_everything_is_refused() {
+    for (line, cause) in [
+        // As seconds, the hour of `date +%Y%m%d%H` lies in 2036.
+        ("topic trim t --before @2099122610", "in the future"),
+        ("group reset g --to @9912252130", "in the future"),
+        ("produce t --deliver-at 3600", "use --delay"),
+    ] {
+        let words = Vec::from_iter(line.split(' '));
+        let error = run("127.0.0.1:1", &words, b"").expect_error(2);
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn every_flag_for_a_time_refuses_one_that_is_ambiguous() {
     for line in [
         "produce t --deliver-at",

@@ -4,6 +4,7 @@
 //! `f,g`. The clean name would found a new, empty cluster beside it. So the directories that have data win.
 
 use std::{
+    env,
     ffi::{OsStr, OsString},
     fs,
     os::unix::ffi::OsStrExt as _,
@@ -31,10 +32,10 @@ impl DataDir {
         readings.dedup();
         readings.retain(|reading| has_data_beside(reading, clean));
         match readings.as_slice() {
-            [] => {
-                warnings.extend(clean.first().and_then(|first| overlooked(first)));
-                meant
-            }
+            [] => clean
+                .first()
+                .and_then(|it| overlooked(it))
+                .map_or(meant, Err),
             [literal] if !has_data_beside(clean, literal) => {
                 let instead = match &meant {
                     Ok(clean) if clean.len() == literal.len() => {
@@ -98,16 +99,21 @@ fn has_data(directory: &Path) -> bool {
     is_used(directory) || is_used(&directory.join("node1"))
 }
 
-/// Warns the user who has corrected the setting, but has not moved the data.
+/// Stops the user who has corrected the setting, but has not moved the data.
 fn overlooked(directory: &Path) -> Option<String> {
-    let with = |ending| {
-        let mut name = directory.as_os_str().to_owned();
-        name.push(ending);
-        PathBuf::from(name)
+    let between = |(before, after): (&str, &str)| {
+        let name = [before.as_ref(), directory.as_os_str(), after.as_ref()];
+        PathBuf::from(name.join(OsStr::new("")))
     };
-    let twin = ["\r", " "].map(with).into_iter().find(|it| has_data(it))?;
+    let twins = [("", "\r"), ("", " "), ("\"", "\""), ("'", "'")].map(between);
+    let below_home = env::home_dir()
+        .and_then(|home| Some(Path::new("~").join(directory.strip_prefix(home).ok()?)));
+    let twin = twins
+        .into_iter()
+        .chain(below_home)
+        .find(|it| has_data(it))?;
     (!has_data(directory)).then(|| {
-        format!("--data-dir: {directory:?} is new, but {twin:?} holds the data of a node; to use that, stop the node and rename it")
+        format!("{directory:?} is new, but {twin:?} holds the data of a node: give that directory this name, or move it away to start anew")
     })
 }
 

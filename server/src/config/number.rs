@@ -116,7 +116,7 @@ impl Decimal {
                     as_fraction(&text, mark)
                 ));
             }
-            (Some(','), Fraction::Impossible) if is_grouped(&text, ',') => None,
+            (Some(','), Fraction::Impossible) => None,
             (mark, _) => mark.and_then(|mark| text.split_once(mark)),
         };
         let (whole, decimals) = parts.unwrap_or((&text, ""));
@@ -202,7 +202,7 @@ mod tests {
             ),
             ("1,500k", "write 1500, or 1.5"),
             ("1.5", "whole number"),
-            ("1,5", "whole number"),
+            ("1,5", "do not mark thousands"),
             ("1,2,3", "do not mark thousands"),
             ("10 00", "do not mark thousands"),
             ("5m", "must be a number"),

@@ -39,6 +39,14 @@ pub(super) fn directory(text: &str) -> Result<PathBuf, String> {
             "{text:?} begins with a character that only a shell understands: write the full path, or put ./ before it"
         ));
     }
+    let is_strange = |name: &str| {
+        name.starts_with(['$', '"', '\'']) || name.contains(" #") || name.trim() != name
+    };
+    if text.split('/').any(is_strange) && !Path::new(text).is_dir() {
+        return Err(format!(
+            "{text:?} has a variable, a quote, a comment or a stray space, which only a shell removes: correct it, or create that directory first"
+        ));
+    }
     Ok(text.into())
 }
 
@@ -65,6 +73,9 @@ mod tests {
             ("~anna/a", "shell"),
             ("$DATA/a", "shell"),
             ("\"a", "shell"),
+            ("srv/${NODE}/a", "variable"),
+            ("data # my disk", "comment"),
+            ("srv /a", "stray space"),
             ("/srv\r/a", "carriage return"),
             ("/srv/\u{feff}a", "invisible"),
         ] {

@@ -215,6 +215,10 @@ impl Sum {
         let flag = find_flag(&self.parser, name).expect("a source has only known names");
         let values = plain_values(flag, value)?;
         if values.is_empty() {
+            // As from "$A,$B" with both unset. Without its seeds, a node would found a cluster.
+            if value.to_string_lossy().contains(',') {
+                return Err("the list has only commas: write [] for an empty one".to_owned());
+            }
             self.settings.remove(name);
             return Ok(());
         }

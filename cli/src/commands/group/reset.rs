@@ -10,7 +10,7 @@ use crate::{
     commands::options::{milliseconds, partition},
     failure::Failure,
     output::{OutputOption, Table, counted, write_stderr},
-    parse::start::start,
+    parse::start::cut,
 };
 
 /// Move a consumer group to another position; try it with --dry-run first
@@ -21,7 +21,7 @@ pub(crate) struct Reset {
     /// Name of the consumer group
     group: String,
     /// New position: earliest, latest, an offset, or a time such as @2026-01-31T12:00:00Z
-    #[arg(long, value_name = "POSITION", value_parser = start, required_unless_present = "ago")]
+    #[arg(long, value_name = "POSITION", value_parser = cut, required_unless_present = "ago")]
     to: Option<StartPosition>,
     /// Go to the first record that is at most this old
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>, conflicts_with = "to")]

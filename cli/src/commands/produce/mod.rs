@@ -42,7 +42,7 @@ use crate::{
     output::OutputOption,
     parse::{
         duration::duration, format::unescape, header::header, size::size_at_least_one,
-        start::moment,
+        start::due_time,
     },
 };
 
@@ -77,7 +77,7 @@ pub(crate) struct Produce {
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>, conflicts_with = "deliver_at")]
     delay: Option<i64>,
     /// Queues get the records at this time, such as 2026-01-31T12:00:00Z; other readers get them at once
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    #[arg(long, value_name = "TIME", value_parser = due_time)]
     deliver_at: Option<i64>,
     /// Queues drop a record instead of delivering it, after it has been due for this long
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i64>)]

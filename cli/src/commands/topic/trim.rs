@@ -12,7 +12,7 @@ use crate::{
     client::ClientOptions,
     failure::Failure,
     output::{OutputOption, Table, counted, write_stderr},
-    parse::start::start,
+    parse::start::cut,
 };
 
 /// Delete a topic's oldest records
@@ -23,7 +23,7 @@ pub(crate) struct Trim {
     /// Name of the topic
     name: String,
     /// Delete the records before this position: an offset, @TIME, or latest for all current records
-    #[arg(long, value_name = "POSITION", value_parser = start)]
+    #[arg(long, value_name = "POSITION", value_parser = cut)]
     before: StartPosition,
     /// Trim only this partition; may be repeated
     #[arg(long = "partition", short, value_name = "N", value_parser = clap::value_parser!(u32).range(..=i64::from(i32::MAX)))]
@@ -48,7 +48,10 @@ impl Trim {
             partition: found.partition,
             records: Some(Records::BeforeOffset(found.offset)),
         }));
-        write_stderr(&announcement(&self.name, &found));
+        // The broker refuses an offset beyond the end.
+        if found.iter().all(|it| it.offset <= it.end_offset) {
+            write_stderr(&announcement(&self.name, &found));
+        }
         let offsets = client
             .topics()
             .delete_records(&self.name, partitions)

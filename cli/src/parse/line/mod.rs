@@ -161,8 +161,12 @@ fn as_typed(flag: Arg) -> Arg {
         .get_value_parser()
         .possible_values()
         .map(Vec::from_iter);
-    // A blank variable says nothing.
-    let variable = flag.get_env().and_then(std::env::var_os);
+    // A blank variable says nothing. But without its file a node would found a cluster, and a command would go to another one.
+    let has_safe_default = !matches!(flag.get_long(), Some("config" | "server"));
+    let variable = flag
+        .get_env()
+        .filter(|_| has_safe_default)
+        .and_then(std::env::var_os);
     let is_blank = variable.is_some_and(|it| clean(&it.to_string_lossy()).is_empty());
     let flag = if is_blank { flag.env(None) } else { flag };
     flag.value_parser(AsTyped(possible)).value_delimiter(None)

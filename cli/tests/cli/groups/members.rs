@@ -142,7 +142,7 @@ fn options_without_effect_are_refused() {
         "consume jobs -g g -p 0",
         "consume jobs -g g --batch 2",
         "consume jobs -g g --ack after-command",
-        "produce jobs --delay 1s --deliver-at 5",
+        "produce jobs --delay 1s --deliver-at 0",
         "group reset g",
         "group reset g --to earliest --ago 1h",
     ] {

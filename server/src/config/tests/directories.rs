@@ -92,7 +92,6 @@ fn data_that_an_overlooked_variable_left_elsewhere_are_not_abandoned() {
 
 #[test]
 fn a_corrected_setting_is_told_where_the_data_are() {
-    let (directories, warning) = of(&disk(&["a\r/kelda.marker"]), "@a").expect("valid");
-    assert_eq!(directories, "@a");
-    assert!(warning.contains(r#""@a\r" holds the data"#), "{warning}");
+    let error = of(&disk(&["a\r/kelda.marker"]), "@a").expect_err("it would found a cluster");
+    assert!(error.contains(r#""@a\r" holds the data"#), "{error}");
 }

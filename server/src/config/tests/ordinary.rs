@@ -73,6 +73,17 @@ fn the_first_variable_of_an_env_file_with_a_byte_order_mark_is_not_overlooked() 
 }
 
 #[test]
+fn a_list_of_commas_and_a_count_with_a_decimal_comma_are_refused() {
+    for (variable, cause) in [
+        (("KELDA_SEEDS", ","), "only commas"),
+        (("KELDA_CALLS_MAX", "2,0"), "thousands"),
+    ] {
+        let error = load("", &[variable], &[]).expect_err(cause).to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
 fn an_empty_flag_or_list_overrides_the_file() {
     let file = "rack = 'north'\nallowed_hosts = ['a']";
     let config = load(file, &[("KELDA_ALLOWED_HOSTS", "[]")], &["--rack="]).expect("valid");
