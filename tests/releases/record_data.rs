@@ -216,7 +216,10 @@ fn write_records(node: &Node) {
     let large: String = (0..30_000)
         .map(|number| format!("{:09} ", number % 7))
         .collect();
-    produce(node, "large", &large);
+    // An upgrade copies a log in pieces of 1 MiB.
+    for _ in 0..9 {
+        produce(node, "large", &large);
+    }
     produce(node, "reborn", "in the second topic of this name\n");
 }
 
