@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 # The binaries of tests/. The longest tests go first, so that the run does not end waiting for one of them.
 INTEGRATION = ("faults", "cluster", "operate", "groups", "api", "repository")
-FIRST = (*INTEGRATION, "cli")
+FIRST = (*INTEGRATION, "surface", "cli")
 
 
 @dataclass(frozen=True)
