@@ -54,6 +54,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The guards of releases read the history, and build the latest release from it.
+          fetch-depth: 0
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup toolchain install && rustup toolchain install nightly --profile minimal

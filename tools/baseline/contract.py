@@ -53,12 +53,13 @@ def breaks(protos: Path, baseline: Path) -> list[str]:
 
 
 def error_promises(files: dict[str, Any]) -> set[str]:
-    """The code and the metadata keys of each reason. They are custom options, which buf does not compare."""
+    """The code, retryability and metadata keys of each reason. They are custom options, which buf does not compare."""
     promises = set()
     for enum in files.get("kelda/v1/errors.proto", {}).get("enumType", []):
         for value in enum["value"]:
             if error := value.get("options", {}).get("[kelda.v1.error]"):
                 promises.add(f"{value['name']} had the code {error['code']}")
+                promises.add(f"{value['name']} was {'' if error.get('retryable') else 'not '}retryable")
                 promises.update(f"{value['name']} had the metadata key {key}" for key in error.get("metadata", []))
     return promises
 

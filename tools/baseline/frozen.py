@@ -1,4 +1,4 @@
-"""The files of a release that never change: its baseline, and its programs for the client libraries."""
+"""The files of a release that never change: its baseline, and all that tests/releases has of it."""
 
 import hashlib
 import re
@@ -30,24 +30,23 @@ def baselines() -> list[Path]:
     return [file for file in recorded() if file.parent == FOLDER]
 
 
-def programs(release: str) -> list[Path]:
+def records(release: str) -> list[Path]:
     listed = git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0")
-    return sorted(Path(name) for name in listed if fnmatch(name, f"tests/releases/{release}/clients/*"))
+    return sorted(Path(name) for name in listed if fnmatch(name, f"tests/releases/{release}/*"))
 
 
 def add(baseline: Path) -> None:
     with SUMS.open("a", encoding="utf-8") as sums:
-        sums.writelines(f"{checksum(file)}  {file}\n" for file in [baseline, *programs(baseline.stem)])
+        sums.writelines(f"{checksum(file)}  {file}\n" for file in [baseline, *records(baseline.stem)])
     NEWEST.unlink(missing_ok=True)
     NEWEST.symlink_to(baseline.name)
 
 
 def first_committed() -> dict[Path, str]:
-    """The checksum that each baseline had at first, so that a renewal cannot hide behind a new line in the list."""
+    """The checksum that each file had at first, so that a renewal cannot hide behind a new line in the list."""
     changes = git("log", "--patch", "--no-color", "--format=", "--", str(SUMS))
     # The log begins with the newest commit, so the oldest line wins.
-    added = {Path(name): digest for digest, name in re.findall(rf"^\+{LINE}", changes, re.MULTILINE)}
-    return {file: digest for file, digest in added.items() if file.parent == FOLDER}
+    return {Path(name): digest for digest, name in re.findall(rf"^\+{LINE}", changes, re.MULTILINE)}
 
 
 def problems() -> list[str]:
@@ -57,8 +56,10 @@ def problems() -> list[str]:
         for file, digest in (sums | first_committed()).items()
         if not file.is_file() or checksum(file) != digest or sums.get(file) != digest
     ]
-    present = {*FOLDER.glob("*.binpb"), *programs("*")} - {NEWEST}
+    present = {*FOLDER.glob("*.binpb"), *records("*")} - {NEWEST}
     found += [f"{file}: {SUMS} lacks its checksum" for file in sorted(present - sums.keys())]
+    if git("rev-parse", "--is-shallow-repository").strip() == "true":
+        found.append("a shallow clone cannot show that no file was renewed: run git fetch --unshallow")
     if not baselines():
         found.append(f"{SUMS}: it names no baseline")
     elif not NEWEST.is_symlink() or NEWEST.readlink() != Path(baselines()[-1].name):

@@ -25,7 +25,7 @@ ENVIRONMENT |= {"PATH": f"{ROOT}/.tools/bin:{os.environ['PATH']}", "GIT_CONFIG_G
 class Guard(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for folder in ["proto", LEGACY, *(path.relative_to(ROOT) for path in ROOT.glob("tests/releases/*/clients"))]:
+        for folder in ["proto", LEGACY, *(path.relative_to(ROOT) for path in ROOT.glob("tests/releases/*/"))]:
             shutil.copytree(ROOT / folder, self.root / folder, symlinks=True)
         shutil.copy(ROOT / ".gitignore", self.root)
         self.git("init", "--quiet")
