@@ -87,7 +87,7 @@ impl Arguments {
             typed,
             notes,
         } = line.unwrap_or_else(|error| error.exit());
-        if let Some(mistake) = option_without_use(&typed) {
+        if let Some(mistake) = option_without_use(&typed).or_else(|| blank_server(&typed)) {
             command.error(ErrorKind::ArgumentConflict, mistake).exit();
         }
         // Other programs may have variables that begin so: no reason to refuse.
@@ -147,6 +147,18 @@ fn option_without_use(matches: &ArgMatches) -> Option<String> {
     Some(format!(
         "--{option} is for commands that connect to a broker, but {command} runs one: see --address, --port and --seeds"
     ))
+}
+
+/// What is wrong if `KELDA_SERVER` is blank, as from an unset variable: the command would go to the default broker instead.
+fn blank_server(typed: &ArgMatches) -> Option<String> {
+    let needs_no_broker = matches!(
+        typed.subcommand_name()?,
+        "serve" | "dev" | "doctor" | "completions" | "man-pages"
+    );
+    let is_ignored = std::env::var_os("KELDA_SERVER").is_some()
+        && typed.value_source("server") == Some(ValueSource::DefaultValue);
+    (is_ignored && !needs_no_broker)
+        .then(|| "KELDA_SERVER is blank: set it to host:port, or unset it".to_owned())
 }
 
 /// Runs a client's command. One thread is enough for it, and wakes no other.

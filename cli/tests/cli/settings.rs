@@ -87,6 +87,22 @@ fn former_settings_start_a_node_and_warn_once() {
 }
 
 #[test]
+fn a_blank_variable_is_refused_where_the_default_would_be_another_cluster() {
+    let root = tempfile::tempdir().expect("a directory");
+    for (variable, line, cause) in [
+        ("KELDA_SERVER", "topic list", "KELDA_SERVER is blank"),
+        ("KELDA_CONFIG", "serve --port 0", "--config"),
+    ] {
+        let mut kelda = kelda_in(root.path(), &[(variable, "")]);
+        let ended = kelda.args(line.split(' ')).output();
+        let ended = ended.expect("the binary starts");
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert_eq!(ended.status.code(), Some(2), "{said}");
+        assert!(said.contains(cause), "{said}");
+    }
+}
+
+#[test]
 fn the_variables_of_a_client_may_come_from_an_env_file() {
     let root = tempfile::tempdir().expect("a directory");
     let blank = [("KELDA_RACK", "\r"), ("KELDA_TIMEOUT", "")];

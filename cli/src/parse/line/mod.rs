@@ -161,8 +161,8 @@ fn as_typed(flag: Arg) -> Arg {
         .get_value_parser()
         .possible_values()
         .map(Vec::from_iter);
-    // A blank variable says nothing. But without its file a node would found a cluster, and a command would go to another one.
-    let has_safe_default = !matches!(flag.get_long(), Some("config" | "server"));
+    // A blank variable says nothing. But without its file, a node would found a cluster.
+    let has_safe_default = flag.get_long() != Some("config");
     let variable = flag
         .get_env()
         .filter(|_| has_safe_default)
