@@ -85,11 +85,10 @@ proptest! {
     }
 
     #[test]
-    fn todays_record_passes_with_unknown_fields(record in any_new_record()) {
-        if record != new::LogRecord::default() {
-            let with_unknown = [&record.encode_to_vec()[..], b"\x38\x01\x7a\x01x"].concat();
-            prop_assert!(!is_refused(&old_request(vec![tombstone(&with_unknown)], None)));
-        }
+    fn a_lone_record_with_unknown_fields_passes_if_it_has_a_key_a_value_or_a_header(record in any_new_record()) {
+        let has_content = record.key.is_some() || record.value.is_some() || !record.headers.is_empty();
+        let with_unknown = [&record.encode_to_vec()[..], b"\x38\x01\x7a\x01x"].concat();
+        prop_assert_eq!(is_refused(&old_request(vec![tombstone(&with_unknown)], None)), !has_content);
     }
 }
 
