@@ -134,6 +134,9 @@ pub fn group_machine(input: &[u8]) {
         },
         TableCapacity::Full,
     );
+    // A lease that has just ended may have been the last attempt, and a dead letter must be written before the deletion.
+    let dead: Vec<_> = group.dead(PartitionId::new(1, 0)).collect();
+    group.dead_letters_written(Ok(&dead));
     assert_eq!(group.exists(), group.delete().is_ok());
     assert!(write(group.changes()).is_empty());
 }
