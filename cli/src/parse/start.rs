@@ -14,7 +14,7 @@ use super::{
     time::{self, Time},
 };
 
-/// Two days allow for wrong clocks, and for the date of tomorrow.
+/// Two days allow for wrong clocks and time zones.
 const CUT_AHEAD_MS_MAX: i64 = 2 * 86_400_000;
 /// The smallest number of nine digits, from which on a number is taken for seconds.
 const DUE_MS_MIN: i64 = 100_000_000;
@@ -37,27 +37,30 @@ pub(crate) fn moment(typed: &str) -> Result<i64, String> {
     read_time(typed).map(|time| time.ms)
 }
 
-/// Reads the position before which a command drops records. A guessed time that lies far ahead would drop all of them.
+/// Reads the position before which a command drops records. A wrong guess that lies far ahead would drop all of them.
 pub(crate) fn cut(typed: &str) -> Result<StartPosition, String> {
-    let time = is_time(typed).then(|| read_time(typed)).transpose()?;
-    let is_doubtful = |it: &Time| it.assumption.is_some() && it.ms > now_ms() + CUT_AHEAD_MS_MAX;
-    match time.filter(is_doubtful).and_then(|_| note_on_moment(typed)) {
-        Some(note) => Err(format!(
+    match guess(typed) {
+        Some((ms, note)) if is_time(typed) && ms > now_ms() + CUT_AHEAD_MS_MAX => Err(format!(
             "{note}, which is in the future: write latest for all records, or the time with its zone"
         )),
-        None => start(typed),
+        _ => start(typed),
     }
 }
 
 /// Reads the time at which records are due. A small number is more likely a delay or a year than a moment of 1970.
 pub(crate) fn due_time(typed: &str) -> Result<i64, String> {
-    let time = read_time(typed)?;
-    match note_on_moment(typed).filter(|_| time.ms < DUE_MS_MIN) {
-        Some(note) => Err(format!(
+    match guess(typed) {
+        Some((ms, note)) if ms < DUE_MS_MIN => Err(format!(
             "{note}, which is long past: write the time with its zone, or use --delay"
         )),
-        None => Ok(time.ms),
+        _ => moment(typed),
     }
+}
+
+/// The time of a number whose unit is guessed, and the note that says so. A date is no guess.
+fn guess(typed: &str) -> Option<(i64, String)> {
+    let time = epoch::read(without_at(typed))?.ok()?;
+    Some((time.ms, note_on_moment(typed)?))
 }
 
 /// How [`start`] understands a time that leaves its unit or zone open.
@@ -79,9 +82,13 @@ fn is_time(typed: &str) -> bool {
     text.starts_with('@') || has_date
 }
 
-fn read_time(typed: &str) -> Result<Time, String> {
+fn without_at(typed: &str) -> &str {
     let text = clean(typed);
-    let text = clean(text.strip_prefix('@').unwrap_or(text));
+    clean(text.strip_prefix('@').unwrap_or(text))
+}
+
+fn read_time(typed: &str) -> Result<Time, String> {
+    let text = without_at(typed);
     epoch::read(text).unwrap_or_else(|| time::read(text))
 }
 
@@ -104,6 +111,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_date_or_an_offset_is_never_refused_as_a_guess() {
+        for typed in ["@2199-01-01", "2199-01-01", "9912252130"] {
+            assert_eq!(cut(typed), Ok(start(typed).unwrap()), "{typed}");
+        }
+        assert_eq!(due_time("1970-01-01"), Ok(0));
+    }
 
     fn position(text: &str) -> Option<Position> {
         start(text).ok().and_then(|start| start.position)
