@@ -48,11 +48,18 @@ fn records(session: &mut Session<'_>) {
     let lines = b"key:value\n\xff:\xfe\nno key\n";
     session.feed("produce t -K : -H name=value -o json", lines);
     session.feed("produce t --delay 1ms --ttl 1h", b"scheduled\n");
+    session.steps("topic create old");
+    // A replica's lag is null until its leader has reported it.
+    if !session.is_first_release() {
+        for topic in ["t", "old"] {
+            let step = format!("topic describe {topic} -o json");
+            session.until(&step, &[".behind_ms integer"]);
+        }
+    }
     session.steps(
         "consume t -o json
         topic describe t -o json
         topic list -o json
-        topic create old
         topic alter old --partitions 2 --retention 1d -o json
         topic trim old --before latest -o json
         topic delete old -o json
