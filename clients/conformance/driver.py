@@ -11,8 +11,8 @@ from checks import PATIENCE_MS, Failure, cancel, require, short, soon, until
 
 
 class Request:
-    def __init__(self, what, on_job):
-        self.what, self.on_job = what, on_job
+    def __init__(self, what):
+        self.what = what
         self.accepted, self.answered = asyncio.Event(), asyncio.Event()
         self.message = None
 
@@ -49,6 +49,8 @@ class Request:
 class Driver:
     def __init__(self, log):
         self.log, self.requests, self.numbers = log, {}, itertools.count(1)
+        # Events of a member may follow the response to its request.
+        self.on_event = {}
         self.process = self.listener = self.broken = None
 
     async def start(self, path):
@@ -77,8 +79,8 @@ class Driver:
                 message = json.loads(line)
                 if message.get("event") == "accepted":
                     self.requests[message["id"]].accepted.set()
-                elif message.get("event") == "job":
-                    self.requests[message["id"]].on_job(message)
+                elif message.get("event"):
+                    self.on_event[message["id"]](message)
                 else:
                     self.requests.pop(message["id"]).end(message)
             self.broken = "the driver has ended"
@@ -87,13 +89,15 @@ class Driver:
         for request in self.requests.values():
             request.end({"broken": self.broken})
 
-    def ask(self, op, on_job=None, **fields):
+    def ask(self, op, on_event=None, **fields):
         """Sends a request, and does not wait."""
         if self.broken:
             raise Failure(f"{op}: {self.broken}")
         number = next(self.numbers)
         shown = {name: it for name, it in fields.items() if name not in ("records", "batch", "status")}
-        self.requests[number] = Request(f"{op} {short(shown, 200)}", on_job)
+        self.requests[number] = Request(f"{op} {short(shown, 200)}")
+        if on_event:
+            self.on_event[number] = on_event
         self.process.stdin.write(json.dumps({"id": number, "op": op, **fields}).encode() + b"\n")
         return self.requests[number]
 

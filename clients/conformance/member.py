@@ -3,7 +3,7 @@
 import itertools
 
 from checks import PATIENCE_MS, require, short, until
-from records import value
+from records import value, values
 
 _moments = itertools.count()
 
@@ -14,11 +14,13 @@ class Job:
     def __init__(self, driver, event):
         self.driver, self.number = driver, event["job"]
         self.record, self.attempt, self.value = event["record"], event["attempt"], value(event["record"])
+        self.values = values(event.get("records") or [self.record])
+        self.epoch, self.last_cause, self.stopped = event.get("epoch"), event.get("last_cause"), False
         self.start, self.end, self.outcome = next(_moments), None, None
 
-    def finish(self, outcome="ack"):
+    def finish(self, outcome="ack", **options):
         self.end, self.outcome = next(_moments), outcome
-        self.driver.ask("finish", job=self.number, outcome=outcome)
+        self.driver.ask("finish", job=self.number, outcome=outcome, **options)
 
 
 def ack(_job):
@@ -35,9 +37,19 @@ class Member:
     def __init__(self, driver, topic, mode, decide=ack, group=None, **options):
         self.driver, self.decide, self.jobs = driver, decide, []
         self.name, self.group = driver.name("member"), group or f"{topic}-{mode}"
+        self.callbacks = {"assigned": [], "revoked": []}
         # A busy machine must not end a session.
         options.setdefault("session_timeout_ms", PATIENCE_MS)
-        self.request = driver.ask("member", self._on_job, name=self.name, group=self.group, topic=topic, mode=mode, **options)
+        self.request = driver.ask("member", self._on_event, name=self.name, group=self.group, topic=topic, mode=mode, **options)
+
+    def _on_event(self, event):
+        if event["event"] == "job":
+            self._on_job(event)
+        elif event["event"] == "stop":
+            for job in self.running:
+                job.stopped |= job.number == event["job"]
+        else:
+            self.callbacks[event["event"]] += event["partitions"]
 
     def _on_job(self, event):
         job = Job(self.driver, event)
