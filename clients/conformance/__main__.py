@@ -1,4 +1,4 @@
-"""Runs the scenarios with the drivers of all clients, and prints the table."""
+"""Runs the scenarios with the drivers of all clients, and prints the tables."""
 
 import argparse
 import asyncio
@@ -12,6 +12,7 @@ import traceback
 from pathlib import Path
 
 import machine
+import option_table
 from case import Case, Party, Run
 from checks import Failure, all_of
 from scenarios import SCENARIOS
@@ -21,6 +22,7 @@ LANGUAGES = ("rust", "python", "go", "node", "java")
 CLIENTS = Path(__file__).resolve().parents[1]
 # More scenarios at once only wait for the processor.
 SIDE_BY_SIDE = 5
+WAITING_SIDE_BY_SIDE = 3
 
 
 def parse_arguments():
@@ -31,7 +33,7 @@ def parse_arguments():
         "--scenario", action="append", metavar="S", choices=SCENARIOS, help="only one of: %(choices)s; may be repeated"
     )
     parser.add_argument("--driver", action="append", default=[], metavar="NAME=PATH", help="adds or replaces a driver")
-    parser.add_argument("--table", type=Path, metavar="FILE", help="also writes the table to this file")
+    parser.add_argument("--table", type=Path, metavar="FILE", help="also writes the table of scenarios to this file")
     arguments = parser.parse_args()
     built = sorted(path.parents[1].name for path in CLIENTS.glob("*/build/driver"))
     paths = {language: CLIENTS / language / "build/driver" for language in (*LANGUAGES, *built)}
@@ -73,7 +75,7 @@ async def play_case(scenario, party, language):
 
 async def play(run, name, turns, failures):
     scenario = SCENARIOS[name]
-    async with turns[scenario.cluster]:
+    async with turns["waits" if scenario.waits else scenario.cluster]:
         cluster = await run.cluster(scenario.cluster) if scenario.cluster else None
         if scenario.cluster == "doomed":
             await cluster.heal()
@@ -90,13 +92,13 @@ async def play(run, name, turns, failures):
 async def play_all(run, names):
     """Returns the languages that failed in each scenario."""
     turns = {None: asyncio.Semaphore(SIDE_BY_SIDE), "calm": asyncio.Semaphore(SIDE_BY_SIDE), "doomed": asyncio.Lock()}
+    turns["waits"] = asyncio.Semaphore(WAITING_SIDE_BY_SIDE)
     failures = {}
     await all_of(*(play(run, name, turns, failures) for name in sorted(names, key=lambda it: not SCENARIOS[it].slow)))
     return failures
 
 
-async def supervise(arguments, names, directory):
-    run = Run(arguments.kelda.resolve(), arguments.drivers, directory)
+async def supervise(run, names):
     playing, stopped = asyncio.ensure_future(play_all(run, names)), []
 
     def stop(number):
@@ -118,9 +120,12 @@ async def supervise(arguments, names, directory):
 
 
 def table(names, languages, failures):
-    rows = [["scenario", *languages], ["---"] * (len(languages) + 1)]
-    rows += [[name, *("FAIL" if language in failures[name] else "pass" for language in languages)] for name in names]
-    return "".join(f"| {' | '.join(row)} |\n" for row in rows)
+    rows = [[name, *("FAIL" if language in failures[name] else "pass" for language in languages)] for name in names]
+    return markdown(["scenario", *languages], *rows)
+
+
+def markdown(head, *rows):
+    return "".join(f"| {' | '.join(row)} |\n" for row in (head, ["---"] * len(head), *rows))
 
 
 def memory_directory():
@@ -133,14 +138,17 @@ def main():
     arguments = parse_arguments()
     names = [name for name in SCENARIOS if name in (arguments.scenario or SCENARIOS)]
     with tempfile.TemporaryDirectory(prefix="kelda-conformance-", dir=memory_directory()) as directory:
+        run = Run(arguments.kelda.resolve(), arguments.drivers, Path(directory))
         try:
-            failures = asyncio.run(supervise(arguments, names, Path(directory)))
+            failures = asyncio.run(supervise(run, names))
         except Failure as error:
             sys.exit(f"FAILED: {error}")
     if isinstance(failures, int):
         sys.exit(128 - failures)
     text = table(names, list(arguments.drivers), failures)
     print(text, end="")
+    if "options" in names:
+        print("\n" + markdown(*option_table.rows(run.defaults, failures)), end="")
     if arguments.table:
         arguments.table.write_text(text)
     sys.exit(1 if any(failures.values()) else 0)

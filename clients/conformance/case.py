@@ -31,6 +31,7 @@ class Run(Shared):
         super().__init__()
         self.kelda, self.drivers, self.directory = kelda, drivers, directory
         self.numbers = itertools.count(2)
+        self.defaults = {language: {} for language in drivers}
 
     def path(self, name):
         return self.directory / f"{name}-{next(self.numbers)}"
@@ -96,6 +97,20 @@ class Case(Shared):
         if servers:
             await driver.call("connect", servers=servers, timeout_ms=timeout_ms, **options)
         return driver
+
+    async def observed_driver(self):
+        """A shared driver and its proxy, for scenarios that look at requests and cause no fault."""
+
+        async def start():
+            proxy = await Proxy(self.cluster.ports, "127.0.0.1", False).start()
+            self.run.cleanup.push_async_callback(proxy.close)
+            driver = await self.run.start_driver(self.language, self.run)
+            await driver.call("connect", servers=proxy.addresses, timeout_ms=PATIENCE_MS)
+            return driver, proxy
+
+        driver, proxy = await self.run.once(("observed", self.language), start)
+        self.drivers.append(driver)
+        return driver, proxy
 
     async def common_driver(self):
         """The driver of all scenarios that do it no harm: to start one takes seconds in some languages."""

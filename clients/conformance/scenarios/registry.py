@@ -1,22 +1,28 @@
 """The list of scenarios."""
 
-from typing import Callable, NamedTuple, Optional
+from typing import Awaitable, Callable, NamedTuple, Optional
+
+Play = Callable[..., Awaitable[None]]
 
 
 class Scenario(NamedTuple):
     play: Callable
     cluster: Optional[str]
     slow: bool
+    waits: bool
 
 
 SCENARIOS = {}
 
 
-def scenario(cluster="calm", slow=False):
-    """Scenarios share the `calm` cluster, and take turns with the `doomed` one, whose nodes they may kill. Slow ones start first."""
+def scenario(cluster: Optional[str] = "calm", slow: bool = False, waits: bool = False) -> Callable[[Play], Play]:
+    """Scenarios share the `calm` cluster, and take turns with the `doomed` one, whose nodes they may kill. Slow ones start first.
+
+    One that mostly `waits` takes no turn from those that work.
+    """
 
     def register(play):
-        SCENARIOS[play.__name__.replace("_", "-")] = Scenario(play, cluster, slow)
+        SCENARIOS[play.__name__.replace("_", "-")] = Scenario(play, cluster, slow, waits)
         return play
 
     return register
