@@ -5,6 +5,7 @@ from grpc import StatusCode
 from kelda.errors._base import KeldaError
 
 __all__ = [
+    "BacklogFullError",
     "BatchTooLargeError",
     "ChangeUnknownError",
     "ChecksumMismatchError",
@@ -805,6 +806,22 @@ class NotScheduledError(KeldaError):
     reason = "NOT_SCHEDULED"
     code = StatusCode.FAILED_PRECONDITION
     retryable = False
+
+
+class BacklogFullError(KeldaError):
+    """BACKLOG_FULL.
+
+    The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its
+    slowest consumer group.
+
+    Advice: let that consumer group catch up, delete it, or raise retention_bytes.
+
+    Metadata: `topic`, `partition`, `group`, `limit_bytes`.
+    """
+
+    reason = "BACKLOG_FULL"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
 
 
 class InternalError(KeldaError):

@@ -36,6 +36,8 @@ class _DeadLetterReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Dead
     """The member that had its last attempt was lost."""
     DEAD_LETTER_REASON_REJECTED: _DeadLetterReason.ValueType  # 4
     """A member rejected it."""
+    DEAD_LETTER_REASON_RETENTION: _DeadLetterReason.ValueType  # 5
+    """Retention was about to delete it while it was scheduled, or waited for a retry."""
 
 class DeadLetterReason(_DeadLetterReason, metaclass=_DeadLetterReasonEnumTypeWrapper):
     """Why a record became a dead letter."""
@@ -50,6 +52,8 @@ DEAD_LETTER_REASON_MEMBER_LOST: DeadLetterReason.ValueType  # 3
 """The member that had its last attempt was lost."""
 DEAD_LETTER_REASON_REJECTED: DeadLetterReason.ValueType  # 4
 """A member rejected it."""
+DEAD_LETTER_REASON_RETENTION: DeadLetterReason.ValueType  # 5
+"""Retention was about to delete it while it was scheduled, or waited for a retry."""
 Global___DeadLetterReason: _TypeAlias = DeadLetterReason  # noqa: Y015
 
 @_typing.final
@@ -177,12 +181,15 @@ class ListDeadLettersRequest(_message.Message):
     FILTER_FIELD_NUMBER: _builtins.int
     START_OFFSET_FIELD_NUMBER: _builtins.int
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     start_offset: _builtins.int
     """Where to start: 0, or the last next_offset."""
     page_size: _builtins.int
     """Most dead letters: 1 to 1,000. 0: 100."""
+    topic_id: _builtins.int
+    """Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any."""
     @_builtins.property
     def filter(self) -> Global___DeadLetterFilter:
         """Which ones."""
@@ -194,12 +201,15 @@ class ListDeadLettersRequest(_message.Message):
         filter: Global___DeadLetterFilter | None = ...,
         start_offset: _builtins.int = ...,
         page_size: _builtins.int = ...,
+        topic_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "filter", b"filter", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter", "group", b"group", "page_size", b"page_size", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "filter", b"filter", "group", b"group", "page_size", b"page_size", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___ListDeadLettersRequest: _TypeAlias = ListDeadLettersRequest  # noqa: Y015
 
@@ -211,8 +221,11 @@ class ListDeadLettersResponse(_message.Message):
 
     DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     NEXT_OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     next_offset: _builtins.int
     """Where the next page starts. Absent: this is the last."""
+    topic_id: _builtins.int
+    """Id of the dead-letter topic; 0 if there is none."""
     @_builtins.property
     def dead_letters(self) -> _containers.RepeatedCompositeFieldContainer[Global___DeadLetter]:
         """The dead letters, without value and headers."""
@@ -222,10 +235,11 @@ class ListDeadLettersResponse(_message.Message):
         *,
         dead_letters: _abc.Iterable[Global___DeadLetter] | None = ...,
         next_offset: _builtins.int | None = ...,
+        topic_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "next_offset", b"next_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "dead_letters", b"dead_letters", "next_offset", b"next_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "dead_letters", b"dead_letters", "next_offset", b"next_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__next_offset: _TypeAlias = _typing.Literal["next_offset"]  # noqa: Y015
     _WhichOneofArgType__next_offset: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset"]  # noqa: Y015
@@ -241,21 +255,27 @@ class PeekDeadLetterRequest(_message.Message):
 
     GROUP_FIELD_NUMBER: _builtins.int
     OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     offset: _builtins.int
     """DeadLetter.offset."""
+    topic_id: _builtins.int
+    """Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any."""
     def __init__(
         self,
         *,
         group: _builtins.str = ...,
         offset: _builtins.int = ...,
+        topic_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "offset", b"offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "group", b"group", "offset", b"offset", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___PeekDeadLetterRequest: _TypeAlias = PeekDeadLetterRequest  # noqa: Y015
 
@@ -295,11 +315,12 @@ class RedriveDeadLettersRequest(_message.Message):
     RECORDS_PER_SECOND_FIELD_NUMBER: _builtins.int
     START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     topic: _builtins.str
     """Where they go; not the dead-letter topic. Empty: each to the partition that it came from.
-    All readers of the topic see them again.
+    All readers of the topic see them again; RetryDeadLetters avoids that.
     """
     records_per_second: _builtins.int
     """Highest rate: 1 to 1,000,000. 0: 1,000."""
@@ -307,6 +328,8 @@ class RedriveDeadLettersRequest(_message.Message):
     """Where to start: 0, or the last next_offset."""
     end_offset: _builtins.int
     """Where to stop: absent, or the last end_offset, so that records which die again are not redriven again."""
+    topic_id: _builtins.int
+    """Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any."""
     @_builtins.property
     def filter(self) -> Global___DeadLetterFilter:
         """Which ones."""
@@ -320,14 +343,20 @@ class RedriveDeadLettersRequest(_message.Message):
         records_per_second: _builtins.int = ...,
         start_offset: _builtins.int = ...,
         end_offset: _builtins.int | None = ...,
+        topic_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset", "filter", b"filter"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_topic_id", b"_topic_id", "end_offset", b"end_offset", "filter", b"filter", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset", "filter", b"filter", "group", b"group", "records_per_second", b"records_per_second", "start_offset", b"start_offset", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_topic_id", b"_topic_id", "end_offset", b"end_offset", "filter", b"filter", "group", b"group", "records_per_second", b"records_per_second", "start_offset", b"start_offset", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
     _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__end_offset) -> _WhichOneofReturnType__end_offset | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___RedriveDeadLettersRequest: _TypeAlias = RedriveDeadLettersRequest  # noqa: Y015
 
@@ -341,6 +370,7 @@ class RedriveDeadLettersResponse(_message.Message):
     SKIPPED_COUNT_FIELD_NUMBER: _builtins.int
     NEXT_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     redriven_count: _builtins.int
     """Dead letters that were produced."""
     skipped_count: _builtins.int
@@ -349,6 +379,8 @@ class RedriveDeadLettersResponse(_message.Message):
     """Where the next step starts. Absent: the redrive is complete."""
     end_offset: _builtins.int
     """Where the redrive stops."""
+    topic_id: _builtins.int
+    """Id of the dead-letter topic; 0 if there is none."""
     def __init__(
         self,
         *,
@@ -356,16 +388,108 @@ class RedriveDeadLettersResponse(_message.Message):
         skipped_count: _builtins.int = ...,
         next_offset: _builtins.int | None = ...,
         end_offset: _builtins.int = ...,
+        topic_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "next_offset", b"next_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "end_offset", b"end_offset", "next_offset", b"next_offset", "redriven_count", b"redriven_count", "skipped_count", b"skipped_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "end_offset", b"end_offset", "next_offset", b"next_offset", "redriven_count", b"redriven_count", "skipped_count", b"skipped_count", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__next_offset: _TypeAlias = _typing.Literal["next_offset"]  # noqa: Y015
     _WhichOneofArgType__next_offset: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__next_offset) -> _WhichOneofReturnType__next_offset | None: ...
 
 Global___RedriveDeadLettersResponse: _TypeAlias = RedriveDeadLettersResponse  # noqa: Y015
+
+@_typing.final
+class RetryDeadLettersRequest(_message.Message):
+    """Asks for one step of a redrive to the consumer group alone. The fields are those of a RedriveDeadLettersRequest."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
+    RECORDS_PER_SECOND_FIELD_NUMBER: _builtins.int
+    START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    """Consumer group."""
+    records_per_second: _builtins.int
+    """Highest rate."""
+    start_offset: _builtins.int
+    """Where to start."""
+    end_offset: _builtins.int
+    """Where to stop."""
+    topic_id: _builtins.int
+    """Id that the dead-letter topic must have."""
+    @_builtins.property
+    def filter(self) -> Global___DeadLetterFilter:
+        """Which ones."""
+
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        filter: Global___DeadLetterFilter | None = ...,
+        records_per_second: _builtins.int = ...,
+        start_offset: _builtins.int = ...,
+        end_offset: _builtins.int | None = ...,
+        topic_id: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_topic_id", b"_topic_id", "end_offset", b"end_offset", "filter", b"filter", "topic_id", b"topic_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_topic_id", b"_topic_id", "end_offset", b"end_offset", "filter", b"filter", "group", b"group", "records_per_second", b"records_per_second", "start_offset", b"start_offset", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
+    _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__end_offset) -> _WhichOneofReturnType__end_offset | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
+
+Global___RetryDeadLettersRequest: _TypeAlias = RetryDeadLettersRequest  # noqa: Y015
+
+@_typing.final
+class RetryDeadLettersResponse(_message.Message):
+    """What such a step has done."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RETRIED_COUNT_FIELD_NUMBER: _builtins.int
+    SKIPPED_COUNT_FIELD_NUMBER: _builtins.int
+    NEXT_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    retried_count: _builtins.int
+    """Dead letters that are in the queue again."""
+    skipped_count: _builtins.int
+    """Dead letters that the filter left out."""
+    next_offset: _builtins.int
+    """Where the next step starts. Absent: the redrive is complete."""
+    end_offset: _builtins.int
+    """Where the redrive stops."""
+    topic_id: _builtins.int
+    """Id of the dead-letter topic; 0 if there is none."""
+    def __init__(
+        self,
+        *,
+        retried_count: _builtins.int = ...,
+        skipped_count: _builtins.int = ...,
+        next_offset: _builtins.int | None = ...,
+        end_offset: _builtins.int = ...,
+        topic_id: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "next_offset", b"next_offset"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "end_offset", b"end_offset", "next_offset", b"next_offset", "retried_count", b"retried_count", "skipped_count", b"skipped_count", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__next_offset: _TypeAlias = _typing.Literal["next_offset"]  # noqa: Y015
+    _WhichOneofArgType__next_offset: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__next_offset) -> _WhichOneofReturnType__next_offset | None: ...
+
+Global___RetryDeadLettersResponse: _TypeAlias = RetryDeadLettersResponse  # noqa: Y015
 
 @_typing.final
 class PurgeDeadLettersRequest(_message.Message):
@@ -375,23 +499,32 @@ class PurgeDeadLettersRequest(_message.Message):
 
     GROUP_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     end_offset: _builtins.int
     """Delete those below this offset. Absent: all."""
+    topic_id: _builtins.int
+    """Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any."""
     def __init__(
         self,
         *,
         group: _builtins.str = ...,
         end_offset: _builtins.int | None = ...,
+        topic_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_topic_id", b"_topic_id", "end_offset", b"end_offset", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset", "group", b"group"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "_topic_id", b"_topic_id", "end_offset", b"end_offset", "group", b"group", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
     _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__end_offset) -> _WhichOneofReturnType__end_offset | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___PurgeDeadLettersRequest: _TypeAlias = PurgeDeadLettersRequest  # noqa: Y015
 

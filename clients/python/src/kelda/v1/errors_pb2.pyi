@@ -140,6 +140,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The caller does not hold the record under this lease."""
     ERROR_REASON_NOT_SCHEDULED: _ErrorReason.ValueType  # 51
     """The record has no deliver_at_ms, or that time has come."""
+    ERROR_REASON_BACKLOG_FULL: _ErrorReason.ValueType  # 52
+    """The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -268,6 +270,8 @@ ERROR_REASON_LEASE_LOST: ErrorReason.ValueType  # 50
 """The caller does not hold the record under this lease."""
 ERROR_REASON_NOT_SCHEDULED: ErrorReason.ValueType  # 51
 """The record has no deliver_at_ms, or that time has come."""
+ERROR_REASON_BACKLOG_FULL: ErrorReason.ValueType  # 52
+"""The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

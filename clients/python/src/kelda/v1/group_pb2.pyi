@@ -115,6 +115,10 @@ class _ThrottleReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Thrott
     """A partition cannot be read, or dead letters cannot be written. The broker keeps trying."""
     THROTTLE_REASON_PARTITION_LIMIT: _ThrottleReason.ValueType  # 6
     """The consumer group has no room for more partitions."""
+    THROTTLE_REASON_BUDGET_FULL: _ThrottleReason.ValueType  # 7
+    """The queue tracks as many unsettled records as its budget allows, and reads no further until some are settled."""
+    THROTTLE_REASON_MEMBER_FAILING: _ThrottleReason.ValueType  # 8
+    """The member keeps failing while others do not, so it gets few records until it acks one."""
 
 class ThrottleReason(_ThrottleReason, metaclass=_ThrottleReasonEnumTypeWrapper):
     """Why records are held back."""
@@ -133,6 +137,10 @@ THROTTLE_REASON_UNAVAILABLE: ThrottleReason.ValueType  # 5
 """A partition cannot be read, or dead letters cannot be written. The broker keeps trying."""
 THROTTLE_REASON_PARTITION_LIMIT: ThrottleReason.ValueType  # 6
 """The consumer group has no room for more partitions."""
+THROTTLE_REASON_BUDGET_FULL: ThrottleReason.ValueType  # 7
+"""The queue tracks as many unsettled records as its budget allows, and reads no further until some are settled."""
+THROTTLE_REASON_MEMBER_FAILING: ThrottleReason.ValueType  # 8
+"""The member keeps failing while others do not, so it gets few records until it acks one."""
 Global___ThrottleReason: _TypeAlias = ThrottleReason  # noqa: Y015
 
 @_typing.final
@@ -185,6 +193,9 @@ class QueueConfig(_message.Message):
     attempts_max: _builtins.int
     """A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5. A lease that runs out counts even if
     it has never reached its member, such as after a lost answer.
+
+    If several records fail together, because their member is lost, their leases run out or their batch fails, each is then
+    delivered alone: to a member that holds no other record. Such a failure is never a record's last attempt.
     """
     retry_delay_ms: _builtins.int
     """Delay after the first failed delivery; it doubles with each further one. 0 or more. Default 1,000."""
@@ -193,8 +204,8 @@ class QueueConfig(_message.Message):
     window_records: _builtins.int
     """Records of a partition that may be unsettled at a time: 1 to 100,000. Default 10,000. The rest stay in the log.
 
-    Records that wait for their deliver_at_ms, or for an earlier record of their key, do not count, until the consumer group
-    tracks 250,000 records or its coordinator is short of room.
+    Records that wait for their deliver_at_ms, a retry, or an earlier record of their key do not count: see
+    THROTTLE_REASON_BUDGET_FULL. But a window of 1 keeps a partition in order, so there a retry does count.
     """
     breaker_percent: _builtins.int
     """Pause the consumer group when more than so many of the last 100 acked or dead records are dead: 0 to 100. Default 100:
@@ -375,6 +386,7 @@ class Settlement(_message.Message):
     ACTION_FIELD_NUMBER: _builtins.int
     DURATION_MS_FIELD_NUMBER: _builtins.int
     DETAIL_FIELD_NUMBER: _builtins.int
+    BATCH_FAILED_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -388,7 +400,12 @@ class Settlement(_message.Message):
     EXTEND: the new lease, within the bounds of QueueConfig.lease_ms; absent: that value.
     """
     detail: _builtins.str
-    """NACK and REJECT: why, for the dead letter. The first 256 bytes are kept, unless the coordinator is short of room."""
+    """NACK and REJECT: why, for the dead letter. The first 256 bytes are kept, unless the queue's budget is full."""
+    batch_failed: _builtins.bool
+    """NACK: true if one handler failed for several records, so that any of them may be the cause; see QueueConfig.attempts_max.
+    False if each has failed by itself. Absent: as false, but if the message nacks several records, each is delivered alone for
+    its last attempt.
+    """
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetRange]:
         """The records. None: all that the lease still holds; LEASE_LOST if it holds none any more, for whatever reason."""
@@ -403,13 +420,19 @@ class Settlement(_message.Message):
         action: Global___SettleAction.ValueType = ...,
         duration_ms: _builtins.int | None = ...,
         detail: _builtins.str = ...,
+        batch_failed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_duration_ms", b"_duration_ms", "duration_ms", b"duration_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_failed", b"_batch_failed", "_duration_ms", b"_duration_ms", "batch_failed", b"batch_failed", "duration_ms", b"duration_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_duration_ms", b"_duration_ms", "action", b"action", "detail", b"detail", "duration_ms", b"duration_ms", "lease_id", b"lease_id", "partition", b"partition", "ranges", b"ranges", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_failed", b"_batch_failed", "_duration_ms", b"_duration_ms", "action", b"action", "batch_failed", b"batch_failed", "detail", b"detail", "duration_ms", b"duration_ms", "lease_id", b"lease_id", "partition", b"partition", "ranges", b"ranges", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__batch_failed: _TypeAlias = _typing.Literal["batch_failed"]  # noqa: Y015
+    _WhichOneofArgType__batch_failed: _TypeAlias = _typing.Literal["_batch_failed", b"_batch_failed"]  # noqa: Y015
     _WhichOneofReturnType__duration_ms: _TypeAlias = _typing.Literal["duration_ms"]  # noqa: Y015
     _WhichOneofArgType__duration_ms: _TypeAlias = _typing.Literal["_duration_ms", b"_duration_ms"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__batch_failed) -> _WhichOneofReturnType__batch_failed | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__duration_ms) -> _WhichOneofReturnType__duration_ms | None: ...
 
 Global___Settlement: _TypeAlias = Settlement  # noqa: Y015
@@ -471,6 +494,7 @@ class GroupOffset(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
     METADATA_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -481,6 +505,8 @@ class GroupOffset(_message.Message):
     """In a SubscribeCommit: GroupRecords.epoch. Otherwise 0."""
     metadata: _builtins.str
     """Any text of up to 1,024 bytes, which is stored with the offset."""
+    topic_id: _builtins.int
+    """In a commit: id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now."""
     def __init__(
         self,
         *,
@@ -489,12 +515,15 @@ class GroupOffset(_message.Message):
         offset: _builtins.int = ...,
         epoch: _builtins.int = ...,
         metadata: _builtins.str = ...,
+        topic_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "epoch", b"epoch", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___GroupOffset: _TypeAlias = GroupOffset  # noqa: Y015
 

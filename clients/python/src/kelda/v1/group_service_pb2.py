@@ -25,10 +25,12 @@ _sym_db = _symbol_database.Default()
 from kelda.v1 import dead_letter_pb2 as kelda_dot_v1_dot_dead__letter__pb2
 from kelda.v1 import group_pb2 as kelda_dot_v1_dot_group__pb2
 from kelda.v1 import position_pb2 as kelda_dot_v1_dot_position__pb2
+from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
 from kelda.v1 import subscribe_pb2 as kelda_dot_v1_dot_subscribe__pb2
+from kelda.v1 import topic_service_pb2 as kelda_dot_v1_dot_topic__service__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/group_service.proto\x12\x08kelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x18kelda/v1/subscribe.proto\"\xe2\x01\n\x0eReceiveRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12%\n\x06topics\x18\x02 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12!\n\x04mode\x18\x03 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12&\n\x05start\x18\x04 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12%\n\x06\x63onfig\x18\x05 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x13\n\x0brecords_max\x18\x06 \x01(\x05\x12\x13\n\x0bwait_ms_max\x18\x07 \x01(\x05\"\x87\x01\n\x0fReceiveResponse\x12&\n\x06leases\x18\x01 \x03(\x0b\x32\x16.kelda.v1.GroupRecords\x12 \n\x04gaps\x18\x02 \x03(\x0b\x32\x12.kelda.v1.GroupGap\x12*\n\tthrottles\x18\x03 \x03(\x0b\x32\x17.kelda.v1.GroupThrottle\"I\n\rSettleRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12)\n\x0bsettlements\x18\x02 \x03(\x0b\x32\x14.kelda.v1.Settlement\"9\n\x0eSettleResponse\x12\'\n\x07outcome\x18\x01 \x01(\x0b\x32\x16.kelda.v1.GroupOutcome\"Y\n\x16\x43\x61ncelScheduledRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12\x0e\n\x06offset\x18\x04 \x01(\x03\"\x19\n\x17\x43\x61ncelScheduledResponse\"\xb4\x01\n\rConsumerGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12!\n\x04mode\x18\x02 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12%\n\x06topics\x18\x03 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12%\n\x06\x63onfig\x18\x04 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x14\n\x0cmember_count\x18\x05 \x01(\x05\x12\x0e\n\x06paused\x18\x06 \x01(\x08\"J\n\x11ListGroupsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"V\n\x12ListGroupsResponse\x12\'\n\x06groups\x18\x01 \x03(\x0b\x32\x17.kelda.v1.ConsumerGroup\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"%\n\x14\x44\x65scribeGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\"\xae\x02\n\x15\x44\x65scribeGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.kelda.v1.ConsumerGroup\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12&\n\x07members\x18\x03 \x03(\x0b\x32\x15.kelda.v1.GroupMember\x12,\n\npartitions\x18\x04 \x03(\x0b\x32\x18.kelda.v1.GroupPartition\x12%\n\x06\x63ounts\x18\x05 \x01(\x0b\x32\x15.kelda.v1.GroupCounts\x12*\n\tthrottles\x18\x06 \x03(\x0b\x32\x17.kelda.v1.GroupThrottle\x12\x1d\n\x15\x63oordinator_partition\x18\x07 \x01(\x05\x12\x16\n\x0e\x63oordinator_id\x18\x08 \x01(\x04\"~\n\x0bGroupCounts\x12\x12\n\nrebalances\x18\x01 \x01(\x03\x12\r\n\x05\x61\x63ked\x18\x02 \x01(\x03\x12\x14\n\x0credeliveries\x18\x03 \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x04 \x01(\x03\x12\x0f\n\x07\x65xpired\x18\x05 \x01(\x03\x12\x0f\n\x07skipped\x18\x06 \x01(\x03\"\xd9\x01\n\x0bGroupMember\x12\x11\n\tmember_id\x18\x01 \x01(\t\x12\x11\n\tis_static\x18\x02 \x01(\x08\x12$\n\x05state\x18\x03 \x01(\x0e\x32\x15.kelda.v1.MemberState\x12\x16\n\x0e\x63lient_address\x18\x04 \x01(\t\x12\x16\n\x0e\x63lient_version\x18\x05 \x01(\t\x12\x0c\n\x04rack\x18\x06 \x01(\t\x12\x0f\n\x07node_id\x18\x07 \x01(\x04\x12\x17\n\x0fpartition_count\x18\x08 \x01(\x05\x12\x16\n\x0eleased_records\x18\t \x01(\x03\"\xd4\x01\n\x0eGroupPartition\x12)\n\x08position\x18\x01 \x01(\x0b\x32\x17.kelda.v1.GroupPosition\x12\x11\n\tmember_id\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x10\n\x08revoking\x18\x04 \x01(\x08\x12\x16\n\x0eleased_records\x18\x05 \x01(\x03\x12\x17\n\x0f\x64\x65layed_records\x18\x06 \x01(\x03\x12\x19\n\x11scheduled_records\x18\x07 \x01(\x03\x12\x17\n\x0f\x62locked_records\x18\x08 \x01(\x03\"\x91\x01\n\x12UpdateGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12%\n\x06topics\x18\x02 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12%\n\x06\x63onfig\x18\x03 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x13\n\x06paused\x18\x04 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_paused\"=\n\x13UpdateGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.kelda.v1.ConsumerGroup\"#\n\x12\x44\x65leteGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\"\x15\n\x13\x44\x65leteGroupResponse\"M\n\x14\x43ommitOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12&\n\x07offsets\x18\x02 \x03(\x0b\x32\x15.kelda.v1.GroupOffset\"\x17\n\x15\x43ommitOffsetsResponse\"3\n\x13\x46\x65tchOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\">\n\x14\x46\x65tchOffsetsResponse\x12&\n\x07offsets\x18\x01 \x03(\x0b\x32\x15.kelda.v1.GroupOffset\"\xb0\x01\n\x13ResetOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x12\n\npartitions\x18\x03 \x03(\x05\x12+\n\x08position\x18\x04 \x01(\x0b\x32\x17.kelda.v1.StartPositionH\x00\x12\x10\n\x06\x61go_ms\x18\x05 \x01(\x03H\x00\x12\x0f\n\x07\x64ry_run\x18\x06 \x01(\x08\x12\r\n\x05\x66orce\x18\x07 \x01(\x08\x42\x08\n\x06target\"=\n\x14ResetOffsetsResponse\x12%\n\x06resets\x18\x01 \x03(\x0b\x32\x15.kelda.v1.OffsetReset\"l\n\x0bOffsetReset\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x18\n\x0b\x66rom_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x42\x0e\n\x0c_from_offset*}\n\x0bMemberState\x12\x1c\n\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x17\n\x13MEMBER_STATE_ACTIVE\x10\x01\x12\x1d\n\x19MEMBER_STATE_DISCONNECTED\x10\x02\x12\x18\n\x14MEMBER_STATE_STALLED\x10\x03\x32\xef\x08\n\x0cGroupService\x12>\n\x07Receive\x12\x18.kelda.v1.ReceiveRequest\x1a\x19.kelda.v1.ReceiveResponse\x12;\n\x06Settle\x12\x17.kelda.v1.SettleRequest\x1a\x18.kelda.v1.SettleResponse\x12V\n\x0f\x43\x61ncelScheduled\x12 .kelda.v1.CancelScheduledRequest\x1a!.kelda.v1.CancelScheduledResponse\x12G\n\nListGroups\x12\x1b.kelda.v1.ListGroupsRequest\x1a\x1c.kelda.v1.ListGroupsResponse\x12P\n\rDescribeGroup\x12\x1e.kelda.v1.DescribeGroupRequest\x1a\x1f.kelda.v1.DescribeGroupResponse\x12J\n\x0bUpdateGroup\x12\x1c.kelda.v1.UpdateGroupRequest\x1a\x1d.kelda.v1.UpdateGroupResponse\x12J\n\x0b\x44\x65leteGroup\x12\x1c.kelda.v1.DeleteGroupRequest\x1a\x1d.kelda.v1.DeleteGroupResponse\x12P\n\rCommitOffsets\x12\x1e.kelda.v1.CommitOffsetsRequest\x1a\x1f.kelda.v1.CommitOffsetsResponse\x12M\n\x0c\x46\x65tchOffsets\x12\x1d.kelda.v1.FetchOffsetsRequest\x1a\x1e.kelda.v1.FetchOffsetsResponse\x12M\n\x0cResetOffsets\x12\x1d.kelda.v1.ResetOffsetsRequest\x1a\x1e.kelda.v1.ResetOffsetsResponse\x12V\n\x0fListDeadLetters\x12 .kelda.v1.ListDeadLettersRequest\x1a!.kelda.v1.ListDeadLettersResponse\x12S\n\x0ePeekDeadLetter\x12\x1f.kelda.v1.PeekDeadLetterRequest\x1a .kelda.v1.PeekDeadLetterResponse\x12_\n\x12RedriveDeadLetters\x12#.kelda.v1.RedriveDeadLettersRequest\x1a$.kelda.v1.RedriveDeadLettersResponse\x12Y\n\x10PurgeDeadLetters\x12!.kelda.v1.PurgeDeadLettersRequest\x1a\".kelda.v1.PurgeDeadLettersResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ckelda/v1/group_service.proto\x12\x08kelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\x1a\x1ckelda/v1/topic_service.proto\"\xe2\x01\n\x0eReceiveRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12%\n\x06topics\x18\x02 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12!\n\x04mode\x18\x03 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12&\n\x05start\x18\x04 \x01(\x0b\x32\x17.kelda.v1.StartPosition\x12%\n\x06\x63onfig\x18\x05 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x13\n\x0brecords_max\x18\x06 \x01(\x05\x12\x13\n\x0bwait_ms_max\x18\x07 \x01(\x05\"\x87\x01\n\x0fReceiveResponse\x12&\n\x06leases\x18\x01 \x03(\x0b\x32\x16.kelda.v1.GroupRecords\x12 \n\x04gaps\x18\x02 \x03(\x0b\x32\x12.kelda.v1.GroupGap\x12*\n\tthrottles\x18\x03 \x03(\x0b\x32\x17.kelda.v1.GroupThrottle\"I\n\rSettleRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12)\n\x0bsettlements\x18\x02 \x03(\x0b\x32\x14.kelda.v1.Settlement\"9\n\x0eSettleResponse\x12\'\n\x07outcome\x18\x01 \x01(\x0b\x32\x16.kelda.v1.GroupOutcome\"}\n\x16\x43\x61ncelScheduledRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12\x0e\n\x06offset\x18\x04 \x01(\x03\x12\x15\n\x08topic_id\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\x19\n\x17\x43\x61ncelScheduledResponse\"\xcc\x01\n\rConsumerGroup\x12\x0c\n\x04name\x18\x01 \x01(\t\x12!\n\x04mode\x18\x02 \x01(\x0e\x32\x13.kelda.v1.GroupMode\x12%\n\x06topics\x18\x03 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12%\n\x06\x63onfig\x18\x04 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x14\n\x0cmember_count\x18\x05 \x01(\x05\x12\x0e\n\x06paused\x18\x06 \x01(\x08\x12\x16\n\x0e\x61\x64\x64\x65\x64_prefixes\x18\x07 \x03(\t\"J\n\x11ListGroupsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\x05\x12\x12\n\npage_token\x18\x03 \x01(\t\"V\n\x12ListGroupsResponse\x12\'\n\x06groups\x18\x01 \x03(\x0b\x32\x17.kelda.v1.ConsumerGroup\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"%\n\x14\x44\x65scribeGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\"\xae\x02\n\x15\x44\x65scribeGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.kelda.v1.ConsumerGroup\x12\r\n\x05\x65poch\x18\x02 \x01(\x04\x12&\n\x07members\x18\x03 \x03(\x0b\x32\x15.kelda.v1.GroupMember\x12,\n\npartitions\x18\x04 \x03(\x0b\x32\x18.kelda.v1.GroupPartition\x12%\n\x06\x63ounts\x18\x05 \x01(\x0b\x32\x15.kelda.v1.GroupCounts\x12*\n\tthrottles\x18\x06 \x03(\x0b\x32\x17.kelda.v1.GroupThrottle\x12\x1d\n\x15\x63oordinator_partition\x18\x07 \x01(\x05\x12\x16\n\x0e\x63oordinator_id\x18\x08 \x01(\x04\"\xb0\x02\n\x0bGroupCounts\x12\x12\n\nrebalances\x18\x01 \x01(\x03\x12\r\n\x05\x61\x63ked\x18\x02 \x01(\x03\x12\x14\n\x0credeliveries\x18\x03 \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x04 \x01(\x03\x12\x0f\n\x07\x65xpired\x18\x05 \x01(\x03\x12\x0f\n\x07skipped\x18\x06 \x01(\x03\x12\x0f\n\x07\x64ropped\x18\x07 \x01(\x03\x12\x1b\n\x13redeliveries_nacked\x18\x08 \x01(\x03\x12\"\n\x1aredeliveries_lease_expired\x18\t \x01(\x03\x12 \n\x18redeliveries_member_lost\x18\n \x01(\x03\x12\x1d\n\x15redeliveries_released\x18\x0b \x01(\x03\x12\x1d\n\x15redeliveries_redriven\x18\x0c \x01(\x03\"\x80\x02\n\x0bGroupMember\x12\x11\n\tmember_id\x18\x01 \x01(\t\x12\x11\n\tis_static\x18\x02 \x01(\x08\x12$\n\x05state\x18\x03 \x01(\x0e\x32\x15.kelda.v1.MemberState\x12\x16\n\x0e\x63lient_address\x18\x04 \x01(\t\x12\x16\n\x0e\x63lient_version\x18\x05 \x01(\t\x12\x0c\n\x04rack\x18\x06 \x01(\t\x12\x0f\n\x07node_id\x18\x07 \x01(\x04\x12\x17\n\x0fpartition_count\x18\x08 \x01(\x05\x12\x16\n\x0eleased_records\x18\t \x01(\x03\x12%\n\x06topics\x18\n \x01(\x0b\x32\x15.kelda.v1.GroupTopics\"\xb0\x02\n\x0eGroupPartition\x12)\n\x08position\x18\x01 \x01(\x0b\x32\x17.kelda.v1.GroupPosition\x12\x11\n\tmember_id\x18\x02 \x01(\t\x12\r\n\x05\x65poch\x18\x03 \x01(\x04\x12\x10\n\x08revoking\x18\x04 \x01(\x08\x12\x16\n\x0eleased_records\x18\x05 \x01(\x03\x12\x17\n\x0f\x64\x65layed_records\x18\x06 \x01(\x03\x12\x19\n\x11scheduled_records\x18\x07 \x01(\x03\x12\x17\n\x0f\x62locked_records\x18\x08 \x01(\x03\x12\x14\n\x0clost_records\x18\t \x01(\x03\x12\x1d\n\x10log_start_offset\x18\n \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08topic_id\x18\x0b \x01(\x04\x42\x13\n\x11_log_start_offset\"\x91\x01\n\x12UpdateGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12%\n\x06topics\x18\x02 \x01(\x0b\x32\x15.kelda.v1.GroupTopics\x12%\n\x06\x63onfig\x18\x03 \x01(\x0b\x32\x15.kelda.v1.QueueConfig\x12\x13\n\x06paused\x18\x04 \x01(\x08H\x00\x88\x01\x01\x42\t\n\x07_paused\"=\n\x13UpdateGroupResponse\x12&\n\x05group\x18\x01 \x01(\x0b\x32\x17.kelda.v1.ConsumerGroup\"#\n\x12\x44\x65leteGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\"\x15\n\x13\x44\x65leteGroupResponse\"M\n\x14\x43ommitOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12&\n\x07offsets\x18\x02 \x03(\x0b\x32\x15.kelda.v1.GroupOffset\"\x17\n\x15\x43ommitOffsetsResponse\"3\n\x13\x46\x65tchOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\">\n\x14\x46\x65tchOffsetsResponse\x12&\n\x07offsets\x18\x01 \x03(\x0b\x32\x15.kelda.v1.GroupOffset\"\xd4\x01\n\x13ResetOffsetsRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x12\n\npartitions\x18\x03 \x03(\x05\x12+\n\x08position\x18\x04 \x01(\x0b\x32\x17.kelda.v1.StartPositionH\x00\x12\x10\n\x06\x61go_ms\x18\x05 \x01(\x03H\x00\x12\x0f\n\x07\x64ry_run\x18\x06 \x01(\x08\x12\r\n\x05\x66orce\x18\x07 \x01(\x08\x12\x15\n\x08topic_id\x18\x08 \x01(\x04H\x01\x88\x01\x01\x42\x08\n\x06targetB\x0b\n\t_topic_id\"=\n\x14ResetOffsetsResponse\x12%\n\x06resets\x18\x01 \x03(\x0b\x32\x15.kelda.v1.OffsetReset\"\xbc\x01\n\x0bOffsetReset\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x18\n\x0b\x66rom_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x11\n\tto_offset\x18\x04 \x01(\x03\x12\x17\n\x0f\x64ropped_records\x18\x05 \x01(\x03\x12\x1f\n\x17\x64ropped_waiting_records\x18\x06 \x01(\x03\x12\x14\n\x0ckept_records\x18\x07 \x01(\x03\x42\x0e\n\x0c_from_offset\"|\n\x15\x44\x65scribeRecordRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12\x0e\n\x06offset\x18\x04 \x01(\x03\x12\x15\n\x08topic_id\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\xfd\x01\n\x16\x44\x65scribeRecordResponse\x12$\n\x05state\x18\x01 \x01(\x0e\x32\x15.kelda.v1.RecordState\x12\x10\n\x08\x61ttempts\x18\x02 \x01(\x05\x12-\n\nlast_cause\x18\x03 \x01(\x0e\x32\x19.kelda.v1.RedeliveryCause\x12\x11\n\tmember_id\x18\x04 \x01(\t\x12\x1a\n\runtil_time_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08isolated\x18\x06 \x01(\x08\x12)\n\x0b\x64\x65\x61\x64_letter\x18\x07 \x01(\x0b\x32\x14.kelda.v1.DeadLetterB\x10\n\x0e_until_time_ms\"t\n\x12PreviewTrimRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12+\n\npartitions\x18\x02 \x03(\x0b\x32\x17.kelda.v1.PartitionTrim\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\":\n\x13PreviewTrimResponse\x12#\n\x06losses\x18\x01 \x03(\x0b\x32\x13.kelda.v1.GroupLoss\"D\n\tGroupLoss\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0f\n\x07records\x18\x02 \x01(\x03\x12\x17\n\x0fwaiting_records\x18\x03 \x01(\x03*}\n\x0bMemberState\x12\x1c\n\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x17\n\x13MEMBER_STATE_ACTIVE\x10\x01\x12\x1d\n\x19MEMBER_STATE_DISCONNECTED\x10\x02\x12\x18\n\x14MEMBER_STATE_STALLED\x10\x03*\xfb\x02\n\x0bRecordState\x12\x1c\n\x18RECORD_STATE_UNSPECIFIED\x10\x00\x12\x18\n\x14RECORD_STATE_PENDING\x10\x01\x12\x1a\n\x16RECORD_STATE_SCHEDULED\x10\x02\x12\x18\n\x14RECORD_STATE_BLOCKED\x10\x03\x12\x16\n\x12RECORD_STATE_READY\x10\x04\x12\x17\n\x13RECORD_STATE_LEASED\x10\x05\x12\x18\n\x14RECORD_STATE_DELAYED\x10\x06\x12\x15\n\x11RECORD_STATE_DONE\x10\x07\x12\x1c\n\x18RECORD_STATE_DEAD_LETTER\x10\x08\x12\x18\n\x14RECORD_STATE_EXPIRED\x10\t\x12\x1a\n\x16RECORD_STATE_CANCELLED\x10\n\x12\x15\n\x11RECORD_STATE_LOST\x10\x0b\x12\x18\n\x14RECORD_STATE_DROPPED\x10\x0c\x12\x17\n\x13RECORD_STATE_PASSED\x10\r2\xeb\n\n\x0cGroupService\x12>\n\x07Receive\x12\x18.kelda.v1.ReceiveRequest\x1a\x19.kelda.v1.ReceiveResponse\x12;\n\x06Settle\x12\x17.kelda.v1.SettleRequest\x1a\x18.kelda.v1.SettleResponse\x12V\n\x0f\x43\x61ncelScheduled\x12 .kelda.v1.CancelScheduledRequest\x1a!.kelda.v1.CancelScheduledResponse\x12G\n\nListGroups\x12\x1b.kelda.v1.ListGroupsRequest\x1a\x1c.kelda.v1.ListGroupsResponse\x12P\n\rDescribeGroup\x12\x1e.kelda.v1.DescribeGroupRequest\x1a\x1f.kelda.v1.DescribeGroupResponse\x12S\n\x0e\x44\x65scribeRecord\x12\x1f.kelda.v1.DescribeRecordRequest\x1a .kelda.v1.DescribeRecordResponse\x12J\n\x0bPreviewTrim\x12\x1c.kelda.v1.PreviewTrimRequest\x1a\x1d.kelda.v1.PreviewTrimResponse\x12J\n\x0bUpdateGroup\x12\x1c.kelda.v1.UpdateGroupRequest\x1a\x1d.kelda.v1.UpdateGroupResponse\x12J\n\x0b\x44\x65leteGroup\x12\x1c.kelda.v1.DeleteGroupRequest\x1a\x1d.kelda.v1.DeleteGroupResponse\x12P\n\rCommitOffsets\x12\x1e.kelda.v1.CommitOffsetsRequest\x1a\x1f.kelda.v1.CommitOffsetsResponse\x12M\n\x0c\x46\x65tchOffsets\x12\x1d.kelda.v1.FetchOffsetsRequest\x1a\x1e.kelda.v1.FetchOffsetsResponse\x12M\n\x0cResetOffsets\x12\x1d.kelda.v1.ResetOffsetsRequest\x1a\x1e.kelda.v1.ResetOffsetsResponse\x12V\n\x0fListDeadLetters\x12 .kelda.v1.ListDeadLettersRequest\x1a!.kelda.v1.ListDeadLettersResponse\x12S\n\x0ePeekDeadLetter\x12\x1f.kelda.v1.PeekDeadLetterRequest\x1a .kelda.v1.PeekDeadLetterResponse\x12Y\n\x10RetryDeadLetters\x12!.kelda.v1.RetryDeadLettersRequest\x1a\".kelda.v1.RetryDeadLettersResponse\x12_\n\x12RedriveDeadLetters\x12#.kelda.v1.RedriveDeadLettersRequest\x1a$.kelda.v1.RedriveDeadLettersResponse\x12Y\n\x10PurgeDeadLetters\x12!.kelda.v1.PurgeDeadLettersRequest\x1a\".kelda.v1.PurgeDeadLettersResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,58 +38,70 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.group_service_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_MEMBERSTATE']._serialized_start=2860
-  _globals['_MEMBERSTATE']._serialized_end=2985
-  _globals['_RECEIVEREQUEST']._serialized_start=144
-  _globals['_RECEIVEREQUEST']._serialized_end=370
-  _globals['_RECEIVERESPONSE']._serialized_start=373
-  _globals['_RECEIVERESPONSE']._serialized_end=508
-  _globals['_SETTLEREQUEST']._serialized_start=510
-  _globals['_SETTLEREQUEST']._serialized_end=583
-  _globals['_SETTLERESPONSE']._serialized_start=585
-  _globals['_SETTLERESPONSE']._serialized_end=642
-  _globals['_CANCELSCHEDULEDREQUEST']._serialized_start=644
-  _globals['_CANCELSCHEDULEDREQUEST']._serialized_end=733
-  _globals['_CANCELSCHEDULEDRESPONSE']._serialized_start=735
-  _globals['_CANCELSCHEDULEDRESPONSE']._serialized_end=760
-  _globals['_CONSUMERGROUP']._serialized_start=763
-  _globals['_CONSUMERGROUP']._serialized_end=943
-  _globals['_LISTGROUPSREQUEST']._serialized_start=945
-  _globals['_LISTGROUPSREQUEST']._serialized_end=1019
-  _globals['_LISTGROUPSRESPONSE']._serialized_start=1021
-  _globals['_LISTGROUPSRESPONSE']._serialized_end=1107
-  _globals['_DESCRIBEGROUPREQUEST']._serialized_start=1109
-  _globals['_DESCRIBEGROUPREQUEST']._serialized_end=1146
-  _globals['_DESCRIBEGROUPRESPONSE']._serialized_start=1149
-  _globals['_DESCRIBEGROUPRESPONSE']._serialized_end=1451
-  _globals['_GROUPCOUNTS']._serialized_start=1453
-  _globals['_GROUPCOUNTS']._serialized_end=1579
-  _globals['_GROUPMEMBER']._serialized_start=1582
-  _globals['_GROUPMEMBER']._serialized_end=1799
-  _globals['_GROUPPARTITION']._serialized_start=1802
-  _globals['_GROUPPARTITION']._serialized_end=2014
-  _globals['_UPDATEGROUPREQUEST']._serialized_start=2017
-  _globals['_UPDATEGROUPREQUEST']._serialized_end=2162
-  _globals['_UPDATEGROUPRESPONSE']._serialized_start=2164
-  _globals['_UPDATEGROUPRESPONSE']._serialized_end=2225
-  _globals['_DELETEGROUPREQUEST']._serialized_start=2227
-  _globals['_DELETEGROUPREQUEST']._serialized_end=2262
-  _globals['_DELETEGROUPRESPONSE']._serialized_start=2264
-  _globals['_DELETEGROUPRESPONSE']._serialized_end=2285
-  _globals['_COMMITOFFSETSREQUEST']._serialized_start=2287
-  _globals['_COMMITOFFSETSREQUEST']._serialized_end=2364
-  _globals['_COMMITOFFSETSRESPONSE']._serialized_start=2366
-  _globals['_COMMITOFFSETSRESPONSE']._serialized_end=2389
-  _globals['_FETCHOFFSETSREQUEST']._serialized_start=2391
-  _globals['_FETCHOFFSETSREQUEST']._serialized_end=2442
-  _globals['_FETCHOFFSETSRESPONSE']._serialized_start=2444
-  _globals['_FETCHOFFSETSRESPONSE']._serialized_end=2506
-  _globals['_RESETOFFSETSREQUEST']._serialized_start=2509
-  _globals['_RESETOFFSETSREQUEST']._serialized_end=2685
-  _globals['_RESETOFFSETSRESPONSE']._serialized_start=2687
-  _globals['_RESETOFFSETSRESPONSE']._serialized_end=2748
-  _globals['_OFFSETRESET']._serialized_start=2750
-  _globals['_OFFSETRESET']._serialized_end=2858
-  _globals['_GROUPSERVICE']._serialized_start=2988
-  _globals['_GROUPSERVICE']._serialized_end=4123
+  _globals['_MEMBERSTATE']._serialized_start=4030
+  _globals['_MEMBERSTATE']._serialized_end=4155
+  _globals['_RECORDSTATE']._serialized_start=4158
+  _globals['_RECORDSTATE']._serialized_end=4537
+  _globals['_RECEIVEREQUEST']._serialized_start=197
+  _globals['_RECEIVEREQUEST']._serialized_end=423
+  _globals['_RECEIVERESPONSE']._serialized_start=426
+  _globals['_RECEIVERESPONSE']._serialized_end=561
+  _globals['_SETTLEREQUEST']._serialized_start=563
+  _globals['_SETTLEREQUEST']._serialized_end=636
+  _globals['_SETTLERESPONSE']._serialized_start=638
+  _globals['_SETTLERESPONSE']._serialized_end=695
+  _globals['_CANCELSCHEDULEDREQUEST']._serialized_start=697
+  _globals['_CANCELSCHEDULEDREQUEST']._serialized_end=822
+  _globals['_CANCELSCHEDULEDRESPONSE']._serialized_start=824
+  _globals['_CANCELSCHEDULEDRESPONSE']._serialized_end=849
+  _globals['_CONSUMERGROUP']._serialized_start=852
+  _globals['_CONSUMERGROUP']._serialized_end=1056
+  _globals['_LISTGROUPSREQUEST']._serialized_start=1058
+  _globals['_LISTGROUPSREQUEST']._serialized_end=1132
+  _globals['_LISTGROUPSRESPONSE']._serialized_start=1134
+  _globals['_LISTGROUPSRESPONSE']._serialized_end=1220
+  _globals['_DESCRIBEGROUPREQUEST']._serialized_start=1222
+  _globals['_DESCRIBEGROUPREQUEST']._serialized_end=1259
+  _globals['_DESCRIBEGROUPRESPONSE']._serialized_start=1262
+  _globals['_DESCRIBEGROUPRESPONSE']._serialized_end=1564
+  _globals['_GROUPCOUNTS']._serialized_start=1567
+  _globals['_GROUPCOUNTS']._serialized_end=1871
+  _globals['_GROUPMEMBER']._serialized_start=1874
+  _globals['_GROUPMEMBER']._serialized_end=2130
+  _globals['_GROUPPARTITION']._serialized_start=2133
+  _globals['_GROUPPARTITION']._serialized_end=2437
+  _globals['_UPDATEGROUPREQUEST']._serialized_start=2440
+  _globals['_UPDATEGROUPREQUEST']._serialized_end=2585
+  _globals['_UPDATEGROUPRESPONSE']._serialized_start=2587
+  _globals['_UPDATEGROUPRESPONSE']._serialized_end=2648
+  _globals['_DELETEGROUPREQUEST']._serialized_start=2650
+  _globals['_DELETEGROUPREQUEST']._serialized_end=2685
+  _globals['_DELETEGROUPRESPONSE']._serialized_start=2687
+  _globals['_DELETEGROUPRESPONSE']._serialized_end=2708
+  _globals['_COMMITOFFSETSREQUEST']._serialized_start=2710
+  _globals['_COMMITOFFSETSREQUEST']._serialized_end=2787
+  _globals['_COMMITOFFSETSRESPONSE']._serialized_start=2789
+  _globals['_COMMITOFFSETSRESPONSE']._serialized_end=2812
+  _globals['_FETCHOFFSETSREQUEST']._serialized_start=2814
+  _globals['_FETCHOFFSETSREQUEST']._serialized_end=2865
+  _globals['_FETCHOFFSETSRESPONSE']._serialized_start=2867
+  _globals['_FETCHOFFSETSRESPONSE']._serialized_end=2929
+  _globals['_RESETOFFSETSREQUEST']._serialized_start=2932
+  _globals['_RESETOFFSETSREQUEST']._serialized_end=3144
+  _globals['_RESETOFFSETSRESPONSE']._serialized_start=3146
+  _globals['_RESETOFFSETSRESPONSE']._serialized_end=3207
+  _globals['_OFFSETRESET']._serialized_start=3210
+  _globals['_OFFSETRESET']._serialized_end=3398
+  _globals['_DESCRIBERECORDREQUEST']._serialized_start=3400
+  _globals['_DESCRIBERECORDREQUEST']._serialized_end=3524
+  _globals['_DESCRIBERECORDRESPONSE']._serialized_start=3527
+  _globals['_DESCRIBERECORDRESPONSE']._serialized_end=3780
+  _globals['_PREVIEWTRIMREQUEST']._serialized_start=3782
+  _globals['_PREVIEWTRIMREQUEST']._serialized_end=3898
+  _globals['_PREVIEWTRIMRESPONSE']._serialized_start=3900
+  _globals['_PREVIEWTRIMRESPONSE']._serialized_end=3958
+  _globals['_GROUPLOSS']._serialized_start=3960
+  _globals['_GROUPLOSS']._serialized_end=4028
+  _globals['_GROUPSERVICE']._serialized_start=4540
+  _globals['_GROUPSERVICE']._serialized_end=5927
 # @@protoc_insertion_point(module_scope)

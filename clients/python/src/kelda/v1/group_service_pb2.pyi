@@ -8,9 +8,12 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from kelda.v1 import dead_letter_pb2 as _dead_letter_pb2
 from kelda.v1 import group_pb2 as _group_pb2
 from kelda.v1 import position_pb2 as _position_pb2
+from kelda.v1 import record_pb2 as _record_pb2
 from kelda.v1 import subscribe_pb2 as _subscribe_pb2
+from kelda.v1 import topic_service_pb2 as _topic_service_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -49,6 +52,78 @@ MEMBER_STATE_DISCONNECTED: MemberState.ValueType  # 2
 MEMBER_STATE_STALLED: MemberState.ValueType  # 3
 """It lets records wait, and is removed after its processing timeout."""
 Global___MemberState: _TypeAlias = MemberState  # noqa: Y015
+
+class _RecordState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RecordStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RecordState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RECORD_STATE_UNSPECIFIED: _RecordState.ValueType  # 0
+    """Not known to this client."""
+    RECORD_STATE_PENDING: _RecordState.ValueType  # 1
+    """LOG: it is not committed. Queues: the queue has not come to it."""
+    RECORD_STATE_SCHEDULED: _RecordState.ValueType  # 2
+    """It waits for its deliver_at_ms."""
+    RECORD_STATE_BLOCKED: _RecordState.ValueType  # 3
+    """It waits for an earlier record of its key."""
+    RECORD_STATE_READY: _RecordState.ValueType  # 4
+    """It waits for a member."""
+    RECORD_STATE_LEASED: _RecordState.ValueType  # 5
+    """A member has it."""
+    RECORD_STATE_DELAYED: _RecordState.ValueType  # 6
+    """It waits for a retry."""
+    RECORD_STATE_DONE: _RecordState.ValueType  # 7
+    """It was acked or committed."""
+    RECORD_STATE_DEAD_LETTER: _RecordState.ValueType  # 8
+    """It became a dead letter."""
+    RECORD_STATE_EXPIRED: _RecordState.ValueType  # 9
+    """Its ttl_ms ran out."""
+    RECORD_STATE_CANCELLED: _RecordState.ValueType  # 10
+    """CancelScheduled cancelled it."""
+    RECORD_STATE_LOST: _RecordState.ValueType  # 11
+    """The log deleted it first."""
+    RECORD_STATE_DROPPED: _RecordState.ValueType  # 12
+    """A reset passed over it."""
+    RECORD_STATE_PASSED: _RecordState.ValueType  # 13
+    """The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
+    ended otherwise than done.
+    """
+
+class RecordState(_RecordState, metaclass=_RecordStateEnumTypeWrapper):
+    """State of a record in a consumer group."""
+
+RECORD_STATE_UNSPECIFIED: RecordState.ValueType  # 0
+"""Not known to this client."""
+RECORD_STATE_PENDING: RecordState.ValueType  # 1
+"""LOG: it is not committed. Queues: the queue has not come to it."""
+RECORD_STATE_SCHEDULED: RecordState.ValueType  # 2
+"""It waits for its deliver_at_ms."""
+RECORD_STATE_BLOCKED: RecordState.ValueType  # 3
+"""It waits for an earlier record of its key."""
+RECORD_STATE_READY: RecordState.ValueType  # 4
+"""It waits for a member."""
+RECORD_STATE_LEASED: RecordState.ValueType  # 5
+"""A member has it."""
+RECORD_STATE_DELAYED: RecordState.ValueType  # 6
+"""It waits for a retry."""
+RECORD_STATE_DONE: RecordState.ValueType  # 7
+"""It was acked or committed."""
+RECORD_STATE_DEAD_LETTER: RecordState.ValueType  # 8
+"""It became a dead letter."""
+RECORD_STATE_EXPIRED: RecordState.ValueType  # 9
+"""Its ttl_ms ran out."""
+RECORD_STATE_CANCELLED: RecordState.ValueType  # 10
+"""CancelScheduled cancelled it."""
+RECORD_STATE_LOST: RecordState.ValueType  # 11
+"""The log deleted it first."""
+RECORD_STATE_DROPPED: RecordState.ValueType  # 12
+"""A reset passed over it."""
+RECORD_STATE_PASSED: RecordState.ValueType  # 13
+"""The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
+ended otherwise than done.
+"""
+Global___RecordState: _TypeAlias = RecordState  # noqa: Y015
 
 @_typing.final
 class ReceiveRequest(_message.Message):
@@ -200,6 +275,7 @@ class CancelScheduledRequest(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     PARTITION_FIELD_NUMBER: _builtins.int
     OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     topic: _builtins.str
@@ -208,6 +284,8 @@ class CancelScheduledRequest(_message.Message):
     """Partition."""
     offset: _builtins.int
     """Offset of the record."""
+    topic_id: _builtins.int
+    """Id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now."""
     def __init__(
         self,
         *,
@@ -215,12 +293,15 @@ class CancelScheduledRequest(_message.Message):
         topic: _builtins.str = ...,
         partition: _builtins.int = ...,
         offset: _builtins.int = ...,
+        topic_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "offset", b"offset", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "group", b"group", "offset", b"offset", "partition", b"partition", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
 
 Global___CancelScheduledRequest: _TypeAlias = CancelScheduledRequest  # noqa: Y015
 
@@ -253,6 +334,7 @@ class ConsumerGroup(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     MEMBER_COUNT_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    ADDED_PREFIXES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     mode: _group_pb2.GroupMode.ValueType
@@ -269,6 +351,10 @@ class ConsumerGroup(_message.Message):
     def config(self) -> _group_pb2.QueueConfig:
         """Queues: the configuration, with defaults filled in."""
 
+    @_builtins.property
+    def added_prefixes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Prefixes that members have named beside that of `topics`."""
+
     def __init__(
         self,
         *,
@@ -278,10 +364,11 @@ class ConsumerGroup(_message.Message):
         config: _group_pb2.QueueConfig | None = ...,
         member_count: _builtins.int = ...,
         paused: _builtins.bool = ...,
+        added_prefixes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -439,6 +526,12 @@ class GroupCounts(_message.Message):
     DEAD_LETTERS_FIELD_NUMBER: _builtins.int
     EXPIRED_FIELD_NUMBER: _builtins.int
     SKIPPED_FIELD_NUMBER: _builtins.int
+    DROPPED_FIELD_NUMBER: _builtins.int
+    REDELIVERIES_NACKED_FIELD_NUMBER: _builtins.int
+    REDELIVERIES_LEASE_EXPIRED_FIELD_NUMBER: _builtins.int
+    REDELIVERIES_MEMBER_LOST_FIELD_NUMBER: _builtins.int
+    REDELIVERIES_RELEASED_FIELD_NUMBER: _builtins.int
+    REDELIVERIES_REDRIVEN_FIELD_NUMBER: _builtins.int
     rebalances: _builtins.int
     """LOG: changes of members or topics that moved partitions."""
     acked: _builtins.int
@@ -450,7 +543,19 @@ class GroupCounts(_message.Message):
     expired: _builtins.int
     """Queues: records whose ttl_ms ran out."""
     skipped: _builtins.int
-    """Queues: records that were deleted from the log before they were settled."""
+    """Lost records: the log deleted them before they were settled or committed."""
+    dropped: _builtins.int
+    """Unprocessed records that a reset has passed over."""
+    redeliveries_nacked: _builtins.int
+    """Queues: deliveries after a nack."""
+    redeliveries_lease_expired: _builtins.int
+    """Queues: deliveries after a lease ran out."""
+    redeliveries_member_lost: _builtins.int
+    """Queues: deliveries after a member was lost."""
+    redeliveries_released: _builtins.int
+    """Queues: deliveries after a release."""
+    redeliveries_redriven: _builtins.int
+    """Queues: deliveries after RetryDeadLetters."""
     def __init__(
         self,
         *,
@@ -460,10 +565,16 @@ class GroupCounts(_message.Message):
         dead_letters: _builtins.int = ...,
         expired: _builtins.int = ...,
         skipped: _builtins.int = ...,
+        dropped: _builtins.int = ...,
+        redeliveries_nacked: _builtins.int = ...,
+        redeliveries_lease_expired: _builtins.int = ...,
+        redeliveries_member_lost: _builtins.int = ...,
+        redeliveries_released: _builtins.int = ...,
+        redeliveries_redriven: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acked", b"acked", "dead_letters", b"dead_letters", "expired", b"expired", "rebalances", b"rebalances", "redeliveries", b"redeliveries", "skipped", b"skipped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acked", b"acked", "dead_letters", b"dead_letters", "dropped", b"dropped", "expired", b"expired", "rebalances", b"rebalances", "redeliveries", b"redeliveries", "redeliveries_lease_expired", b"redeliveries_lease_expired", "redeliveries_member_lost", b"redeliveries_member_lost", "redeliveries_nacked", b"redeliveries_nacked", "redeliveries_redriven", b"redeliveries_redriven", "redeliveries_released", b"redeliveries_released", "skipped", b"skipped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -484,6 +595,7 @@ class GroupMember(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     PARTITION_COUNT_FIELD_NUMBER: _builtins.int
     LEASED_RECORDS_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
     member_id: _builtins.str
     """Id."""
     is_static: _builtins.bool
@@ -502,6 +614,10 @@ class GroupMember(_message.Message):
     """LOG: number of partitions that it owns."""
     leased_records: _builtins.int
     """Queues: number of records that it has leased."""
+    @_builtins.property
+    def topics(self) -> _group_pb2.GroupTopics:
+        """SubscribeHello.topics. Absent: all of the consumer group."""
+
     def __init__(
         self,
         *,
@@ -514,10 +630,11 @@ class GroupMember(_message.Message):
         node_id: _builtins.int = ...,
         partition_count: _builtins.int = ...,
         leased_records: _builtins.int = ...,
+        topics: _group_pb2.GroupTopics | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "client_version", b"client_version", "is_static", b"is_static", "leased_records", b"leased_records", "member_id", b"member_id", "node_id", b"node_id", "partition_count", b"partition_count", "rack", b"rack", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "client_version", b"client_version", "is_static", b"is_static", "leased_records", b"leased_records", "member_id", b"member_id", "node_id", b"node_id", "partition_count", b"partition_count", "rack", b"rack", "state", b"state", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -537,6 +654,9 @@ class GroupPartition(_message.Message):
     DELAYED_RECORDS_FIELD_NUMBER: _builtins.int
     SCHEDULED_RECORDS_FIELD_NUMBER: _builtins.int
     BLOCKED_RECORDS_FIELD_NUMBER: _builtins.int
+    LOST_RECORDS_FIELD_NUMBER: _builtins.int
+    LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     member_id: _builtins.str
     """LOG: its owner. Empty: it has none."""
     epoch: _builtins.int
@@ -551,6 +671,12 @@ class GroupPartition(_message.Message):
     """Queues: records that are known to wait for their deliver_at_ms."""
     blocked_records: _builtins.int
     """Queues: records that are known to wait for an earlier record of their key."""
+    lost_records: _builtins.int
+    """Its part of GroupCounts.skipped."""
+    log_start_offset: _builtins.int
+    """Oldest offset that the log still has. If the committed offset is below it, the consumer group goes on here. Absent: not known."""
+    topic_id: _builtins.int
+    """Id of the topic."""
     @_builtins.property
     def position(self) -> _subscribe_pb2.GroupPosition:
         """LOG: the committed offset and its lag. Queues: the oldest unsettled record and its lag. If the partition's leader does not
@@ -568,12 +694,17 @@ class GroupPartition(_message.Message):
         delayed_records: _builtins.int = ...,
         scheduled_records: _builtins.int = ...,
         blocked_records: _builtins.int = ...,
+        lost_records: _builtins.int = ...,
+        log_start_offset: _builtins.int | None = ...,
+        topic_id: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["position", b"position"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "log_start_offset", b"log_start_offset", "position", b"position"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked_records", b"blocked_records", "delayed_records", b"delayed_records", "epoch", b"epoch", "leased_records", b"leased_records", "member_id", b"member_id", "position", b"position", "revoking", b"revoking", "scheduled_records", b"scheduled_records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset", "blocked_records", b"blocked_records", "delayed_records", b"delayed_records", "epoch", b"epoch", "leased_records", b"leased_records", "log_start_offset", b"log_start_offset", "lost_records", b"lost_records", "member_id", b"member_id", "position", b"position", "revoking", b"revoking", "scheduled_records", b"scheduled_records", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__log_start_offset: _TypeAlias = _typing.Literal["log_start_offset"]  # noqa: Y015
+    _WhichOneofArgType__log_start_offset: _TypeAlias = _typing.Literal["_log_start_offset", b"_log_start_offset"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__log_start_offset) -> _WhichOneofReturnType__log_start_offset | None: ...
 
 Global___GroupPartition: _TypeAlias = GroupPartition  # noqa: Y015
 
@@ -593,7 +724,9 @@ class UpdateGroupRequest(_message.Message):
     """Queues: stop or resume deliveries. Leased records can still be settled."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
-        """Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten."""
+        """Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten. A member that
+        has named topics gets no others.
+        """
 
     @_builtins.property
     def config(self) -> _group_pb2.QueueConfig:
@@ -790,6 +923,7 @@ class ResetOffsetsRequest(_message.Message):
     AGO_MS_FIELD_NUMBER: _builtins.int
     DRY_RUN_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     topic: _builtins.str
@@ -800,6 +934,8 @@ class ResetOffsetsRequest(_message.Message):
     """Only say what would change. This is allowed while members are active."""
     force: _builtins.bool
     """Remove all members with SESSION_ENDED, instead of failing. They may join again at once."""
+    topic_id: _builtins.int
+    """Id that `topic` must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Only in these partitions of `topic`. None: in all."""
@@ -818,13 +954,19 @@ class ResetOffsetsRequest(_message.Message):
         ago_ms: _builtins.int = ...,
         dry_run: _builtins.bool = ...,
         force: _builtins.bool = ...,
+        topic_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["ago_ms", b"ago_ms", "position", b"position", "target", b"target"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "ago_ms", b"ago_ms", "position", b"position", "target", b"target", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ago_ms", b"ago_ms", "dry_run", b"dry_run", "force", b"force", "group", b"group", "partitions", b"partitions", "position", b"position", "target", b"target", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "ago_ms", b"ago_ms", "dry_run", b"dry_run", "force", b"force", "group", b"group", "partitions", b"partitions", "position", b"position", "target", b"target", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
     _WhichOneofReturnType_target: _TypeAlias = _typing.Literal["position", "ago_ms"]  # noqa: Y015
     _WhichOneofArgType_target: _TypeAlias = _typing.Literal["target", b"target"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_target) -> _WhichOneofReturnType_target | None: ...
 
 Global___ResetOffsetsRequest: _TypeAlias = ResetOffsetsRequest  # noqa: Y015
@@ -863,6 +1005,9 @@ class OffsetReset(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     FROM_OFFSET_FIELD_NUMBER: _builtins.int
     TO_OFFSET_FIELD_NUMBER: _builtins.int
+    DROPPED_RECORDS_FIELD_NUMBER: _builtins.int
+    DROPPED_WAITING_RECORDS_FIELD_NUMBER: _builtins.int
+    KEPT_RECORDS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -871,6 +1016,12 @@ class OffsetReset(_message.Message):
     """Where the consumer group was. Absent: it had no offset."""
     to_offset: _builtins.int
     """Where it goes on."""
+    dropped_records: _builtins.int
+    """Unprocessed records before to_offset that the reset drops."""
+    dropped_waiting_records: _builtins.int
+    """Queues: those of them that are known to be scheduled, or to wait for a retry."""
+    kept_records: _builtins.int
+    """Queues: unsettled records before to_offset that stay in the queue."""
     def __init__(
         self,
         *,
@@ -878,13 +1029,194 @@ class OffsetReset(_message.Message):
         partition: _builtins.int = ...,
         from_offset: _builtins.int | None = ...,
         to_offset: _builtins.int = ...,
+        dropped_records: _builtins.int = ...,
+        dropped_waiting_records: _builtins.int = ...,
+        kept_records: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_from_offset", b"_from_offset", "from_offset", b"from_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_from_offset", b"_from_offset", "from_offset", b"from_offset", "partition", b"partition", "to_offset", b"to_offset", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_from_offset", b"_from_offset", "dropped_records", b"dropped_records", "dropped_waiting_records", b"dropped_waiting_records", "from_offset", b"from_offset", "kept_records", b"kept_records", "partition", b"partition", "to_offset", b"to_offset", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__from_offset: _TypeAlias = _typing.Literal["from_offset"]  # noqa: Y015
     _WhichOneofArgType__from_offset: _TypeAlias = _typing.Literal["_from_offset", b"_from_offset"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__from_offset) -> _WhichOneofReturnType__from_offset | None: ...
 
 Global___OffsetReset: _TypeAlias = OffsetReset  # noqa: Y015
+
+@_typing.final
+class DescribeRecordRequest(_message.Message):
+    """Names a record."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    TOPIC_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    OFFSET_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    """Consumer group."""
+    topic: _builtins.str
+    """Topic."""
+    partition: _builtins.int
+    """Partition."""
+    offset: _builtins.int
+    """Offset of the record."""
+    topic_id: _builtins.int
+    """Id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now."""
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        topic: _builtins.str = ...,
+        partition: _builtins.int = ...,
+        offset: _builtins.int = ...,
+        topic_id: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "group", b"group", "offset", b"offset", "partition", b"partition", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
+
+Global___DescribeRecordRequest: _TypeAlias = DescribeRecordRequest  # noqa: Y015
+
+@_typing.final
+class DescribeRecordResponse(_message.Message):
+    """What became of a record."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    ATTEMPTS_FIELD_NUMBER: _builtins.int
+    LAST_CAUSE_FIELD_NUMBER: _builtins.int
+    MEMBER_ID_FIELD_NUMBER: _builtins.int
+    UNTIL_TIME_MS_FIELD_NUMBER: _builtins.int
+    ISOLATED_FIELD_NUMBER: _builtins.int
+    DEAD_LETTER_FIELD_NUMBER: _builtins.int
+    state: Global___RecordState.ValueType
+    """State."""
+    attempts: _builtins.int
+    """Unsettled records and dead letters: deliveries that count."""
+    last_cause: _record_pb2.RedeliveryCause.ValueType
+    """Unsettled records: why it came back last."""
+    member_id: _builtins.str
+    """The member that has its lease, or in mode LOG its partition. Empty: none, or a caller of Receive."""
+    until_time_ms: _builtins.int
+    """SCHEDULED and DELAYED: when it is due. LEASED: when its lease ends."""
+    isolated: _builtins.bool
+    """Whether it is delivered alone; see QueueConfig.attempts_max."""
+    @_builtins.property
+    def dead_letter(self) -> _dead_letter_pb2.DeadLetter:
+        """Its dead letter without value and headers, unless that is redriven or purged, or a search of two seconds does not find it."""
+
+    def __init__(
+        self,
+        *,
+        state: Global___RecordState.ValueType = ...,
+        attempts: _builtins.int = ...,
+        last_cause: _record_pb2.RedeliveryCause.ValueType = ...,
+        member_id: _builtins.str = ...,
+        until_time_ms: _builtins.int | None = ...,
+        isolated: _builtins.bool = ...,
+        dead_letter: _dead_letter_pb2.DeadLetter | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_until_time_ms", b"_until_time_ms", "dead_letter", b"dead_letter", "until_time_ms", b"until_time_ms"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_until_time_ms", b"_until_time_ms", "attempts", b"attempts", "dead_letter", b"dead_letter", "isolated", b"isolated", "last_cause", b"last_cause", "member_id", b"member_id", "state", b"state", "until_time_ms", b"until_time_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__until_time_ms: _TypeAlias = _typing.Literal["until_time_ms"]  # noqa: Y015
+    _WhichOneofArgType__until_time_ms: _TypeAlias = _typing.Literal["_until_time_ms", b"_until_time_ms"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__until_time_ms) -> _WhichOneofReturnType__until_time_ms | None: ...
+
+Global___DescribeRecordResponse: _TypeAlias = DescribeRecordResponse  # noqa: Y015
+
+@_typing.final
+class PreviewTrimRequest(_message.Message):
+    """The fields of a DeleteRecordsRequest."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    PARTITIONS_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Topic."""
+    topic_id: _builtins.int
+    """See TopicService."""
+    @_builtins.property
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[_topic_service_pb2.PartitionTrim]:
+        """What would be deleted in each partition."""
+
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        partitions: _abc.Iterable[_topic_service_pb2.PartitionTrim] | None = ...,
+        topic_id: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "partitions", b"partitions", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
+    _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic_id) -> _WhichOneofReturnType__topic_id | None: ...
+
+Global___PreviewTrimRequest: _TypeAlias = PreviewTrimRequest  # noqa: Y015
+
+@_typing.final
+class PreviewTrimResponse(_message.Message):
+    """What a DeleteRecords would cost."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LOSSES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def losses(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupLoss]:
+        """The consumer groups that would lose records, in order of name; at most 1,000."""
+
+    def __init__(
+        self,
+        *,
+        losses: _abc.Iterable[Global___GroupLoss] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["losses", b"losses"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PreviewTrimResponse: _TypeAlias = PreviewTrimResponse  # noqa: Y015
+
+@_typing.final
+class GroupLoss(_message.Message):
+    """The records that one consumer group would lose."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    RECORDS_FIELD_NUMBER: _builtins.int
+    WAITING_RECORDS_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    """Consumer group."""
+    records: _builtins.int
+    """Records that it has not settled or committed."""
+    waiting_records: _builtins.int
+    """Queues: those of them that are known to be scheduled, or to wait for a retry."""
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        records: _builtins.int = ...,
+        waiting_records: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "records", b"records", "waiting_records", b"waiting_records"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GroupLoss: _TypeAlias = GroupLoss  # noqa: Y015

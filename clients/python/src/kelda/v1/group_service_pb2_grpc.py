@@ -69,6 +69,16 @@ class GroupServiceStub:
                 request_serializer=kelda_dot_v1_dot_group__service__pb2.DescribeGroupRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_group__service__pb2.DescribeGroupResponse.FromString,
                 _registered_method=True)
+        self.DescribeRecord = channel.unary_unary(
+                '/kelda.v1.GroupService/DescribeRecord',
+                request_serializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordResponse.FromString,
+                _registered_method=True)
+        self.PreviewTrim = channel.unary_unary(
+                '/kelda.v1.GroupService/PreviewTrim',
+                request_serializer=kelda_dot_v1_dot_group__service__pb2.PreviewTrimRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_group__service__pb2.PreviewTrimResponse.FromString,
+                _registered_method=True)
         self.UpdateGroup = channel.unary_unary(
                 '/kelda.v1.GroupService/UpdateGroup',
                 request_serializer=kelda_dot_v1_dot_group__service__pb2.UpdateGroupRequest.SerializeToString,
@@ -103,6 +113,11 @@ class GroupServiceStub:
                 '/kelda.v1.GroupService/PeekDeadLetter',
                 request_serializer=kelda_dot_v1_dot_dead__letter__pb2.PeekDeadLetterRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_dead__letter__pb2.PeekDeadLetterResponse.FromString,
+                _registered_method=True)
+        self.RetryDeadLetters = channel.unary_unary(
+                '/kelda.v1.GroupService/RetryDeadLetters',
+                request_serializer=kelda_dot_v1_dot_dead__letter__pb2.RetryDeadLettersRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_dead__letter__pb2.RetryDeadLettersResponse.FromString,
                 _registered_method=True)
         self.RedriveDeadLetters = channel.unary_unary(
                 '/kelda.v1.GroupService/RedriveDeadLetters',
@@ -164,6 +179,20 @@ class GroupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DescribeRecord(self, request, context):
+        """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PreviewTrim(self, request, context):
+        """Says what each consumer group would lose by a DeleteRecords. It changes nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def UpdateGroup(self, request, context):
         """Changes topics or configuration, pauses or resumes. Members may be active.
         """
@@ -195,7 +224,8 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ResetOffsets(self, request, context):
-        """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
+        """Moves a consumer group to another position; a queue starts afresh with the records from there on. A queue that moves back
+        keeps its unsettled records before that position. One that moves forward, or to BOUNDARY_LATEST, drops and counts them.
         GROUP_ACTIVE as for DeleteGroup, unless forced.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -211,6 +241,16 @@ class GroupServiceServicer:
 
     def PeekDeadLetter(self, request, context):
         """Returns one dead letter. OFFSET_OUT_OF_RANGE if there is none at the offset.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RetryDeadLetters(self, request, context):
+        """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
+        and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
+        and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
+        queue's budget is full.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -261,6 +301,16 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     request_deserializer=kelda_dot_v1_dot_group__service__pb2.DescribeGroupRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_group__service__pb2.DescribeGroupResponse.SerializeToString,
             ),
+            'DescribeRecord': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeRecord,
+                    request_deserializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordResponse.SerializeToString,
+            ),
+            'PreviewTrim': grpc.unary_unary_rpc_method_handler(
+                    servicer.PreviewTrim,
+                    request_deserializer=kelda_dot_v1_dot_group__service__pb2.PreviewTrimRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_group__service__pb2.PreviewTrimResponse.SerializeToString,
+            ),
             'UpdateGroup': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateGroup,
                     request_deserializer=kelda_dot_v1_dot_group__service__pb2.UpdateGroupRequest.FromString,
@@ -295,6 +345,11 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     servicer.PeekDeadLetter,
                     request_deserializer=kelda_dot_v1_dot_dead__letter__pb2.PeekDeadLetterRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_dead__letter__pb2.PeekDeadLetterResponse.SerializeToString,
+            ),
+            'RetryDeadLetters': grpc.unary_unary_rpc_method_handler(
+                    servicer.RetryDeadLetters,
+                    request_deserializer=kelda_dot_v1_dot_dead__letter__pb2.RetryDeadLettersRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_dead__letter__pb2.RetryDeadLettersResponse.SerializeToString,
             ),
             'RedriveDeadLetters': grpc.unary_unary_rpc_method_handler(
                     servicer.RedriveDeadLetters,
@@ -451,6 +506,60 @@ class GroupService:
             '/kelda.v1.GroupService/DescribeGroup',
             kelda_dot_v1_dot_group__service__pb2.DescribeGroupRequest.SerializeToString,
             kelda_dot_v1_dot_group__service__pb2.DescribeGroupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeRecord(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.GroupService/DescribeRecord',
+            kelda_dot_v1_dot_group__service__pb2.DescribeRecordRequest.SerializeToString,
+            kelda_dot_v1_dot_group__service__pb2.DescribeRecordResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PreviewTrim(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.GroupService/PreviewTrim',
+            kelda_dot_v1_dot_group__service__pb2.PreviewTrimRequest.SerializeToString,
+            kelda_dot_v1_dot_group__service__pb2.PreviewTrimResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -640,6 +749,33 @@ class GroupService:
             '/kelda.v1.GroupService/PeekDeadLetter',
             kelda_dot_v1_dot_dead__letter__pb2.PeekDeadLetterRequest.SerializeToString,
             kelda_dot_v1_dot_dead__letter__pb2.PeekDeadLetterResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RetryDeadLetters(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.GroupService/RetryDeadLetters',
+            kelda_dot_v1_dot_dead__letter__pb2.RetryDeadLettersRequest.SerializeToString,
+            kelda_dot_v1_dot_dead__letter__pb2.RetryDeadLettersResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -55,6 +55,10 @@ class GroupServiceStub:
     """Lists consumer groups in order of name."""
     DescribeGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DescribeGroupRequest, _group_service_pb2.DescribeGroupResponse]
     """Returns members, assignment and lag."""
+    DescribeRecord: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DescribeRecordRequest, _group_service_pb2.DescribeRecordResponse]
+    """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset."""
+    PreviewTrim: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.PreviewTrimRequest, _group_service_pb2.PreviewTrimResponse]
+    """Says what each consumer group would lose by a DeleteRecords. It changes nothing."""
     UpdateGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]
     """Changes topics or configuration, pauses or resumes. Members may be active."""
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]
@@ -68,13 +72,20 @@ class GroupServiceStub:
     FetchOffsets: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.FetchOffsetsRequest, _group_service_pb2.FetchOffsetsResponse]
     """LOG: returns the stored offsets."""
     ResetOffsets: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.ResetOffsetsRequest, _group_service_pb2.ResetOffsetsResponse]
-    """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
+    """Moves a consumer group to another position; a queue starts afresh with the records from there on. A queue that moves back
+    keeps its unsettled records before that position. One that moves forward, or to BOUNDARY_LATEST, drops and counts them.
     GROUP_ACTIVE as for DeleteGroup, unless forced.
     """
     ListDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.ListDeadLettersRequest, _dead_letter_pb2.ListDeadLettersResponse]
     """Lists dead letters that are neither redriven nor purged, oldest first."""
     PeekDeadLetter: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.PeekDeadLetterRequest, _dead_letter_pb2.PeekDeadLetterResponse]
     """Returns one dead letter. OFFSET_OUT_OF_RANGE if there is none at the offset."""
+    RetryDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.RetryDeadLettersRequest, _dead_letter_pb2.RetryDeadLettersResponse]
+    """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
+    and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
+    and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
+    queue's budget is full.
+    """
     RedriveDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.RedriveDeadLettersRequest, _dead_letter_pb2.RedriveDeadLettersResponse]
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
     redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
@@ -110,6 +121,10 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """Lists consumer groups in order of name."""
     DescribeGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DescribeGroupRequest, _group_service_pb2.DescribeGroupResponse]  # type: ignore[assignment]
     """Returns members, assignment and lag."""
+    DescribeRecord: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DescribeRecordRequest, _group_service_pb2.DescribeRecordResponse]  # type: ignore[assignment]
+    """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset."""
+    PreviewTrim: _aio.UnaryUnaryMultiCallable[_group_service_pb2.PreviewTrimRequest, _group_service_pb2.PreviewTrimResponse]  # type: ignore[assignment]
+    """Says what each consumer group would lose by a DeleteRecords. It changes nothing."""
     UpdateGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]  # type: ignore[assignment]
     """Changes topics or configuration, pauses or resumes. Members may be active."""
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
@@ -123,13 +138,20 @@ class GroupServiceAsyncStub(GroupServiceStub):
     FetchOffsets: _aio.UnaryUnaryMultiCallable[_group_service_pb2.FetchOffsetsRequest, _group_service_pb2.FetchOffsetsResponse]  # type: ignore[assignment]
     """LOG: returns the stored offsets."""
     ResetOffsets: _aio.UnaryUnaryMultiCallable[_group_service_pb2.ResetOffsetsRequest, _group_service_pb2.ResetOffsetsResponse]  # type: ignore[assignment]
-    """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
+    """Moves a consumer group to another position; a queue starts afresh with the records from there on. A queue that moves back
+    keeps its unsettled records before that position. One that moves forward, or to BOUNDARY_LATEST, drops and counts them.
     GROUP_ACTIVE as for DeleteGroup, unless forced.
     """
     ListDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.ListDeadLettersRequest, _dead_letter_pb2.ListDeadLettersResponse]  # type: ignore[assignment]
     """Lists dead letters that are neither redriven nor purged, oldest first."""
     PeekDeadLetter: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.PeekDeadLetterRequest, _dead_letter_pb2.PeekDeadLetterResponse]  # type: ignore[assignment]
     """Returns one dead letter. OFFSET_OUT_OF_RANGE if there is none at the offset."""
+    RetryDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.RetryDeadLettersRequest, _dead_letter_pb2.RetryDeadLettersResponse]  # type: ignore[assignment]
+    """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
+    and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
+    and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
+    queue's budget is full.
+    """
     RedriveDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.RedriveDeadLettersRequest, _dead_letter_pb2.RedriveDeadLettersResponse]  # type: ignore[assignment]
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
     redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
@@ -194,6 +216,22 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         """Returns members, assignment and lag."""
 
     @_abc_1.abstractmethod
+    def DescribeRecord(
+        self,
+        request: _group_service_pb2.DescribeRecordRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_group_service_pb2.DescribeRecordResponse, _abc.Awaitable[_group_service_pb2.DescribeRecordResponse]]:
+        """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset."""
+
+    @_abc_1.abstractmethod
+    def PreviewTrim(
+        self,
+        request: _group_service_pb2.PreviewTrimRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_group_service_pb2.PreviewTrimResponse, _abc.Awaitable[_group_service_pb2.PreviewTrimResponse]]:
+        """Says what each consumer group would lose by a DeleteRecords. It changes nothing."""
+
+    @_abc_1.abstractmethod
     def UpdateGroup(
         self,
         request: _group_service_pb2.UpdateGroupRequest,
@@ -235,7 +273,8 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_service_pb2.ResetOffsetsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_service_pb2.ResetOffsetsResponse, _abc.Awaitable[_group_service_pb2.ResetOffsetsResponse]]:
-        """Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
+        """Moves a consumer group to another position; a queue starts afresh with the records from there on. A queue that moves back
+        keeps its unsettled records before that position. One that moves forward, or to BOUNDARY_LATEST, drops and counts them.
         GROUP_ACTIVE as for DeleteGroup, unless forced.
         """
 
@@ -254,6 +293,18 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dead_letter_pb2.PeekDeadLetterResponse, _abc.Awaitable[_dead_letter_pb2.PeekDeadLetterResponse]]:
         """Returns one dead letter. OFFSET_OUT_OF_RANGE if there is none at the offset."""
+
+    @_abc_1.abstractmethod
+    def RetryDeadLetters(
+        self,
+        request: _dead_letter_pb2.RetryDeadLettersRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dead_letter_pb2.RetryDeadLettersResponse, _abc.Awaitable[_dead_letter_pb2.RetryDeadLettersResponse]]:
+        """Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
+        and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
+        and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
+        queue's budget is full.
+        """
 
     @_abc_1.abstractmethod
     def RedriveDeadLetters(

@@ -295,6 +295,7 @@ class ProduceStreamResponse(_message.Message):
     WELCOME_FIELD_NUMBER: _builtins.int
     ACK_FIELD_NUMBER: _builtins.int
     THROTTLED_FIELD_NUMBER: _builtins.int
+    UPDATE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def welcome(self) -> Global___ProduceWelcome:
         """Answer to the hello."""
@@ -307,18 +308,23 @@ class ProduceStreamResponse(_message.Message):
     def throttled(self) -> Global___ProduceThrottled:
         """The next ack is late because of a quota."""
 
+    @_builtins.property
+    def update(self) -> Global___ProduceUpdate:
+        """The topic has changed."""
+
     def __init__(
         self,
         *,
         welcome: Global___ProduceWelcome | None = ...,
         ack: Global___ProduceAck | None = ...,
         throttled: Global___ProduceThrottled | None = ...,
+        update: Global___ProduceUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["ack", b"ack", "message", b"message", "throttled", b"throttled", "welcome", b"welcome"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ack", b"ack", "message", b"message", "throttled", b"throttled", "update", b"update", "welcome", b"welcome"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ack", b"ack", "message", b"message", "throttled", b"throttled", "welcome", b"welcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ack", b"ack", "message", b"message", "throttled", b"throttled", "update", b"update", "welcome", b"welcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "ack", "throttled"]  # noqa: Y015
+    _WhichOneofReturnType_message: _TypeAlias = _typing.Literal["welcome", "ack", "throttled", "update"]  # noqa: Y015
     _WhichOneofArgType_message: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_message) -> _WhichOneofReturnType_message | None: ...
 
@@ -344,6 +350,34 @@ class ProduceThrottled(_message.Message):
 Global___ProduceThrottled: _TypeAlias = ProduceThrottled  # noqa: Y015
 
 @_typing.final
+class ProduceUpdate(_message.Message):
+    """Replaces these fields of the ProduceWelcome. It also comes while the stream is idle, if the hello has with_updates."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LIMITS_FIELD_NUMBER: _builtins.int
+    PARTITION_COUNT_FIELD_NUMBER: _builtins.int
+    partition_count: _builtins.int
+    """Number of partitions of the topic. It never falls."""
+    @_builtins.property
+    def limits(self) -> _limits_pb2.Limits:
+        """What the topic takes."""
+
+    def __init__(
+        self,
+        *,
+        limits: _limits_pb2.Limits | None = ...,
+        partition_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits", "partition_count", b"partition_count"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProduceUpdate: _TypeAlias = ProduceUpdate  # noqa: Y015
+
+@_typing.final
 class ProduceHello(_message.Message):
     """Opens a produce stream."""
 
@@ -355,6 +389,7 @@ class ProduceHello(_message.Message):
     SESSION_EPOCH_FIELD_NUMBER: _builtins.int
     WITHOUT_SEQUENCES_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    WITH_UPDATES_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic of all appends of the stream."""
     acks: Global___Acks.ValueType
@@ -372,6 +407,8 @@ class ProduceHello(_message.Message):
     """Id that the topic must have, as ProduceRequest.topic_id. A client that opens a stream again SHOULD give that of the
     first welcome.
     """
+    with_updates: _builtins.bool
+    """Send a ProduceUpdate whenever the topic changes."""
     def __init__(
         self,
         *,
@@ -381,10 +418,11 @@ class ProduceHello(_message.Message):
         session_epoch: _builtins.int = ...,
         without_sequences: _builtins.bool = ...,
         topic_id: _builtins.int | None = ...,
+        with_updates: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "acks", b"acks", "session_epoch", b"session_epoch", "session_id", b"session_id", "topic", b"topic", "topic_id", b"topic_id", "without_sequences", b"without_sequences"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "acks", b"acks", "session_epoch", b"session_epoch", "session_id", b"session_id", "topic", b"topic", "topic_id", b"topic_id", "with_updates", b"with_updates", "without_sequences", b"without_sequences"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015

@@ -90,6 +90,42 @@ RECORD_FORMAT_BATCHES: RecordFormat.ValueType  # 2
 """Packed batches, untouched: fastest."""
 Global___RecordFormat: _TypeAlias = RecordFormat  # noqa: Y015
 
+class _RedeliveryCause:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RedeliveryCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RedeliveryCause.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    REDELIVERY_CAUSE_UNSPECIFIED: _RedeliveryCause.ValueType  # 0
+    """This is its first delivery, or the cause is not known."""
+    REDELIVERY_CAUSE_NACKED: _RedeliveryCause.ValueType  # 1
+    """A member nacked it."""
+    REDELIVERY_CAUSE_LEASE_EXPIRED: _RedeliveryCause.ValueType  # 2
+    """Its lease ran out."""
+    REDELIVERY_CAUSE_MEMBER_LOST: _RedeliveryCause.ValueType  # 3
+    """Its member was lost."""
+    REDELIVERY_CAUSE_RELEASED: _RedeliveryCause.ValueType  # 4
+    """Its member left or released it, or a node could not send it. That delivery did not count."""
+    REDELIVERY_CAUSE_REDRIVEN: _RedeliveryCause.ValueType  # 5
+    """It was a dead letter, and RetryDeadLetters put it back. Its deliveries count from 1 again."""
+
+class RedeliveryCause(_RedeliveryCause, metaclass=_RedeliveryCauseEnumTypeWrapper):
+    """Why a queue delivers a record again."""
+
+REDELIVERY_CAUSE_UNSPECIFIED: RedeliveryCause.ValueType  # 0
+"""This is its first delivery, or the cause is not known."""
+REDELIVERY_CAUSE_NACKED: RedeliveryCause.ValueType  # 1
+"""A member nacked it."""
+REDELIVERY_CAUSE_LEASE_EXPIRED: RedeliveryCause.ValueType  # 2
+"""Its lease ran out."""
+REDELIVERY_CAUSE_MEMBER_LOST: RedeliveryCause.ValueType  # 3
+"""Its member was lost."""
+REDELIVERY_CAUSE_RELEASED: RedeliveryCause.ValueType  # 4
+"""Its member left or released it, or a node could not send it. That delivery did not count."""
+REDELIVERY_CAUSE_REDRIVEN: RedeliveryCause.ValueType  # 5
+"""It was a dead letter, and RetryDeadLetters put it back. Its deliveries count from 1 again."""
+Global___RedeliveryCause: _TypeAlias = RedeliveryCause  # noqa: Y015
+
 @_typing.final
 class Header(_message.Message):
     """A header of a record. Headers keep their order, and a key may occur several times."""
@@ -296,10 +332,13 @@ class ConsumedRecord(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     RECORD_FIELD_NUMBER: _builtins.int
     DELIVERY_COUNT_FIELD_NUMBER: _builtins.int
+    LAST_CAUSE_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     """Its offset."""
     delivery_count: _builtins.int
     """In a queue: how many times it was delivered, this time included. Otherwise 0."""
+    last_cause: Global___RedeliveryCause.ValueType
+    """In a queue: why it comes again."""
     @_builtins.property
     def record(self) -> Global___LogRecord:
         """The record. Its timestamp_ms is the append time if the producer gave none."""
@@ -310,10 +349,11 @@ class ConsumedRecord(_message.Message):
         offset: _builtins.int = ...,
         record: Global___LogRecord | None = ...,
         delivery_count: _builtins.int = ...,
+        last_cause: Global___RedeliveryCause.ValueType = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivery_count", b"delivery_count", "offset", b"offset", "record", b"record"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["delivery_count", b"delivery_count", "last_cause", b"last_cause", "offset", b"offset", "record", b"record"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

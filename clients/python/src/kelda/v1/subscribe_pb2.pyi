@@ -121,7 +121,7 @@ class SubscribeHello(_message.Message):
     The time counts while its stream is not read, while it has neither credit nor a lease, and after a lease of it has run out.
     """
     revoke_timeout_ms: _builtins.int
-    """LOG: how long the member may take to give a partition up: 100 to 3,600,000. 0: 30,000."""
+    """LOG: how long the member may take to give a partition up: 100 to 86,400,000. 0: its processing timeout."""
     partitions_max: _builtins.int
     """LOG: the member's capacity, 1 to 10,000 partitions. 0: no limit."""
     rack: _builtins.str
@@ -138,13 +138,13 @@ class SubscribeHello(_message.Message):
     """Queues, with resume_token: the last GroupRecords.lease_id that the member has received. Its later leases are sent again."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
-        """Its topics. Absent: those it has; UNKNOWN_GROUP if it does not exist. Others than it has: GROUP_MISMATCH, see
-        GroupService.UpdateGroup.
+        """The topics that this member gets records of. The consumer group gains those that it lacks, and keeps them until
+        GroupService.UpdateGroup removes them. Absent: all that it has; UNKNOWN_GROUP if it does not exist.
         """
 
     @_builtins.property
     def start(self) -> _position_pb2.StartPosition:
-        """Where a new consumer group starts in the partitions that exist now. Absent: earliest."""
+        """Where the consumer group starts in the partitions that this hello adds to it. Absent: earliest."""
 
     @_builtins.property
     def config(self) -> _group_pb2.QueueConfig:
@@ -583,7 +583,9 @@ class SubscribeHeartbeat(_message.Message):
     """Queues: time until the first lease of the member ends, as of about a second ago. Absent: it has none."""
     @_builtins.property
     def positions(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupPosition]:
-        """LOG: where this stream is. Queues: where the consumer group is. Of more than 100 partitions, those with the most lag."""
+        """LOG: where this stream is. Queues: where the consumer group is in the member's topics. Of more than 100 partitions, those
+        with the most lag.
+        """
 
     def __init__(
         self,

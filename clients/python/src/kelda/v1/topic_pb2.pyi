@@ -123,6 +123,7 @@ class TopicConfig(_message.Message):
     RETENTION_BYTES_FIELD_NUMBER: _builtins.int
     RECORD_BYTES_MAX_FIELD_NUMBER: _builtins.int
     BATCH_BYTES_MAX_FIELD_NUMBER: _builtins.int
+    KEEP_UNTIL_SETTLED_FIELD_NUMBER: _builtins.int
     retention_ms: _builtins.int
     """Records older than this may be deleted. Default 604,800,000 (7 days); -1: never."""
     retention_bytes: _builtins.int
@@ -134,6 +135,11 @@ class TopicConfig(_message.Message):
     Default 1,114,112: 1 MiB of payload and its framing. A packed batch is returned whole, so a message may be as large as
     the largest batch, even if the reader asked for less.
     """
+    keep_until_settled: _builtins.bool
+    """Keep each record until all consumer groups of the topic have passed it, and delete it soon after. Without a consumer group,
+    all records stay. retention_ms does not apply, and a partition that has reached retention_bytes refuses produces with
+    BACKLOG_FULL. Default false.
+    """
     def __init__(
         self,
         *,
@@ -141,13 +147,16 @@ class TopicConfig(_message.Message):
         retention_bytes: _builtins.int | None = ...,
         record_bytes_max: _builtins.int | None = ...,
         batch_bytes_max: _builtins.int | None = ...,
+        keep_until_settled: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max", "_keep_until_settled", b"_keep_until_settled", "_record_bytes_max", b"_record_bytes_max", "_retention_bytes", b"_retention_bytes", "_retention_ms", b"_retention_ms", "batch_bytes_max", b"batch_bytes_max", "keep_until_settled", b"keep_until_settled", "record_bytes_max", b"record_bytes_max", "retention_bytes", b"retention_bytes", "retention_ms", b"retention_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__batch_bytes_max: _TypeAlias = _typing.Literal["batch_bytes_max"]  # noqa: Y015
     _WhichOneofArgType__batch_bytes_max: _TypeAlias = _typing.Literal["_batch_bytes_max", b"_batch_bytes_max"]  # noqa: Y015
+    _WhichOneofReturnType__keep_until_settled: _TypeAlias = _typing.Literal["keep_until_settled"]  # noqa: Y015
+    _WhichOneofArgType__keep_until_settled: _TypeAlias = _typing.Literal["_keep_until_settled", b"_keep_until_settled"]  # noqa: Y015
     _WhichOneofReturnType__record_bytes_max: _TypeAlias = _typing.Literal["record_bytes_max"]  # noqa: Y015
     _WhichOneofArgType__record_bytes_max: _TypeAlias = _typing.Literal["_record_bytes_max", b"_record_bytes_max"]  # noqa: Y015
     _WhichOneofReturnType__retention_bytes: _TypeAlias = _typing.Literal["retention_bytes"]  # noqa: Y015
@@ -156,6 +165,8 @@ class TopicConfig(_message.Message):
     _WhichOneofArgType__retention_ms: _TypeAlias = _typing.Literal["_retention_ms", b"_retention_ms"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__batch_bytes_max) -> _WhichOneofReturnType__batch_bytes_max | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_until_settled) -> _WhichOneofReturnType__keep_until_settled | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__record_bytes_max) -> _WhichOneofReturnType__record_bytes_max | None: ...
     @_typing.overload
