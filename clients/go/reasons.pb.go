@@ -110,6 +110,8 @@ const (
 	ErrLeaseLost Reason = "LEASE_LOST"
 	// The record has no deliver_at_ms, or that time has come.
 	ErrNotScheduled Reason = "NOT_SCHEDULED"
+	// The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group.
+	ErrBacklogFull Reason = "BACKLOG_FULL"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

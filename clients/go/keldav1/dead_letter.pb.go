@@ -35,6 +35,8 @@ const (
 	DeadLetterReason_DEAD_LETTER_REASON_MEMBER_LOST DeadLetterReason = 3
 	// A member rejected it.
 	DeadLetterReason_DEAD_LETTER_REASON_REJECTED DeadLetterReason = 4
+	// Retention was about to delete it while it was scheduled, or waited for a retry.
+	DeadLetterReason_DEAD_LETTER_REASON_RETENTION DeadLetterReason = 5
 )
 
 // Enum value maps for DeadLetterReason.
@@ -45,6 +47,7 @@ var (
 		2: "DEAD_LETTER_REASON_LEASE_EXPIRED",
 		3: "DEAD_LETTER_REASON_MEMBER_LOST",
 		4: "DEAD_LETTER_REASON_REJECTED",
+		5: "DEAD_LETTER_REASON_RETENTION",
 	}
 	DeadLetterReason_value = map[string]int32{
 		"DEAD_LETTER_REASON_UNSPECIFIED":   0,
@@ -52,6 +55,7 @@ var (
 		"DEAD_LETTER_REASON_LEASE_EXPIRED": 2,
 		"DEAD_LETTER_REASON_MEMBER_LOST":   3,
 		"DEAD_LETTER_REASON_REJECTED":      4,
+		"DEAD_LETTER_REASON_RETENTION":     5,
 	}
 )
 
@@ -301,7 +305,9 @@ type ListDeadLettersRequest struct {
 	// Where to start: 0, or the last next_offset.
 	StartOffset int64 `protobuf:"varint,3,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
 	// Most dead letters: 1 to 1,000. 0: 100.
-	PageSize      int32 `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageSize int32 `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+	TopicId       *uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,13 +370,22 @@ func (x *ListDeadLettersRequest) GetPageSize() int32 {
 	return 0
 }
 
+func (x *ListDeadLettersRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
 // A page of dead letters. It may be empty although more follow.
 type ListDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The dead letters, without value and headers.
 	DeadLetters []*DeadLetter `protobuf:"bytes,1,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Where the next page starts. Absent: this is the last.
-	NextOffset    *int64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3,oneof" json:"next_offset,omitempty"`
+	NextOffset *int64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3,oneof" json:"next_offset,omitempty"`
+	// Id of the dead-letter topic; 0 if there is none.
+	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -419,13 +434,22 @@ func (x *ListDeadLettersResponse) GetNextOffset() int64 {
 	return 0
 }
 
+func (x *ListDeadLettersResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
 // Asks for one dead letter.
 type PeekDeadLetterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// DeadLetter.offset.
-	Offset        int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset int64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+	TopicId       *uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -470,6 +494,13 @@ func (x *PeekDeadLetterRequest) GetGroup() string {
 func (x *PeekDeadLetterRequest) GetOffset() int64 {
 	if x != nil {
 		return x.Offset
+	}
+	return 0
+}
+
+func (x *PeekDeadLetterRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
 	}
 	return 0
 }
@@ -528,14 +559,16 @@ type RedriveDeadLettersRequest struct {
 	// Which ones.
 	Filter *DeadLetterFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Where they go; not the dead-letter topic. Empty: each to the partition that it came from.
-	// All readers of the topic see them again.
+	// All readers of the topic see them again; RetryDeadLetters avoids that.
 	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Highest rate: 1 to 1,000,000. 0: 1,000.
 	RecordsPerSecond int32 `protobuf:"varint,4,opt,name=records_per_second,json=recordsPerSecond,proto3" json:"records_per_second,omitempty"`
 	// Where to start: 0, or the last next_offset.
 	StartOffset int64 `protobuf:"varint,5,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
 	// Where to stop: absent, or the last end_offset, so that records which die again are not redriven again.
-	EndOffset     *int64 `protobuf:"varint,6,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	EndOffset *int64 `protobuf:"varint,6,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	// Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+	TopicId       *uint64 `protobuf:"varint,7,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -612,6 +645,13 @@ func (x *RedriveDeadLettersRequest) GetEndOffset() int64 {
 	return 0
 }
 
+func (x *RedriveDeadLettersRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
 // What a step of a redrive has done.
 type RedriveDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -622,7 +662,9 @@ type RedriveDeadLettersResponse struct {
 	// Where the next step starts. Absent: the redrive is complete.
 	NextOffset *int64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3,oneof" json:"next_offset,omitempty"`
 	// Where the redrive stops.
-	EndOffset     int64 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	EndOffset int64 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// Id of the dead-letter topic; 0 if there is none.
+	TopicId       uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -685,20 +727,202 @@ func (x *RedriveDeadLettersResponse) GetEndOffset() int64 {
 	return 0
 }
 
+func (x *RedriveDeadLettersResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+// Asks for one step of a redrive to the consumer group alone. The fields are those of a RedriveDeadLettersRequest.
+type RetryDeadLettersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Which ones.
+	Filter *DeadLetterFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
+	// Highest rate.
+	RecordsPerSecond int32 `protobuf:"varint,3,opt,name=records_per_second,json=recordsPerSecond,proto3" json:"records_per_second,omitempty"`
+	// Where to start.
+	StartOffset int64 `protobuf:"varint,4,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	// Where to stop.
+	EndOffset *int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	// Id that the dead-letter topic must have.
+	TopicId       *uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryDeadLettersRequest) Reset() {
+	*x = RetryDeadLettersRequest{}
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryDeadLettersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryDeadLettersRequest) ProtoMessage() {}
+
+func (x *RetryDeadLettersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryDeadLettersRequest.ProtoReflect.Descriptor instead.
+func (*RetryDeadLettersRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RetryDeadLettersRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RetryDeadLettersRequest) GetFilter() *DeadLetterFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+func (x *RetryDeadLettersRequest) GetRecordsPerSecond() int32 {
+	if x != nil {
+		return x.RecordsPerSecond
+	}
+	return 0
+}
+
+func (x *RetryDeadLettersRequest) GetStartOffset() int64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *RetryDeadLettersRequest) GetEndOffset() int64 {
+	if x != nil && x.EndOffset != nil {
+		return *x.EndOffset
+	}
+	return 0
+}
+
+func (x *RetryDeadLettersRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
+// What such a step has done.
+type RetryDeadLettersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Dead letters that are in the queue again.
+	RetriedCount int64 `protobuf:"varint,1,opt,name=retried_count,json=retriedCount,proto3" json:"retried_count,omitempty"`
+	// Dead letters that the filter left out.
+	SkippedCount int64 `protobuf:"varint,2,opt,name=skipped_count,json=skippedCount,proto3" json:"skipped_count,omitempty"`
+	// Where the next step starts. Absent: the redrive is complete.
+	NextOffset *int64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3,oneof" json:"next_offset,omitempty"`
+	// Where the redrive stops.
+	EndOffset int64 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// Id of the dead-letter topic; 0 if there is none.
+	TopicId       uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryDeadLettersResponse) Reset() {
+	*x = RetryDeadLettersResponse{}
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryDeadLettersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryDeadLettersResponse) ProtoMessage() {}
+
+func (x *RetryDeadLettersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryDeadLettersResponse.ProtoReflect.Descriptor instead.
+func (*RetryDeadLettersResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RetryDeadLettersResponse) GetRetriedCount() int64 {
+	if x != nil {
+		return x.RetriedCount
+	}
+	return 0
+}
+
+func (x *RetryDeadLettersResponse) GetSkippedCount() int64 {
+	if x != nil {
+		return x.SkippedCount
+	}
+	return 0
+}
+
+func (x *RetryDeadLettersResponse) GetNextOffset() int64 {
+	if x != nil && x.NextOffset != nil {
+		return *x.NextOffset
+	}
+	return 0
+}
+
+func (x *RetryDeadLettersResponse) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *RetryDeadLettersResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
 // Asks to delete dead letters.
 type PurgeDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Delete those below this offset. Absent: all.
-	EndOffset     *int64 `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	EndOffset *int64 `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	// Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+	TopicId       *uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PurgeDeadLettersRequest) Reset() {
 	*x = PurgeDeadLettersRequest{}
-	mi := &file_kelda_v1_dead_letter_proto_msgTypes[8]
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +934,7 @@ func (x *PurgeDeadLettersRequest) String() string {
 func (*PurgeDeadLettersRequest) ProtoMessage() {}
 
 func (x *PurgeDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_dead_letter_proto_msgTypes[8]
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +947,7 @@ func (x *PurgeDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*PurgeDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PurgeDeadLettersRequest) GetGroup() string {
@@ -740,6 +964,13 @@ func (x *PurgeDeadLettersRequest) GetEndOffset() int64 {
 	return 0
 }
 
+func (x *PurgeDeadLettersRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
 // The dead letters are deleted.
 type PurgeDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -751,7 +982,7 @@ type PurgeDeadLettersResponse struct {
 
 func (x *PurgeDeadLettersResponse) Reset() {
 	*x = PurgeDeadLettersResponse{}
-	mi := &file_kelda_v1_dead_letter_proto_msgTypes[9]
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +994,7 @@ func (x *PurgeDeadLettersResponse) String() string {
 func (*PurgeDeadLettersResponse) ProtoMessage() {}
 
 func (x *PurgeDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_dead_letter_proto_msgTypes[9]
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +1007,7 @@ func (x *PurgeDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*PurgeDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PurgeDeadLettersResponse) GetPurgedCount() int64 {
@@ -812,23 +1043,28 @@ const file_kelda_v1_dead_letter_proto_rawDesc = "" +
 	"\vend_time_ms\x18\x04 \x01(\x03H\x02R\tendTimeMs\x88\x01\x01B\x06\n" +
 	"\x04_keyB\x10\n" +
 	"\x0e_start_time_msB\x0e\n" +
-	"\f_end_time_ms\"\xa2\x01\n" +
+	"\f_end_time_ms\"\xcf\x01\n" +
 	"\x16ListDeadLettersRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x122\n" +
 	"\x06filter\x18\x02 \x01(\v2\x1a.kelda.v1.DeadLetterFilterR\x06filter\x12!\n" +
 	"\fstart_offset\x18\x03 \x01(\x03R\vstartOffset\x12\x1b\n" +
-	"\tpage_size\x18\x04 \x01(\x05R\bpageSize\"\x88\x01\n" +
+	"\tpage_size\x18\x04 \x01(\x05R\bpageSize\x12\x1e\n" +
+	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"\xa3\x01\n" +
 	"\x17ListDeadLettersResponse\x127\n" +
 	"\fdead_letters\x18\x01 \x03(\v2\x14.kelda.v1.DeadLetterR\vdeadLetters\x12$\n" +
 	"\vnext_offset\x18\x02 \x01(\x03H\x00R\n" +
-	"nextOffset\x88\x01\x01B\x0e\n" +
-	"\f_next_offset\"E\n" +
+	"nextOffset\x88\x01\x01\x12\x19\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicIdB\x0e\n" +
+	"\f_next_offset\"r\n" +
 	"\x15PeekDeadLetterRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x03R\x06offset\"O\n" +
+	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x1e\n" +
+	"\btopic_id\x18\x03 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"O\n" +
 	"\x16PeekDeadLetterResponse\x125\n" +
 	"\vdead_letter\x18\x01 \x01(\v2\x14.kelda.v1.DeadLetterR\n" +
-	"deadLetter\"\xff\x01\n" +
+	"deadLetter\"\xac\x02\n" +
 	"\x19RedriveDeadLettersRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x122\n" +
 	"\x06filter\x18\x02 \x01(\v2\x1a.kelda.v1.DeadLetterFilterR\x06filter\x12\x14\n" +
@@ -836,29 +1072,54 @@ const file_kelda_v1_dead_letter_proto_rawDesc = "" +
 	"\x12records_per_second\x18\x04 \x01(\x05R\x10recordsPerSecond\x12!\n" +
 	"\fstart_offset\x18\x05 \x01(\x03R\vstartOffset\x12\"\n" +
 	"\n" +
-	"end_offset\x18\x06 \x01(\x03H\x00R\tendOffset\x88\x01\x01B\r\n" +
-	"\v_end_offset\"\xbd\x01\n" +
+	"end_offset\x18\x06 \x01(\x03H\x00R\tendOffset\x88\x01\x01\x12\x1e\n" +
+	"\btopic_id\x18\a \x01(\x04H\x01R\atopicId\x88\x01\x01B\r\n" +
+	"\v_end_offsetB\v\n" +
+	"\t_topic_id\"\xd8\x01\n" +
 	"\x1aRedriveDeadLettersResponse\x12%\n" +
 	"\x0eredriven_count\x18\x01 \x01(\x03R\rredrivenCount\x12#\n" +
 	"\rskipped_count\x18\x02 \x01(\x03R\fskippedCount\x12$\n" +
 	"\vnext_offset\x18\x03 \x01(\x03H\x00R\n" +
 	"nextOffset\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x04 \x01(\x03R\tendOffsetB\x0e\n" +
-	"\f_next_offset\"b\n" +
+	"end_offset\x18\x04 \x01(\x03R\tendOffset\x12\x19\n" +
+	"\btopic_id\x18\x05 \x01(\x04R\atopicIdB\x0e\n" +
+	"\f_next_offset\"\x94\x02\n" +
+	"\x17RetryDeadLettersRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x122\n" +
+	"\x06filter\x18\x02 \x01(\v2\x1a.kelda.v1.DeadLetterFilterR\x06filter\x12,\n" +
+	"\x12records_per_second\x18\x03 \x01(\x05R\x10recordsPerSecond\x12!\n" +
+	"\fstart_offset\x18\x04 \x01(\x03R\vstartOffset\x12\"\n" +
+	"\n" +
+	"end_offset\x18\x05 \x01(\x03H\x00R\tendOffset\x88\x01\x01\x12\x1e\n" +
+	"\btopic_id\x18\x06 \x01(\x04H\x01R\atopicId\x88\x01\x01B\r\n" +
+	"\v_end_offsetB\v\n" +
+	"\t_topic_id\"\xd4\x01\n" +
+	"\x18RetryDeadLettersResponse\x12#\n" +
+	"\rretried_count\x18\x01 \x01(\x03R\fretriedCount\x12#\n" +
+	"\rskipped_count\x18\x02 \x01(\x03R\fskippedCount\x12$\n" +
+	"\vnext_offset\x18\x03 \x01(\x03H\x00R\n" +
+	"nextOffset\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x04 \x01(\x03R\tendOffset\x12\x19\n" +
+	"\btopic_id\x18\x05 \x01(\x04R\atopicIdB\x0e\n" +
+	"\f_next_offset\"\x8f\x01\n" +
 	"\x17PurgeDeadLettersRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\"\n" +
 	"\n" +
-	"end_offset\x18\x02 \x01(\x03H\x00R\tendOffset\x88\x01\x01B\r\n" +
-	"\v_end_offset\"=\n" +
+	"end_offset\x18\x02 \x01(\x03H\x00R\tendOffset\x88\x01\x01\x12\x1e\n" +
+	"\btopic_id\x18\x03 \x01(\x04H\x01R\atopicId\x88\x01\x01B\r\n" +
+	"\v_end_offsetB\v\n" +
+	"\t_topic_id\"=\n" +
 	"\x18PurgeDeadLettersResponse\x12!\n" +
-	"\fpurged_count\x18\x01 \x01(\x03R\vpurgedCount*\xc0\x01\n" +
+	"\fpurged_count\x18\x01 \x01(\x03R\vpurgedCount*\xe2\x01\n" +
 	"\x10DeadLetterReason\x12\"\n" +
 	"\x1eDEAD_LETTER_REASON_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DEAD_LETTER_REASON_NACKED\x10\x01\x12$\n" +
 	" DEAD_LETTER_REASON_LEASE_EXPIRED\x10\x02\x12\"\n" +
 	"\x1eDEAD_LETTER_REASON_MEMBER_LOST\x10\x03\x12\x1f\n" +
-	"\x1bDEAD_LETTER_REASON_REJECTED\x10\x04Bd\n" +
+	"\x1bDEAD_LETTER_REASON_REJECTED\x10\x04\x12 \n" +
+	"\x1cDEAD_LETTER_REASON_RETENTION\x10\x05Bd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -874,7 +1135,7 @@ func file_kelda_v1_dead_letter_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_dead_letter_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_dead_letter_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_kelda_v1_dead_letter_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_kelda_v1_dead_letter_proto_goTypes = []any{
 	(DeadLetterReason)(0),              // 0: kelda.v1.DeadLetterReason
 	(*DeadLetter)(nil),                 // 1: kelda.v1.DeadLetter
@@ -885,23 +1146,26 @@ var file_kelda_v1_dead_letter_proto_goTypes = []any{
 	(*PeekDeadLetterResponse)(nil),     // 6: kelda.v1.PeekDeadLetterResponse
 	(*RedriveDeadLettersRequest)(nil),  // 7: kelda.v1.RedriveDeadLettersRequest
 	(*RedriveDeadLettersResponse)(nil), // 8: kelda.v1.RedriveDeadLettersResponse
-	(*PurgeDeadLettersRequest)(nil),    // 9: kelda.v1.PurgeDeadLettersRequest
-	(*PurgeDeadLettersResponse)(nil),   // 10: kelda.v1.PurgeDeadLettersResponse
-	(*LogRecord)(nil),                  // 11: kelda.v1.LogRecord
+	(*RetryDeadLettersRequest)(nil),    // 9: kelda.v1.RetryDeadLettersRequest
+	(*RetryDeadLettersResponse)(nil),   // 10: kelda.v1.RetryDeadLettersResponse
+	(*PurgeDeadLettersRequest)(nil),    // 11: kelda.v1.PurgeDeadLettersRequest
+	(*PurgeDeadLettersResponse)(nil),   // 12: kelda.v1.PurgeDeadLettersResponse
+	(*LogRecord)(nil),                  // 13: kelda.v1.LogRecord
 }
 var file_kelda_v1_dead_letter_proto_depIdxs = []int32{
-	11, // 0: kelda.v1.DeadLetter.record:type_name -> kelda.v1.LogRecord
+	13, // 0: kelda.v1.DeadLetter.record:type_name -> kelda.v1.LogRecord
 	0,  // 1: kelda.v1.DeadLetter.reason:type_name -> kelda.v1.DeadLetterReason
 	0,  // 2: kelda.v1.DeadLetterFilter.reason:type_name -> kelda.v1.DeadLetterReason
 	2,  // 3: kelda.v1.ListDeadLettersRequest.filter:type_name -> kelda.v1.DeadLetterFilter
 	1,  // 4: kelda.v1.ListDeadLettersResponse.dead_letters:type_name -> kelda.v1.DeadLetter
 	1,  // 5: kelda.v1.PeekDeadLetterResponse.dead_letter:type_name -> kelda.v1.DeadLetter
 	2,  // 6: kelda.v1.RedriveDeadLettersRequest.filter:type_name -> kelda.v1.DeadLetterFilter
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	2,  // 7: kelda.v1.RetryDeadLettersRequest.filter:type_name -> kelda.v1.DeadLetterFilter
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_dead_letter_proto_init() }
@@ -911,17 +1175,21 @@ func file_kelda_v1_dead_letter_proto_init() {
 	}
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_dead_letter_proto_msgTypes[1].OneofWrappers = []any{}
+	file_kelda_v1_dead_letter_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_dead_letter_proto_msgTypes[3].OneofWrappers = []any{}
+	file_kelda_v1_dead_letter_proto_msgTypes[4].OneofWrappers = []any{}
 	file_kelda_v1_dead_letter_proto_msgTypes[6].OneofWrappers = []any{}
 	file_kelda_v1_dead_letter_proto_msgTypes[7].OneofWrappers = []any{}
 	file_kelda_v1_dead_letter_proto_msgTypes[8].OneofWrappers = []any{}
+	file_kelda_v1_dead_letter_proto_msgTypes[9].OneofWrappers = []any{}
+	file_kelda_v1_dead_letter_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_dead_letter_proto_rawDesc), len(file_kelda_v1_dead_letter_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

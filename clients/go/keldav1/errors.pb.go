@@ -142,6 +142,8 @@ const (
 	ErrorReason_ERROR_REASON_LEASE_LOST ErrorReason = 50
 	// The record has no deliver_at_ms, or that time has come.
 	ErrorReason_ERROR_REASON_NOT_SCHEDULED ErrorReason = 51
+	// The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group.
+	ErrorReason_ERROR_REASON_BACKLOG_FULL ErrorReason = 52
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -200,6 +202,7 @@ var (
 		49: "ERROR_REASON_STALE_EPOCH",
 		50: "ERROR_REASON_LEASE_LOST",
 		51: "ERROR_REASON_NOT_SCHEDULED",
+		52: "ERROR_REASON_BACKLOG_FULL",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -254,6 +257,7 @@ var (
 		"ERROR_REASON_STALE_EPOCH":              49,
 		"ERROR_REASON_LEASE_LOST":               50,
 		"ERROR_REASON_NOT_SCHEDULED":            51,
+		"ERROR_REASON_BACKLOG_FULL":             52,
 		"ERROR_REASON_INTERNAL":                 42,
 	}
 )
@@ -387,7 +391,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xd4-\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xff.\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -498,7 +502,9 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x17ERROR_REASON_LEASE_LOST\x102\x1ae\xa2\xbb\x18a\n" +
 	"\x13FAILED_PRECONDITION\x1aCstop processing it; extend leases in time, or configure longer ones\"\x05group\x12|\n" +
 	"\x1aERROR_REASON_NOT_SCHEDULED\x103\x1a\\\xa2\xbb\x18X\n" +
-	"\x13FAILED_PRECONDITION\x1a:check the offset; a record that is due cannot be cancelled\"\x05group\x12P\n" +
+	"\x13FAILED_PRECONDITION\x1a:check the offset; a record that is due cannot be cancelled\"\x05group\x12\xa8\x01\n" +
+	"\x19ERROR_REASON_BACKLOG_FULL\x104\x1a\x88\x01\xa2\xbb\x18\x83\x01\n" +
+	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aElet that consumer group catch up, delete it, or raise retention_bytes\"\x05topic\"\tpartition\"\x05group\"\vlimit_bytes\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

@@ -165,6 +165,10 @@ const (
 	ThrottleReason_THROTTLE_REASON_UNAVAILABLE ThrottleReason = 5
 	// The consumer group has no room for more partitions.
 	ThrottleReason_THROTTLE_REASON_PARTITION_LIMIT ThrottleReason = 6
+	// The queue tracks as many unsettled records as its budget allows, and reads no further until some are settled.
+	ThrottleReason_THROTTLE_REASON_BUDGET_FULL ThrottleReason = 7
+	// The member keeps failing while others do not, so it gets few records until it acks one.
+	ThrottleReason_THROTTLE_REASON_MEMBER_FAILING ThrottleReason = 8
 )
 
 // Enum value maps for ThrottleReason.
@@ -177,6 +181,8 @@ var (
 		4: "THROTTLE_REASON_BREAKER",
 		5: "THROTTLE_REASON_UNAVAILABLE",
 		6: "THROTTLE_REASON_PARTITION_LIMIT",
+		7: "THROTTLE_REASON_BUDGET_FULL",
+		8: "THROTTLE_REASON_MEMBER_FAILING",
 	}
 	ThrottleReason_value = map[string]int32{
 		"THROTTLE_REASON_UNSPECIFIED":     0,
@@ -186,6 +192,8 @@ var (
 		"THROTTLE_REASON_BREAKER":         4,
 		"THROTTLE_REASON_UNAVAILABLE":     5,
 		"THROTTLE_REASON_PARTITION_LIMIT": 6,
+		"THROTTLE_REASON_BUDGET_FULL":     7,
+		"THROTTLE_REASON_MEMBER_FAILING":  8,
 	}
 )
 
@@ -282,6 +290,9 @@ type QueueConfig struct {
 	LeaseMs *int32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3,oneof" json:"lease_ms,omitempty"`
 	// A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5. A lease that runs out counts even if
 	// it has never reached its member, such as after a lost answer.
+	//
+	// If several records fail together, because their member is lost, their leases run out or their batch fails, each is then
+	// delivered alone: to a member that holds no other record. Such a failure is never a record's last attempt.
 	AttemptsMax *int32 `protobuf:"varint,2,opt,name=attempts_max,json=attemptsMax,proto3,oneof" json:"attempts_max,omitempty"`
 	// Delay after the first failed delivery; it doubles with each further one. 0 or more. Default 1,000.
 	RetryDelayMs *int32 `protobuf:"varint,3,opt,name=retry_delay_ms,json=retryDelayMs,proto3,oneof" json:"retry_delay_ms,omitempty"`
@@ -289,8 +300,8 @@ type QueueConfig struct {
 	RetryDelayMsMax *int32 `protobuf:"varint,4,opt,name=retry_delay_ms_max,json=retryDelayMsMax,proto3,oneof" json:"retry_delay_ms_max,omitempty"`
 	// Records of a partition that may be unsettled at a time: 1 to 100,000. Default 10,000. The rest stay in the log.
 	//
-	// Records that wait for their deliver_at_ms, or for an earlier record of their key, do not count, until the consumer group
-	// tracks 250,000 records or its coordinator is short of room.
+	// Records that wait for their deliver_at_ms, a retry, or an earlier record of their key do not count: see
+	// THROTTLE_REASON_BUDGET_FULL. But a window of 1 keeps a partition in order, so there a retry does count.
 	WindowRecords *int32 `protobuf:"varint,5,opt,name=window_records,json=windowRecords,proto3,oneof" json:"window_records,omitempty"`
 	// Pause the consumer group when more than so many of the last 100 acked or dead records are dead: 0 to 100. Default 100:
 	// never. GroupService.UpdateGroup resumes it.
@@ -628,8 +639,12 @@ type Settlement struct {
 	// NACK and RELEASE: the delay, up to 366 days; absent: the retry delay of the consumer group for NACK, none for RELEASE.
 	// EXTEND: the new lease, within the bounds of QueueConfig.lease_ms; absent: that value.
 	DurationMs *int64 `protobuf:"varint,6,opt,name=duration_ms,json=durationMs,proto3,oneof" json:"duration_ms,omitempty"`
-	// NACK and REJECT: why, for the dead letter. The first 256 bytes are kept, unless the coordinator is short of room.
-	Detail        string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
+	// NACK and REJECT: why, for the dead letter. The first 256 bytes are kept, unless the queue's budget is full.
+	Detail string `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
+	// NACK: true if one handler failed for several records, so that any of them may be the cause; see QueueConfig.attempts_max.
+	// False if each has failed by itself. Absent: as false, but if the message nacks several records, each is delivered alone for
+	// its last attempt.
+	BatchFailed   *bool `protobuf:"varint,8,opt,name=batch_failed,json=batchFailed,proto3,oneof" json:"batch_failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -711,6 +726,13 @@ func (x *Settlement) GetDetail() string {
 		return x.Detail
 	}
 	return ""
+}
+
+func (x *Settlement) GetBatchFailed() bool {
+	if x != nil && x.BatchFailed != nil {
+		return *x.BatchFailed
+	}
+	return false
 }
 
 // What came of a commit, or of settlements. Whatever took effect is fsynced on a quorum.
@@ -800,7 +822,9 @@ type GroupOffset struct {
 	// In a SubscribeCommit: GroupRecords.epoch. Otherwise 0.
 	Epoch uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Any text of up to 1,024 bytes, which is stored with the offset.
-	Metadata      string `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Metadata string `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	// In a commit: id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+	TopicId       *uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -868,6 +892,13 @@ func (x *GroupOffset) GetMetadata() string {
 		return x.Metadata
 	}
 	return ""
+}
+
+func (x *GroupOffset) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
 }
 
 // The records in [from_offset, to_offset) were deleted; the consumer group had not processed some or all of them.
@@ -1038,7 +1069,7 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\vOffsetRange\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\x88\x02\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\xc1\x02\n" +
 	"\n" +
 	"Settlement\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
@@ -1048,18 +1079,22 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x06action\x18\x05 \x01(\x0e2\x16.kelda.v1.SettleActionR\x06action\x12$\n" +
 	"\vduration_ms\x18\x06 \x01(\x03H\x00R\n" +
 	"durationMs\x88\x01\x01\x12\x16\n" +
-	"\x06detail\x18\a \x01(\tR\x06detailB\x0e\n" +
-	"\f_duration_ms\"\x88\x01\n" +
+	"\x06detail\x18\a \x01(\tR\x06detail\x12&\n" +
+	"\fbatch_failed\x18\b \x01(\bH\x01R\vbatchFailed\x88\x01\x01B\x0e\n" +
+	"\f_duration_msB\x0f\n" +
+	"\r_batch_failed\"\x88\x01\n" +
 	"\fGroupOutcome\x12%\n" +
 	"\x0eaccepted_count\x18\x01 \x01(\x03R\racceptedCount\x12'\n" +
 	"\x0frefused_indexes\x18\x02 \x03(\x05R\x0erefusedIndexes\x12(\n" +
-	"\x05error\x18\x03 \x01(\v2\x12.google.rpc.StatusR\x05error\"\x8b\x01\n" +
+	"\x05error\x18\x03 \x01(\v2\x12.google.rpc.StatusR\x05error\"\xb8\x01\n" +
 	"\vGroupOffset\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\bmetadata\x18\x05 \x01(\tR\bmetadata\"|\n" +
+	"\bmetadata\x18\x05 \x01(\tR\bmetadata\x12\x1e\n" +
+	"\btopic_id\x18\x06 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"|\n" +
 	"\bGroupGap\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x1f\n" +
@@ -1080,7 +1115,7 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x12SETTLE_ACTION_NACK\x10\x02\x12\x18\n" +
 	"\x14SETTLE_ACTION_EXTEND\x10\x03\x12\x19\n" +
 	"\x15SETTLE_ACTION_RELEASE\x10\x04\x12\x18\n" +
-	"\x14SETTLE_ACTION_REJECT\x10\x05*\xec\x01\n" +
+	"\x14SETTLE_ACTION_REJECT\x10\x05*\xb1\x02\n" +
 	"\x0eThrottleReason\x12\x1f\n" +
 	"\x1bTHROTTLE_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15THROTTLE_REASON_QUOTA\x10\x01\x12\x1f\n" +
@@ -1088,7 +1123,9 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x16THROTTLE_REASON_PAUSED\x10\x03\x12\x1b\n" +
 	"\x17THROTTLE_REASON_BREAKER\x10\x04\x12\x1f\n" +
 	"\x1bTHROTTLE_REASON_UNAVAILABLE\x10\x05\x12#\n" +
-	"\x1fTHROTTLE_REASON_PARTITION_LIMIT\x10\x06Bd\n" +
+	"\x1fTHROTTLE_REASON_PARTITION_LIMIT\x10\x06\x12\x1f\n" +
+	"\x1bTHROTTLE_REASON_BUDGET_FULL\x10\a\x12\"\n" +
+	"\x1eTHROTTLE_REASON_MEMBER_FAILING\x10\bBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -1146,6 +1183,7 @@ func file_kelda_v1_group_proto_init() {
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_group_proto_msgTypes[1].OneofWrappers = []any{}
 	file_kelda_v1_group_proto_msgTypes[5].OneofWrappers = []any{}
+	file_kelda_v1_group_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

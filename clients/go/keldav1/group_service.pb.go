@@ -78,6 +78,104 @@ func (MemberState) EnumDescriptor() ([]byte, []int) {
 	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{0}
 }
 
+// State of a record in a consumer group.
+type RecordState int32
+
+const (
+	// Not known to this client.
+	RecordState_RECORD_STATE_UNSPECIFIED RecordState = 0
+	// LOG: it is not committed. Queues: the queue has not come to it.
+	RecordState_RECORD_STATE_PENDING RecordState = 1
+	// It waits for its deliver_at_ms.
+	RecordState_RECORD_STATE_SCHEDULED RecordState = 2
+	// It waits for an earlier record of its key.
+	RecordState_RECORD_STATE_BLOCKED RecordState = 3
+	// It waits for a member.
+	RecordState_RECORD_STATE_READY RecordState = 4
+	// A member has it.
+	RecordState_RECORD_STATE_LEASED RecordState = 5
+	// It waits for a retry.
+	RecordState_RECORD_STATE_DELAYED RecordState = 6
+	// It was acked or committed.
+	RecordState_RECORD_STATE_DONE RecordState = 7
+	// It became a dead letter.
+	RecordState_RECORD_STATE_DEAD_LETTER RecordState = 8
+	// Its ttl_ms ran out.
+	RecordState_RECORD_STATE_EXPIRED RecordState = 9
+	// CancelScheduled cancelled it.
+	RecordState_RECORD_STATE_CANCELLED RecordState = 10
+	// The log deleted it first.
+	RecordState_RECORD_STATE_LOST RecordState = 11
+	// A reset passed over it.
+	RecordState_RECORD_STATE_DROPPED RecordState = 12
+	// The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
+	// ended otherwise than done.
+	RecordState_RECORD_STATE_PASSED RecordState = 13
+)
+
+// Enum value maps for RecordState.
+var (
+	RecordState_name = map[int32]string{
+		0:  "RECORD_STATE_UNSPECIFIED",
+		1:  "RECORD_STATE_PENDING",
+		2:  "RECORD_STATE_SCHEDULED",
+		3:  "RECORD_STATE_BLOCKED",
+		4:  "RECORD_STATE_READY",
+		5:  "RECORD_STATE_LEASED",
+		6:  "RECORD_STATE_DELAYED",
+		7:  "RECORD_STATE_DONE",
+		8:  "RECORD_STATE_DEAD_LETTER",
+		9:  "RECORD_STATE_EXPIRED",
+		10: "RECORD_STATE_CANCELLED",
+		11: "RECORD_STATE_LOST",
+		12: "RECORD_STATE_DROPPED",
+		13: "RECORD_STATE_PASSED",
+	}
+	RecordState_value = map[string]int32{
+		"RECORD_STATE_UNSPECIFIED": 0,
+		"RECORD_STATE_PENDING":     1,
+		"RECORD_STATE_SCHEDULED":   2,
+		"RECORD_STATE_BLOCKED":     3,
+		"RECORD_STATE_READY":       4,
+		"RECORD_STATE_LEASED":      5,
+		"RECORD_STATE_DELAYED":     6,
+		"RECORD_STATE_DONE":        7,
+		"RECORD_STATE_DEAD_LETTER": 8,
+		"RECORD_STATE_EXPIRED":     9,
+		"RECORD_STATE_CANCELLED":   10,
+		"RECORD_STATE_LOST":        11,
+		"RECORD_STATE_DROPPED":     12,
+		"RECORD_STATE_PASSED":      13,
+	}
+)
+
+func (x RecordState) Enum() *RecordState {
+	p := new(RecordState)
+	*p = x
+	return p
+}
+
+func (x RecordState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RecordState) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_group_service_proto_enumTypes[1].Descriptor()
+}
+
+func (RecordState) Type() protoreflect.EnumType {
+	return &file_kelda_v1_group_service_proto_enumTypes[1]
+}
+
+func (x RecordState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RecordState.Descriptor instead.
+func (RecordState) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{1}
+}
+
 // Asks for records of a queue.
 type ReceiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -353,7 +451,9 @@ type CancelScheduledRequest struct {
 	// Partition.
 	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Offset of the record.
-	Offset        int64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	Offset int64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+	TopicId       *uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,6 +516,13 @@ func (x *CancelScheduledRequest) GetOffset() int64 {
 	return 0
 }
 
+func (x *CancelScheduledRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
 // The consumer group will not get the record.
 type CancelScheduledResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -467,7 +574,9 @@ type ConsumerGroup struct {
 	// Number of members.
 	MemberCount int32 `protobuf:"varint,5,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
 	// Queues: whether an operator or the breaker has paused it.
-	Paused        bool `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`
+	Paused bool `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Prefixes that members have named beside that of `topics`.
+	AddedPrefixes []string `protobuf:"bytes,7,rep,name=added_prefixes,json=addedPrefixes,proto3" json:"added_prefixes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +651,13 @@ func (x *ConsumerGroup) GetPaused() bool {
 		return x.Paused
 	}
 	return false
+}
+
+func (x *ConsumerGroup) GetAddedPrefixes() []string {
+	if x != nil {
+		return x.AddedPrefixes
+	}
+	return nil
 }
 
 // Asks for a page of consumer groups.
@@ -831,10 +947,22 @@ type GroupCounts struct {
 	DeadLetters int64 `protobuf:"varint,4,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Queues: records whose ttl_ms ran out.
 	Expired int64 `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
-	// Queues: records that were deleted from the log before they were settled.
-	Skipped       int64 `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Lost records: the log deleted them before they were settled or committed.
+	Skipped int64 `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// Unprocessed records that a reset has passed over.
+	Dropped int64 `protobuf:"varint,7,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// Queues: deliveries after a nack.
+	RedeliveriesNacked int64 `protobuf:"varint,8,opt,name=redeliveries_nacked,json=redeliveriesNacked,proto3" json:"redeliveries_nacked,omitempty"`
+	// Queues: deliveries after a lease ran out.
+	RedeliveriesLeaseExpired int64 `protobuf:"varint,9,opt,name=redeliveries_lease_expired,json=redeliveriesLeaseExpired,proto3" json:"redeliveries_lease_expired,omitempty"`
+	// Queues: deliveries after a member was lost.
+	RedeliveriesMemberLost int64 `protobuf:"varint,10,opt,name=redeliveries_member_lost,json=redeliveriesMemberLost,proto3" json:"redeliveries_member_lost,omitempty"`
+	// Queues: deliveries after a release.
+	RedeliveriesReleased int64 `protobuf:"varint,11,opt,name=redeliveries_released,json=redeliveriesReleased,proto3" json:"redeliveries_released,omitempty"`
+	// Queues: deliveries after RetryDeadLetters.
+	RedeliveriesRedriven int64 `protobuf:"varint,12,opt,name=redeliveries_redriven,json=redeliveriesRedriven,proto3" json:"redeliveries_redriven,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *GroupCounts) Reset() {
@@ -909,6 +1037,48 @@ func (x *GroupCounts) GetSkipped() int64 {
 	return 0
 }
 
+func (x *GroupCounts) GetDropped() int64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *GroupCounts) GetRedeliveriesNacked() int64 {
+	if x != nil {
+		return x.RedeliveriesNacked
+	}
+	return 0
+}
+
+func (x *GroupCounts) GetRedeliveriesLeaseExpired() int64 {
+	if x != nil {
+		return x.RedeliveriesLeaseExpired
+	}
+	return 0
+}
+
+func (x *GroupCounts) GetRedeliveriesMemberLost() int64 {
+	if x != nil {
+		return x.RedeliveriesMemberLost
+	}
+	return 0
+}
+
+func (x *GroupCounts) GetRedeliveriesReleased() int64 {
+	if x != nil {
+		return x.RedeliveriesReleased
+	}
+	return 0
+}
+
+func (x *GroupCounts) GetRedeliveriesRedriven() int64 {
+	if x != nil {
+		return x.RedeliveriesRedriven
+	}
+	return 0
+}
+
 // A member of a consumer group.
 type GroupMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -930,6 +1100,8 @@ type GroupMember struct {
 	PartitionCount int32 `protobuf:"varint,8,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
 	// Queues: number of records that it has leased.
 	LeasedRecords int64 `protobuf:"varint,9,opt,name=leased_records,json=leasedRecords,proto3" json:"leased_records,omitempty"`
+	// SubscribeHello.topics. Absent: all of the consumer group.
+	Topics        *GroupTopics `protobuf:"bytes,10,opt,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1027,6 +1199,13 @@ func (x *GroupMember) GetLeasedRecords() int64 {
 	return 0
 }
 
+func (x *GroupMember) GetTopics() *GroupTopics {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
 // A partition of a consumer group.
 type GroupPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1047,8 +1226,14 @@ type GroupPartition struct {
 	ScheduledRecords int64 `protobuf:"varint,7,opt,name=scheduled_records,json=scheduledRecords,proto3" json:"scheduled_records,omitempty"`
 	// Queues: records that are known to wait for an earlier record of their key.
 	BlockedRecords int64 `protobuf:"varint,8,opt,name=blocked_records,json=blockedRecords,proto3" json:"blocked_records,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Its part of GroupCounts.skipped.
+	LostRecords int64 `protobuf:"varint,9,opt,name=lost_records,json=lostRecords,proto3" json:"lost_records,omitempty"`
+	// Oldest offset that the log still has. If the committed offset is below it, the consumer group goes on here. Absent: not known.
+	LogStartOffset *int64 `protobuf:"varint,10,opt,name=log_start_offset,json=logStartOffset,proto3,oneof" json:"log_start_offset,omitempty"`
+	// Id of the topic.
+	TopicId       uint64 `protobuf:"varint,11,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupPartition) Reset() {
@@ -1137,12 +1322,34 @@ func (x *GroupPartition) GetBlockedRecords() int64 {
 	return 0
 }
 
+func (x *GroupPartition) GetLostRecords() int64 {
+	if x != nil {
+		return x.LostRecords
+	}
+	return 0
+}
+
+func (x *GroupPartition) GetLogStartOffset() int64 {
+	if x != nil && x.LogStartOffset != nil {
+		return *x.LogStartOffset
+	}
+	return 0
+}
+
+func (x *GroupPartition) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
 // Changes a consumer group. Absent fields stay as they are.
 type UpdateGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten.
+	// Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten. A member that
+	// has named topics gets no others.
 	Topics *GroupTopics `protobuf:"bytes,2,opt,name=topics,proto3" json:"topics,omitempty"`
 	// Queues: its configuration.
 	Config *QueueConfig `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
@@ -1552,7 +1759,9 @@ type ResetOffsetsRequest struct {
 	// Only say what would change. This is allowed while members are active.
 	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Remove all members with SESSION_ENDED, instead of failing. They may join again at once.
-	Force         bool `protobuf:"varint,7,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,7,opt,name=force,proto3" json:"force,omitempty"`
+	// Id that `topic` must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+	TopicId       *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1647,6 +1856,13 @@ func (x *ResetOffsetsRequest) GetForce() bool {
 	return false
 }
 
+func (x *ResetOffsetsRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
 type isResetOffsetsRequest_Target interface {
 	isResetOffsetsRequest_Target()
 }
@@ -1721,7 +1937,13 @@ type OffsetReset struct {
 	// Where the consumer group was. Absent: it had no offset.
 	FromOffset *int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
 	// Where it goes on.
-	ToOffset      int64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	ToOffset int64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	// Unprocessed records before to_offset that the reset drops.
+	DroppedRecords int64 `protobuf:"varint,5,opt,name=dropped_records,json=droppedRecords,proto3" json:"dropped_records,omitempty"`
+	// Queues: those of them that are known to be scheduled, or to wait for a retry.
+	DroppedWaitingRecords int64 `protobuf:"varint,6,opt,name=dropped_waiting_records,json=droppedWaitingRecords,proto3" json:"dropped_waiting_records,omitempty"`
+	// Queues: unsettled records before to_offset that stay in the queue.
+	KeptRecords   int64 `protobuf:"varint,7,opt,name=kept_records,json=keptRecords,proto3" json:"kept_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1784,11 +2006,388 @@ func (x *OffsetReset) GetToOffset() int64 {
 	return 0
 }
 
+func (x *OffsetReset) GetDroppedRecords() int64 {
+	if x != nil {
+		return x.DroppedRecords
+	}
+	return 0
+}
+
+func (x *OffsetReset) GetDroppedWaitingRecords() int64 {
+	if x != nil {
+		return x.DroppedWaitingRecords
+	}
+	return 0
+}
+
+func (x *OffsetReset) GetKeptRecords() int64 {
+	if x != nil {
+		return x.KeptRecords
+	}
+	return 0
+}
+
+// Names a record.
+type DescribeRecordRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Topic.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Partition.
+	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Offset of the record.
+	Offset int64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+	TopicId       *uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeRecordRequest) Reset() {
+	*x = DescribeRecordRequest{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRecordRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRecordRequest) ProtoMessage() {}
+
+func (x *DescribeRecordRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRecordRequest.ProtoReflect.Descriptor instead.
+func (*DescribeRecordRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *DescribeRecordRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DescribeRecordRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DescribeRecordRequest) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *DescribeRecordRequest) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *DescribeRecordRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
+// What became of a record.
+type DescribeRecordResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// State.
+	State RecordState `protobuf:"varint,1,opt,name=state,proto3,enum=kelda.v1.RecordState" json:"state,omitempty"`
+	// Unsettled records and dead letters: deliveries that count.
+	Attempts int32 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	// Unsettled records: why it came back last.
+	LastCause RedeliveryCause `protobuf:"varint,3,opt,name=last_cause,json=lastCause,proto3,enum=kelda.v1.RedeliveryCause" json:"last_cause,omitempty"`
+	// The member that has its lease, or in mode LOG its partition. Empty: none, or a caller of Receive.
+	MemberId string `protobuf:"bytes,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// SCHEDULED and DELAYED: when it is due. LEASED: when its lease ends.
+	UntilTimeMs *int64 `protobuf:"varint,5,opt,name=until_time_ms,json=untilTimeMs,proto3,oneof" json:"until_time_ms,omitempty"`
+	// Whether it is delivered alone; see QueueConfig.attempts_max.
+	Isolated bool `protobuf:"varint,6,opt,name=isolated,proto3" json:"isolated,omitempty"`
+	// Its dead letter without value and headers, unless that is redriven or purged, or a search of two seconds does not find it.
+	DeadLetter    *DeadLetter `protobuf:"bytes,7,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeRecordResponse) Reset() {
+	*x = DescribeRecordResponse{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeRecordResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeRecordResponse) ProtoMessage() {}
+
+func (x *DescribeRecordResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeRecordResponse.ProtoReflect.Descriptor instead.
+func (*DescribeRecordResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *DescribeRecordResponse) GetState() RecordState {
+	if x != nil {
+		return x.State
+	}
+	return RecordState_RECORD_STATE_UNSPECIFIED
+}
+
+func (x *DescribeRecordResponse) GetAttempts() int32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *DescribeRecordResponse) GetLastCause() RedeliveryCause {
+	if x != nil {
+		return x.LastCause
+	}
+	return RedeliveryCause_REDELIVERY_CAUSE_UNSPECIFIED
+}
+
+func (x *DescribeRecordResponse) GetMemberId() string {
+	if x != nil {
+		return x.MemberId
+	}
+	return ""
+}
+
+func (x *DescribeRecordResponse) GetUntilTimeMs() int64 {
+	if x != nil && x.UntilTimeMs != nil {
+		return *x.UntilTimeMs
+	}
+	return 0
+}
+
+func (x *DescribeRecordResponse) GetIsolated() bool {
+	if x != nil {
+		return x.Isolated
+	}
+	return false
+}
+
+func (x *DescribeRecordResponse) GetDeadLetter() *DeadLetter {
+	if x != nil {
+		return x.DeadLetter
+	}
+	return nil
+}
+
+// The fields of a DeleteRecordsRequest.
+type PreviewTrimRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// What would be deleted in each partition.
+	Partitions []*PartitionTrim `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// See TopicService.
+	TopicId       *uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewTrimRequest) Reset() {
+	*x = PreviewTrimRequest{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewTrimRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewTrimRequest) ProtoMessage() {}
+
+func (x *PreviewTrimRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewTrimRequest.ProtoReflect.Descriptor instead.
+func (*PreviewTrimRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *PreviewTrimRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PreviewTrimRequest) GetPartitions() []*PartitionTrim {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *PreviewTrimRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
+// What a DeleteRecords would cost.
+type PreviewTrimResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The consumer groups that would lose records, in order of name; at most 1,000.
+	Losses        []*GroupLoss `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewTrimResponse) Reset() {
+	*x = PreviewTrimResponse{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewTrimResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewTrimResponse) ProtoMessage() {}
+
+func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewTrimResponse.ProtoReflect.Descriptor instead.
+func (*PreviewTrimResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *PreviewTrimResponse) GetLosses() []*GroupLoss {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+// The records that one consumer group would lose.
+type GroupLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Records that it has not settled or committed.
+	Records int64 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	// Queues: those of them that are known to be scheduled, or to wait for a retry.
+	WaitingRecords int64 `protobuf:"varint,3,opt,name=waiting_records,json=waitingRecords,proto3" json:"waiting_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *GroupLoss) Reset() {
+	*x = GroupLoss{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupLoss) ProtoMessage() {}
+
+func (x *GroupLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupLoss.ProtoReflect.Descriptor instead.
+func (*GroupLoss) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *GroupLoss) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *GroupLoss) GetRecords() int64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *GroupLoss) GetWaitingRecords() int64 {
+	if x != nil {
+		return x.WaitingRecords
+	}
+	return 0
+}
+
 var File_kelda_v1_group_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x18kelda/v1/subscribe.proto\"\x9d\x02\n" +
+	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\x1a\x1ckelda/v1/topic_service.proto\"\x9d\x02\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -1806,20 +2405,23 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\vsettlements\x18\x02 \x03(\v2\x14.kelda.v1.SettlementR\vsettlements\"B\n" +
 	"\x0eSettleResponse\x120\n" +
-	"\aoutcome\x18\x01 \x01(\v2\x16.kelda.v1.GroupOutcomeR\aoutcome\"z\n" +
+	"\aoutcome\x18\x01 \x01(\v2\x16.kelda.v1.GroupOutcomeR\aoutcome\"\xa7\x01\n" +
 	"\x16CancelScheduledRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12\x16\n" +
-	"\x06offset\x18\x04 \x01(\x03R\x06offset\"\x19\n" +
-	"\x17CancelScheduledResponse\"\xe5\x01\n" +
+	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1e\n" +
+	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"\x19\n" +
+	"\x17CancelScheduledResponse\"\x8c\x02\n" +
 	"\rConsumerGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
 	"\x06topics\x18\x03 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12-\n" +
 	"\x06config\x18\x04 \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12!\n" +
 	"\fmember_count\x18\x05 \x01(\x05R\vmemberCount\x12\x16\n" +
-	"\x06paused\x18\x06 \x01(\bR\x06paused\"g\n" +
+	"\x06paused\x18\x06 \x01(\bR\x06paused\x12%\n" +
+	"\x0eadded_prefixes\x18\a \x03(\tR\raddedPrefixes\"g\n" +
 	"\x11ListGroupsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -1840,7 +2442,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06counts\x18\x05 \x01(\v2\x15.kelda.v1.GroupCountsR\x06counts\x125\n" +
 	"\tthrottles\x18\x06 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\x123\n" +
 	"\x15coordinator_partition\x18\a \x01(\x05R\x14coordinatorPartition\x12%\n" +
-	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\"\xbe\x01\n" +
+	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\"\xeb\x03\n" +
 	"\vGroupCounts\x12\x1e\n" +
 	"\n" +
 	"rebalances\x18\x01 \x01(\x03R\n" +
@@ -1849,7 +2451,14 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\fredeliveries\x18\x03 \x01(\x03R\fredeliveries\x12!\n" +
 	"\fdead_letters\x18\x04 \x01(\x03R\vdeadLetters\x12\x18\n" +
 	"\aexpired\x18\x05 \x01(\x03R\aexpired\x12\x18\n" +
-	"\askipped\x18\x06 \x01(\x03R\askipped\"\xbf\x02\n" +
+	"\askipped\x18\x06 \x01(\x03R\askipped\x12\x18\n" +
+	"\adropped\x18\a \x01(\x03R\adropped\x12/\n" +
+	"\x13redeliveries_nacked\x18\b \x01(\x03R\x12redeliveriesNacked\x12<\n" +
+	"\x1aredeliveries_lease_expired\x18\t \x01(\x03R\x18redeliveriesLeaseExpired\x128\n" +
+	"\x18redeliveries_member_lost\x18\n" +
+	" \x01(\x03R\x16redeliveriesMemberLost\x123\n" +
+	"\x15redeliveries_released\x18\v \x01(\x03R\x14redeliveriesReleased\x123\n" +
+	"\x15redeliveries_redriven\x18\f \x01(\x03R\x14redeliveriesRedriven\"\xee\x02\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1b\n" +
 	"\tis_static\x18\x02 \x01(\bR\bisStatic\x12+\n" +
@@ -1859,7 +2468,9 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x04rack\x18\x06 \x01(\tR\x04rack\x12\x17\n" +
 	"\anode_id\x18\a \x01(\x04R\x06nodeId\x12'\n" +
 	"\x0fpartition_count\x18\b \x01(\x05R\x0epartitionCount\x12%\n" +
-	"\x0eleased_records\x18\t \x01(\x03R\rleasedRecords\"\xba\x02\n" +
+	"\x0eleased_records\x18\t \x01(\x03R\rleasedRecords\x12-\n" +
+	"\x06topics\x18\n" +
+	" \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\"\xbc\x03\n" +
 	"\x0eGroupPartition\x123\n" +
 	"\bposition\x18\x01 \x01(\v2\x17.kelda.v1.GroupPositionR\bposition\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12\x14\n" +
@@ -1868,7 +2479,12 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x0eleased_records\x18\x05 \x01(\x03R\rleasedRecords\x12'\n" +
 	"\x0fdelayed_records\x18\x06 \x01(\x03R\x0edelayedRecords\x12+\n" +
 	"\x11scheduled_records\x18\a \x01(\x03R\x10scheduledRecords\x12'\n" +
-	"\x0fblocked_records\x18\b \x01(\x03R\x0eblockedRecords\"\xb0\x01\n" +
+	"\x0fblocked_records\x18\b \x01(\x03R\x0eblockedRecords\x12!\n" +
+	"\flost_records\x18\t \x01(\x03R\vlostRecords\x12-\n" +
+	"\x10log_start_offset\x18\n" +
+	" \x01(\x03H\x00R\x0elogStartOffset\x88\x01\x01\x12\x19\n" +
+	"\btopic_id\x18\v \x01(\x04R\atopicIdB\x13\n" +
+	"\x11_log_start_offset\"\xb0\x01\n" +
 	"\x12UpdateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12-\n" +
@@ -1888,7 +2504,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\"G\n" +
 	"\x14FetchOffsetsResponse\x12/\n" +
-	"\aoffsets\x18\x01 \x03(\v2\x15.kelda.v1.GroupOffsetR\aoffsets\"\xea\x01\n" +
+	"\aoffsets\x18\x01 \x03(\v2\x15.kelda.v1.GroupOffsetR\aoffsets\"\x97\x02\n" +
 	"\x13ResetOffsetsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1e\n" +
@@ -1898,36 +2514,92 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\v2\x17.kelda.v1.StartPositionH\x00R\bposition\x12\x17\n" +
 	"\x06ago_ms\x18\x05 \x01(\x03H\x00R\x05agoMs\x12\x17\n" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12\x14\n" +
-	"\x05force\x18\a \x01(\bR\x05forceB\b\n" +
-	"\x06target\"E\n" +
+	"\x05force\x18\a \x01(\bR\x05force\x12\x1e\n" +
+	"\btopic_id\x18\b \x01(\x04H\x01R\atopicId\x88\x01\x01B\b\n" +
+	"\x06targetB\v\n" +
+	"\t_topic_id\"E\n" +
 	"\x14ResetOffsetsResponse\x12-\n" +
-	"\x06resets\x18\x01 \x03(\v2\x15.kelda.v1.OffsetResetR\x06resets\"\x94\x01\n" +
+	"\x06resets\x18\x01 \x03(\v2\x15.kelda.v1.OffsetResetR\x06resets\"\x98\x02\n" +
 	"\vOffsetReset\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12$\n" +
 	"\vfrom_offset\x18\x03 \x01(\x03H\x00R\n" +
 	"fromOffset\x88\x01\x01\x12\x1b\n" +
-	"\tto_offset\x18\x04 \x01(\x03R\btoOffsetB\x0e\n" +
-	"\f_from_offset*}\n" +
+	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\x12'\n" +
+	"\x0fdropped_records\x18\x05 \x01(\x03R\x0edroppedRecords\x126\n" +
+	"\x17dropped_waiting_records\x18\x06 \x01(\x03R\x15droppedWaitingRecords\x12!\n" +
+	"\fkept_records\x18\a \x01(\x03R\vkeptRecordsB\x0e\n" +
+	"\f_from_offset\"\xa6\x01\n" +
+	"\x15DescribeRecordRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1e\n" +
+	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"\xc6\x02\n" +
+	"\x16DescribeRecordResponse\x12+\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x15.kelda.v1.RecordStateR\x05state\x12\x1a\n" +
+	"\battempts\x18\x02 \x01(\x05R\battempts\x128\n" +
+	"\n" +
+	"last_cause\x18\x03 \x01(\x0e2\x19.kelda.v1.RedeliveryCauseR\tlastCause\x12\x1b\n" +
+	"\tmember_id\x18\x04 \x01(\tR\bmemberId\x12'\n" +
+	"\runtil_time_ms\x18\x05 \x01(\x03H\x00R\vuntilTimeMs\x88\x01\x01\x12\x1a\n" +
+	"\bisolated\x18\x06 \x01(\bR\bisolated\x125\n" +
+	"\vdead_letter\x18\a \x01(\v2\x14.kelda.v1.DeadLetterR\n" +
+	"deadLetterB\x10\n" +
+	"\x0e_until_time_ms\"\x90\x01\n" +
+	"\x12PreviewTrimRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x17.kelda.v1.PartitionTrimR\n" +
+	"partitions\x12\x1e\n" +
+	"\btopic_id\x18\x03 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\t_topic_id\"B\n" +
+	"\x13PreviewTrimResponse\x12+\n" +
+	"\x06losses\x18\x01 \x03(\v2\x13.kelda.v1.GroupLossR\x06losses\"d\n" +
+	"\tGroupLoss\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x03R\arecords\x12'\n" +
+	"\x0fwaiting_records\x18\x03 \x01(\x03R\x0ewaitingRecords*}\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13MEMBER_STATE_ACTIVE\x10\x01\x12\x1d\n" +
 	"\x19MEMBER_STATE_DISCONNECTED\x10\x02\x12\x18\n" +
-	"\x14MEMBER_STATE_STALLED\x10\x032\xef\b\n" +
+	"\x14MEMBER_STATE_STALLED\x10\x03*\xfb\x02\n" +
+	"\vRecordState\x12\x1c\n" +
+	"\x18RECORD_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14RECORD_STATE_PENDING\x10\x01\x12\x1a\n" +
+	"\x16RECORD_STATE_SCHEDULED\x10\x02\x12\x18\n" +
+	"\x14RECORD_STATE_BLOCKED\x10\x03\x12\x16\n" +
+	"\x12RECORD_STATE_READY\x10\x04\x12\x17\n" +
+	"\x13RECORD_STATE_LEASED\x10\x05\x12\x18\n" +
+	"\x14RECORD_STATE_DELAYED\x10\x06\x12\x15\n" +
+	"\x11RECORD_STATE_DONE\x10\a\x12\x1c\n" +
+	"\x18RECORD_STATE_DEAD_LETTER\x10\b\x12\x18\n" +
+	"\x14RECORD_STATE_EXPIRED\x10\t\x12\x1a\n" +
+	"\x16RECORD_STATE_CANCELLED\x10\n" +
+	"\x12\x15\n" +
+	"\x11RECORD_STATE_LOST\x10\v\x12\x18\n" +
+	"\x14RECORD_STATE_DROPPED\x10\f\x12\x17\n" +
+	"\x13RECORD_STATE_PASSED\x10\r2\xeb\n" +
+	"\n" +
 	"\fGroupService\x12>\n" +
 	"\aReceive\x12\x18.kelda.v1.ReceiveRequest\x1a\x19.kelda.v1.ReceiveResponse\x12;\n" +
 	"\x06Settle\x12\x17.kelda.v1.SettleRequest\x1a\x18.kelda.v1.SettleResponse\x12V\n" +
 	"\x0fCancelScheduled\x12 .kelda.v1.CancelScheduledRequest\x1a!.kelda.v1.CancelScheduledResponse\x12G\n" +
 	"\n" +
 	"ListGroups\x12\x1b.kelda.v1.ListGroupsRequest\x1a\x1c.kelda.v1.ListGroupsResponse\x12P\n" +
-	"\rDescribeGroup\x12\x1e.kelda.v1.DescribeGroupRequest\x1a\x1f.kelda.v1.DescribeGroupResponse\x12J\n" +
+	"\rDescribeGroup\x12\x1e.kelda.v1.DescribeGroupRequest\x1a\x1f.kelda.v1.DescribeGroupResponse\x12S\n" +
+	"\x0eDescribeRecord\x12\x1f.kelda.v1.DescribeRecordRequest\x1a .kelda.v1.DescribeRecordResponse\x12J\n" +
+	"\vPreviewTrim\x12\x1c.kelda.v1.PreviewTrimRequest\x1a\x1d.kelda.v1.PreviewTrimResponse\x12J\n" +
 	"\vUpdateGroup\x12\x1c.kelda.v1.UpdateGroupRequest\x1a\x1d.kelda.v1.UpdateGroupResponse\x12J\n" +
 	"\vDeleteGroup\x12\x1c.kelda.v1.DeleteGroupRequest\x1a\x1d.kelda.v1.DeleteGroupResponse\x12P\n" +
 	"\rCommitOffsets\x12\x1e.kelda.v1.CommitOffsetsRequest\x1a\x1f.kelda.v1.CommitOffsetsResponse\x12M\n" +
 	"\fFetchOffsets\x12\x1d.kelda.v1.FetchOffsetsRequest\x1a\x1e.kelda.v1.FetchOffsetsResponse\x12M\n" +
 	"\fResetOffsets\x12\x1d.kelda.v1.ResetOffsetsRequest\x1a\x1e.kelda.v1.ResetOffsetsResponse\x12V\n" +
 	"\x0fListDeadLetters\x12 .kelda.v1.ListDeadLettersRequest\x1a!.kelda.v1.ListDeadLettersResponse\x12S\n" +
-	"\x0ePeekDeadLetter\x12\x1f.kelda.v1.PeekDeadLetterRequest\x1a .kelda.v1.PeekDeadLetterResponse\x12_\n" +
+	"\x0ePeekDeadLetter\x12\x1f.kelda.v1.PeekDeadLetterRequest\x1a .kelda.v1.PeekDeadLetterResponse\x12Y\n" +
+	"\x10RetryDeadLetters\x12!.kelda.v1.RetryDeadLettersRequest\x1a\".kelda.v1.RetryDeadLettersResponse\x12_\n" +
 	"\x12RedriveDeadLetters\x12#.kelda.v1.RedriveDeadLettersRequest\x1a$.kelda.v1.RedriveDeadLettersResponse\x12Y\n" +
 	"\x10PurgeDeadLetters\x12!.kelda.v1.PurgeDeadLettersRequest\x1a\".kelda.v1.PurgeDeadLettersResponseBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
@@ -1944,116 +2616,139 @@ func file_kelda_v1_group_service_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_group_service_proto_rawDescData
 }
 
-var file_kelda_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_kelda_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_kelda_v1_group_service_proto_goTypes = []any{
 	(MemberState)(0),                   // 0: kelda.v1.MemberState
-	(*ReceiveRequest)(nil),             // 1: kelda.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),            // 2: kelda.v1.ReceiveResponse
-	(*SettleRequest)(nil),              // 3: kelda.v1.SettleRequest
-	(*SettleResponse)(nil),             // 4: kelda.v1.SettleResponse
-	(*CancelScheduledRequest)(nil),     // 5: kelda.v1.CancelScheduledRequest
-	(*CancelScheduledResponse)(nil),    // 6: kelda.v1.CancelScheduledResponse
-	(*ConsumerGroup)(nil),              // 7: kelda.v1.ConsumerGroup
-	(*ListGroupsRequest)(nil),          // 8: kelda.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),         // 9: kelda.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),       // 10: kelda.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),      // 11: kelda.v1.DescribeGroupResponse
-	(*GroupCounts)(nil),                // 12: kelda.v1.GroupCounts
-	(*GroupMember)(nil),                // 13: kelda.v1.GroupMember
-	(*GroupPartition)(nil),             // 14: kelda.v1.GroupPartition
-	(*UpdateGroupRequest)(nil),         // 15: kelda.v1.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),        // 16: kelda.v1.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),         // 17: kelda.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),        // 18: kelda.v1.DeleteGroupResponse
-	(*CommitOffsetsRequest)(nil),       // 19: kelda.v1.CommitOffsetsRequest
-	(*CommitOffsetsResponse)(nil),      // 20: kelda.v1.CommitOffsetsResponse
-	(*FetchOffsetsRequest)(nil),        // 21: kelda.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),       // 22: kelda.v1.FetchOffsetsResponse
-	(*ResetOffsetsRequest)(nil),        // 23: kelda.v1.ResetOffsetsRequest
-	(*ResetOffsetsResponse)(nil),       // 24: kelda.v1.ResetOffsetsResponse
-	(*OffsetReset)(nil),                // 25: kelda.v1.OffsetReset
-	(*GroupTopics)(nil),                // 26: kelda.v1.GroupTopics
-	(GroupMode)(0),                     // 27: kelda.v1.GroupMode
-	(*StartPosition)(nil),              // 28: kelda.v1.StartPosition
-	(*QueueConfig)(nil),                // 29: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),               // 30: kelda.v1.GroupRecords
-	(*GroupGap)(nil),                   // 31: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),              // 32: kelda.v1.GroupThrottle
-	(*Settlement)(nil),                 // 33: kelda.v1.Settlement
-	(*GroupOutcome)(nil),               // 34: kelda.v1.GroupOutcome
-	(*GroupPosition)(nil),              // 35: kelda.v1.GroupPosition
-	(*GroupOffset)(nil),                // 36: kelda.v1.GroupOffset
-	(*ListDeadLettersRequest)(nil),     // 37: kelda.v1.ListDeadLettersRequest
-	(*PeekDeadLetterRequest)(nil),      // 38: kelda.v1.PeekDeadLetterRequest
-	(*RedriveDeadLettersRequest)(nil),  // 39: kelda.v1.RedriveDeadLettersRequest
-	(*PurgeDeadLettersRequest)(nil),    // 40: kelda.v1.PurgeDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),    // 41: kelda.v1.ListDeadLettersResponse
-	(*PeekDeadLetterResponse)(nil),     // 42: kelda.v1.PeekDeadLetterResponse
-	(*RedriveDeadLettersResponse)(nil), // 43: kelda.v1.RedriveDeadLettersResponse
-	(*PurgeDeadLettersResponse)(nil),   // 44: kelda.v1.PurgeDeadLettersResponse
+	(RecordState)(0),                   // 1: kelda.v1.RecordState
+	(*ReceiveRequest)(nil),             // 2: kelda.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),            // 3: kelda.v1.ReceiveResponse
+	(*SettleRequest)(nil),              // 4: kelda.v1.SettleRequest
+	(*SettleResponse)(nil),             // 5: kelda.v1.SettleResponse
+	(*CancelScheduledRequest)(nil),     // 6: kelda.v1.CancelScheduledRequest
+	(*CancelScheduledResponse)(nil),    // 7: kelda.v1.CancelScheduledResponse
+	(*ConsumerGroup)(nil),              // 8: kelda.v1.ConsumerGroup
+	(*ListGroupsRequest)(nil),          // 9: kelda.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),         // 10: kelda.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),       // 11: kelda.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),      // 12: kelda.v1.DescribeGroupResponse
+	(*GroupCounts)(nil),                // 13: kelda.v1.GroupCounts
+	(*GroupMember)(nil),                // 14: kelda.v1.GroupMember
+	(*GroupPartition)(nil),             // 15: kelda.v1.GroupPartition
+	(*UpdateGroupRequest)(nil),         // 16: kelda.v1.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),        // 17: kelda.v1.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),         // 18: kelda.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),        // 19: kelda.v1.DeleteGroupResponse
+	(*CommitOffsetsRequest)(nil),       // 20: kelda.v1.CommitOffsetsRequest
+	(*CommitOffsetsResponse)(nil),      // 21: kelda.v1.CommitOffsetsResponse
+	(*FetchOffsetsRequest)(nil),        // 22: kelda.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),       // 23: kelda.v1.FetchOffsetsResponse
+	(*ResetOffsetsRequest)(nil),        // 24: kelda.v1.ResetOffsetsRequest
+	(*ResetOffsetsResponse)(nil),       // 25: kelda.v1.ResetOffsetsResponse
+	(*OffsetReset)(nil),                // 26: kelda.v1.OffsetReset
+	(*DescribeRecordRequest)(nil),      // 27: kelda.v1.DescribeRecordRequest
+	(*DescribeRecordResponse)(nil),     // 28: kelda.v1.DescribeRecordResponse
+	(*PreviewTrimRequest)(nil),         // 29: kelda.v1.PreviewTrimRequest
+	(*PreviewTrimResponse)(nil),        // 30: kelda.v1.PreviewTrimResponse
+	(*GroupLoss)(nil),                  // 31: kelda.v1.GroupLoss
+	(*GroupTopics)(nil),                // 32: kelda.v1.GroupTopics
+	(GroupMode)(0),                     // 33: kelda.v1.GroupMode
+	(*StartPosition)(nil),              // 34: kelda.v1.StartPosition
+	(*QueueConfig)(nil),                // 35: kelda.v1.QueueConfig
+	(*GroupRecords)(nil),               // 36: kelda.v1.GroupRecords
+	(*GroupGap)(nil),                   // 37: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),              // 38: kelda.v1.GroupThrottle
+	(*Settlement)(nil),                 // 39: kelda.v1.Settlement
+	(*GroupOutcome)(nil),               // 40: kelda.v1.GroupOutcome
+	(*GroupPosition)(nil),              // 41: kelda.v1.GroupPosition
+	(*GroupOffset)(nil),                // 42: kelda.v1.GroupOffset
+	(RedeliveryCause)(0),               // 43: kelda.v1.RedeliveryCause
+	(*DeadLetter)(nil),                 // 44: kelda.v1.DeadLetter
+	(*PartitionTrim)(nil),              // 45: kelda.v1.PartitionTrim
+	(*ListDeadLettersRequest)(nil),     // 46: kelda.v1.ListDeadLettersRequest
+	(*PeekDeadLetterRequest)(nil),      // 47: kelda.v1.PeekDeadLetterRequest
+	(*RetryDeadLettersRequest)(nil),    // 48: kelda.v1.RetryDeadLettersRequest
+	(*RedriveDeadLettersRequest)(nil),  // 49: kelda.v1.RedriveDeadLettersRequest
+	(*PurgeDeadLettersRequest)(nil),    // 50: kelda.v1.PurgeDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),    // 51: kelda.v1.ListDeadLettersResponse
+	(*PeekDeadLetterResponse)(nil),     // 52: kelda.v1.PeekDeadLetterResponse
+	(*RetryDeadLettersResponse)(nil),   // 53: kelda.v1.RetryDeadLettersResponse
+	(*RedriveDeadLettersResponse)(nil), // 54: kelda.v1.RedriveDeadLettersResponse
+	(*PurgeDeadLettersResponse)(nil),   // 55: kelda.v1.PurgeDeadLettersResponse
 }
 var file_kelda_v1_group_service_proto_depIdxs = []int32{
-	26, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
-	27, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
-	28, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
-	29, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
-	30, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
-	31, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
-	32, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	33, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
-	34, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
-	27, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
-	26, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
-	29, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
-	7,  // 12: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
-	7,  // 13: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	13, // 14: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
-	14, // 15: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
-	12, // 16: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
-	32, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	32, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
+	33, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
+	34, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
+	35, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
+	36, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
+	37, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
+	38, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	39, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
+	40, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
+	33, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
+	32, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
+	35, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
+	8,  // 12: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
+	8,  // 13: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	14, // 14: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
+	15, // 15: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
+	13, // 16: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
+	38, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
 	0,  // 18: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
-	35, // 19: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
-	26, // 20: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	29, // 21: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
-	7,  // 22: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	36, // 23: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
-	36, // 24: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
-	28, // 25: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
-	25, // 26: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
-	1,  // 27: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
-	3,  // 28: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
-	5,  // 29: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
-	8,  // 30: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
-	10, // 31: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
-	15, // 32: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
-	17, // 33: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
-	19, // 34: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
-	21, // 35: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
-	23, // 36: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
-	37, // 37: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
-	38, // 38: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
-	39, // 39: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
-	40, // 40: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
-	2,  // 41: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
-	4,  // 42: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
-	6,  // 43: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
-	9,  // 44: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
-	11, // 45: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
-	16, // 46: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
-	18, // 47: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
-	20, // 48: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
-	22, // 49: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
-	24, // 50: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
-	41, // 51: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
-	42, // 52: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
-	43, // 53: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
-	44, // 54: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
-	41, // [41:55] is the sub-list for method output_type
-	27, // [27:41] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	32, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
+	41, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
+	32, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	35, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	8,  // 23: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
+	42, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
+	42, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
+	34, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	26, // 27: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
+	1,  // 28: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
+	43, // 29: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
+	44, // 30: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
+	45, // 31: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrim
+	31, // 32: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
+	2,  // 33: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
+	4,  // 34: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
+	6,  // 35: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
+	9,  // 36: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
+	11, // 37: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
+	27, // 38: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
+	29, // 39: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
+	16, // 40: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
+	18, // 41: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
+	20, // 42: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
+	22, // 43: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
+	24, // 44: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
+	46, // 45: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
+	47, // 46: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
+	48, // 47: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
+	49, // 48: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
+	50, // 49: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
+	3,  // 50: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
+	5,  // 51: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
+	7,  // 52: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
+	10, // 53: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
+	12, // 54: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
+	28, // 55: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
+	30, // 56: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
+	17, // 57: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
+	19, // 58: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
+	21, // 59: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
+	23, // 60: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
+	25, // 61: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
+	51, // 62: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
+	52, // 63: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
+	53, // 64: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
+	54, // 65: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
+	55, // 66: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
+	50, // [50:67] is the sub-list for method output_type
+	33, // [33:50] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_service_proto_init() }
@@ -2064,20 +2759,27 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_dead_letter_proto_init()
 	file_kelda_v1_group_proto_init()
 	file_kelda_v1_position_proto_init()
+	file_kelda_v1_record_proto_init()
 	file_kelda_v1_subscribe_proto_init()
+	file_kelda_v1_topic_service_proto_init()
+	file_kelda_v1_group_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[13].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[14].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[22].OneofWrappers = []any{
 		(*ResetOffsetsRequest_Position)(nil),
 		(*ResetOffsetsRequest_AgoMs)(nil),
 	}
 	file_kelda_v1_group_service_proto_msgTypes[24].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[25].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[26].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_service_proto_rawDesc), len(file_kelda_v1_group_service_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   25,
+			NumEnums:      2,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

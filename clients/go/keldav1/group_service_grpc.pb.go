@@ -24,6 +24,8 @@ const (
 	GroupService_CancelScheduled_FullMethodName    = "/kelda.v1.GroupService/CancelScheduled"
 	GroupService_ListGroups_FullMethodName         = "/kelda.v1.GroupService/ListGroups"
 	GroupService_DescribeGroup_FullMethodName      = "/kelda.v1.GroupService/DescribeGroup"
+	GroupService_DescribeRecord_FullMethodName     = "/kelda.v1.GroupService/DescribeRecord"
+	GroupService_PreviewTrim_FullMethodName        = "/kelda.v1.GroupService/PreviewTrim"
 	GroupService_UpdateGroup_FullMethodName        = "/kelda.v1.GroupService/UpdateGroup"
 	GroupService_DeleteGroup_FullMethodName        = "/kelda.v1.GroupService/DeleteGroup"
 	GroupService_CommitOffsets_FullMethodName      = "/kelda.v1.GroupService/CommitOffsets"
@@ -31,6 +33,7 @@ const (
 	GroupService_ResetOffsets_FullMethodName       = "/kelda.v1.GroupService/ResetOffsets"
 	GroupService_ListDeadLetters_FullMethodName    = "/kelda.v1.GroupService/ListDeadLetters"
 	GroupService_PeekDeadLetter_FullMethodName     = "/kelda.v1.GroupService/PeekDeadLetter"
+	GroupService_RetryDeadLetters_FullMethodName   = "/kelda.v1.GroupService/RetryDeadLetters"
 	GroupService_RedriveDeadLetters_FullMethodName = "/kelda.v1.GroupService/RedriveDeadLetters"
 	GroupService_PurgeDeadLetters_FullMethodName   = "/kelda.v1.GroupService/PurgeDeadLetters"
 )
@@ -60,6 +63,10 @@ type GroupServiceClient interface {
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Returns members, assignment and lag.
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
+	// Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset.
+	DescribeRecord(ctx context.Context, in *DescribeRecordRequest, opts ...grpc.CallOption) (*DescribeRecordResponse, error)
+	// Says what each consumer group would lose by a DeleteRecords. It changes nothing.
+	PreviewTrim(ctx context.Context, in *PreviewTrimRequest, opts ...grpc.CallOption) (*PreviewTrimResponse, error)
 	// Changes topics or configuration, pauses or resumes. Members may be active.
 	UpdateGroup(ctx context.Context, in *UpdateGroupRequest, opts ...grpc.CallOption) (*UpdateGroupResponse, error)
 	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
@@ -70,13 +77,19 @@ type GroupServiceClient interface {
 	CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error)
 	// LOG: returns the stored offsets.
 	FetchOffsets(ctx context.Context, in *FetchOffsetsRequest, opts ...grpc.CallOption) (*FetchOffsetsResponse, error)
-	// Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
+	// Moves a consumer group to another position; a queue starts afresh with the records from there on. A queue that moves back
+	// keeps its unsettled records before that position. One that moves forward, or to BOUNDARY_LATEST, drops and counts them.
 	// GROUP_ACTIVE as for DeleteGroup, unless forced.
 	ResetOffsets(ctx context.Context, in *ResetOffsetsRequest, opts ...grpc.CallOption) (*ResetOffsetsResponse, error)
 	// Lists dead letters that are neither redriven nor purged, oldest first.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
 	// Returns one dead letter. OFFSET_OUT_OF_RANGE if there is none at the offset.
 	PeekDeadLetter(ctx context.Context, in *PeekDeadLetterRequest, opts ...grpc.CallOption) (*PeekDeadLetterResponse, error)
+	// Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
+	// and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
+	// and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
+	// queue's budget is full.
+	RetryDeadLetters(ctx context.Context, in *RetryDeadLettersRequest, opts ...grpc.CallOption) (*RetryDeadLettersResponse, error)
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
 	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
 	// Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
@@ -138,6 +151,26 @@ func (c *groupServiceClient) DescribeGroup(ctx context.Context, in *DescribeGrou
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DescribeGroupResponse)
 	err := c.cc.Invoke(ctx, GroupService_DescribeGroup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupServiceClient) DescribeRecord(ctx context.Context, in *DescribeRecordRequest, opts ...grpc.CallOption) (*DescribeRecordResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeRecordResponse)
+	err := c.cc.Invoke(ctx, GroupService_DescribeRecord_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupServiceClient) PreviewTrim(ctx context.Context, in *PreviewTrimRequest, opts ...grpc.CallOption) (*PreviewTrimResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewTrimResponse)
+	err := c.cc.Invoke(ctx, GroupService_PreviewTrim_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -214,6 +247,16 @@ func (c *groupServiceClient) PeekDeadLetter(ctx context.Context, in *PeekDeadLet
 	return out, nil
 }
 
+func (c *groupServiceClient) RetryDeadLetters(ctx context.Context, in *RetryDeadLettersRequest, opts ...grpc.CallOption) (*RetryDeadLettersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetryDeadLettersResponse)
+	err := c.cc.Invoke(ctx, GroupService_RetryDeadLetters_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *groupServiceClient) RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RedriveDeadLettersResponse)
@@ -259,6 +302,10 @@ type GroupServiceServer interface {
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Returns members, assignment and lag.
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
+	// Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset.
+	DescribeRecord(context.Context, *DescribeRecordRequest) (*DescribeRecordResponse, error)
+	// Says what each consumer group would lose by a DeleteRecords. It changes nothing.
+	PreviewTrim(context.Context, *PreviewTrimRequest) (*PreviewTrimResponse, error)
 	// Changes topics or configuration, pauses or resumes. Members may be active.
 	UpdateGroup(context.Context, *UpdateGroupRequest) (*UpdateGroupResponse, error)
 	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
@@ -269,13 +316,19 @@ type GroupServiceServer interface {
 	CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error)
 	// LOG: returns the stored offsets.
 	FetchOffsets(context.Context, *FetchOffsetsRequest) (*FetchOffsetsResponse, error)
-	// Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
+	// Moves a consumer group to another position; a queue starts afresh with the records from there on. A queue that moves back
+	// keeps its unsettled records before that position. One that moves forward, or to BOUNDARY_LATEST, drops and counts them.
 	// GROUP_ACTIVE as for DeleteGroup, unless forced.
 	ResetOffsets(context.Context, *ResetOffsetsRequest) (*ResetOffsetsResponse, error)
 	// Lists dead letters that are neither redriven nor purged, oldest first.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
 	// Returns one dead letter. OFFSET_OUT_OF_RANGE if there is none at the offset.
 	PeekDeadLetter(context.Context, *PeekDeadLetterRequest) (*PeekDeadLetterResponse, error)
+	// Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
+	// and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
+	// and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
+	// queue's budget is full.
+	RetryDeadLetters(context.Context, *RetryDeadLettersRequest) (*RetryDeadLettersResponse, error)
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
 	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
 	// Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
@@ -308,6 +361,12 @@ func (UnimplementedGroupServiceServer) ListGroups(context.Context, *ListGroupsRe
 func (UnimplementedGroupServiceServer) DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeGroup not implemented")
 }
+func (UnimplementedGroupServiceServer) DescribeRecord(context.Context, *DescribeRecordRequest) (*DescribeRecordResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeRecord not implemented")
+}
+func (UnimplementedGroupServiceServer) PreviewTrim(context.Context, *PreviewTrimRequest) (*PreviewTrimResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewTrim not implemented")
+}
 func (UnimplementedGroupServiceServer) UpdateGroup(context.Context, *UpdateGroupRequest) (*UpdateGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateGroup not implemented")
 }
@@ -328,6 +387,9 @@ func (UnimplementedGroupServiceServer) ListDeadLetters(context.Context, *ListDea
 }
 func (UnimplementedGroupServiceServer) PeekDeadLetter(context.Context, *PeekDeadLetterRequest) (*PeekDeadLetterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PeekDeadLetter not implemented")
+}
+func (UnimplementedGroupServiceServer) RetryDeadLetters(context.Context, *RetryDeadLettersRequest) (*RetryDeadLettersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RetryDeadLetters not implemented")
 }
 func (UnimplementedGroupServiceServer) RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RedriveDeadLetters not implemented")
@@ -442,6 +504,42 @@ func _GroupService_DescribeGroup_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(GroupServiceServer).DescribeGroup(ctx, req.(*DescribeGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _GroupService_DescribeRecord_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeRecordRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupServiceServer).DescribeRecord(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupService_DescribeRecord_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupServiceServer).DescribeRecord(ctx, req.(*DescribeRecordRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _GroupService_PreviewTrim_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewTrimRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupServiceServer).PreviewTrim(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupService_PreviewTrim_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupServiceServer).PreviewTrim(ctx, req.(*PreviewTrimRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -572,6 +670,24 @@ func _GroupService_PeekDeadLetter_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _GroupService_RetryDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RetryDeadLettersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupServiceServer).RetryDeadLetters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupService_RetryDeadLetters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupServiceServer).RetryDeadLetters(ctx, req.(*RetryDeadLettersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _GroupService_RedriveDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RedriveDeadLettersRequest)
 	if err := dec(in); err != nil {
@@ -636,6 +752,14 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _GroupService_DescribeGroup_Handler,
 		},
 		{
+			MethodName: "DescribeRecord",
+			Handler:    _GroupService_DescribeRecord_Handler,
+		},
+		{
+			MethodName: "PreviewTrim",
+			Handler:    _GroupService_PreviewTrim_Handler,
+		},
+		{
 			MethodName: "UpdateGroup",
 			Handler:    _GroupService_UpdateGroup_Handler,
 		},
@@ -662,6 +786,10 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PeekDeadLetter",
 			Handler:    _GroupService_PeekDeadLetter_Handler,
+		},
+		{
+			MethodName: "RetryDeadLetters",
+			Handler:    _GroupService_RetryDeadLetters_Handler,
 		},
 		{
 			MethodName: "RedriveDeadLetters",

@@ -544,6 +544,7 @@ type ProduceStreamResponse struct {
 	//	*ProduceStreamResponse_Welcome
 	//	*ProduceStreamResponse_Ack
 	//	*ProduceStreamResponse_Throttled
+	//	*ProduceStreamResponse_Update
 	Message       isProduceStreamResponse_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -613,6 +614,15 @@ func (x *ProduceStreamResponse) GetThrottled() *ProduceThrottled {
 	return nil
 }
 
+func (x *ProduceStreamResponse) GetUpdate() *ProduceUpdate {
+	if x != nil {
+		if x, ok := x.Message.(*ProduceStreamResponse_Update); ok {
+			return x.Update
+		}
+	}
+	return nil
+}
+
 type isProduceStreamResponse_Message interface {
 	isProduceStreamResponse_Message()
 }
@@ -632,11 +642,18 @@ type ProduceStreamResponse_Throttled struct {
 	Throttled *ProduceThrottled `protobuf:"bytes,3,opt,name=throttled,proto3,oneof"`
 }
 
+type ProduceStreamResponse_Update struct {
+	// The topic has changed.
+	Update *ProduceUpdate `protobuf:"bytes,4,opt,name=update,proto3,oneof"`
+}
+
 func (*ProduceStreamResponse_Welcome) isProduceStreamResponse_Message() {}
 
 func (*ProduceStreamResponse_Ack) isProduceStreamResponse_Message() {}
 
 func (*ProduceStreamResponse_Throttled) isProduceStreamResponse_Message() {}
+
+func (*ProduceStreamResponse_Update) isProduceStreamResponse_Message() {}
 
 // Sent at least once a second while no ack comes because an append waits for a Quota. The stream is well: the client SHOULD
 // restart its timeouts, and MAY ignore the message.
@@ -676,6 +693,61 @@ func (*ProduceThrottled) Descriptor() ([]byte, []int) {
 	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{6}
 }
 
+// Replaces these fields of the ProduceWelcome. It also comes while the stream is idle, if the hello has with_updates.
+type ProduceUpdate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the topic takes.
+	Limits *Limits `protobuf:"bytes,1,opt,name=limits,proto3" json:"limits,omitempty"`
+	// Number of partitions of the topic. It never falls.
+	PartitionCount int32 `protobuf:"varint,2,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ProduceUpdate) Reset() {
+	*x = ProduceUpdate{}
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProduceUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProduceUpdate) ProtoMessage() {}
+
+func (x *ProduceUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProduceUpdate.ProtoReflect.Descriptor instead.
+func (*ProduceUpdate) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ProduceUpdate) GetLimits() *Limits {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+func (x *ProduceUpdate) GetPartitionCount() int32 {
+	if x != nil {
+		return x.PartitionCount
+	}
+	return 0
+}
+
 // Opens a produce stream.
 type ProduceHello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -693,14 +765,16 @@ type ProduceHello struct {
 	WithoutSequences bool `protobuf:"varint,5,opt,name=without_sequences,json=withoutSequences,proto3" json:"without_sequences,omitempty"`
 	// Id that the topic must have, as ProduceRequest.topic_id. A client that opens a stream again SHOULD give that of the
 	// first welcome.
-	TopicId       *uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	TopicId *uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	// Send a ProduceUpdate whenever the topic changes.
+	WithUpdates   bool `protobuf:"varint,7,opt,name=with_updates,json=withUpdates,proto3" json:"with_updates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProduceHello) Reset() {
 	*x = ProduceHello{}
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +786,7 @@ func (x *ProduceHello) String() string {
 func (*ProduceHello) ProtoMessage() {}
 
 func (x *ProduceHello) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +799,7 @@ func (x *ProduceHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceHello.ProtoReflect.Descriptor instead.
 func (*ProduceHello) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProduceHello) GetTopic() string {
@@ -770,6 +844,13 @@ func (x *ProduceHello) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *ProduceHello) GetWithUpdates() bool {
+	if x != nil {
+		return x.WithUpdates
+	}
+	return false
+}
+
 // Says what a produce stream may do.
 type ProduceWelcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -790,7 +871,7 @@ type ProduceWelcome struct {
 
 func (x *ProduceWelcome) Reset() {
 	*x = ProduceWelcome{}
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +883,7 @@ func (x *ProduceWelcome) String() string {
 func (*ProduceWelcome) ProtoMessage() {}
 
 func (x *ProduceWelcome) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +896,7 @@ func (x *ProduceWelcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceWelcome.ProtoReflect.Descriptor instead.
 func (*ProduceWelcome) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProduceWelcome) GetWindow() int32 {
@@ -866,7 +947,7 @@ type PartitionSequence struct {
 
 func (x *PartitionSequence) Reset() {
 	*x = PartitionSequence{}
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -878,7 +959,7 @@ func (x *PartitionSequence) String() string {
 func (*PartitionSequence) ProtoMessage() {}
 
 func (x *PartitionSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -891,7 +972,7 @@ func (x *PartitionSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionSequence.ProtoReflect.Descriptor instead.
 func (*PartitionSequence) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PartitionSequence) GetPartition() int32 {
@@ -932,7 +1013,7 @@ type ProduceAppend struct {
 
 func (x *ProduceAppend) Reset() {
 	*x = ProduceAppend{}
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1025,7 @@ func (x *ProduceAppend) String() string {
 func (*ProduceAppend) ProtoMessage() {}
 
 func (x *ProduceAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1038,7 @@ func (x *ProduceAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceAppend.ProtoReflect.Descriptor instead.
 func (*ProduceAppend) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProduceAppend) GetCorrelationId() uint64 {
@@ -1051,7 +1132,7 @@ type ProduceAck struct {
 
 func (x *ProduceAck) Reset() {
 	*x = ProduceAck{}
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1063,7 +1144,7 @@ func (x *ProduceAck) String() string {
 func (*ProduceAck) ProtoMessage() {}
 
 func (x *ProduceAck) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_produce_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_produce_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1076,7 +1157,7 @@ func (x *ProduceAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceAck.ProtoReflect.Descriptor instead.
 func (*ProduceAck) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_produce_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ProduceAck) GetCorrelationId() uint64 {
@@ -1179,13 +1260,17 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\x14ProduceStreamRequest\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x16.kelda.v1.ProduceHelloH\x00R\x05hello\x121\n" +
 	"\x06append\x18\x02 \x01(\v2\x17.kelda.v1.ProduceAppendH\x00R\x06appendB\t\n" +
-	"\amessage\"\xbe\x01\n" +
+	"\amessage\"\xf1\x01\n" +
 	"\x15ProduceStreamResponse\x124\n" +
 	"\awelcome\x18\x01 \x01(\v2\x18.kelda.v1.ProduceWelcomeH\x00R\awelcome\x12(\n" +
 	"\x03ack\x18\x02 \x01(\v2\x14.kelda.v1.ProduceAckH\x00R\x03ack\x12:\n" +
-	"\tthrottled\x18\x03 \x01(\v2\x1a.kelda.v1.ProduceThrottledH\x00R\tthrottledB\t\n" +
+	"\tthrottled\x18\x03 \x01(\v2\x1a.kelda.v1.ProduceThrottledH\x00R\tthrottled\x121\n" +
+	"\x06update\x18\x04 \x01(\v2\x17.kelda.v1.ProduceUpdateH\x00R\x06updateB\t\n" +
 	"\amessage\"\x12\n" +
-	"\x10ProduceThrottled\"\xe6\x01\n" +
+	"\x10ProduceThrottled\"b\n" +
+	"\rProduceUpdate\x12(\n" +
+	"\x06limits\x18\x01 \x01(\v2\x10.kelda.v1.LimitsR\x06limits\x12'\n" +
+	"\x0fpartition_count\x18\x02 \x01(\x05R\x0epartitionCount\"\x89\x02\n" +
 	"\fProduceHello\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\"\n" +
 	"\x04acks\x18\x02 \x01(\x0e2\x0e.kelda.v1.AcksR\x04acks\x12\x1d\n" +
@@ -1193,7 +1278,8 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"session_id\x18\x03 \x01(\tR\tsessionId\x12#\n" +
 	"\rsession_epoch\x18\x04 \x01(\x05R\fsessionEpoch\x12+\n" +
 	"\x11without_sequences\x18\x05 \x01(\bR\x10withoutSequences\x12\x1e\n" +
-	"\btopic_id\x18\x06 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\btopic_id\x18\x06 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12!\n" +
+	"\fwith_updates\x18\a \x01(\bR\vwithUpdatesB\v\n" +
 	"\t_topic_id\"\xda\x01\n" +
 	"\x0eProduceWelcome\x12\x16\n" +
 	"\x06window\x18\x01 \x01(\x05R\x06window\x12(\n" +
@@ -1245,7 +1331,7 @@ func file_kelda_v1_produce_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_produce_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_produce_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_kelda_v1_produce_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_kelda_v1_produce_service_proto_goTypes = []any{
 	(Acks)(0),                     // 0: kelda.v1.Acks
 	(*ProducerSession)(nil),       // 1: kelda.v1.ProducerSession
@@ -1255,44 +1341,47 @@ var file_kelda_v1_produce_service_proto_goTypes = []any{
 	(*ProduceStreamRequest)(nil),  // 5: kelda.v1.ProduceStreamRequest
 	(*ProduceStreamResponse)(nil), // 6: kelda.v1.ProduceStreamResponse
 	(*ProduceThrottled)(nil),      // 7: kelda.v1.ProduceThrottled
-	(*ProduceHello)(nil),          // 8: kelda.v1.ProduceHello
-	(*ProduceWelcome)(nil),        // 9: kelda.v1.ProduceWelcome
-	(*PartitionSequence)(nil),     // 10: kelda.v1.PartitionSequence
-	(*ProduceAppend)(nil),         // 11: kelda.v1.ProduceAppend
-	(*ProduceAck)(nil),            // 12: kelda.v1.ProduceAck
-	(*RecordSet)(nil),             // 13: kelda.v1.RecordSet
-	(*RecordBatch)(nil),           // 14: kelda.v1.RecordBatch
-	(*Limits)(nil),                // 15: kelda.v1.Limits
-	(*status.Status)(nil),         // 16: google.rpc.Status
+	(*ProduceUpdate)(nil),         // 8: kelda.v1.ProduceUpdate
+	(*ProduceHello)(nil),          // 9: kelda.v1.ProduceHello
+	(*ProduceWelcome)(nil),        // 10: kelda.v1.ProduceWelcome
+	(*PartitionSequence)(nil),     // 11: kelda.v1.PartitionSequence
+	(*ProduceAppend)(nil),         // 12: kelda.v1.ProduceAppend
+	(*ProduceAck)(nil),            // 13: kelda.v1.ProduceAck
+	(*RecordSet)(nil),             // 14: kelda.v1.RecordSet
+	(*RecordBatch)(nil),           // 15: kelda.v1.RecordBatch
+	(*Limits)(nil),                // 16: kelda.v1.Limits
+	(*status.Status)(nil),         // 17: google.rpc.Status
 }
 var file_kelda_v1_produce_service_proto_depIdxs = []int32{
-	13, // 0: kelda.v1.ProduceRequest.record_set:type_name -> kelda.v1.RecordSet
-	14, // 1: kelda.v1.ProduceRequest.batch:type_name -> kelda.v1.RecordBatch
+	14, // 0: kelda.v1.ProduceRequest.record_set:type_name -> kelda.v1.RecordSet
+	15, // 1: kelda.v1.ProduceRequest.batch:type_name -> kelda.v1.RecordBatch
 	0,  // 2: kelda.v1.ProduceRequest.acks:type_name -> kelda.v1.Acks
 	1,  // 3: kelda.v1.ProduceRequest.session:type_name -> kelda.v1.ProducerSession
 	4,  // 4: kelda.v1.ProduceResponse.partitions:type_name -> kelda.v1.PartitionAck
 	0,  // 5: kelda.v1.ProduceResponse.acks:type_name -> kelda.v1.Acks
-	8,  // 6: kelda.v1.ProduceStreamRequest.hello:type_name -> kelda.v1.ProduceHello
-	11, // 7: kelda.v1.ProduceStreamRequest.append:type_name -> kelda.v1.ProduceAppend
-	9,  // 8: kelda.v1.ProduceStreamResponse.welcome:type_name -> kelda.v1.ProduceWelcome
-	12, // 9: kelda.v1.ProduceStreamResponse.ack:type_name -> kelda.v1.ProduceAck
+	9,  // 6: kelda.v1.ProduceStreamRequest.hello:type_name -> kelda.v1.ProduceHello
+	12, // 7: kelda.v1.ProduceStreamRequest.append:type_name -> kelda.v1.ProduceAppend
+	10, // 8: kelda.v1.ProduceStreamResponse.welcome:type_name -> kelda.v1.ProduceWelcome
+	13, // 9: kelda.v1.ProduceStreamResponse.ack:type_name -> kelda.v1.ProduceAck
 	7,  // 10: kelda.v1.ProduceStreamResponse.throttled:type_name -> kelda.v1.ProduceThrottled
-	0,  // 11: kelda.v1.ProduceHello.acks:type_name -> kelda.v1.Acks
-	15, // 12: kelda.v1.ProduceWelcome.limits:type_name -> kelda.v1.Limits
-	10, // 13: kelda.v1.ProduceWelcome.last_sequences:type_name -> kelda.v1.PartitionSequence
-	13, // 14: kelda.v1.ProduceAppend.record_set:type_name -> kelda.v1.RecordSet
-	14, // 15: kelda.v1.ProduceAppend.batch:type_name -> kelda.v1.RecordBatch
-	3,  // 16: kelda.v1.ProduceAck.ok:type_name -> kelda.v1.ProduceResponse
-	16, // 17: kelda.v1.ProduceAck.error:type_name -> google.rpc.Status
-	2,  // 18: kelda.v1.ProduceService.Produce:input_type -> kelda.v1.ProduceRequest
-	5,  // 19: kelda.v1.ProduceService.ProduceStream:input_type -> kelda.v1.ProduceStreamRequest
-	3,  // 20: kelda.v1.ProduceService.Produce:output_type -> kelda.v1.ProduceResponse
-	6,  // 21: kelda.v1.ProduceService.ProduceStream:output_type -> kelda.v1.ProduceStreamResponse
-	20, // [20:22] is the sub-list for method output_type
-	18, // [18:20] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	8,  // 11: kelda.v1.ProduceStreamResponse.update:type_name -> kelda.v1.ProduceUpdate
+	16, // 12: kelda.v1.ProduceUpdate.limits:type_name -> kelda.v1.Limits
+	0,  // 13: kelda.v1.ProduceHello.acks:type_name -> kelda.v1.Acks
+	16, // 14: kelda.v1.ProduceWelcome.limits:type_name -> kelda.v1.Limits
+	11, // 15: kelda.v1.ProduceWelcome.last_sequences:type_name -> kelda.v1.PartitionSequence
+	14, // 16: kelda.v1.ProduceAppend.record_set:type_name -> kelda.v1.RecordSet
+	15, // 17: kelda.v1.ProduceAppend.batch:type_name -> kelda.v1.RecordBatch
+	3,  // 18: kelda.v1.ProduceAck.ok:type_name -> kelda.v1.ProduceResponse
+	17, // 19: kelda.v1.ProduceAck.error:type_name -> google.rpc.Status
+	2,  // 20: kelda.v1.ProduceService.Produce:input_type -> kelda.v1.ProduceRequest
+	5,  // 21: kelda.v1.ProduceService.ProduceStream:input_type -> kelda.v1.ProduceStreamRequest
+	3,  // 22: kelda.v1.ProduceService.Produce:output_type -> kelda.v1.ProduceResponse
+	6,  // 23: kelda.v1.ProduceService.ProduceStream:output_type -> kelda.v1.ProduceStreamResponse
+	22, // [22:24] is the sub-list for method output_type
+	20, // [20:22] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_produce_service_proto_init() }
@@ -1315,13 +1404,14 @@ func file_kelda_v1_produce_service_proto_init() {
 		(*ProduceStreamResponse_Welcome)(nil),
 		(*ProduceStreamResponse_Ack)(nil),
 		(*ProduceStreamResponse_Throttled)(nil),
+		(*ProduceStreamResponse_Update)(nil),
 	}
-	file_kelda_v1_produce_service_proto_msgTypes[7].OneofWrappers = []any{}
-	file_kelda_v1_produce_service_proto_msgTypes[10].OneofWrappers = []any{
+	file_kelda_v1_produce_service_proto_msgTypes[8].OneofWrappers = []any{}
+	file_kelda_v1_produce_service_proto_msgTypes[11].OneofWrappers = []any{
 		(*ProduceAppend_RecordSet)(nil),
 		(*ProduceAppend_Batch)(nil),
 	}
-	file_kelda_v1_produce_service_proto_msgTypes[11].OneofWrappers = []any{
+	file_kelda_v1_produce_service_proto_msgTypes[12].OneofWrappers = []any{
 		(*ProduceAck_Ok)(nil),
 		(*ProduceAck_Error)(nil),
 	}
@@ -1331,7 +1421,7 @@ func file_kelda_v1_produce_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_produce_service_proto_rawDesc), len(file_kelda_v1_produce_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -148,6 +148,71 @@ func (RecordFormat) EnumDescriptor() ([]byte, []int) {
 	return file_kelda_v1_record_proto_rawDescGZIP(), []int{1}
 }
 
+// Why a queue delivers a record again.
+type RedeliveryCause int32
+
+const (
+	// This is its first delivery, or the cause is not known.
+	RedeliveryCause_REDELIVERY_CAUSE_UNSPECIFIED RedeliveryCause = 0
+	// A member nacked it.
+	RedeliveryCause_REDELIVERY_CAUSE_NACKED RedeliveryCause = 1
+	// Its lease ran out.
+	RedeliveryCause_REDELIVERY_CAUSE_LEASE_EXPIRED RedeliveryCause = 2
+	// Its member was lost.
+	RedeliveryCause_REDELIVERY_CAUSE_MEMBER_LOST RedeliveryCause = 3
+	// Its member left or released it, or a node could not send it. That delivery did not count.
+	RedeliveryCause_REDELIVERY_CAUSE_RELEASED RedeliveryCause = 4
+	// It was a dead letter, and RetryDeadLetters put it back. Its deliveries count from 1 again.
+	RedeliveryCause_REDELIVERY_CAUSE_REDRIVEN RedeliveryCause = 5
+)
+
+// Enum value maps for RedeliveryCause.
+var (
+	RedeliveryCause_name = map[int32]string{
+		0: "REDELIVERY_CAUSE_UNSPECIFIED",
+		1: "REDELIVERY_CAUSE_NACKED",
+		2: "REDELIVERY_CAUSE_LEASE_EXPIRED",
+		3: "REDELIVERY_CAUSE_MEMBER_LOST",
+		4: "REDELIVERY_CAUSE_RELEASED",
+		5: "REDELIVERY_CAUSE_REDRIVEN",
+	}
+	RedeliveryCause_value = map[string]int32{
+		"REDELIVERY_CAUSE_UNSPECIFIED":   0,
+		"REDELIVERY_CAUSE_NACKED":        1,
+		"REDELIVERY_CAUSE_LEASE_EXPIRED": 2,
+		"REDELIVERY_CAUSE_MEMBER_LOST":   3,
+		"REDELIVERY_CAUSE_RELEASED":      4,
+		"REDELIVERY_CAUSE_REDRIVEN":      5,
+	}
+)
+
+func (x RedeliveryCause) Enum() *RedeliveryCause {
+	p := new(RedeliveryCause)
+	*p = x
+	return p
+}
+
+func (x RedeliveryCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RedeliveryCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_record_proto_enumTypes[2].Descriptor()
+}
+
+func (RedeliveryCause) Type() protoreflect.EnumType {
+	return &file_kelda_v1_record_proto_enumTypes[2]
+}
+
+func (x RedeliveryCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RedeliveryCause.Descriptor instead.
+func (RedeliveryCause) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_record_proto_rawDescGZIP(), []int{2}
+}
+
 // A header of a record. Headers keep their order, and a key may occur several times.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -499,6 +564,8 @@ type ConsumedRecord struct {
 	Record *LogRecord `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	// In a queue: how many times it was delivered, this time included. Otherwise 0.
 	DeliveryCount int32 `protobuf:"varint,3,opt,name=delivery_count,json=deliveryCount,proto3" json:"delivery_count,omitempty"`
+	// In a queue: why it comes again.
+	LastCause     RedeliveryCause `protobuf:"varint,4,opt,name=last_cause,json=lastCause,proto3,enum=kelda.v1.RedeliveryCause" json:"last_cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -554,6 +621,13 @@ func (x *ConsumedRecord) GetDeliveryCount() int32 {
 	return 0
 }
 
+func (x *ConsumedRecord) GetLastCause() RedeliveryCause {
+	if x != nil {
+		return x.LastCause
+	}
+	return RedeliveryCause_REDELIVERY_CAUSE_UNSPECIFIED
+}
+
 var File_kelda_v1_record_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_record_proto_rawDesc = "" +
@@ -585,11 +659,13 @@ const file_kelda_v1_record_proto_rawDesc = "" +
 	"\vbase_offset\x18\x01 \x01(\x03R\n" +
 	"baseOffset\x12$\n" +
 	"\x0eappend_time_ms\x18\x02 \x01(\x03R\fappendTimeMs\x12+\n" +
-	"\x05batch\x18\x03 \x01(\v2\x15.kelda.v1.RecordBatchR\x05batch\"|\n" +
+	"\x05batch\x18\x03 \x01(\v2\x15.kelda.v1.RecordBatchR\x05batch\"\xb6\x01\n" +
 	"\x0eConsumedRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12+\n" +
 	"\x06record\x18\x02 \x01(\v2\x13.kelda.v1.LogRecordR\x06record\x12%\n" +
-	"\x0edelivery_count\x18\x03 \x01(\x05R\rdeliveryCount*\x81\x01\n" +
+	"\x0edelivery_count\x18\x03 \x01(\x05R\rdeliveryCount\x128\n" +
+	"\n" +
+	"last_cause\x18\x04 \x01(\x0e2\x19.kelda.v1.RedeliveryCauseR\tlastCause*\x81\x01\n" +
 	"\vCompression\x12\x1b\n" +
 	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10COMPRESSION_NONE\x10\x01\x12\x13\n" +
@@ -599,7 +675,14 @@ const file_kelda_v1_record_proto_rawDesc = "" +
 	"\fRecordFormat\x12\x1d\n" +
 	"\x19RECORD_FORMAT_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15RECORD_FORMAT_RECORDS\x10\x01\x12\x19\n" +
-	"\x15RECORD_FORMAT_BATCHES\x10\x02Bd\n" +
+	"\x15RECORD_FORMAT_BATCHES\x10\x02*\xd4\x01\n" +
+	"\x0fRedeliveryCause\x12 \n" +
+	"\x1cREDELIVERY_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17REDELIVERY_CAUSE_NACKED\x10\x01\x12\"\n" +
+	"\x1eREDELIVERY_CAUSE_LEASE_EXPIRED\x10\x02\x12 \n" +
+	"\x1cREDELIVERY_CAUSE_MEMBER_LOST\x10\x03\x12\x1d\n" +
+	"\x19REDELIVERY_CAUSE_RELEASED\x10\x04\x12\x1d\n" +
+	"\x19REDELIVERY_CAUSE_REDRIVEN\x10\x05Bd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -614,29 +697,31 @@ func file_kelda_v1_record_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_record_proto_rawDescData
 }
 
-var file_kelda_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kelda_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_kelda_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_kelda_v1_record_proto_goTypes = []any{
 	(Compression)(0),       // 0: kelda.v1.Compression
 	(RecordFormat)(0),      // 1: kelda.v1.RecordFormat
-	(*Header)(nil),         // 2: kelda.v1.Header
-	(*LogRecord)(nil),      // 3: kelda.v1.LogRecord
-	(*RecordSet)(nil),      // 4: kelda.v1.RecordSet
-	(*RecordBatch)(nil),    // 5: kelda.v1.RecordBatch
-	(*StoredBatch)(nil),    // 6: kelda.v1.StoredBatch
-	(*ConsumedRecord)(nil), // 7: kelda.v1.ConsumedRecord
+	(RedeliveryCause)(0),   // 2: kelda.v1.RedeliveryCause
+	(*Header)(nil),         // 3: kelda.v1.Header
+	(*LogRecord)(nil),      // 4: kelda.v1.LogRecord
+	(*RecordSet)(nil),      // 5: kelda.v1.RecordSet
+	(*RecordBatch)(nil),    // 6: kelda.v1.RecordBatch
+	(*StoredBatch)(nil),    // 7: kelda.v1.StoredBatch
+	(*ConsumedRecord)(nil), // 8: kelda.v1.ConsumedRecord
 }
 var file_kelda_v1_record_proto_depIdxs = []int32{
-	2, // 0: kelda.v1.LogRecord.headers:type_name -> kelda.v1.Header
-	3, // 1: kelda.v1.RecordSet.records:type_name -> kelda.v1.LogRecord
+	3, // 0: kelda.v1.LogRecord.headers:type_name -> kelda.v1.Header
+	4, // 1: kelda.v1.RecordSet.records:type_name -> kelda.v1.LogRecord
 	0, // 2: kelda.v1.RecordBatch.compression:type_name -> kelda.v1.Compression
-	5, // 3: kelda.v1.StoredBatch.batch:type_name -> kelda.v1.RecordBatch
-	3, // 4: kelda.v1.ConsumedRecord.record:type_name -> kelda.v1.LogRecord
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	6, // 3: kelda.v1.StoredBatch.batch:type_name -> kelda.v1.RecordBatch
+	4, // 4: kelda.v1.ConsumedRecord.record:type_name -> kelda.v1.LogRecord
+	2, // 5: kelda.v1.ConsumedRecord.last_cause:type_name -> kelda.v1.RedeliveryCause
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_record_proto_init() }
@@ -650,7 +735,7 @@ func file_kelda_v1_record_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_record_proto_rawDesc), len(file_kelda_v1_record_proto_rawDesc)),
-			NumEnums:      2,
+			NumEnums:      3,
 			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,

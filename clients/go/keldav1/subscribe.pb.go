@@ -184,12 +184,12 @@ type SubscribeHello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the consumer group: [a-zA-Z0-9._-]{1,200}.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Its topics. Absent: those it has; UNKNOWN_GROUP if it does not exist. Others than it has: GROUP_MISMATCH, see
-	// GroupService.UpdateGroup.
+	// The topics that this member gets records of. The consumer group gains those that it lacks, and keeps them until
+	// GroupService.UpdateGroup removes them. Absent: all that it has; UNKNOWN_GROUP if it does not exist.
 	Topics *GroupTopics `protobuf:"bytes,2,opt,name=topics,proto3" json:"topics,omitempty"`
 	// Its mode.
 	Mode GroupMode `protobuf:"varint,3,opt,name=mode,proto3,enum=kelda.v1.GroupMode" json:"mode,omitempty"`
-	// Where a new consumer group starts in the partitions that exist now. Absent: earliest.
+	// Where the consumer group starts in the partitions that this hello adds to it. Absent: earliest.
 	Start *StartPosition `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"`
 	// Queues: changes the configuration of the consumer group, unless this hello has a resume_token.
 	Config *QueueConfig `protobuf:"bytes,5,opt,name=config,proto3" json:"config,omitempty"`
@@ -204,7 +204,7 @@ type SubscribeHello struct {
 	// After half of it, DescribeGroup shows the member as stalled. After all of it, the member is removed with SESSION_ENDED.
 	// The time counts while its stream is not read, while it has neither credit nor a lease, and after a lease of it has run out.
 	ProcessingTimeoutMs int32 `protobuf:"varint,9,opt,name=processing_timeout_ms,json=processingTimeoutMs,proto3" json:"processing_timeout_ms,omitempty"`
-	// LOG: how long the member may take to give a partition up: 100 to 3,600,000. 0: 30,000.
+	// LOG: how long the member may take to give a partition up: 100 to 86,400,000. 0: its processing timeout.
 	RevokeTimeoutMs int32 `protobuf:"varint,10,opt,name=revoke_timeout_ms,json=revokeTimeoutMs,proto3" json:"revoke_timeout_ms,omitempty"`
 	// LOG: the member's capacity, 1 to 10,000 partitions. 0: no limit.
 	PartitionsMax int32 `protobuf:"varint,11,opt,name=partitions_max,json=partitionsMax,proto3" json:"partitions_max,omitempty"`
@@ -1208,7 +1208,8 @@ func (x *SubscribeConfirm) GetOutcome() *GroupOutcome {
 // Heartbeat of the broker. It also comes while records flow.
 type SubscribeHeartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// LOG: where this stream is. Queues: where the consumer group is. Of more than 100 partitions, those with the most lag.
+	// LOG: where this stream is. Queues: where the consumer group is in the member's topics. Of more than 100 partitions, those
+	// with the most lag.
 	Positions []*GroupPosition `protobuf:"bytes,1,rep,name=positions,proto3" json:"positions,omitempty"`
 	// Queues: time until the first lease of the member ends, as of about a second ago. Absent: it has none.
 	LeaseLeftMs   *int64 `protobuf:"varint,2,opt,name=lease_left_ms,json=leaseLeftMs,proto3,oneof" json:"lease_left_ms,omitempty"`

@@ -204,8 +204,12 @@ type TopicConfig struct {
 	// Default 1,114,112: 1 MiB of payload and its framing. A packed batch is returned whole, so a message may be as large as
 	// the largest batch, even if the reader asked for less.
 	BatchBytesMax *int32 `protobuf:"varint,4,opt,name=batch_bytes_max,json=batchBytesMax,proto3,oneof" json:"batch_bytes_max,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Keep each record until all consumer groups of the topic have passed it, and delete it soon after. Without a consumer group,
+	// all records stay. retention_ms does not apply, and a partition that has reached retention_bytes refuses produces with
+	// BACKLOG_FULL. Default false.
+	KeepUntilSettled *bool `protobuf:"varint,5,opt,name=keep_until_settled,json=keepUntilSettled,proto3,oneof" json:"keep_until_settled,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TopicConfig) Reset() {
@@ -264,6 +268,13 @@ func (x *TopicConfig) GetBatchBytesMax() int32 {
 		return *x.BatchBytesMax
 	}
 	return 0
+}
+
+func (x *TopicConfig) GetKeepUntilSettled() bool {
+	if x != nil && x.KeepUntilSettled != nil {
+		return *x.KeepUntilSettled
+	}
+	return false
 }
 
 // A partition of a topic.
@@ -445,16 +456,18 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"createTime\x127\n" +
 	"\n" +
 	"partitions\x18\a \x03(\v2\x17.kelda.v1.PartitionInfoR\n" +
-	"partitions\"\x8d\x02\n" +
+	"partitions\"\xd7\x02\n" +
 	"\vTopicConfig\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03H\x01R\x0eretentionBytes\x88\x01\x01\x12-\n" +
 	"\x10record_bytes_max\x18\x03 \x01(\x05H\x02R\x0erecordBytesMax\x88\x01\x01\x12+\n" +
-	"\x0fbatch_bytes_max\x18\x04 \x01(\x05H\x03R\rbatchBytesMax\x88\x01\x01B\x0f\n" +
+	"\x0fbatch_bytes_max\x18\x04 \x01(\x05H\x03R\rbatchBytesMax\x88\x01\x01\x121\n" +
+	"\x12keep_until_settled\x18\x05 \x01(\bH\x04R\x10keepUntilSettled\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\x13\n" +
 	"\x11_record_bytes_maxB\x12\n" +
-	"\x10_batch_bytes_max\"\xb6\x02\n" +
+	"\x10_batch_bytes_maxB\x15\n" +
+	"\x13_keep_until_settled\"\xb6\x02\n" +
 	"\rPartitionInfo\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12 \n" +
 	"\tleader_id\x18\x02 \x01(\x04H\x00R\bleaderId\x88\x01\x01\x12-\n" +

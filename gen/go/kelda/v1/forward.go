@@ -228,6 +228,8 @@ const DeadLetterReason_DEAD_LETTER_REASON_MEMBER_LOST = stubs.DeadLetterReason_D
 
 const DeadLetterReason_DEAD_LETTER_REASON_REJECTED = stubs.DeadLetterReason_DEAD_LETTER_REASON_REJECTED
 
+const DeadLetterReason_DEAD_LETTER_REASON_RETENTION = stubs.DeadLetterReason_DEAD_LETTER_REASON_RETENTION
+
 var DeadLetterReason_name = stubs.DeadLetterReason_name
 
 var DeadLetterReason_value = stubs.DeadLetterReason_value
@@ -247,6 +249,10 @@ type PeekDeadLetterResponse = stubs.PeekDeadLetterResponse
 type RedriveDeadLettersRequest = stubs.RedriveDeadLettersRequest
 
 type RedriveDeadLettersResponse = stubs.RedriveDeadLettersResponse
+
+type RetryDeadLettersRequest = stubs.RetryDeadLettersRequest
+
+type RetryDeadLettersResponse = stubs.RetryDeadLettersResponse
 
 type PurgeDeadLettersRequest = stubs.PurgeDeadLettersRequest
 
@@ -358,6 +364,8 @@ const ErrorReason_ERROR_REASON_LEASE_LOST = stubs.ErrorReason_ERROR_REASON_LEASE
 
 const ErrorReason_ERROR_REASON_NOT_SCHEDULED = stubs.ErrorReason_ERROR_REASON_NOT_SCHEDULED
 
+const ErrorReason_ERROR_REASON_BACKLOG_FULL = stubs.ErrorReason_ERROR_REASON_BACKLOG_FULL
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -418,6 +426,10 @@ const ThrottleReason_THROTTLE_REASON_UNAVAILABLE = stubs.ThrottleReason_THROTTLE
 
 const ThrottleReason_THROTTLE_REASON_PARTITION_LIMIT = stubs.ThrottleReason_THROTTLE_REASON_PARTITION_LIMIT
 
+const ThrottleReason_THROTTLE_REASON_BUDGET_FULL = stubs.ThrottleReason_THROTTLE_REASON_BUDGET_FULL
+
+const ThrottleReason_THROTTLE_REASON_MEMBER_FAILING = stubs.ThrottleReason_THROTTLE_REASON_MEMBER_FAILING
+
 var ThrottleReason_name = stubs.ThrottleReason_name
 
 var ThrottleReason_value = stubs.ThrottleReason_value
@@ -457,6 +469,40 @@ const MemberState_MEMBER_STATE_STALLED = stubs.MemberState_MEMBER_STATE_STALLED
 var MemberState_name = stubs.MemberState_name
 
 var MemberState_value = stubs.MemberState_value
+
+type RecordState = stubs.RecordState
+
+const RecordState_RECORD_STATE_UNSPECIFIED = stubs.RecordState_RECORD_STATE_UNSPECIFIED
+
+const RecordState_RECORD_STATE_PENDING = stubs.RecordState_RECORD_STATE_PENDING
+
+const RecordState_RECORD_STATE_SCHEDULED = stubs.RecordState_RECORD_STATE_SCHEDULED
+
+const RecordState_RECORD_STATE_BLOCKED = stubs.RecordState_RECORD_STATE_BLOCKED
+
+const RecordState_RECORD_STATE_READY = stubs.RecordState_RECORD_STATE_READY
+
+const RecordState_RECORD_STATE_LEASED = stubs.RecordState_RECORD_STATE_LEASED
+
+const RecordState_RECORD_STATE_DELAYED = stubs.RecordState_RECORD_STATE_DELAYED
+
+const RecordState_RECORD_STATE_DONE = stubs.RecordState_RECORD_STATE_DONE
+
+const RecordState_RECORD_STATE_DEAD_LETTER = stubs.RecordState_RECORD_STATE_DEAD_LETTER
+
+const RecordState_RECORD_STATE_EXPIRED = stubs.RecordState_RECORD_STATE_EXPIRED
+
+const RecordState_RECORD_STATE_CANCELLED = stubs.RecordState_RECORD_STATE_CANCELLED
+
+const RecordState_RECORD_STATE_LOST = stubs.RecordState_RECORD_STATE_LOST
+
+const RecordState_RECORD_STATE_DROPPED = stubs.RecordState_RECORD_STATE_DROPPED
+
+const RecordState_RECORD_STATE_PASSED = stubs.RecordState_RECORD_STATE_PASSED
+
+var RecordState_name = stubs.RecordState_name
+
+var RecordState_value = stubs.RecordState_value
 
 type ReceiveRequest = stubs.ReceiveRequest
 
@@ -512,6 +558,16 @@ type ResetOffsetsResponse = stubs.ResetOffsetsResponse
 
 type OffsetReset = stubs.OffsetReset
 
+type DescribeRecordRequest = stubs.DescribeRecordRequest
+
+type DescribeRecordResponse = stubs.DescribeRecordResponse
+
+type PreviewTrimRequest = stubs.PreviewTrimRequest
+
+type PreviewTrimResponse = stubs.PreviewTrimResponse
+
+type GroupLoss = stubs.GroupLoss
+
 var File_kelda_v1_group_service_proto = stubs.File_kelda_v1_group_service_proto
 
 const GroupService_Receive_FullMethodName = stubs.GroupService_Receive_FullMethodName
@@ -523,6 +579,10 @@ const GroupService_CancelScheduled_FullMethodName = stubs.GroupService_CancelSch
 const GroupService_ListGroups_FullMethodName = stubs.GroupService_ListGroups_FullMethodName
 
 const GroupService_DescribeGroup_FullMethodName = stubs.GroupService_DescribeGroup_FullMethodName
+
+const GroupService_DescribeRecord_FullMethodName = stubs.GroupService_DescribeRecord_FullMethodName
+
+const GroupService_PreviewTrim_FullMethodName = stubs.GroupService_PreviewTrim_FullMethodName
 
 const GroupService_UpdateGroup_FullMethodName = stubs.GroupService_UpdateGroup_FullMethodName
 
@@ -537,6 +597,8 @@ const GroupService_ResetOffsets_FullMethodName = stubs.GroupService_ResetOffsets
 const GroupService_ListDeadLetters_FullMethodName = stubs.GroupService_ListDeadLetters_FullMethodName
 
 const GroupService_PeekDeadLetter_FullMethodName = stubs.GroupService_PeekDeadLetter_FullMethodName
+
+const GroupService_RetryDeadLetters_FullMethodName = stubs.GroupService_RetryDeadLetters_FullMethodName
 
 const GroupService_RedriveDeadLetters_FullMethodName = stubs.GroupService_RedriveDeadLetters_FullMethodName
 
@@ -622,7 +684,11 @@ type ProduceStreamResponse_Ack = stubs.ProduceStreamResponse_Ack
 
 type ProduceStreamResponse_Throttled = stubs.ProduceStreamResponse_Throttled
 
+type ProduceStreamResponse_Update = stubs.ProduceStreamResponse_Update
+
 type ProduceThrottled = stubs.ProduceThrottled
+
+type ProduceUpdate = stubs.ProduceUpdate
 
 type ProduceHello = stubs.ProduceHello
 
@@ -733,6 +799,24 @@ const RecordFormat_RECORD_FORMAT_BATCHES = stubs.RecordFormat_RECORD_FORMAT_BATC
 var RecordFormat_name = stubs.RecordFormat_name
 
 var RecordFormat_value = stubs.RecordFormat_value
+
+type RedeliveryCause = stubs.RedeliveryCause
+
+const RedeliveryCause_REDELIVERY_CAUSE_UNSPECIFIED = stubs.RedeliveryCause_REDELIVERY_CAUSE_UNSPECIFIED
+
+const RedeliveryCause_REDELIVERY_CAUSE_NACKED = stubs.RedeliveryCause_REDELIVERY_CAUSE_NACKED
+
+const RedeliveryCause_REDELIVERY_CAUSE_LEASE_EXPIRED = stubs.RedeliveryCause_REDELIVERY_CAUSE_LEASE_EXPIRED
+
+const RedeliveryCause_REDELIVERY_CAUSE_MEMBER_LOST = stubs.RedeliveryCause_REDELIVERY_CAUSE_MEMBER_LOST
+
+const RedeliveryCause_REDELIVERY_CAUSE_RELEASED = stubs.RedeliveryCause_REDELIVERY_CAUSE_RELEASED
+
+const RedeliveryCause_REDELIVERY_CAUSE_REDRIVEN = stubs.RedeliveryCause_REDELIVERY_CAUSE_REDRIVEN
+
+var RedeliveryCause_name = stubs.RedeliveryCause_name
+
+var RedeliveryCause_value = stubs.RedeliveryCause_value
 
 type Header = stubs.Header
 
