@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/dead_letter.proto.
  */
 export const file_kelda_v1_dead_letter: GenFile = /*@__PURE__*/
-  fileDesc("ChprZWxkYS92MS9kZWFkX2xldHRlci5wcm90bxIIa2VsZGEudjEigQIKCkRlYWRMZXR0ZXISDgoGb2Zmc2V0GAEgASgDEiMKBnJlY29yZBgCIAEoCzITLmtlbGRhLnYxLkxvZ1JlY29yZBIqCgZyZWFzb24YAyABKA4yGi5rZWxkYS52MS5EZWFkTGV0dGVyUmVhc29uEg4KBmRldGFpbBgEIAEoCRIQCghhdHRlbXB0cxgFIAEoBRIUCgxzb3VyY2VfdG9waWMYBiABKAkSGAoQc291cmNlX3BhcnRpdGlvbhgHIAEoBRIVCg1zb3VyY2Vfb2Zmc2V0GAggASgDEhMKC2R1ZV90aW1lX21zGAkgASgDEhQKDGRlYWRfdGltZV9tcxgKIAEoAyKwAQoQRGVhZExldHRlckZpbHRlchIqCgZyZWFzb24YASABKA4yGi5rZWxkYS52MS5EZWFkTGV0dGVyUmVhc29uEhAKA2tleRgCIAEoDEgAiAEBEhoKDXN0YXJ0X3RpbWVfbXMYAyABKANIAYgBARIYCgtlbmRfdGltZV9tcxgEIAEoA0gCiAEBQgYKBF9rZXlCEAoOX3N0YXJ0X3RpbWVfbXNCDgoMX2VuZF90aW1lX21zInwKFkxpc3REZWFkTGV0dGVyc1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSKgoGZmlsdGVyGAIgASgLMhoua2VsZGEudjEuRGVhZExldHRlckZpbHRlchIUCgxzdGFydF9vZmZzZXQYAyABKAMSEQoJcGFnZV9zaXplGAQgASgFIm8KF0xpc3REZWFkTGV0dGVyc1Jlc3BvbnNlEioKDGRlYWRfbGV0dGVycxgBIAMoCzIULmtlbGRhLnYxLkRlYWRMZXR0ZXISGAoLbmV4dF9vZmZzZXQYAiABKANIAIgBAUIOCgxfbmV4dF9vZmZzZXQiNgoVUGVla0RlYWRMZXR0ZXJSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg4KBm9mZnNldBgCIAEoAyJDChZQZWVrRGVhZExldHRlclJlc3BvbnNlEikKC2RlYWRfbGV0dGVyGAEgASgLMhQua2VsZGEudjEuRGVhZExldHRlciK/AQoZUmVkcml2ZURlYWRMZXR0ZXJzUmVxdWVzdBINCgVncm91cBgBIAEoCRIqCgZmaWx0ZXIYAiABKAsyGi5rZWxkYS52MS5EZWFkTGV0dGVyRmlsdGVyEg0KBXRvcGljGAMgASgJEhoKEnJlY29yZHNfcGVyX3NlY29uZBgEIAEoBRIUCgxzdGFydF9vZmZzZXQYBSABKAMSFwoKZW5kX29mZnNldBgGIAEoA0gAiAEBQg0KC19lbmRfb2Zmc2V0IokBChpSZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRIWCg5yZWRyaXZlbl9jb3VudBgBIAEoAxIVCg1za2lwcGVkX2NvdW50GAIgASgDEhgKC25leHRfb2Zmc2V0GAMgASgDSACIAQESEgoKZW5kX29mZnNldBgEIAEoA0IOCgxfbmV4dF9vZmZzZXQiUAoXUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSFwoKZW5kX29mZnNldBgCIAEoA0gAiAEBQg0KC19lbmRfb2Zmc2V0IjAKGFB1cmdlRGVhZExldHRlcnNSZXNwb25zZRIUCgxwdXJnZWRfY291bnQYASABKAMqwAEKEERlYWRMZXR0ZXJSZWFzb24SIgoeREVBRF9MRVRURVJfUkVBU09OX1VOU1BFQ0lGSUVEEAASHQoZREVBRF9MRVRURVJfUkVBU09OX05BQ0tFRBABEiQKIERFQURfTEVUVEVSX1JFQVNPTl9MRUFTRV9FWFBJUkVEEAISIgoeREVBRF9MRVRURVJfUkVBU09OX01FTUJFUl9MT1NUEAMSHwobREVBRF9MRVRURVJfUkVBU09OX1JFSkVDVEVEEARCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_record]);
+  fileDesc("ChprZWxkYS92MS9kZWFkX2xldHRlci5wcm90bxIIa2VsZGEudjEigQIKCkRlYWRMZXR0ZXISDgoGb2Zmc2V0GAEgASgDEiMKBnJlY29yZBgCIAEoCzITLmtlbGRhLnYxLkxvZ1JlY29yZBIqCgZyZWFzb24YAyABKA4yGi5rZWxkYS52MS5EZWFkTGV0dGVyUmVhc29uEg4KBmRldGFpbBgEIAEoCRIQCghhdHRlbXB0cxgFIAEoBRIUCgxzb3VyY2VfdG9waWMYBiABKAkSGAoQc291cmNlX3BhcnRpdGlvbhgHIAEoBRIVCg1zb3VyY2Vfb2Zmc2V0GAggASgDEhMKC2R1ZV90aW1lX21zGAkgASgDEhQKDGRlYWRfdGltZV9tcxgKIAEoAyKwAQoQRGVhZExldHRlckZpbHRlchIqCgZyZWFzb24YASABKA4yGi5rZWxkYS52MS5EZWFkTGV0dGVyUmVhc29uEhAKA2tleRgCIAEoDEgAiAEBEhoKDXN0YXJ0X3RpbWVfbXMYAyABKANIAYgBARIYCgtlbmRfdGltZV9tcxgEIAEoA0gCiAEBQgYKBF9rZXlCEAoOX3N0YXJ0X3RpbWVfbXNCDgoMX2VuZF90aW1lX21zIqABChZMaXN0RGVhZExldHRlcnNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEioKBmZpbHRlchgCIAEoCzIaLmtlbGRhLnYxLkRlYWRMZXR0ZXJGaWx0ZXISFAoMc3RhcnRfb2Zmc2V0GAMgASgDEhEKCXBhZ2Vfc2l6ZRgEIAEoBRIVCgh0b3BpY19pZBgFIAEoBEgAiAEBQgsKCV90b3BpY19pZCKBAQoXTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USKgoMZGVhZF9sZXR0ZXJzGAEgAygLMhQua2VsZGEudjEuRGVhZExldHRlchIYCgtuZXh0X29mZnNldBgCIAEoA0gAiAEBEhAKCHRvcGljX2lkGAMgASgEQg4KDF9uZXh0X29mZnNldCJaChVQZWVrRGVhZExldHRlclJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDgoGb2Zmc2V0GAIgASgDEhUKCHRvcGljX2lkGAMgASgESACIAQFCCwoJX3RvcGljX2lkIkMKFlBlZWtEZWFkTGV0dGVyUmVzcG9uc2USKQoLZGVhZF9sZXR0ZXIYASABKAsyFC5rZWxkYS52MS5EZWFkTGV0dGVyIuMBChlSZWRyaXZlRGVhZExldHRlcnNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEioKBmZpbHRlchgCIAEoCzIaLmtlbGRhLnYxLkRlYWRMZXR0ZXJGaWx0ZXISDQoFdG9waWMYAyABKAkSGgoScmVjb3Jkc19wZXJfc2Vjb25kGAQgASgFEhQKDHN0YXJ0X29mZnNldBgFIAEoAxIXCgplbmRfb2Zmc2V0GAYgASgDSACIAQESFQoIdG9waWNfaWQYByABKARIAYgBAUINCgtfZW5kX29mZnNldEILCglfdG9waWNfaWQimwEKGlJlZHJpdmVEZWFkTGV0dGVyc1Jlc3BvbnNlEhYKDnJlZHJpdmVuX2NvdW50GAEgASgDEhUKDXNraXBwZWRfY291bnQYAiABKAMSGAoLbmV4dF9vZmZzZXQYAyABKANIAIgBARISCgplbmRfb2Zmc2V0GAQgASgDEhAKCHRvcGljX2lkGAUgASgEQg4KDF9uZXh0X29mZnNldCLSAQoXUmV0cnlEZWFkTGV0dGVyc1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSKgoGZmlsdGVyGAIgASgLMhoua2VsZGEudjEuRGVhZExldHRlckZpbHRlchIaChJyZWNvcmRzX3Blcl9zZWNvbmQYAyABKAUSFAoMc3RhcnRfb2Zmc2V0GAQgASgDEhcKCmVuZF9vZmZzZXQYBSABKANIAIgBARIVCgh0b3BpY19pZBgGIAEoBEgBiAEBQg0KC19lbmRfb2Zmc2V0QgsKCV90b3BpY19pZCKYAQoYUmV0cnlEZWFkTGV0dGVyc1Jlc3BvbnNlEhUKDXJldHJpZWRfY291bnQYASABKAMSFQoNc2tpcHBlZF9jb3VudBgCIAEoAxIYCgtuZXh0X29mZnNldBgDIAEoA0gAiAEBEhIKCmVuZF9vZmZzZXQYBCABKAMSEAoIdG9waWNfaWQYBSABKARCDgoMX25leHRfb2Zmc2V0InQKF1B1cmdlRGVhZExldHRlcnNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEhcKCmVuZF9vZmZzZXQYAiABKANIAIgBARIVCgh0b3BpY19pZBgDIAEoBEgBiAEBQg0KC19lbmRfb2Zmc2V0QgsKCV90b3BpY19pZCIwChhQdXJnZURlYWRMZXR0ZXJzUmVzcG9uc2USFAoMcHVyZ2VkX2NvdW50GAEgASgDKuIBChBEZWFkTGV0dGVyUmVhc29uEiIKHkRFQURfTEVUVEVSX1JFQVNPTl9VTlNQRUNJRklFRBAAEh0KGURFQURfTEVUVEVSX1JFQVNPTl9OQUNLRUQQARIkCiBERUFEX0xFVFRFUl9SRUFTT05fTEVBU0VfRVhQSVJFRBACEiIKHkRFQURfTEVUVEVSX1JFQVNPTl9NRU1CRVJfTE9TVBADEh8KG0RFQURfTEVUVEVSX1JFQVNPTl9SRUpFQ1RFRBAEEiAKHERFQURfTEVUVEVSX1JFQVNPTl9SRVRFTlRJT04QBUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_record]);
 
 /**
  * A record that a consumer group has given up on.
@@ -182,6 +182,13 @@ export type ListDeadLettersRequest = Message<"kelda.v1.ListDeadLettersRequest"> 
    * @generated from field: int32 page_size = 4;
    */
   pageSize: number;
+
+  /**
+   * Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+   *
+   * @generated from field: optional uint64 topic_id = 5;
+   */
+  topicId?: bigint | undefined;
 };
 
 /**
@@ -210,6 +217,13 @@ export type ListDeadLettersResponse = Message<"kelda.v1.ListDeadLettersResponse"
    * @generated from field: optional int64 next_offset = 2;
    */
   nextOffset?: bigint | undefined;
+
+  /**
+   * Id of the dead-letter topic; 0 if there is none.
+   *
+   * @generated from field: uint64 topic_id = 3;
+   */
+  topicId: bigint;
 };
 
 /**
@@ -238,6 +252,13 @@ export type PeekDeadLetterRequest = Message<"kelda.v1.PeekDeadLetterRequest"> & 
    * @generated from field: int64 offset = 2;
    */
   offset: bigint;
+
+  /**
+   * Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+   *
+   * @generated from field: optional uint64 topic_id = 3;
+   */
+  topicId?: bigint | undefined;
 };
 
 /**
@@ -290,7 +311,7 @@ export type RedriveDeadLettersRequest = Message<"kelda.v1.RedriveDeadLettersRequ
 
   /**
    * Where they go; not the dead-letter topic. Empty: each to the partition that it came from.
-   * All readers of the topic see them again.
+   * All readers of the topic see them again; RetryDeadLetters avoids that.
    *
    * @generated from field: string topic = 3;
    */
@@ -316,6 +337,13 @@ export type RedriveDeadLettersRequest = Message<"kelda.v1.RedriveDeadLettersRequ
    * @generated from field: optional int64 end_offset = 6;
    */
   endOffset?: bigint | undefined;
+
+  /**
+   * Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+   *
+   * @generated from field: optional uint64 topic_id = 7;
+   */
+  topicId?: bigint | undefined;
 };
 
 /**
@@ -358,6 +386,13 @@ export type RedriveDeadLettersResponse = Message<"kelda.v1.RedriveDeadLettersRes
    * @generated from field: int64 end_offset = 4;
    */
   endOffset: bigint;
+
+  /**
+   * Id of the dead-letter topic; 0 if there is none.
+   *
+   * @generated from field: uint64 topic_id = 5;
+   */
+  topicId: bigint;
 };
 
 /**
@@ -366,6 +401,111 @@ export type RedriveDeadLettersResponse = Message<"kelda.v1.RedriveDeadLettersRes
  */
 export const RedriveDeadLettersResponseSchema: GenMessage<RedriveDeadLettersResponse> = /*@__PURE__*/
   messageDesc(file_kelda_v1_dead_letter, 7);
+
+/**
+ * Asks for one step of a redrive to the consumer group alone. The fields are those of a RedriveDeadLettersRequest.
+ *
+ * @generated from message kelda.v1.RetryDeadLettersRequest
+ */
+export type RetryDeadLettersRequest = Message<"kelda.v1.RetryDeadLettersRequest"> & {
+  /**
+   * Consumer group.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * Which ones.
+   *
+   * @generated from field: kelda.v1.DeadLetterFilter filter = 2;
+   */
+  filter?: DeadLetterFilter | undefined;
+
+  /**
+   * Highest rate.
+   *
+   * @generated from field: int32 records_per_second = 3;
+   */
+  recordsPerSecond: number;
+
+  /**
+   * Where to start.
+   *
+   * @generated from field: int64 start_offset = 4;
+   */
+  startOffset: bigint;
+
+  /**
+   * Where to stop.
+   *
+   * @generated from field: optional int64 end_offset = 5;
+   */
+  endOffset?: bigint | undefined;
+
+  /**
+   * Id that the dead-letter topic must have.
+   *
+   * @generated from field: optional uint64 topic_id = 6;
+   */
+  topicId?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.RetryDeadLettersRequest.
+ * Use `create(RetryDeadLettersRequestSchema)` to create a new message.
+ */
+export const RetryDeadLettersRequestSchema: GenMessage<RetryDeadLettersRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_dead_letter, 8);
+
+/**
+ * What such a step has done.
+ *
+ * @generated from message kelda.v1.RetryDeadLettersResponse
+ */
+export type RetryDeadLettersResponse = Message<"kelda.v1.RetryDeadLettersResponse"> & {
+  /**
+   * Dead letters that are in the queue again.
+   *
+   * @generated from field: int64 retried_count = 1;
+   */
+  retriedCount: bigint;
+
+  /**
+   * Dead letters that the filter left out.
+   *
+   * @generated from field: int64 skipped_count = 2;
+   */
+  skippedCount: bigint;
+
+  /**
+   * Where the next step starts. Absent: the redrive is complete.
+   *
+   * @generated from field: optional int64 next_offset = 3;
+   */
+  nextOffset?: bigint | undefined;
+
+  /**
+   * Where the redrive stops.
+   *
+   * @generated from field: int64 end_offset = 4;
+   */
+  endOffset: bigint;
+
+  /**
+   * Id of the dead-letter topic; 0 if there is none.
+   *
+   * @generated from field: uint64 topic_id = 5;
+   */
+  topicId: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.RetryDeadLettersResponse.
+ * Use `create(RetryDeadLettersResponseSchema)` to create a new message.
+ */
+export const RetryDeadLettersResponseSchema: GenMessage<RetryDeadLettersResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_dead_letter, 9);
 
 /**
  * Asks to delete dead letters.
@@ -386,6 +526,13 @@ export type PurgeDeadLettersRequest = Message<"kelda.v1.PurgeDeadLettersRequest"
    * @generated from field: optional int64 end_offset = 2;
    */
   endOffset?: bigint | undefined;
+
+  /**
+   * Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+   *
+   * @generated from field: optional uint64 topic_id = 3;
+   */
+  topicId?: bigint | undefined;
 };
 
 /**
@@ -393,7 +540,7 @@ export type PurgeDeadLettersRequest = Message<"kelda.v1.PurgeDeadLettersRequest"
  * Use `create(PurgeDeadLettersRequestSchema)` to create a new message.
  */
 export const PurgeDeadLettersRequestSchema: GenMessage<PurgeDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_dead_letter, 8);
+  messageDesc(file_kelda_v1_dead_letter, 10);
 
 /**
  * The dead letters are deleted.
@@ -414,7 +561,7 @@ export type PurgeDeadLettersResponse = Message<"kelda.v1.PurgeDeadLettersRespons
  * Use `create(PurgeDeadLettersResponseSchema)` to create a new message.
  */
 export const PurgeDeadLettersResponseSchema: GenMessage<PurgeDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_dead_letter, 9);
+  messageDesc(file_kelda_v1_dead_letter, 11);
 
 /**
  * Why a record became a dead letter.
@@ -456,6 +603,13 @@ export enum DeadLetterReason {
    * @generated from enum value: DEAD_LETTER_REASON_REJECTED = 4;
    */
   REJECTED = 4,
+
+  /**
+   * Retention was about to delete it while it was scheduled, or waited for a retry.
+   *
+   * @generated from enum value: DEAD_LETTER_REASON_RETENTION = 5;
+   */
+  RETENTION = 5,
 }
 
 /**

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/group.proto.
  */
 export const file_kelda_v1_group: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS9ncm91cC5wcm90bxIIa2VsZGEudjEiLAoLR3JvdXBUb3BpY3MSDQoFbmFtZXMYASADKAkSDgoGcHJlZml4GAIgASgJIqcCCgtRdWV1ZUNvbmZpZxIVCghsZWFzZV9tcxgBIAEoBUgAiAEBEhkKDGF0dGVtcHRzX21heBgCIAEoBUgBiAEBEhsKDnJldHJ5X2RlbGF5X21zGAMgASgFSAKIAQESHwoScmV0cnlfZGVsYXlfbXNfbWF4GAQgASgFSAOIAQESGwoOd2luZG93X3JlY29yZHMYBSABKAVIBIgBARIcCg9icmVha2VyX3BlcmNlbnQYBiABKAVIBYgBAUILCglfbGVhc2VfbXNCDwoNX2F0dGVtcHRzX21heEIRCg9fcmV0cnlfZGVsYXlfbXNCFQoTX3JldHJ5X2RlbGF5X21zX21heEIRCg9fd2luZG93X3JlY29yZHNCEgoQX2JyZWFrZXJfcGVyY2VudCKIAgoMR3JvdXBSZWNvcmRzEg0KBXRvcGljGAEgASgJEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEQoJcGFydGl0aW9uGAQgASgFEhQKDGZpcnN0X29mZnNldBgFIAEoAxITCgtuZXh0X29mZnNldBgGIAEoAxINCgVlcG9jaBgHIAEoBBIQCghsZWFzZV9pZBgIIAEoBBIVCg1sZWFzZV9sZWZ0X21zGAkgASgDEiAKBmNyZWRpdBgKIAEoCzIQLmtlbGRhLnYxLkNyZWRpdCIoCgZDcmVkaXQSDwoHcmVjb3JkcxgBIAEoAxINCgVieXRlcxgCIAEoAyI3CgtPZmZzZXRSYW5nZRIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAyLJAQoKU2V0dGxlbWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIbGVhc2VfaWQYAyABKAQSJQoGcmFuZ2VzGAQgAygLMhUua2VsZGEudjEuT2Zmc2V0UmFuZ2USJgoGYWN0aW9uGAUgASgOMhYua2VsZGEudjEuU2V0dGxlQWN0aW9uEhgKC2R1cmF0aW9uX21zGAYgASgDSACIAQESDgoGZGV0YWlsGAcgASgJQg4KDF9kdXJhdGlvbl9tcyJiCgxHcm91cE91dGNvbWUSFgoOYWNjZXB0ZWRfY291bnQYASABKAMSFwoPcmVmdXNlZF9pbmRleGVzGAIgAygFEiEKBWVycm9yGAMgASgLMhIuZ29vZ2xlLnJwYy5TdGF0dXMiYAoLR3JvdXBPZmZzZXQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxINCgVlcG9jaBgEIAEoBBIQCghtZXRhZGF0YRgFIAEoCSJUCghHcm91cEdhcBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLZnJvbV9vZmZzZXQYAyABKAMSEQoJdG9fb2Zmc2V0GAQgASgDIkoKDUdyb3VwVGhyb3R0bGUSKAoGcmVhc29uGAEgASgOMhgua2VsZGEudjEuVGhyb3R0bGVSZWFzb24SDwoHbWVzc2FnZRgCIAEoCSpuCglHcm91cE1vZGUSGgoWR1JPVVBfTU9ERV9VTlNQRUNJRklFRBAAEhIKDkdST1VQX01PREVfTE9HEAESFAoQR1JPVVBfTU9ERV9RVUVVRRACEhsKF0dST1VQX01PREVfUVVFVUVfQllfS0VZEAMqqwEKDFNldHRsZUFjdGlvbhIdChlTRVRUTEVfQUNUSU9OX1VOU1BFQ0lGSUVEEAASFQoRU0VUVExFX0FDVElPTl9BQ0sQARIWChJTRVRUTEVfQUNUSU9OX05BQ0sQAhIYChRTRVRUTEVfQUNUSU9OX0VYVEVORBADEhkKFVNFVFRMRV9BQ1RJT05fUkVMRUFTRRAEEhgKFFNFVFRMRV9BQ1RJT05fUkVKRUNUEAUq7AEKDlRocm90dGxlUmVhc29uEh8KG1RIUk9UVExFX1JFQVNPTl9VTlNQRUNJRklFRBAAEhkKFVRIUk9UVExFX1JFQVNPTl9RVU9UQRABEh8KG1RIUk9UVExFX1JFQVNPTl9XSU5ET1dfRlVMTBACEhoKFlRIUk9UVExFX1JFQVNPTl9QQVVTRUQQAxIbChdUSFJPVFRMRV9SRUFTT05fQlJFQUtFUhAEEh8KG1RIUk9UVExFX1JFQVNPTl9VTkFWQUlMQUJMRRAFEiMKH1RIUk9UVExFX1JFQVNPTl9QQVJUSVRJT05fTElNSVQQBkJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_rpc_status, file_kelda_v1_record]);
+  fileDesc("ChRrZWxkYS92MS9ncm91cC5wcm90bxIIa2VsZGEudjEiLAoLR3JvdXBUb3BpY3MSDQoFbmFtZXMYASADKAkSDgoGcHJlZml4GAIgASgJIqcCCgtRdWV1ZUNvbmZpZxIVCghsZWFzZV9tcxgBIAEoBUgAiAEBEhkKDGF0dGVtcHRzX21heBgCIAEoBUgBiAEBEhsKDnJldHJ5X2RlbGF5X21zGAMgASgFSAKIAQESHwoScmV0cnlfZGVsYXlfbXNfbWF4GAQgASgFSAOIAQESGwoOd2luZG93X3JlY29yZHMYBSABKAVIBIgBARIcCg9icmVha2VyX3BlcmNlbnQYBiABKAVIBYgBAUILCglfbGVhc2VfbXNCDwoNX2F0dGVtcHRzX21heEIRCg9fcmV0cnlfZGVsYXlfbXNCFQoTX3JldHJ5X2RlbGF5X21zX21heEIRCg9fd2luZG93X3JlY29yZHNCEgoQX2JyZWFrZXJfcGVyY2VudCKIAgoMR3JvdXBSZWNvcmRzEg0KBXRvcGljGAEgASgJEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEQoJcGFydGl0aW9uGAQgASgFEhQKDGZpcnN0X29mZnNldBgFIAEoAxITCgtuZXh0X29mZnNldBgGIAEoAxINCgVlcG9jaBgHIAEoBBIQCghsZWFzZV9pZBgIIAEoBBIVCg1sZWFzZV9sZWZ0X21zGAkgASgDEiAKBmNyZWRpdBgKIAEoCzIQLmtlbGRhLnYxLkNyZWRpdCIoCgZDcmVkaXQSDwoHcmVjb3JkcxgBIAEoAxINCgVieXRlcxgCIAEoAyI3CgtPZmZzZXRSYW5nZRIUCgxzdGFydF9vZmZzZXQYASABKAMSEgoKZW5kX29mZnNldBgCIAEoAyL1AQoKU2V0dGxlbWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEAoIbGVhc2VfaWQYAyABKAQSJQoGcmFuZ2VzGAQgAygLMhUua2VsZGEudjEuT2Zmc2V0UmFuZ2USJgoGYWN0aW9uGAUgASgOMhYua2VsZGEudjEuU2V0dGxlQWN0aW9uEhgKC2R1cmF0aW9uX21zGAYgASgDSACIAQESDgoGZGV0YWlsGAcgASgJEhkKDGJhdGNoX2ZhaWxlZBgIIAEoCEgBiAEBQg4KDF9kdXJhdGlvbl9tc0IPCg1fYmF0Y2hfZmFpbGVkImIKDEdyb3VwT3V0Y29tZRIWCg5hY2NlcHRlZF9jb3VudBgBIAEoAxIXCg9yZWZ1c2VkX2luZGV4ZXMYAiADKAUSIQoFZXJyb3IYAyABKAsyEi5nb29nbGUucnBjLlN0YXR1cyKEAQoLR3JvdXBPZmZzZXQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxINCgVlcG9jaBgEIAEoBBIQCghtZXRhZGF0YRgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJUCghHcm91cEdhcBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSEwoLZnJvbV9vZmZzZXQYAyABKAMSEQoJdG9fb2Zmc2V0GAQgASgDIkoKDUdyb3VwVGhyb3R0bGUSKAoGcmVhc29uGAEgASgOMhgua2VsZGEudjEuVGhyb3R0bGVSZWFzb24SDwoHbWVzc2FnZRgCIAEoCSpuCglHcm91cE1vZGUSGgoWR1JPVVBfTU9ERV9VTlNQRUNJRklFRBAAEhIKDkdST1VQX01PREVfTE9HEAESFAoQR1JPVVBfTU9ERV9RVUVVRRACEhsKF0dST1VQX01PREVfUVVFVUVfQllfS0VZEAMqqwEKDFNldHRsZUFjdGlvbhIdChlTRVRUTEVfQUNUSU9OX1VOU1BFQ0lGSUVEEAASFQoRU0VUVExFX0FDVElPTl9BQ0sQARIWChJTRVRUTEVfQUNUSU9OX05BQ0sQAhIYChRTRVRUTEVfQUNUSU9OX0VYVEVORBADEhkKFVNFVFRMRV9BQ1RJT05fUkVMRUFTRRAEEhgKFFNFVFRMRV9BQ1RJT05fUkVKRUNUEAUqsQIKDlRocm90dGxlUmVhc29uEh8KG1RIUk9UVExFX1JFQVNPTl9VTlNQRUNJRklFRBAAEhkKFVRIUk9UVExFX1JFQVNPTl9RVU9UQRABEh8KG1RIUk9UVExFX1JFQVNPTl9XSU5ET1dfRlVMTBACEhoKFlRIUk9UVExFX1JFQVNPTl9QQVVTRUQQAxIbChdUSFJPVFRMRV9SRUFTT05fQlJFQUtFUhAEEh8KG1RIUk9UVExFX1JFQVNPTl9VTkFWQUlMQUJMRRAFEiMKH1RIUk9UVExFX1JFQVNPTl9QQVJUSVRJT05fTElNSVQQBhIfChtUSFJPVFRMRV9SRUFTT05fQlVER0VUX0ZVTEwQBxIiCh5USFJPVFRMRV9SRUFTT05fTUVNQkVSX0ZBSUxJTkcQCEJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_rpc_status, file_kelda_v1_record]);
 
 /**
  * The topics of a consumer group: names, a prefix, or both.
@@ -65,6 +65,9 @@ export type QueueConfig = Message<"kelda.v1.QueueConfig"> & {
    * A record becomes a dead letter after so many failed deliveries: 1 to 1,000,000. Default 5. A lease that runs out counts even if
    * it has never reached its member, such as after a lost answer.
    *
+   * If several records fail together, because their member is lost, their leases run out or their batch fails, each is then
+   * delivered alone: to a member that holds no other record. Such a failure is never a record's last attempt.
+   *
    * @generated from field: optional int32 attempts_max = 2;
    */
   attemptsMax?: number | undefined;
@@ -86,8 +89,8 @@ export type QueueConfig = Message<"kelda.v1.QueueConfig"> & {
   /**
    * Records of a partition that may be unsettled at a time: 1 to 100,000. Default 10,000. The rest stay in the log.
    *
-   * Records that wait for their deliver_at_ms, or for an earlier record of their key, do not count, until the consumer group
-   * tracks 250,000 records or its coordinator is short of room.
+   * Records that wait for their deliver_at_ms, a retry, or an earlier record of their key do not count: see
+   * THROTTLE_REASON_BUDGET_FULL. But a window of 1 keeps a partition in order, so there a retry does count.
    *
    * @generated from field: optional int32 window_records = 5;
    */
@@ -303,11 +306,20 @@ export type Settlement = Message<"kelda.v1.Settlement"> & {
   durationMs?: bigint | undefined;
 
   /**
-   * NACK and REJECT: why, for the dead letter. The first 256 bytes are kept, unless the coordinator is short of room.
+   * NACK and REJECT: why, for the dead letter. The first 256 bytes are kept, unless the queue's budget is full.
    *
    * @generated from field: string detail = 7;
    */
   detail: string;
+
+  /**
+   * NACK: true if one handler failed for several records, so that any of them may be the cause; see QueueConfig.attempts_max.
+   * False if each has failed by itself. Absent: as false, but if the message nacks several records, each is delivered alone for
+   * its last attempt.
+   *
+   * @generated from field: optional bool batch_failed = 8;
+   */
+  batchFailed?: boolean | undefined;
 };
 
 /**
@@ -403,6 +415,13 @@ export type GroupOffset = Message<"kelda.v1.GroupOffset"> & {
    * @generated from field: string metadata = 5;
    */
   metadata: string;
+
+  /**
+   * In a commit: id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+   *
+   * @generated from field: optional uint64 topic_id = 6;
+   */
+  topicId?: bigint | undefined;
 };
 
 /**
@@ -635,6 +654,20 @@ export enum ThrottleReason {
    * @generated from enum value: THROTTLE_REASON_PARTITION_LIMIT = 6;
    */
   PARTITION_LIMIT = 6,
+
+  /**
+   * The queue tracks as many unsettled records as its budget allows, and reads no further until some are settled.
+   *
+   * @generated from enum value: THROTTLE_REASON_BUDGET_FULL = 7;
+   */
+  BUDGET_FULL = 7,
+
+  /**
+   * The member keeps failing while others do not, so it gets few records until it acks one.
+   *
+   * @generated from enum value: THROTTLE_REASON_MEMBER_FAILING = 8;
+   */
+  MEMBER_FAILING = 8,
 }
 
 /**

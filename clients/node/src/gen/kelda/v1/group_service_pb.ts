@@ -4,21 +4,25 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { ListDeadLettersRequestSchema, ListDeadLettersResponseSchema, PeekDeadLetterRequestSchema, PeekDeadLetterResponseSchema, PurgeDeadLettersRequestSchema, PurgeDeadLettersResponseSchema, RedriveDeadLettersRequestSchema, RedriveDeadLettersResponseSchema } from "./dead_letter_pb.js";
+import type { DeadLetter, ListDeadLettersRequestSchema, ListDeadLettersResponseSchema, PeekDeadLetterRequestSchema, PeekDeadLetterResponseSchema, PurgeDeadLettersRequestSchema, PurgeDeadLettersResponseSchema, RedriveDeadLettersRequestSchema, RedriveDeadLettersResponseSchema, RetryDeadLettersRequestSchema, RetryDeadLettersResponseSchema } from "./dead_letter_pb.js";
 import { file_kelda_v1_dead_letter } from "./dead_letter_pb.js";
 import type { GroupGap, GroupMode, GroupOffset, GroupOutcome, GroupRecords, GroupThrottle, GroupTopics, QueueConfig, Settlement } from "./group_pb.js";
 import { file_kelda_v1_group } from "./group_pb.js";
 import type { StartPosition } from "./position_pb.js";
 import { file_kelda_v1_position } from "./position_pb.js";
+import type { RedeliveryCause } from "./record_pb.js";
+import { file_kelda_v1_record } from "./record_pb.js";
 import type { GroupPosition } from "./subscribe_pb.js";
 import { file_kelda_v1_subscribe } from "./subscribe_pb.js";
+import type { PartitionTrim } from "./topic_service_pb.js";
+import { file_kelda_v1_topic_service } from "./topic_service_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file kelda/v1/group_service.proto.
  */
 export const file_kelda_v1_group_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS9ncm91cF9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLiAQoOUmVjZWl2ZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSIQoEbW9kZRgDIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRImCgVzdGFydBgEIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SJQoGY29uZmlnGAUgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoLcmVjb3Jkc19tYXgYBiABKAUSEwoLd2FpdF9tc19tYXgYByABKAUihwEKD1JlY2VpdmVSZXNwb25zZRImCgZsZWFzZXMYASADKAsyFi5rZWxkYS52MS5Hcm91cFJlY29yZHMSIAoEZ2FwcxgCIAMoCzISLmtlbGRhLnYxLkdyb3VwR2FwEioKCXRocm90dGxlcxgDIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUiSQoNU2V0dGxlUmVxdWVzdBINCgVncm91cBgBIAEoCRIpCgtzZXR0bGVtZW50cxgCIAMoCzIULmtlbGRhLnYxLlNldHRsZW1lbnQiOQoOU2V0dGxlUmVzcG9uc2USJwoHb3V0Y29tZRgBIAEoCzIWLmtlbGRhLnYxLkdyb3VwT3V0Y29tZSJZChZDYW5jZWxTY2hlZHVsZWRSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMiGQoXQ2FuY2VsU2NoZWR1bGVkUmVzcG9uc2UitAEKDUNvbnN1bWVyR3JvdXASDAoEbmFtZRgBIAEoCRIhCgRtb2RlGAIgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiUKBnRvcGljcxgDIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzEiUKBmNvbmZpZxgEIAEoCzIVLmtlbGRhLnYxLlF1ZXVlQ29uZmlnEhQKDG1lbWJlcl9jb3VudBgFIAEoBRIOCgZwYXVzZWQYBiABKAgiSgoRTGlzdEdyb3Vwc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJIlYKEkxpc3RHcm91cHNSZXNwb25zZRInCgZncm91cHMYASADKAsyFy5rZWxkYS52MS5Db25zdW1lckdyb3VwEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSIlChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCSKuAgoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEiYKBWdyb3VwGAEgASgLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cBINCgVlcG9jaBgCIAEoBBImCgdtZW1iZXJzGAMgAygLMhUua2VsZGEudjEuR3JvdXBNZW1iZXISLAoKcGFydGl0aW9ucxgEIAMoCzIYLmtlbGRhLnYxLkdyb3VwUGFydGl0aW9uEiUKBmNvdW50cxgFIAEoCzIVLmtlbGRhLnYxLkdyb3VwQ291bnRzEioKCXRocm90dGxlcxgGIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUSHQoVY29vcmRpbmF0b3JfcGFydGl0aW9uGAcgASgFEhYKDmNvb3JkaW5hdG9yX2lkGAggASgEIn4KC0dyb3VwQ291bnRzEhIKCnJlYmFsYW5jZXMYASABKAMSDQoFYWNrZWQYAiABKAMSFAoMcmVkZWxpdmVyaWVzGAMgASgDEhQKDGRlYWRfbGV0dGVycxgEIAEoAxIPCgdleHBpcmVkGAUgASgDEg8KB3NraXBwZWQYBiABKAMi2QEKC0dyb3VwTWVtYmVyEhEKCW1lbWJlcl9pZBgBIAEoCRIRCglpc19zdGF0aWMYAiABKAgSJAoFc3RhdGUYAyABKA4yFS5rZWxkYS52MS5NZW1iZXJTdGF0ZRIWCg5jbGllbnRfYWRkcmVzcxgEIAEoCRIWCg5jbGllbnRfdmVyc2lvbhgFIAEoCRIMCgRyYWNrGAYgASgJEg8KB25vZGVfaWQYByABKAQSFwoPcGFydGl0aW9uX2NvdW50GAggASgFEhYKDmxlYXNlZF9yZWNvcmRzGAkgASgDItQBCg5Hcm91cFBhcnRpdGlvbhIpCghwb3NpdGlvbhgBIAEoCzIXLmtlbGRhLnYxLkdyb3VwUG9zaXRpb24SEQoJbWVtYmVyX2lkGAIgASgJEg0KBWVwb2NoGAMgASgEEhAKCHJldm9raW5nGAQgASgIEhYKDmxlYXNlZF9yZWNvcmRzGAUgASgDEhcKD2RlbGF5ZWRfcmVjb3JkcxgGIAEoAxIZChFzY2hlZHVsZWRfcmVjb3JkcxgHIAEoAxIXCg9ibG9ja2VkX3JlY29yZHMYCCABKAMikQEKElVwZGF0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRIlCgZ0b3BpY3MYAiABKAsyFS5rZWxkYS52MS5Hcm91cFRvcGljcxIlCgZjb25maWcYAyABKAsyFS5rZWxkYS52MS5RdWV1ZUNvbmZpZxITCgZwYXVzZWQYBCABKAhIAIgBAUIJCgdfcGF1c2VkIj0KE1VwZGF0ZUdyb3VwUmVzcG9uc2USJgoFZ3JvdXAYASABKAsyFy5rZWxkYS52MS5Db25zdW1lckdyb3VwIiMKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCSIVChNEZWxldGVHcm91cFJlc3BvbnNlIk0KFENvbW1pdE9mZnNldHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEiYKB29mZnNldHMYAiADKAsyFS5rZWxkYS52MS5Hcm91cE9mZnNldCIXChVDb21taXRPZmZzZXRzUmVzcG9uc2UiMwoTRmV0Y2hPZmZzZXRzUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCSI+ChRGZXRjaE9mZnNldHNSZXNwb25zZRImCgdvZmZzZXRzGAEgAygLMhUua2VsZGEudjEuR3JvdXBPZmZzZXQisAEKE1Jlc2V0T2Zmc2V0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSEgoKcGFydGl0aW9ucxgDIAMoBRIrCghwb3NpdGlvbhgEIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb25IABIQCgZhZ29fbXMYBSABKANIABIPCgdkcnlfcnVuGAYgASgIEg0KBWZvcmNlGAcgASgIQggKBnRhcmdldCI9ChRSZXNldE9mZnNldHNSZXNwb25zZRIlCgZyZXNldHMYASADKAsyFS5rZWxkYS52MS5PZmZzZXRSZXNldCJsCgtPZmZzZXRSZXNldBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSGAoLZnJvbV9vZmZzZXQYAyABKANIAIgBARIRCgl0b19vZmZzZXQYBCABKANCDgoMX2Zyb21fb2Zmc2V0Kn0KC01lbWJlclN0YXRlEhwKGE1FTUJFUl9TVEFURV9VTlNQRUNJRklFRBAAEhcKE01FTUJFUl9TVEFURV9BQ1RJVkUQARIdChlNRU1CRVJfU1RBVEVfRElTQ09OTkVDVEVEEAISGAoUTUVNQkVSX1NUQVRFX1NUQUxMRUQQAzLvCAoMR3JvdXBTZXJ2aWNlEj4KB1JlY2VpdmUSGC5rZWxkYS52MS5SZWNlaXZlUmVxdWVzdBoZLmtlbGRhLnYxLlJlY2VpdmVSZXNwb25zZRI7CgZTZXR0bGUSFy5rZWxkYS52MS5TZXR0bGVSZXF1ZXN0Ghgua2VsZGEudjEuU2V0dGxlUmVzcG9uc2USVgoPQ2FuY2VsU2NoZWR1bGVkEiAua2VsZGEudjEuQ2FuY2VsU2NoZWR1bGVkUmVxdWVzdBohLmtlbGRhLnYxLkNhbmNlbFNjaGVkdWxlZFJlc3BvbnNlEkcKCkxpc3RHcm91cHMSGy5rZWxkYS52MS5MaXN0R3JvdXBzUmVxdWVzdBocLmtlbGRhLnYxLkxpc3RHcm91cHNSZXNwb25zZRJQCg1EZXNjcmliZUdyb3VwEh4ua2VsZGEudjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaHy5rZWxkYS52MS5EZXNjcmliZUdyb3VwUmVzcG9uc2USSgoLVXBkYXRlR3JvdXASHC5rZWxkYS52MS5VcGRhdGVHcm91cFJlcXVlc3QaHS5rZWxkYS52MS5VcGRhdGVHcm91cFJlc3BvbnNlEkoKC0RlbGV0ZUdyb3VwEhwua2VsZGEudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Gh0ua2VsZGEudjEuRGVsZXRlR3JvdXBSZXNwb25zZRJQCg1Db21taXRPZmZzZXRzEh4ua2VsZGEudjEuQ29tbWl0T2Zmc2V0c1JlcXVlc3QaHy5rZWxkYS52MS5Db21taXRPZmZzZXRzUmVzcG9uc2USTQoMRmV0Y2hPZmZzZXRzEh0ua2VsZGEudjEuRmV0Y2hPZmZzZXRzUmVxdWVzdBoeLmtlbGRhLnYxLkZldGNoT2Zmc2V0c1Jlc3BvbnNlEk0KDFJlc2V0T2Zmc2V0cxIdLmtlbGRhLnYxLlJlc2V0T2Zmc2V0c1JlcXVlc3QaHi5rZWxkYS52MS5SZXNldE9mZnNldHNSZXNwb25zZRJWCg9MaXN0RGVhZExldHRlcnMSIC5rZWxkYS52MS5MaXN0RGVhZExldHRlcnNSZXF1ZXN0GiEua2VsZGEudjEuTGlzdERlYWRMZXR0ZXJzUmVzcG9uc2USUwoOUGVla0RlYWRMZXR0ZXISHy5rZWxkYS52MS5QZWVrRGVhZExldHRlclJlcXVlc3QaIC5rZWxkYS52MS5QZWVrRGVhZExldHRlclJlc3BvbnNlEl8KElJlZHJpdmVEZWFkTGV0dGVycxIjLmtlbGRhLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1JlcXVlc3QaJC5rZWxkYS52MS5SZWRyaXZlRGVhZExldHRlcnNSZXNwb25zZRJZChBQdXJnZURlYWRMZXR0ZXJzEiEua2VsZGEudjEuUHVyZ2VEZWFkTGV0dGVyc1JlcXVlc3QaIi5rZWxkYS52MS5QdXJnZURlYWRMZXR0ZXJzUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_position, file_kelda_v1_subscribe]);
+  fileDesc("ChxrZWxkYS92MS9ncm91cF9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLiAQoOUmVjZWl2ZVJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSIQoEbW9kZRgDIAEoDjITLmtlbGRhLnYxLkdyb3VwTW9kZRImCgVzdGFydBgEIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SJQoGY29uZmlnGAUgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoLcmVjb3Jkc19tYXgYBiABKAUSEwoLd2FpdF9tc19tYXgYByABKAUihwEKD1JlY2VpdmVSZXNwb25zZRImCgZsZWFzZXMYASADKAsyFi5rZWxkYS52MS5Hcm91cFJlY29yZHMSIAoEZ2FwcxgCIAMoCzISLmtlbGRhLnYxLkdyb3VwR2FwEioKCXRocm90dGxlcxgDIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUiSQoNU2V0dGxlUmVxdWVzdBINCgVncm91cBgBIAEoCRIpCgtzZXR0bGVtZW50cxgCIAMoCzIULmtlbGRhLnYxLlNldHRsZW1lbnQiOQoOU2V0dGxlUmVzcG9uc2USJwoHb3V0Y29tZRgBIAEoCzIWLmtlbGRhLnYxLkdyb3VwT3V0Y29tZSJ9ChZDYW5jZWxTY2hlZHVsZWRSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoBRIOCgZvZmZzZXQYBCABKAMSFQoIdG9waWNfaWQYBSABKARIAIgBAUILCglfdG9waWNfaWQiGQoXQ2FuY2VsU2NoZWR1bGVkUmVzcG9uc2UizAEKDUNvbnN1bWVyR3JvdXASDAoEbmFtZRgBIAEoCRIhCgRtb2RlGAIgASgOMhMua2VsZGEudjEuR3JvdXBNb2RlEiUKBnRvcGljcxgDIAEoCzIVLmtlbGRhLnYxLkdyb3VwVG9waWNzEiUKBmNvbmZpZxgEIAEoCzIVLmtlbGRhLnYxLlF1ZXVlQ29uZmlnEhQKDG1lbWJlcl9jb3VudBgFIAEoBRIOCgZwYXVzZWQYBiABKAgSFgoOYWRkZWRfcHJlZml4ZXMYByADKAkiSgoRTGlzdEdyb3Vwc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhEKCXBhZ2Vfc2l6ZRgCIAEoBRISCgpwYWdlX3Rva2VuGAMgASgJIlYKEkxpc3RHcm91cHNSZXNwb25zZRInCgZncm91cHMYASADKAsyFy5rZWxkYS52MS5Db25zdW1lckdyb3VwEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSIlChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCSKuAgoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEiYKBWdyb3VwGAEgASgLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cBINCgVlcG9jaBgCIAEoBBImCgdtZW1iZXJzGAMgAygLMhUua2VsZGEudjEuR3JvdXBNZW1iZXISLAoKcGFydGl0aW9ucxgEIAMoCzIYLmtlbGRhLnYxLkdyb3VwUGFydGl0aW9uEiUKBmNvdW50cxgFIAEoCzIVLmtlbGRhLnYxLkdyb3VwQ291bnRzEioKCXRocm90dGxlcxgGIAMoCzIXLmtlbGRhLnYxLkdyb3VwVGhyb3R0bGUSHQoVY29vcmRpbmF0b3JfcGFydGl0aW9uGAcgASgFEhYKDmNvb3JkaW5hdG9yX2lkGAggASgEIrACCgtHcm91cENvdW50cxISCgpyZWJhbGFuY2VzGAEgASgDEg0KBWFja2VkGAIgASgDEhQKDHJlZGVsaXZlcmllcxgDIAEoAxIUCgxkZWFkX2xldHRlcnMYBCABKAMSDwoHZXhwaXJlZBgFIAEoAxIPCgdza2lwcGVkGAYgASgDEg8KB2Ryb3BwZWQYByABKAMSGwoTcmVkZWxpdmVyaWVzX25hY2tlZBgIIAEoAxIiChpyZWRlbGl2ZXJpZXNfbGVhc2VfZXhwaXJlZBgJIAEoAxIgChhyZWRlbGl2ZXJpZXNfbWVtYmVyX2xvc3QYCiABKAMSHQoVcmVkZWxpdmVyaWVzX3JlbGVhc2VkGAsgASgDEh0KFXJlZGVsaXZlcmllc19yZWRyaXZlbhgMIAEoAyKAAgoLR3JvdXBNZW1iZXISEQoJbWVtYmVyX2lkGAEgASgJEhEKCWlzX3N0YXRpYxgCIAEoCBIkCgVzdGF0ZRgDIAEoDjIVLmtlbGRhLnYxLk1lbWJlclN0YXRlEhYKDmNsaWVudF9hZGRyZXNzGAQgASgJEhYKDmNsaWVudF92ZXJzaW9uGAUgASgJEgwKBHJhY2sYBiABKAkSDwoHbm9kZV9pZBgHIAEoBBIXCg9wYXJ0aXRpb25fY291bnQYCCABKAUSFgoObGVhc2VkX3JlY29yZHMYCSABKAMSJQoGdG9waWNzGAogASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MisAIKDkdyb3VwUGFydGl0aW9uEikKCHBvc2l0aW9uGAEgASgLMhcua2VsZGEudjEuR3JvdXBQb3NpdGlvbhIRCgltZW1iZXJfaWQYAiABKAkSDQoFZXBvY2gYAyABKAQSEAoIcmV2b2tpbmcYBCABKAgSFgoObGVhc2VkX3JlY29yZHMYBSABKAMSFwoPZGVsYXllZF9yZWNvcmRzGAYgASgDEhkKEXNjaGVkdWxlZF9yZWNvcmRzGAcgASgDEhcKD2Jsb2NrZWRfcmVjb3JkcxgIIAEoAxIUCgxsb3N0X3JlY29yZHMYCSABKAMSHQoQbG9nX3N0YXJ0X29mZnNldBgKIAEoA0gAiAEBEhAKCHRvcGljX2lkGAsgASgEQhMKEV9sb2dfc3RhcnRfb2Zmc2V0IpEBChJVcGRhdGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSJQoGdG9waWNzGAIgASgLMhUua2VsZGEudjEuR3JvdXBUb3BpY3MSJQoGY29uZmlnGAMgASgLMhUua2VsZGEudjEuUXVldWVDb25maWcSEwoGcGF1c2VkGAQgASgISACIAQFCCQoHX3BhdXNlZCI9ChNVcGRhdGVHcm91cFJlc3BvbnNlEiYKBWdyb3VwGAEgASgLMhcua2VsZGEudjEuQ29uc3VtZXJHcm91cCIjChJEZWxldGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSJNChRDb21taXRPZmZzZXRzUmVxdWVzdBINCgVncm91cBgBIAEoCRImCgdvZmZzZXRzGAIgAygLMhUua2VsZGEudjEuR3JvdXBPZmZzZXQiFwoVQ29tbWl0T2Zmc2V0c1Jlc3BvbnNlIjMKE0ZldGNoT2Zmc2V0c1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkiPgoURmV0Y2hPZmZzZXRzUmVzcG9uc2USJgoHb2Zmc2V0cxgBIAMoCzIVLmtlbGRhLnYxLkdyb3VwT2Zmc2V0ItQBChNSZXNldE9mZnNldHNSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhIKCnBhcnRpdGlvbnMYAyADKAUSKwoIcG9zaXRpb24YBCABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uSAASEAoGYWdvX21zGAUgASgDSAASDwoHZHJ5X3J1bhgGIAEoCBINCgVmb3JjZRgHIAEoCBIVCgh0b3BpY19pZBgIIAEoBEgBiAEBQggKBnRhcmdldEILCglfdG9waWNfaWQiPQoUUmVzZXRPZmZzZXRzUmVzcG9uc2USJQoGcmVzZXRzGAEgAygLMhUua2VsZGEudjEuT2Zmc2V0UmVzZXQivAEKC09mZnNldFJlc2V0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIYCgtmcm9tX29mZnNldBgDIAEoA0gAiAEBEhEKCXRvX29mZnNldBgEIAEoAxIXCg9kcm9wcGVkX3JlY29yZHMYBSABKAMSHwoXZHJvcHBlZF93YWl0aW5nX3JlY29yZHMYBiABKAMSFAoMa2VwdF9yZWNvcmRzGAcgASgDQg4KDF9mcm9tX29mZnNldCJ8ChVEZXNjcmliZVJlY29yZFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEg4KBm9mZnNldBgEIAEoAxIVCgh0b3BpY19pZBgFIAEoBEgAiAEBQgsKCV90b3BpY19pZCL9AQoWRGVzY3JpYmVSZWNvcmRSZXNwb25zZRIkCgVzdGF0ZRgBIAEoDjIVLmtlbGRhLnYxLlJlY29yZFN0YXRlEhAKCGF0dGVtcHRzGAIgASgFEi0KCmxhc3RfY2F1c2UYAyABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2USEQoJbWVtYmVyX2lkGAQgASgJEhoKDXVudGlsX3RpbWVfbXMYBSABKANIAIgBARIQCghpc29sYXRlZBgGIAEoCBIpCgtkZWFkX2xldHRlchgHIAEoCzIULmtlbGRhLnYxLkRlYWRMZXR0ZXJCEAoOX3VudGlsX3RpbWVfbXMidAoSUHJldmlld1RyaW1SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEisKCnBhcnRpdGlvbnMYAiADKAsyFy5rZWxkYS52MS5QYXJ0aXRpb25UcmltEhUKCHRvcGljX2lkGAMgASgESACIAQFCCwoJX3RvcGljX2lkIjoKE1ByZXZpZXdUcmltUmVzcG9uc2USIwoGbG9zc2VzGAEgAygLMhMua2VsZGEudjEuR3JvdXBMb3NzIkQKCUdyb3VwTG9zcxINCgVncm91cBgBIAEoCRIPCgdyZWNvcmRzGAIgASgDEhcKD3dhaXRpbmdfcmVjb3JkcxgDIAEoAyp9CgtNZW1iZXJTdGF0ZRIcChhNRU1CRVJfU1RBVEVfVU5TUEVDSUZJRUQQABIXChNNRU1CRVJfU1RBVEVfQUNUSVZFEAESHQoZTUVNQkVSX1NUQVRFX0RJU0NPTk5FQ1RFRBACEhgKFE1FTUJFUl9TVEFURV9TVEFMTEVEEAMq+wIKC1JlY29yZFN0YXRlEhwKGFJFQ09SRF9TVEFURV9VTlNQRUNJRklFRBAAEhgKFFJFQ09SRF9TVEFURV9QRU5ESU5HEAESGgoWUkVDT1JEX1NUQVRFX1NDSEVEVUxFRBACEhgKFFJFQ09SRF9TVEFURV9CTE9DS0VEEAMSFgoSUkVDT1JEX1NUQVRFX1JFQURZEAQSFwoTUkVDT1JEX1NUQVRFX0xFQVNFRBAFEhgKFFJFQ09SRF9TVEFURV9ERUxBWUVEEAYSFQoRUkVDT1JEX1NUQVRFX0RPTkUQBxIcChhSRUNPUkRfU1RBVEVfREVBRF9MRVRURVIQCBIYChRSRUNPUkRfU1RBVEVfRVhQSVJFRBAJEhoKFlJFQ09SRF9TVEFURV9DQU5DRUxMRUQQChIVChFSRUNPUkRfU1RBVEVfTE9TVBALEhgKFFJFQ09SRF9TVEFURV9EUk9QUEVEEAwSFwoTUkVDT1JEX1NUQVRFX1BBU1NFRBANMusKCgxHcm91cFNlcnZpY2USPgoHUmVjZWl2ZRIYLmtlbGRhLnYxLlJlY2VpdmVSZXF1ZXN0Ghkua2VsZGEudjEuUmVjZWl2ZVJlc3BvbnNlEjsKBlNldHRsZRIXLmtlbGRhLnYxLlNldHRsZVJlcXVlc3QaGC5rZWxkYS52MS5TZXR0bGVSZXNwb25zZRJWCg9DYW5jZWxTY2hlZHVsZWQSIC5rZWxkYS52MS5DYW5jZWxTY2hlZHVsZWRSZXF1ZXN0GiEua2VsZGEudjEuQ2FuY2VsU2NoZWR1bGVkUmVzcG9uc2USRwoKTGlzdEdyb3VwcxIbLmtlbGRhLnYxLkxpc3RHcm91cHNSZXF1ZXN0Ghwua2VsZGEudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlElAKDURlc2NyaWJlR3JvdXASHi5rZWxkYS52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBofLmtlbGRhLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZRJTCg5EZXNjcmliZVJlY29yZBIfLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVxdWVzdBogLmtlbGRhLnYxLkRlc2NyaWJlUmVjb3JkUmVzcG9uc2USSgoLUHJldmlld1RyaW0SHC5rZWxkYS52MS5QcmV2aWV3VHJpbVJlcXVlc3QaHS5rZWxkYS52MS5QcmV2aWV3VHJpbVJlc3BvbnNlEkoKC1VwZGF0ZUdyb3VwEhwua2VsZGEudjEuVXBkYXRlR3JvdXBSZXF1ZXN0Gh0ua2VsZGEudjEuVXBkYXRlR3JvdXBSZXNwb25zZRJKCgtEZWxldGVHcm91cBIcLmtlbGRhLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBodLmtlbGRhLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2USUAoNQ29tbWl0T2Zmc2V0cxIeLmtlbGRhLnYxLkNvbW1pdE9mZnNldHNSZXF1ZXN0Gh8ua2VsZGEudjEuQ29tbWl0T2Zmc2V0c1Jlc3BvbnNlEk0KDEZldGNoT2Zmc2V0cxIdLmtlbGRhLnYxLkZldGNoT2Zmc2V0c1JlcXVlc3QaHi5rZWxkYS52MS5GZXRjaE9mZnNldHNSZXNwb25zZRJNCgxSZXNldE9mZnNldHMSHS5rZWxkYS52MS5SZXNldE9mZnNldHNSZXF1ZXN0Gh4ua2VsZGEudjEuUmVzZXRPZmZzZXRzUmVzcG9uc2USVgoPTGlzdERlYWRMZXR0ZXJzEiAua2VsZGEudjEuTGlzdERlYWRMZXR0ZXJzUmVxdWVzdBohLmtlbGRhLnYxLkxpc3REZWFkTGV0dGVyc1Jlc3BvbnNlElMKDlBlZWtEZWFkTGV0dGVyEh8ua2VsZGEudjEuUGVla0RlYWRMZXR0ZXJSZXF1ZXN0GiAua2VsZGEudjEuUGVla0RlYWRMZXR0ZXJSZXNwb25zZRJZChBSZXRyeURlYWRMZXR0ZXJzEiEua2VsZGEudjEuUmV0cnlEZWFkTGV0dGVyc1JlcXVlc3QaIi5rZWxkYS52MS5SZXRyeURlYWRMZXR0ZXJzUmVzcG9uc2USXwoSUmVkcml2ZURlYWRMZXR0ZXJzEiMua2VsZGEudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVxdWVzdBokLmtlbGRhLnYxLlJlZHJpdmVEZWFkTGV0dGVyc1Jlc3BvbnNlElkKEFB1cmdlRGVhZExldHRlcnMSIS5rZWxkYS52MS5QdXJnZURlYWRMZXR0ZXJzUmVxdWVzdBoiLmtlbGRhLnYxLlB1cmdlRGVhZExldHRlcnNSZXNwb25zZUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_dead_letter, file_kelda_v1_group, file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe, file_kelda_v1_topic_service]);
 
 /**
  * Asks for records of a queue.
@@ -200,6 +204,13 @@ export type CancelScheduledRequest = Message<"kelda.v1.CancelScheduledRequest"> 
    * @generated from field: int64 offset = 4;
    */
   offset: bigint;
+
+  /**
+   * Id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+   *
+   * @generated from field: optional uint64 topic_id = 5;
+   */
+  topicId?: bigint | undefined;
 };
 
 /**
@@ -271,6 +282,13 @@ export type ConsumerGroup = Message<"kelda.v1.ConsumerGroup"> & {
    * @generated from field: bool paused = 6;
    */
   paused: boolean;
+
+  /**
+   * Prefixes that members have named beside that of `topics`.
+   *
+   * @generated from field: repeated string added_prefixes = 7;
+   */
+  addedPrefixes: string[];
 };
 
 /**
@@ -476,11 +494,53 @@ export type GroupCounts = Message<"kelda.v1.GroupCounts"> & {
   expired: bigint;
 
   /**
-   * Queues: records that were deleted from the log before they were settled.
+   * Lost records: the log deleted them before they were settled or committed.
    *
    * @generated from field: int64 skipped = 6;
    */
   skipped: bigint;
+
+  /**
+   * Unprocessed records that a reset has passed over.
+   *
+   * @generated from field: int64 dropped = 7;
+   */
+  dropped: bigint;
+
+  /**
+   * Queues: deliveries after a nack.
+   *
+   * @generated from field: int64 redeliveries_nacked = 8;
+   */
+  redeliveriesNacked: bigint;
+
+  /**
+   * Queues: deliveries after a lease ran out.
+   *
+   * @generated from field: int64 redeliveries_lease_expired = 9;
+   */
+  redeliveriesLeaseExpired: bigint;
+
+  /**
+   * Queues: deliveries after a member was lost.
+   *
+   * @generated from field: int64 redeliveries_member_lost = 10;
+   */
+  redeliveriesMemberLost: bigint;
+
+  /**
+   * Queues: deliveries after a release.
+   *
+   * @generated from field: int64 redeliveries_released = 11;
+   */
+  redeliveriesReleased: bigint;
+
+  /**
+   * Queues: deliveries after RetryDeadLetters.
+   *
+   * @generated from field: int64 redeliveries_redriven = 12;
+   */
+  redeliveriesRedriven: bigint;
 };
 
 /**
@@ -558,6 +618,13 @@ export type GroupMember = Message<"kelda.v1.GroupMember"> & {
    * @generated from field: int64 leased_records = 9;
    */
   leasedRecords: bigint;
+
+  /**
+   * SubscribeHello.topics. Absent: all of the consumer group.
+   *
+   * @generated from field: kelda.v1.GroupTopics topics = 10;
+   */
+  topics?: GroupTopics | undefined;
 };
 
 /**
@@ -629,6 +696,27 @@ export type GroupPartition = Message<"kelda.v1.GroupPartition"> & {
    * @generated from field: int64 blocked_records = 8;
    */
   blockedRecords: bigint;
+
+  /**
+   * Its part of GroupCounts.skipped.
+   *
+   * @generated from field: int64 lost_records = 9;
+   */
+  lostRecords: bigint;
+
+  /**
+   * Oldest offset that the log still has. If the committed offset is below it, the consumer group goes on here. Absent: not known.
+   *
+   * @generated from field: optional int64 log_start_offset = 10;
+   */
+  logStartOffset?: bigint | undefined;
+
+  /**
+   * Id of the topic.
+   *
+   * @generated from field: uint64 topic_id = 11;
+   */
+  topicId: bigint;
 };
 
 /**
@@ -652,7 +740,8 @@ export type UpdateGroupRequest = Message<"kelda.v1.UpdateGroupRequest"> & {
   group: string;
 
   /**
-   * Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten.
+   * Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten. A member that
+   * has named topics gets no others.
    *
    * @generated from field: kelda.v1.GroupTopics topics = 2;
    */
@@ -893,6 +982,13 @@ export type ResetOffsetsRequest = Message<"kelda.v1.ResetOffsetsRequest"> & {
    * @generated from field: bool force = 7;
    */
   force: boolean;
+
+  /**
+   * Id that `topic` must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+   *
+   * @generated from field: optional uint64 topic_id = 8;
+   */
+  topicId?: bigint | undefined;
 };
 
 /**
@@ -956,6 +1052,27 @@ export type OffsetReset = Message<"kelda.v1.OffsetReset"> & {
    * @generated from field: int64 to_offset = 4;
    */
   toOffset: bigint;
+
+  /**
+   * Unprocessed records before to_offset that the reset drops.
+   *
+   * @generated from field: int64 dropped_records = 5;
+   */
+  droppedRecords: bigint;
+
+  /**
+   * Queues: those of them that are known to be scheduled, or to wait for a retry.
+   *
+   * @generated from field: int64 dropped_waiting_records = 6;
+   */
+  droppedWaitingRecords: bigint;
+
+  /**
+   * Queues: unsettled records before to_offset that stay in the queue.
+   *
+   * @generated from field: int64 kept_records = 7;
+   */
+  keptRecords: bigint;
 };
 
 /**
@@ -964,6 +1081,209 @@ export type OffsetReset = Message<"kelda.v1.OffsetReset"> & {
  */
 export const OffsetResetSchema: GenMessage<OffsetReset> = /*@__PURE__*/
   messageDesc(file_kelda_v1_group_service, 24);
+
+/**
+ * Names a record.
+ *
+ * @generated from message kelda.v1.DescribeRecordRequest
+ */
+export type DescribeRecordRequest = Message<"kelda.v1.DescribeRecordRequest"> & {
+  /**
+   * Consumer group.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * Topic.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Partition.
+   *
+   * @generated from field: int32 partition = 3;
+   */
+  partition: number;
+
+  /**
+   * Offset of the record.
+   *
+   * @generated from field: int64 offset = 4;
+   */
+  offset: bigint;
+
+  /**
+   * Id that the topic must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
+   *
+   * @generated from field: optional uint64 topic_id = 5;
+   */
+  topicId?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.DescribeRecordRequest.
+ * Use `create(DescribeRecordRequestSchema)` to create a new message.
+ */
+export const DescribeRecordRequestSchema: GenMessage<DescribeRecordRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 25);
+
+/**
+ * What became of a record.
+ *
+ * @generated from message kelda.v1.DescribeRecordResponse
+ */
+export type DescribeRecordResponse = Message<"kelda.v1.DescribeRecordResponse"> & {
+  /**
+   * State.
+   *
+   * @generated from field: kelda.v1.RecordState state = 1;
+   */
+  state: RecordState;
+
+  /**
+   * Unsettled records and dead letters: deliveries that count.
+   *
+   * @generated from field: int32 attempts = 2;
+   */
+  attempts: number;
+
+  /**
+   * Unsettled records: why it came back last.
+   *
+   * @generated from field: kelda.v1.RedeliveryCause last_cause = 3;
+   */
+  lastCause: RedeliveryCause;
+
+  /**
+   * The member that has its lease, or in mode LOG its partition. Empty: none, or a caller of Receive.
+   *
+   * @generated from field: string member_id = 4;
+   */
+  memberId: string;
+
+  /**
+   * SCHEDULED and DELAYED: when it is due. LEASED: when its lease ends.
+   *
+   * @generated from field: optional int64 until_time_ms = 5;
+   */
+  untilTimeMs?: bigint | undefined;
+
+  /**
+   * Whether it is delivered alone; see QueueConfig.attempts_max.
+   *
+   * @generated from field: bool isolated = 6;
+   */
+  isolated: boolean;
+
+  /**
+   * Its dead letter without value and headers, unless that is redriven or purged, or a search of two seconds does not find it.
+   *
+   * @generated from field: kelda.v1.DeadLetter dead_letter = 7;
+   */
+  deadLetter?: DeadLetter | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.DescribeRecordResponse.
+ * Use `create(DescribeRecordResponseSchema)` to create a new message.
+ */
+export const DescribeRecordResponseSchema: GenMessage<DescribeRecordResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 26);
+
+/**
+ * The fields of a DeleteRecordsRequest.
+ *
+ * @generated from message kelda.v1.PreviewTrimRequest
+ */
+export type PreviewTrimRequest = Message<"kelda.v1.PreviewTrimRequest"> & {
+  /**
+   * Topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * What would be deleted in each partition.
+   *
+   * @generated from field: repeated kelda.v1.PartitionTrim partitions = 2;
+   */
+  partitions: PartitionTrim[];
+
+  /**
+   * See TopicService.
+   *
+   * @generated from field: optional uint64 topic_id = 3;
+   */
+  topicId?: bigint | undefined;
+};
+
+/**
+ * Describes the message kelda.v1.PreviewTrimRequest.
+ * Use `create(PreviewTrimRequestSchema)` to create a new message.
+ */
+export const PreviewTrimRequestSchema: GenMessage<PreviewTrimRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 27);
+
+/**
+ * What a DeleteRecords would cost.
+ *
+ * @generated from message kelda.v1.PreviewTrimResponse
+ */
+export type PreviewTrimResponse = Message<"kelda.v1.PreviewTrimResponse"> & {
+  /**
+   * The consumer groups that would lose records, in order of name; at most 1,000.
+   *
+   * @generated from field: repeated kelda.v1.GroupLoss losses = 1;
+   */
+  losses: GroupLoss[];
+};
+
+/**
+ * Describes the message kelda.v1.PreviewTrimResponse.
+ * Use `create(PreviewTrimResponseSchema)` to create a new message.
+ */
+export const PreviewTrimResponseSchema: GenMessage<PreviewTrimResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 28);
+
+/**
+ * The records that one consumer group would lose.
+ *
+ * @generated from message kelda.v1.GroupLoss
+ */
+export type GroupLoss = Message<"kelda.v1.GroupLoss"> & {
+  /**
+   * Consumer group.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * Records that it has not settled or committed.
+   *
+   * @generated from field: int64 records = 2;
+   */
+  records: bigint;
+
+  /**
+   * Queues: those of them that are known to be scheduled, or to wait for a retry.
+   *
+   * @generated from field: int64 waiting_records = 3;
+   */
+  waitingRecords: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.GroupLoss.
+ * Use `create(GroupLossSchema)` to create a new message.
+ */
+export const GroupLossSchema: GenMessage<GroupLoss> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_group_service, 29);
 
 /**
  * State of a member.
@@ -1005,6 +1325,118 @@ export enum MemberState {
  */
 export const MemberStateSchema: GenEnum<MemberState> = /*@__PURE__*/
   enumDesc(file_kelda_v1_group_service, 0);
+
+/**
+ * State of a record in a consumer group.
+ *
+ * @generated from enum kelda.v1.RecordState
+ */
+export enum RecordState {
+  /**
+   * Not known to this client.
+   *
+   * @generated from enum value: RECORD_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * LOG: it is not committed. Queues: the queue has not come to it.
+   *
+   * @generated from enum value: RECORD_STATE_PENDING = 1;
+   */
+  PENDING = 1,
+
+  /**
+   * It waits for its deliver_at_ms.
+   *
+   * @generated from enum value: RECORD_STATE_SCHEDULED = 2;
+   */
+  SCHEDULED = 2,
+
+  /**
+   * It waits for an earlier record of its key.
+   *
+   * @generated from enum value: RECORD_STATE_BLOCKED = 3;
+   */
+  BLOCKED = 3,
+
+  /**
+   * It waits for a member.
+   *
+   * @generated from enum value: RECORD_STATE_READY = 4;
+   */
+  READY = 4,
+
+  /**
+   * A member has it.
+   *
+   * @generated from enum value: RECORD_STATE_LEASED = 5;
+   */
+  LEASED = 5,
+
+  /**
+   * It waits for a retry.
+   *
+   * @generated from enum value: RECORD_STATE_DELAYED = 6;
+   */
+  DELAYED = 6,
+
+  /**
+   * It was acked or committed.
+   *
+   * @generated from enum value: RECORD_STATE_DONE = 7;
+   */
+  DONE = 7,
+
+  /**
+   * It became a dead letter.
+   *
+   * @generated from enum value: RECORD_STATE_DEAD_LETTER = 8;
+   */
+  DEAD_LETTER = 8,
+
+  /**
+   * Its ttl_ms ran out.
+   *
+   * @generated from enum value: RECORD_STATE_EXPIRED = 9;
+   */
+  EXPIRED = 9,
+
+  /**
+   * CancelScheduled cancelled it.
+   *
+   * @generated from enum value: RECORD_STATE_CANCELLED = 10;
+   */
+  CANCELLED = 10,
+
+  /**
+   * The log deleted it first.
+   *
+   * @generated from enum value: RECORD_STATE_LOST = 11;
+   */
+  LOST = 11,
+
+  /**
+   * A reset passed over it.
+   *
+   * @generated from enum value: RECORD_STATE_DROPPED = 12;
+   */
+  DROPPED = 12,
+
+  /**
+   * The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
+   * ended otherwise than done.
+   *
+   * @generated from enum value: RECORD_STATE_PASSED = 13;
+   */
+  PASSED = 13,
+}
+
+/**
+ * Describes the enum kelda.v1.RecordState.
+ */
+export const RecordStateSchema: GenEnum<RecordState> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_group_service, 1);
 
 /**
  * Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
@@ -1072,6 +1504,26 @@ export const GroupService: GenService<{
     output: typeof DescribeGroupResponseSchema;
   },
   /**
+   * Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset.
+   *
+   * @generated from rpc kelda.v1.GroupService.DescribeRecord
+   */
+  describeRecord: {
+    methodKind: "unary";
+    input: typeof DescribeRecordRequestSchema;
+    output: typeof DescribeRecordResponseSchema;
+  },
+  /**
+   * Says what each consumer group would lose by a DeleteRecords. It changes nothing.
+   *
+   * @generated from rpc kelda.v1.GroupService.PreviewTrim
+   */
+  previewTrim: {
+    methodKind: "unary";
+    input: typeof PreviewTrimRequestSchema;
+    output: typeof PreviewTrimResponseSchema;
+  },
+  /**
    * Changes topics or configuration, pauses or resumes. Members may be active.
    *
    * @generated from rpc kelda.v1.GroupService.UpdateGroup
@@ -1114,7 +1566,8 @@ export const GroupService: GenService<{
     output: typeof FetchOffsetsResponseSchema;
   },
   /**
-   * Moves a consumer group to another position. A queue forgets all that it knows of the records of these partitions.
+   * Moves a consumer group to another position; a queue starts afresh with the records from there on. A queue that moves back
+   * keeps its unsettled records before that position. One that moves forward, or to BOUNDARY_LATEST, drops and counts them.
    * GROUP_ACTIVE as for DeleteGroup, unless forced.
    *
    * @generated from rpc kelda.v1.GroupService.ResetOffsets
@@ -1143,6 +1596,19 @@ export const GroupService: GenService<{
     methodKind: "unary";
     input: typeof PeekDeadLetterRequestSchema;
     output: typeof PeekDeadLetterResponseSchema;
+  },
+  /**
+   * Puts dead letters back into the queue, so that no other reader sees them again. They come with their first topic, partition
+   * and offset, and not before their due_time_ms, even if the log has deleted them. It goes in steps as RedriveDeadLetters does,
+   * and puts none back twice. GROUP_MISMATCH at a dead letter whose topic the queue no longer reads; LIMIT_REACHED while the
+   * queue's budget is full.
+   *
+   * @generated from rpc kelda.v1.GroupService.RetryDeadLetters
+   */
+  retryDeadLetters: {
+    methodKind: "unary";
+    input: typeof RetryDeadLettersRequestSchema;
+    output: typeof RetryDeadLettersResponseSchema;
   },
   /**
    * Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are

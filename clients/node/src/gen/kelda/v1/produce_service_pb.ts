@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/produce_service.proto.
  */
 export const file_kelda_v1_produce_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5rZWxkYS92MS9wcm9kdWNlX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIj4KD1Byb2R1Y2VyU2Vzc2lvbhIKCgJpZBgBIAEoCRINCgVlcG9jaBgCIAEoBRIQCghzZXF1ZW5jZRgDIAEoAyLDAgoOUHJvZHVjZVJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSAGIAQESKQoKcmVjb3JkX3NldBgDIAEoCzITLmtlbGRhLnYxLlJlY29yZFNldEgAEiYKBWJhdGNoGAQgASgLMhUua2VsZGEudjEuUmVjb3JkQmF0Y2hIABIcCgRhY2tzGAUgASgOMg4ua2VsZGEudjEuQWNrcxIqCgdzZXNzaW9uGAYgASgLMhkua2VsZGEudjEuUHJvZHVjZXJTZXNzaW9uEhwKD2V4cGVjdGVkX29mZnNldBgHIAEoA0gCiAEBEhUKCHRvcGljX2lkGAggASgESAOIAQFCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXRCCwoJX3RvcGljX2lkIm0KD1Byb2R1Y2VSZXNwb25zZRIqCgpwYXJ0aXRpb25zGAEgAygLMhYua2VsZGEudjEuUGFydGl0aW9uQWNrEhwKBGFja3MYAiABKA4yDi5rZWxkYS52MS5BY2tzEhAKCHRvcGljX2lkGAMgASgEIrwBCgxQYXJ0aXRpb25BY2sSEQoJcGFydGl0aW9uGAEgASgFEhgKC2Jhc2Vfb2Zmc2V0GAIgASgDSACIAQESFAoMcmVjb3JkX2NvdW50GAMgASgFEhEKCWR1cGxpY2F0ZRgEIAEoCBIbCg5hcHBlbmRfdGltZV9tcxgFIAEoA0gBiAEBEhYKDnJlY29yZF9pbmRleGVzGAYgAygFQg4KDF9iYXNlX29mZnNldEIRCg9fYXBwZW5kX3RpbWVfbXMidQoUUHJvZHVjZVN0cmVhbVJlcXVlc3QSJwoFaGVsbG8YASABKAsyFi5rZWxkYS52MS5Qcm9kdWNlSGVsbG9IABIpCgZhcHBlbmQYAiABKAsyFy5rZWxkYS52MS5Qcm9kdWNlQXBwZW5kSABCCQoHbWVzc2FnZSKlAQoVUHJvZHVjZVN0cmVhbVJlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5rZWxkYS52MS5Qcm9kdWNlV2VsY29tZUgAEiMKA2FjaxgCIAEoCzIULmtlbGRhLnYxLlByb2R1Y2VBY2tIABIvCgl0aHJvdHRsZWQYAyABKAsyGi5rZWxkYS52MS5Qcm9kdWNlVGhyb3R0bGVkSABCCQoHbWVzc2FnZSISChBQcm9kdWNlVGhyb3R0bGVkIqUBCgxQcm9kdWNlSGVsbG8SDQoFdG9waWMYASABKAkSHAoEYWNrcxgCIAEoDjIOLmtlbGRhLnYxLkFja3MSEgoKc2Vzc2lvbl9pZBgDIAEoCRIVCg1zZXNzaW9uX2Vwb2NoGAQgASgFEhkKEXdpdGhvdXRfc2VxdWVuY2VzGAUgASgIEhUKCHRvcGljX2lkGAYgASgESACIAQFCCwoJX3RvcGljX2lkIqIBCg5Qcm9kdWNlV2VsY29tZRIOCgZ3aW5kb3cYASABKAUSIAoGbGltaXRzGAIgASgLMhAua2VsZGEudjEuTGltaXRzEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIzCg5sYXN0X3NlcXVlbmNlcxgEIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblNlcXVlbmNlEhAKCHRvcGljX2lkGAUgASgEIj0KEVBhcnRpdGlvblNlcXVlbmNlEhEKCXBhcnRpdGlvbhgBIAEoBRIVCg1sYXN0X3NlcXVlbmNlGAIgASgDIu8BCg1Qcm9kdWNlQXBwZW5kEhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEhYKCXBhcnRpdGlvbhgCIAEoBUgBiAEBEikKCnJlY29yZF9zZXQYAyABKAsyEy5rZWxkYS52MS5SZWNvcmRTZXRIABImCgViYXRjaBgEIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoSAASEAoIc2VxdWVuY2UYBSABKAMSHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgDSAKIAQFCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXQikgEKClByb2R1Y2VBY2sSFgoOY29ycmVsYXRpb25faWQYASABKAQSJwoCb2sYAiABKAsyGS5rZWxkYS52MS5Qcm9kdWNlUmVzcG9uc2VIABIjCgVlcnJvchgDIAEoCzISLmdvb2dsZS5ycGMuU3RhdHVzSAASFAoMdGhyb3R0bGVkX21zGAQgASgDQggKBnJlc3VsdCo8CgRBY2tzEhQKEEFDS1NfVU5TUEVDSUZJRUQQABIPCgtBQ0tTX1FVT1JVTRABEg0KCUFDS1NfTk9ORRACMqYBCg5Qcm9kdWNlU2VydmljZRI+CgdQcm9kdWNlEhgua2VsZGEudjEuUHJvZHVjZVJlcXVlc3QaGS5rZWxkYS52MS5Qcm9kdWNlUmVzcG9uc2USVAoNUHJvZHVjZVN0cmVhbRIeLmtlbGRhLnYxLlByb2R1Y2VTdHJlYW1SZXF1ZXN0Gh8ua2VsZGEudjEuUHJvZHVjZVN0cmVhbVJlc3BvbnNlKAEwAUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_rpc_status, file_kelda_v1_limits, file_kelda_v1_record]);
+  fileDesc("Ch5rZWxkYS92MS9wcm9kdWNlX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIj4KD1Byb2R1Y2VyU2Vzc2lvbhIKCgJpZBgBIAEoCRINCgVlcG9jaBgCIAEoBRIQCghzZXF1ZW5jZRgDIAEoAyLDAgoOUHJvZHVjZVJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSAGIAQESKQoKcmVjb3JkX3NldBgDIAEoCzITLmtlbGRhLnYxLlJlY29yZFNldEgAEiYKBWJhdGNoGAQgASgLMhUua2VsZGEudjEuUmVjb3JkQmF0Y2hIABIcCgRhY2tzGAUgASgOMg4ua2VsZGEudjEuQWNrcxIqCgdzZXNzaW9uGAYgASgLMhkua2VsZGEudjEuUHJvZHVjZXJTZXNzaW9uEhwKD2V4cGVjdGVkX29mZnNldBgHIAEoA0gCiAEBEhUKCHRvcGljX2lkGAggASgESAOIAQFCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXRCCwoJX3RvcGljX2lkIm0KD1Byb2R1Y2VSZXNwb25zZRIqCgpwYXJ0aXRpb25zGAEgAygLMhYua2VsZGEudjEuUGFydGl0aW9uQWNrEhwKBGFja3MYAiABKA4yDi5rZWxkYS52MS5BY2tzEhAKCHRvcGljX2lkGAMgASgEIrwBCgxQYXJ0aXRpb25BY2sSEQoJcGFydGl0aW9uGAEgASgFEhgKC2Jhc2Vfb2Zmc2V0GAIgASgDSACIAQESFAoMcmVjb3JkX2NvdW50GAMgASgFEhEKCWR1cGxpY2F0ZRgEIAEoCBIbCg5hcHBlbmRfdGltZV9tcxgFIAEoA0gBiAEBEhYKDnJlY29yZF9pbmRleGVzGAYgAygFQg4KDF9iYXNlX29mZnNldEIRCg9fYXBwZW5kX3RpbWVfbXMidQoUUHJvZHVjZVN0cmVhbVJlcXVlc3QSJwoFaGVsbG8YASABKAsyFi5rZWxkYS52MS5Qcm9kdWNlSGVsbG9IABIpCgZhcHBlbmQYAiABKAsyFy5rZWxkYS52MS5Qcm9kdWNlQXBwZW5kSABCCQoHbWVzc2FnZSLQAQoVUHJvZHVjZVN0cmVhbVJlc3BvbnNlEisKB3dlbGNvbWUYASABKAsyGC5rZWxkYS52MS5Qcm9kdWNlV2VsY29tZUgAEiMKA2FjaxgCIAEoCzIULmtlbGRhLnYxLlByb2R1Y2VBY2tIABIvCgl0aHJvdHRsZWQYAyABKAsyGi5rZWxkYS52MS5Qcm9kdWNlVGhyb3R0bGVkSAASKQoGdXBkYXRlGAQgASgLMhcua2VsZGEudjEuUHJvZHVjZVVwZGF0ZUgAQgkKB21lc3NhZ2UiEgoQUHJvZHVjZVRocm90dGxlZCJKCg1Qcm9kdWNlVXBkYXRlEiAKBmxpbWl0cxgBIAEoCzIQLmtlbGRhLnYxLkxpbWl0cxIXCg9wYXJ0aXRpb25fY291bnQYAiABKAUiuwEKDFByb2R1Y2VIZWxsbxINCgV0b3BpYxgBIAEoCRIcCgRhY2tzGAIgASgOMg4ua2VsZGEudjEuQWNrcxISCgpzZXNzaW9uX2lkGAMgASgJEhUKDXNlc3Npb25fZXBvY2gYBCABKAUSGQoRd2l0aG91dF9zZXF1ZW5jZXMYBSABKAgSFQoIdG9waWNfaWQYBiABKARIAIgBARIUCgx3aXRoX3VwZGF0ZXMYByABKAhCCwoJX3RvcGljX2lkIqIBCg5Qcm9kdWNlV2VsY29tZRIOCgZ3aW5kb3cYASABKAUSIAoGbGltaXRzGAIgASgLMhAua2VsZGEudjEuTGltaXRzEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIzCg5sYXN0X3NlcXVlbmNlcxgEIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblNlcXVlbmNlEhAKCHRvcGljX2lkGAUgASgEIj0KEVBhcnRpdGlvblNlcXVlbmNlEhEKCXBhcnRpdGlvbhgBIAEoBRIVCg1sYXN0X3NlcXVlbmNlGAIgASgDIu8BCg1Qcm9kdWNlQXBwZW5kEhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEhYKCXBhcnRpdGlvbhgCIAEoBUgBiAEBEikKCnJlY29yZF9zZXQYAyABKAsyEy5rZWxkYS52MS5SZWNvcmRTZXRIABImCgViYXRjaBgEIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoSAASEAoIc2VxdWVuY2UYBSABKAMSHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgDSAKIAQFCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXQikgEKClByb2R1Y2VBY2sSFgoOY29ycmVsYXRpb25faWQYASABKAQSJwoCb2sYAiABKAsyGS5rZWxkYS52MS5Qcm9kdWNlUmVzcG9uc2VIABIjCgVlcnJvchgDIAEoCzISLmdvb2dsZS5ycGMuU3RhdHVzSAASFAoMdGhyb3R0bGVkX21zGAQgASgDQggKBnJlc3VsdCo8CgRBY2tzEhQKEEFDS1NfVU5TUEVDSUZJRUQQABIPCgtBQ0tTX1FVT1JVTRABEg0KCUFDS1NfTk9ORRACMqYBCg5Qcm9kdWNlU2VydmljZRI+CgdQcm9kdWNlEhgua2VsZGEudjEuUHJvZHVjZVJlcXVlc3QaGS5rZWxkYS52MS5Qcm9kdWNlUmVzcG9uc2USVAoNUHJvZHVjZVN0cmVhbRIeLmtlbGRhLnYxLlByb2R1Y2VTdHJlYW1SZXF1ZXN0Gh8ua2VsZGEudjEuUHJvZHVjZVN0cmVhbVJlc3BvbnNlKAEwAUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_rpc_status, file_kelda_v1_limits, file_kelda_v1_record]);
 
 /**
  * Makes repeats harmless: the broker remembers, per session and partition, which sequences it has appended.
@@ -305,6 +305,14 @@ export type ProduceStreamResponse = Message<"kelda.v1.ProduceStreamResponse"> & 
      */
     value: ProduceThrottled;
     case: "throttled";
+  } | {
+    /**
+     * The topic has changed.
+     *
+     * @generated from field: kelda.v1.ProduceUpdate update = 4;
+     */
+    value: ProduceUpdate;
+    case: "update";
   } | { case: undefined; value?: undefined };
 };
 
@@ -330,6 +338,34 @@ export type ProduceThrottled = Message<"kelda.v1.ProduceThrottled"> & {
  */
 export const ProduceThrottledSchema: GenMessage<ProduceThrottled> = /*@__PURE__*/
   messageDesc(file_kelda_v1_produce_service, 6);
+
+/**
+ * Replaces these fields of the ProduceWelcome. It also comes while the stream is idle, if the hello has with_updates.
+ *
+ * @generated from message kelda.v1.ProduceUpdate
+ */
+export type ProduceUpdate = Message<"kelda.v1.ProduceUpdate"> & {
+  /**
+   * What the topic takes.
+   *
+   * @generated from field: kelda.v1.Limits limits = 1;
+   */
+  limits?: Limits | undefined;
+
+  /**
+   * Number of partitions of the topic. It never falls.
+   *
+   * @generated from field: int32 partition_count = 2;
+   */
+  partitionCount: number;
+};
+
+/**
+ * Describes the message kelda.v1.ProduceUpdate.
+ * Use `create(ProduceUpdateSchema)` to create a new message.
+ */
+export const ProduceUpdateSchema: GenMessage<ProduceUpdate> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_produce_service, 7);
 
 /**
  * Opens a produce stream.
@@ -381,6 +417,13 @@ export type ProduceHello = Message<"kelda.v1.ProduceHello"> & {
    * @generated from field: optional uint64 topic_id = 6;
    */
   topicId?: bigint | undefined;
+
+  /**
+   * Send a ProduceUpdate whenever the topic changes.
+   *
+   * @generated from field: bool with_updates = 7;
+   */
+  withUpdates: boolean;
 };
 
 /**
@@ -388,7 +431,7 @@ export type ProduceHello = Message<"kelda.v1.ProduceHello"> & {
  * Use `create(ProduceHelloSchema)` to create a new message.
  */
 export const ProduceHelloSchema: GenMessage<ProduceHello> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_produce_service, 7);
+  messageDesc(file_kelda_v1_produce_service, 8);
 
 /**
  * Says what a produce stream may do.
@@ -438,7 +481,7 @@ export type ProduceWelcome = Message<"kelda.v1.ProduceWelcome"> & {
  * Use `create(ProduceWelcomeSchema)` to create a new message.
  */
 export const ProduceWelcomeSchema: GenMessage<ProduceWelcome> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_produce_service, 8);
+  messageDesc(file_kelda_v1_produce_service, 9);
 
 /**
  * The last sequence of a session in a partition.
@@ -466,7 +509,7 @@ export type PartitionSequence = Message<"kelda.v1.PartitionSequence"> & {
  * Use `create(PartitionSequenceSchema)` to create a new message.
  */
 export const PartitionSequenceSchema: GenMessage<PartitionSequence> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_produce_service, 9);
+  messageDesc(file_kelda_v1_produce_service, 10);
 
 /**
  * Records to append over a produce stream.
@@ -531,7 +574,7 @@ export type ProduceAppend = Message<"kelda.v1.ProduceAppend"> & {
  * Use `create(ProduceAppendSchema)` to create a new message.
  */
 export const ProduceAppendSchema: GenMessage<ProduceAppend> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_produce_service, 10);
+  messageDesc(file_kelda_v1_produce_service, 11);
 
 /**
  * Answers one append of a produce stream.
@@ -582,7 +625,7 @@ export type ProduceAck = Message<"kelda.v1.ProduceAck"> & {
  * Use `create(ProduceAckSchema)` to create a new message.
  */
 export const ProduceAckSchema: GenMessage<ProduceAck> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_produce_service, 11);
+  messageDesc(file_kelda_v1_produce_service, 12);
 
 /**
  * What a produce waits for before it is acknowledged.

@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/record.proto.
  */
 export const file_kelda_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("ChVrZWxkYS92MS9yZWNvcmQucHJvdG8SCGtlbGRhLnYxIiQKBkhlYWRlchILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwi4AEKCUxvZ1JlY29yZBIQCgNrZXkYASABKAxIAIgBARISCgV2YWx1ZRgCIAEoDEgBiAEBEiEKB2hlYWRlcnMYAyADKAsyEC5rZWxkYS52MS5IZWFkZXISGQoMdGltZXN0YW1wX21zGAQgASgDSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgFIAEoA0gDiAEBEhMKBnR0bF9tcxgGIAEoA0gEiAEBQgYKBF9rZXlCCAoGX3ZhbHVlQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCCQoHX3R0bF9tcyIxCglSZWNvcmRTZXQSJAoHcmVjb3JkcxgBIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZCJwCgtSZWNvcmRCYXRjaBIqCgtjb21wcmVzc2lvbhgBIAEoDjIVLmtlbGRhLnYxLkNvbXByZXNzaW9uEhQKDHJlY29yZF9jb3VudBgCIAEoBRIOCgZjcmMzMmMYAyABKAcSDwoHcmVjb3JkcxgEIAEoDCJgCgtTdG9yZWRCYXRjaBITCgtiYXNlX29mZnNldBgBIAEoAxIWCg5hcHBlbmRfdGltZV9tcxgCIAEoAxIkCgViYXRjaBgDIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoIl0KDkNvbnN1bWVkUmVjb3JkEg4KBm9mZnNldBgBIAEoAxIjCgZyZWNvcmQYAiABKAsyEy5rZWxkYS52MS5Mb2dSZWNvcmQSFgoOZGVsaXZlcnlfY291bnQYAyABKAUqgQEKC0NvbXByZXNzaW9uEhsKF0NPTVBSRVNTSU9OX1VOU1BFQ0lGSUVEEAASFAoQQ09NUFJFU1NJT05fTk9ORRABEhMKD0NPTVBSRVNTSU9OX0xaNBACEhQKEENPTVBSRVNTSU9OX1pTVEQQAxIUChBDT01QUkVTU0lPTl9HWklQEAQqYwoMUmVjb3JkRm9ybWF0Eh0KGVJFQ09SRF9GT1JNQVRfVU5TUEVDSUZJRUQQABIZChVSRUNPUkRfRk9STUFUX1JFQ09SRFMQARIZChVSRUNPUkRfRk9STUFUX0JBVENIRVMQAkJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z");
+  fileDesc("ChVrZWxkYS92MS9yZWNvcmQucHJvdG8SCGtlbGRhLnYxIiQKBkhlYWRlchILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAwi4AEKCUxvZ1JlY29yZBIQCgNrZXkYASABKAxIAIgBARISCgV2YWx1ZRgCIAEoDEgBiAEBEiEKB2hlYWRlcnMYAyADKAsyEC5rZWxkYS52MS5IZWFkZXISGQoMdGltZXN0YW1wX21zGAQgASgDSAKIAQESGgoNZGVsaXZlcl9hdF9tcxgFIAEoA0gDiAEBEhMKBnR0bF9tcxgGIAEoA0gEiAEBQgYKBF9rZXlCCAoGX3ZhbHVlQg8KDV90aW1lc3RhbXBfbXNCEAoOX2RlbGl2ZXJfYXRfbXNCCQoHX3R0bF9tcyIxCglSZWNvcmRTZXQSJAoHcmVjb3JkcxgBIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZCJwCgtSZWNvcmRCYXRjaBIqCgtjb21wcmVzc2lvbhgBIAEoDjIVLmtlbGRhLnYxLkNvbXByZXNzaW9uEhQKDHJlY29yZF9jb3VudBgCIAEoBRIOCgZjcmMzMmMYAyABKAcSDwoHcmVjb3JkcxgEIAEoDCJgCgtTdG9yZWRCYXRjaBITCgtiYXNlX29mZnNldBgBIAEoAxIWCg5hcHBlbmRfdGltZV9tcxgCIAEoAxIkCgViYXRjaBgDIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoIowBCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAMSIwoGcmVjb3JkGAIgASgLMhMua2VsZGEudjEuTG9nUmVjb3JkEhYKDmRlbGl2ZXJ5X2NvdW50GAMgASgFEi0KCmxhc3RfY2F1c2UYBCABKA4yGS5rZWxkYS52MS5SZWRlbGl2ZXJ5Q2F1c2UqgQEKC0NvbXByZXNzaW9uEhsKF0NPTVBSRVNTSU9OX1VOU1BFQ0lGSUVEEAASFAoQQ09NUFJFU1NJT05fTk9ORRABEhMKD0NPTVBSRVNTSU9OX0xaNBACEhQKEENPTVBSRVNTSU9OX1pTVEQQAxIUChBDT01QUkVTU0lPTl9HWklQEAQqYwoMUmVjb3JkRm9ybWF0Eh0KGVJFQ09SRF9GT1JNQVRfVU5TUEVDSUZJRUQQABIZChVSRUNPUkRfRk9STUFUX1JFQ09SRFMQARIZChVSRUNPUkRfRk9STUFUX0JBVENIRVMQAirUAQoPUmVkZWxpdmVyeUNhdXNlEiAKHFJFREVMSVZFUllfQ0FVU0VfVU5TUEVDSUZJRUQQABIbChdSRURFTElWRVJZX0NBVVNFX05BQ0tFRBABEiIKHlJFREVMSVZFUllfQ0FVU0VfTEVBU0VfRVhQSVJFRBACEiAKHFJFREVMSVZFUllfQ0FVU0VfTUVNQkVSX0xPU1QQAxIdChlSRURFTElWRVJZX0NBVVNFX1JFTEVBU0VEEAQSHQoZUkVERUxJVkVSWV9DQVVTRV9SRURSSVZFThAFQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM");
 
 /**
  * A header of a record. Headers keep their order, and a key may occur several times.
@@ -245,6 +245,13 @@ export type ConsumedRecord = Message<"kelda.v1.ConsumedRecord"> & {
    * @generated from field: int32 delivery_count = 3;
    */
   deliveryCount: number;
+
+  /**
+   * In a queue: why it comes again.
+   *
+   * @generated from field: kelda.v1.RedeliveryCause last_cause = 4;
+   */
+  lastCause: RedeliveryCause;
 };
 
 /**
@@ -336,4 +343,59 @@ export enum RecordFormat {
  */
 export const RecordFormatSchema: GenEnum<RecordFormat> = /*@__PURE__*/
   enumDesc(file_kelda_v1_record, 1);
+
+/**
+ * Why a queue delivers a record again.
+ *
+ * @generated from enum kelda.v1.RedeliveryCause
+ */
+export enum RedeliveryCause {
+  /**
+   * This is its first delivery, or the cause is not known.
+   *
+   * @generated from enum value: REDELIVERY_CAUSE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * A member nacked it.
+   *
+   * @generated from enum value: REDELIVERY_CAUSE_NACKED = 1;
+   */
+  NACKED = 1,
+
+  /**
+   * Its lease ran out.
+   *
+   * @generated from enum value: REDELIVERY_CAUSE_LEASE_EXPIRED = 2;
+   */
+  LEASE_EXPIRED = 2,
+
+  /**
+   * Its member was lost.
+   *
+   * @generated from enum value: REDELIVERY_CAUSE_MEMBER_LOST = 3;
+   */
+  MEMBER_LOST = 3,
+
+  /**
+   * Its member left or released it, or a node could not send it. That delivery did not count.
+   *
+   * @generated from enum value: REDELIVERY_CAUSE_RELEASED = 4;
+   */
+  RELEASED = 4,
+
+  /**
+   * It was a dead letter, and RetryDeadLetters put it back. Its deliveries count from 1 again.
+   *
+   * @generated from enum value: REDELIVERY_CAUSE_REDRIVEN = 5;
+   */
+  REDRIVEN = 5,
+}
+
+/**
+ * Describes the enum kelda.v1.RedeliveryCause.
+ */
+export const RedeliveryCauseSchema: GenEnum<RedeliveryCause> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_record, 2);
 

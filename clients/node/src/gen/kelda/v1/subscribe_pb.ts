@@ -104,8 +104,8 @@ export type SubscribeHello = Message<"kelda.v1.SubscribeHello"> & {
   group: string;
 
   /**
-   * Its topics. Absent: those it has; UNKNOWN_GROUP if it does not exist. Others than it has: GROUP_MISMATCH, see
-   * GroupService.UpdateGroup.
+   * The topics that this member gets records of. The consumer group gains those that it lacks, and keeps them until
+   * GroupService.UpdateGroup removes them. Absent: all that it has; UNKNOWN_GROUP if it does not exist.
    *
    * @generated from field: kelda.v1.GroupTopics topics = 2;
    */
@@ -119,7 +119,7 @@ export type SubscribeHello = Message<"kelda.v1.SubscribeHello"> & {
   mode: GroupMode;
 
   /**
-   * Where a new consumer group starts in the partitions that exist now. Absent: earliest.
+   * Where the consumer group starts in the partitions that this hello adds to it. Absent: earliest.
    *
    * @generated from field: kelda.v1.StartPosition start = 4;
    */
@@ -164,7 +164,7 @@ export type SubscribeHello = Message<"kelda.v1.SubscribeHello"> & {
   processingTimeoutMs: number;
 
   /**
-   * LOG: how long the member may take to give a partition up: 100 to 3,600,000. 0: 30,000.
+   * LOG: how long the member may take to give a partition up: 100 to 86,400,000. 0: its processing timeout.
    *
    * @generated from field: int32 revoke_timeout_ms = 10;
    */
@@ -668,7 +668,8 @@ export const SubscribeConfirmSchema: GenMessage<SubscribeConfirm> = /*@__PURE__*
  */
 export type SubscribeHeartbeat = Message<"kelda.v1.SubscribeHeartbeat"> & {
   /**
-   * LOG: where this stream is. Queues: where the consumer group is. Of more than 100 partitions, those with the most lag.
+   * LOG: where this stream is. Queues: where the consumer group is in the member's topics. Of more than 100 partitions, those
+   * with the most lag.
    *
    * @generated from field: repeated kelda.v1.GroupPosition positions = 1;
    */
