@@ -7,6 +7,8 @@ import { once } from "node:events";
 import { readdirSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
+import { jsonValue, readJson } from "@kelda/client";
+import { startBroker } from "@kelda/client/testing";
 
 const timeout = 120_000;
 const run = (file) => execFileSync(process.execPath, [file], { encoding: "utf8", timeout });
@@ -31,6 +33,22 @@ test("the programs of the releases pass", () => {
   const programs = readdirSync(".").filter((name) => /^release-.*\.js$/.test(name));
   assert.ok(programs.length > 0);
   for (const program of programs) assert.match(run(program), /has passed/);
+});
+
+test("the fixture starts brokers of their own, and ends them", { timeout }, async () => {
+  // With this variable, the broker would refuse to start.
+  process.env.KELDA_WORKERS = "none";
+  for (const { client, address, close } of await Promise.all([startBroker(), startBroker()])) {
+    await client.admin.topics.create({ name: "orders" });
+    await (await client.producer("orders")).send({ value: jsonValue({ address }) });
+    const orders = [];
+    for await (const record of await client.reader("orders")) orders.push(readJson(record));
+    assert.deepEqual(orders, [{ address }]);
+    await close();
+    await assert.rejects(fetch(`http://${address}/health`));
+  }
+  await assert.rejects(startBroker({ flags: ["--no-such-flag"] }), /ended with 2.*no-such-flag/s);
+  await assert.rejects(startBroker({ binary: "./missing" }), { code: "FAILED_PRECONDITION" });
 });
 
 test("the worker ships an order and stops at SIGTERM", { timeout }, async (t) => {

@@ -2,14 +2,17 @@ import { readFileSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { Admin } from "./admin/admin.js";
 import { loadCodecs, unpack } from "./batch/codec.js";
+import { BOOLEAN, check, checked, either, OBJECT, type Rules, TEXT } from "./check/options.js";
 import { invalid } from "./errors.js";
+import { Log, type Logger } from "./log.js";
 import { Member } from "./member/member.js";
 import type { MemberOptions } from "./member/options.js";
-import { addresses, Channel, type ConnectionOptions } from "./net/channel.js";
+import { addresses, Channel, CONNECTION_RULES, type ConnectionOptions } from "./net/channel.js";
 import { Connection } from "./net/connection.js";
 import { Scope } from "./net/scope.js";
 import { tokenFile } from "./net/token-file.js";
-import { Producer, type ProducerOptions } from "./producer/producer.js";
+import { type ProducerOptions, producerSettings } from "./producer/options.js";
+import { Producer } from "./producer/producer.js";
 import { Reader, type ReaderOptions } from "./reader/reader.js";
 
 /** The files of TLS, in PEM. The client reads them when it is made. */
@@ -28,13 +31,27 @@ export interface ClientOptions extends ConnectionOptions {
   tls?: boolean | TlsOptions | undefined;
   /** A file with the token. It is read again after two seconds, and after UNAUTHENTICATED. */
   tokenFile?: string | undefined;
+  /** Gets gaps, failed handlers, outages, ended members and lost records. Default `console`. */
+  logger?: Logger | undefined;
 }
+
+const PATH = either(TEXT, ["a file URL", (it) => it instanceof URL]);
+const RULES: Rules<ClientOptions> = {
+  ...CONNECTION_RULES,
+  tls: either(BOOLEAN, OBJECT),
+  tokenFile: PATH,
+  logger: [
+    "an object with warn() and error()",
+    (it) => ["warn", "error"].every((level) => typeof Object(it)[level] === "function"),
+  ],
+};
 
 /** The connections to a cluster. One client serves a whole process. */
 export class Client implements AsyncDisposable {
   /** Topics, consumer groups, quotas and nodes. */
   readonly admin: Admin;
   readonly #channel: Channel;
+  readonly #logger: Logger;
   readonly #connections: Connection[];
   readonly #producers = new Set<Producer>();
   readonly #members = new Set<Member>();
@@ -46,14 +63,16 @@ export class Client implements AsyncDisposable {
    * be read, or the certificate and the key are malformed.
    */
   constructor(options: ClientOptions) {
-    if (options.token !== undefined && options.tokenFile !== undefined) {
+    const settings = checked("the options of a client", options, RULES);
+    if (settings.token !== undefined && settings.tokenFile !== undefined) {
       throw invalid("give either token or tokenFile");
     }
-    const token = options.tokenFile === undefined ? options.token : tokenFile(options.tokenFile);
-    const tls = options.tls ? secureContext(options.tls === true ? {} : options.tls) : undefined;
-    this.#connections = addresses(options.servers).map((address) => new Connection(address, tls));
+    const token = settings.tokenFile === undefined ? settings.token : tokenFile(settings.tokenFile);
+    const tls = settings.tls ? secureContext(settings.tls === true ? {} : settings.tls) : undefined;
+    this.#connections = addresses(settings.servers).map((address) => new Connection(address, tls));
     const nodes = this.#connections.map(({ node }) => node);
-    this.#channel = new Channel(nodes, { ...options, token });
+    this.#channel = new Channel(nodes, { ...settings, token });
+    this.#logger = settings.logger ?? console;
     this.admin = new Admin(this.#channel);
   }
 
@@ -63,10 +82,15 @@ export class Client implements AsyncDisposable {
    * @throws KeldaError UNKNOWN_TOPIC, or another error of its first stream.
    */
   async producer(topic: string, options: ProducerOptions = {}): Promise<Producer> {
+    check("the topic", topic, TEXT);
+    const settings = producerSettings(options);
+    const log = new Log(this.#logger, `producer of ${topic}`);
     const scope = new Scope(this.#channel.scope);
-    const opening = new Scope(undefined, options.signal);
+    const opening = new Scope(undefined, settings.signal);
     try {
-      const producer = await opening.race(Producer.open(this.#channel, scope, topic, options));
+      const producer = await opening.race(
+        Producer.open(this.#channel, scope, topic, settings, log),
+      );
       this.#producers.add(producer);
       scope.onAbort(() => this.#producers.delete(producer));
       return producer;
@@ -94,7 +118,9 @@ export class Client implements AsyncDisposable {
    * @throws KeldaError INVALID_ARGUMENT for a malformed option.
    */
   member(options: MemberOptions): Member {
-    const member: Member = new Member(this.#channel, options, () => this.#members.delete(member));
+    const member: Member = new Member(this.#channel, options, this.#logger, () =>
+      this.#members.delete(member),
+    );
     this.#members.add(member);
     return member;
   }
@@ -103,11 +129,16 @@ export class Client implements AsyncDisposable {
    * Closes the members, then the producers that their handlers may use, then the readers and the
    * connections. Calls that are still under way fail with CANCELLED. A handler must not wait for it.
    *
-   * @throws KeldaError as {@link Producer.close} does.
+   * @throws KeldaError as {@link Producer.close} does, otherwise as {@link Member.close} does.
    */
   async close(): Promise<void> {
-    await Promise.all(Array.from(this.#members, (member) => member.close()));
-    const closed = await Promise.allSettled(Array.from(this.#producers, (it) => it.close()));
+    const members = await Promise.allSettled(Array.from(this.#members, (it) => it.close()));
+    const closed = [];
+    // Another producer may open, and take records, while these flush.
+    while (this.#producers.size > 0) {
+      closed.push(...(await Promise.allSettled(Array.from(this.#producers, (it) => it.close()))));
+    }
+    closed.push(...members);
     this.#channel.close();
     for (const connection of this.#connections) connection.close();
     for (const result of closed) if (result.status === "rejected") throw result.reason;
@@ -119,7 +150,9 @@ export class Client implements AsyncDisposable {
   }
 }
 
-function secureContext({ caFile, certFile, keyFile }: TlsOptions): SecureContext {
+function secureContext(options: TlsOptions): SecureContext {
+  const rules = { caFile: PATH, certFile: PATH, keyFile: PATH };
+  const { caFile, certFile, keyFile } = checked("tls", options, rules);
   if ((certFile === undefined) !== (keyFile === undefined)) {
     throw invalid("give both certFile and keyFile, or neither");
   }

@@ -120,12 +120,6 @@ export function messageOf(error: unknown): string {
   }
 }
 
-/** Returns the value of an option after a check of its lower bound. */
-export function atLeast(least: number, name: string, value: number): number {
-  if (!(value >= least)) throw invalid(`${name} must be at least ${least}, not ${value}`);
-  return value;
-}
-
 function isRetryable(code: Code, reason: string | undefined): boolean {
   const known = ErrorReasonSchema.values.find((it) => it.number > 0 && it.localName === reason);
   return known ? getOption(known, errorOption).retryable : RETRYABLE_CODES.includes(code);

@@ -13,8 +13,27 @@
 export { type Compression, packBatch, unpackBatch } from "./batch/codec.js";
 export { Client, type ClientOptions, type TlsOptions } from "./client.js";
 export { RejectError } from "./errors.js";
+export type { Logger } from "./log.js";
+export {
+  type Attempt,
+  type BatchContext,
+  type BatchHandler,
+  type Cause,
+  type Handler,
+  type HandlerContext,
+  NackError,
+  type WorkContext,
+} from "./member/handler.js";
 export type { Member } from "./member/member.js";
-export type { Handler, HandlerContext, MemberOptions, Mode, Notice } from "./member/options.js";
+export type {
+  BatchOptions,
+  MemberOptions,
+  Mode,
+  Notice,
+  OwnedPartition,
+  RunOptions,
+} from "./member/options.js";
 export type { Delivery } from "./producer/batch.js";
-export type { Producer, ProducerOptions, SendOptions } from "./producer/producer.js";
+export type { ProducerOptions, SendOptions } from "./producer/options.js";
+export type { Producer } from "./producer/producer.js";
 export * from "./shared.js";

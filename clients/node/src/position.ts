@@ -1,9 +1,12 @@
 import { create } from "@bufbuild/protobuf";
+import { check, either, OBJECT, oneOf, TEXT } from "./check/options.js";
 import { invalid } from "./errors.js";
 import { Boundary, type StartPosition, StartPositionSchema } from "./gen/kelda/v1/position_pb.js";
 
 /** A place in each partition: an end of the log, an offset, or a time in milliseconds since 1970. */
 export type Start = "earliest" | "latest" | { offset: bigint } | { timestampMs: number };
+
+export const START = either(oneOf(["earliest", "latest"]), OBJECT);
 
 /** Where a reader goes on. Save it as text: the clients of all languages read that. */
 export class Position {
@@ -24,6 +27,7 @@ export class Position {
    * @throws KeldaError INVALID_ARGUMENT if the text is no position.
    */
   static parse(text: string): Position {
+    check("a position", text, TEXT);
     const refusal = () => invalid(`${JSON.stringify(text)} is no position such as "7:0=120,1=88"`);
     const number = (digits: string | undefined, bits: bigint) => {
       if (!digits || !/^\d+$/.test(digits) || BigInt(digits) >> bits) throw refusal();
@@ -61,7 +65,6 @@ export function startPosition(start: Start): StartPosition {
 function place(start: Start): StartPosition["position"] {
   if (start === "earliest") return { case: "boundary", value: Boundary.EARLIEST };
   if (start === "latest") return { case: "boundary", value: Boundary.LATEST };
-  // Plain JavaScript may pass anything, such as the text of a position.
   const { offset, timestampMs = Number.NaN }: { offset?: bigint; timestampMs?: number } = start;
   if (offset !== undefined) return { case: "offset", value: offset };
   if (!Number.isFinite(timestampMs)) {

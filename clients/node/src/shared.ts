@@ -13,3 +13,11 @@ export type { TokenSource } from "./net/token.js";
 export { Position, type Start } from "./position.js";
 export type { Reader, ReaderOptions } from "./reader/reader.js";
 export type { Bytes, ConsumedRecord, Gap, Header, NewRecord, RecordPosition } from "./record.js";
+export {
+  jsonValue,
+  protobufValue,
+  readJson,
+  readProtobuf,
+  readText,
+  type WithValue,
+} from "./values.js";

@@ -58,21 +58,26 @@ export class Tracing {
     return traced;
   }
 
-  /** Runs a handler in a span below the context of its record. */
-  async process(group: string, record: ConsumedRecord, handle: () => unknown): Promise<void> {
+  /** Runs a handler in a span below the context of its record. That of a batch only links to them. */
+  async process(group: string, records: ConsumedRecord[], handle: () => unknown): Promise<void> {
     const { context, trace, ROOT_CONTEXT, SpanKind } = this.#api;
-    const remote = this.#remoteContext(record);
+    const remotes = records.flatMap((record) => this.#remoteContext(record) ?? []);
+    const single = records.length === 1 ? records[0] : undefined;
+    const remote = single && remotes[0];
+    const topic = records[0]?.topic ?? "";
     const parent = remote ? trace.setSpanContext(ROOT_CONTEXT, remote) : ROOT_CONTEXT;
     const options = {
       kind: SpanKind.CONSUMER,
-      links: remote ? [{ context: remote }] : [],
+      links: remotes.map((linked) => ({ context: linked })),
       attributes: {
-        ...attributes("process", record.topic),
+        ...attributes("process", topic),
         "messaging.consumer.group.name": group,
-        "messaging.destination.partition.id": String(record.partition),
+        ...(single
+          ? { "messaging.destination.partition.id": String(single.partition) }
+          : { "messaging.batch.message_count": records.length }),
       },
     };
-    const span = this.#tracer.startSpan(`process ${record.topic}`, options, parent);
+    const span = this.#tracer.startSpan(`process ${topic}`, options, parent);
     try {
       await context.with(trace.setSpan(parent, span), handle);
       span.end();

@@ -1,8 +1,16 @@
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { Admin } from "./admin/admin.js";
+import { CALL_RULES, check, checked, PARTITION } from "./check/options.js";
+import { checkRecord } from "./check/record.js";
 import { invalid } from "./errors.js";
 import { ProduceService } from "./gen/kelda/v1/produce_service_pb.js";
-import { addresses, type CallOptions, Channel, type ConnectionOptions } from "./net/channel.js";
+import {
+  addresses,
+  type CallOptions,
+  Channel,
+  CONNECTION_RULES,
+  type ConnectionOptions,
+} from "./net/channel.js";
 import { Node } from "./net/nodes.js";
 import { Reader, type ReaderOptions } from "./reader/reader.js";
 import { type NewRecord, type RecordPosition, toBytes } from "./record.js";
@@ -28,12 +36,13 @@ export class WebClient {
    * @throws KeldaError INVALID_ARGUMENT for a malformed option.
    */
   constructor(options: ConnectionOptions) {
-    const nodes = addresses(options.servers).map((baseUrl) => {
+    const settings = checked("the options of a client", options, CONNECTION_RULES);
+    const nodes = addresses(settings.servers).map((baseUrl) => {
       if (!/^https?:\/\//.test(baseUrl))
         throw invalid(`${baseUrl} must start with http:// or https://`);
       return new Node(baseUrl, createGrpcWebTransport({ baseUrl }));
     });
-    this.#channel = new Channel(nodes, options);
+    this.#channel = new Channel(nodes, settings);
     this.admin = new Admin(this.#channel);
   }
 
@@ -57,9 +66,13 @@ export class WebClient {
     records: readonly NewRecord[],
     options: ProduceOptions = {},
   ): Promise<RecordPosition[]> {
+    check("records", records, ["an array", Array.isArray]);
+    for (const record of records) checkRecord(record);
+    const rules = { ...CALL_RULES, partition: PARTITION };
+    const { partition, ...call } = checked("the options of a produce", options, rules);
     const payload = { case: "recordSet", value: { records: records.map(toMessage) } } as const;
-    const request = { topic, partition: options.partition, payload };
-    const answer = await this.#channel.callOnce(ProduceService.method.produce, request, options);
+    const request = { topic, partition, payload };
+    const answer = await this.#channel.callOnce(ProduceService.method.produce, request, call);
     const positions = new Array<RecordPosition>(records.length);
     for (const { partition, baseOffset = 0n, recordCount, recordIndexes } of answer.partitions) {
       for (let index = 0; index < recordCount; index++) {
@@ -83,12 +96,12 @@ export class WebClient {
   }
 }
 
-function toMessage({ key, value, headers = [], timestampMs, deliverAtMs, ttlMs }: NewRecord) {
+function toMessage({ key, value, headers, timestampMs, deliverAtMs, ttlMs }: NewRecord) {
   const time = (ms: number | undefined) => (ms === undefined ? undefined : BigInt(ms));
   return {
     key: key === undefined ? undefined : toBytes(key),
     value: value === undefined ? undefined : toBytes(value),
-    headers: headers.map((header) => ({ key: header.key, value: toBytes(header.value) })),
+    headers: headers?.map((header) => ({ key: header.key, value: toBytes(header.value) })),
     timestampMs: time(timestampMs),
     deliverAtMs: time(deliverAtMs),
     ttlMs: time(ttlMs),

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recordSize } from "../src/batch/writer.js";
 import { KeldaError, type NewRecord, partitionForKey } from "../src/index.js";
+import { producerSettings } from "../src/producer/options.js";
 import { Outbox, type OutboxOptions } from "../src/producer/outbox.js";
 import { status } from "./support.js";
 
@@ -34,6 +35,31 @@ test("a batch lingers, but a full one passes it", () => {
   assert.equal(outbox.wakeAt(8), 50);
   assert.equal(outbox.wakeAt(1), 1000);
   assert.deepEqual(sent(8, 50), ["2:0/0", "3:1/1"]);
+});
+
+test("by default, batches go at once while nothing is in flight, and fill otherwise", () => {
+  const { outbox, add, sent } = setUp({
+    lingerMs: producerSettings({}).lingerMs,
+    batchBytes: 1000,
+    batchRecords: 2,
+  });
+  for (const partition of [0, 1]) add(partition);
+  assert.deepEqual(sent(), ["1:0/0", "2:1/0"]);
+  for (const now of [1, 2]) {
+    add(0, now);
+    assert.deepEqual(sent(8, now), []);
+  }
+  for (const id of [1n, 2n]) outbox.acknowledge(id, 0n);
+  assert.deepEqual(sent(8, 3), ["3:0/1"]);
+  add(1, 4);
+  add(0, 4);
+  // A partition without acks holds another up only briefly.
+  assert.deepEqual([sent(8, 8), outbox.wakeAt(8)], [[], 9]);
+  assert.deepEqual(sent(8, 500), ["4:1/1"]);
+
+  const lingering = setUp(producerSettings({ lingerMs: 1 }));
+  lingering.add(0);
+  assert.deepEqual(lingering.sent(), []);
 });
 
 test("a key decides the partition, and other records stick to one for a batch", () => {
@@ -76,13 +102,14 @@ test("a refused batch fails alone, and those after it go on in the next epoch", 
   assert.deepEqual([sent(), outbox.epoch], [["4:0/0", "5:0/1"], 1]);
   outbox.acknowledge(4n, 10n);
   outbox.acknowledge(5n, 11n);
+  assert.equal(outbox.losses.first, malformed);
   await assert.rejects(bad.result(), malformed);
   const results = await Promise.all([after, other, newest].map((it) => it.result()));
   assert.deepEqual(
     results.map(({ offset }) => offset),
     [10n, 7n, 11n],
   );
-  assert.equal(outbox.unreported, malformed);
+  assert.equal(outbox.losses.first, undefined);
 });
 
 test("the sequence of a batch that has timed out is not used again in its epoch", async () => {
@@ -97,7 +124,7 @@ test("the sequence of a batch that has timed out is not used again in its epoch"
   assert.deepEqual([sent(8, 1000), outbox.epoch], [["4:0/0"], 1]);
   const codes = (await results).map((it) => it.status === "rejected" && it.reason.code);
   assert.deepEqual(codes, ["DEADLINE_EXCEEDED", "ABORTED"]);
-  assert.equal(outbox.unreported, undefined);
+  assert.equal(outbox.losses.first, undefined);
 });
 
 test("a quota restarts the timeouts, but not of a batch that is refused again and again", () => {

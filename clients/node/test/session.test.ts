@@ -1,97 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import { type MemberOptions, RejectError } from "../src/index.js";
-import type { Job } from "../src/member/backlog.js";
-import { Session } from "../src/member/session.js";
-import {
-  SettleAction,
-  type SubscribeRequest,
-  SubscribeRequestSchema,
-  SubscribeResponseSchema,
-} from "../src/proto.js";
+import { RejectError } from "../src/index.js";
+import { Play } from "./play.js";
 import { status } from "./support.js";
-
-/** A session that has joined, with short ways to play the broker. */
-class Play {
-  readonly session: Session;
-  now = 0;
-
-  constructor(options: Omit<MemberOptions, "group">) {
-    this.session = new Session({ group: "g", topics: ["t"], ...options });
-    this.welcome(false);
-    if (options.mode === "log") this.assign(1n);
-  }
-
-  take(event: MessageInitShape<typeof SubscribeResponseSchema>["event"]) {
-    this.session.take(create(SubscribeResponseSchema, { event }), this.now);
-  }
-
-  welcome(resumed: boolean) {
-    this.take({ case: "welcome", value: { resumed, resumeToken: "r", config: { leaseMs: 900 } } });
-  }
-
-  assign(epoch: bigint) {
-    const partitions = [0, 1].map((partition) => ({ topic: "t", partition, epoch }));
-    this.take({ case: "assign", value: { partitions } });
-  }
-
-  records(offsets: number[], { partition = 0, epoch = 1n, leaseId = 1n, keys = "" } = {}) {
-    const records = offsets.map((offset, index) => ({
-      offset: BigInt(offset),
-      record: {
-        key: keys ? Buffer.from(keys.charAt(index)) : undefined,
-        value: new Uint8Array(10),
-      },
-    }));
-    const credit = { records: BigInt(offsets.length), bytes: BigInt(10 * offsets.length) };
-    const value = { topic: "t", partition, epoch, leaseId, leaseLeftMs: 900n, records, credit };
-    this.take({ case: "records", value });
-  }
-
-  confirm(correlationId: bigint, error?: ReturnType<typeof status>) {
-    const outcome = { error, refusedIndexes: error ? [0] : [] };
-    this.take({ case: "confirm", value: { correlationId, outcome } });
-  }
-
-  /** Starts all jobs that may run, and expects their offsets. */
-  start(...offsets: number[]): [Job, Job, Job] {
-    this.session.tick(this.now);
-    const jobs = [];
-    for (let job = this.session.start(); job; job = this.session.start()) jobs.push(job);
-    assert.deepEqual(
-      jobs.map(({ record }) => Number(record.offset)),
-      offsets,
-    );
-    return jobs as [Job, Job, Job];
-  }
-
-  /** Returns all messages in short. */
-  messages(): string[] {
-    this.session.tick(this.now);
-    const all = [];
-    for (let message = this.session.message(); message; message = this.session.message()) {
-      all.push(...describe(create(SubscribeRequestSchema, { message })));
-    }
-    return all;
-  }
-
-  verdicts(): string[] {
-    return this.messages().filter((message) => !message.startsWith("credit"));
-  }
-}
-
-function describe({ message }: SubscribeRequest): string[] {
-  if (message.case === "credit") return [`credit ${message.value.records}`];
-  if (message.case === "commit")
-    return message.value.offsets.map((it) => `commit ${it.partition}=${it.offset}`);
-  if (message.case === "revokeDone")
-    return message.value.partitions.map((it) => `revoked ${it.partition}`);
-  if (message.case !== "settle") return [];
-  return message.value.settlements.map(({ action, ranges }) => {
-    return `${SettleAction[action]} ${ranges.map((it) => `${it.startOffset}..${it.endOffset}`)}`;
-  });
-}
 
 test("log: a partition has one job at a time, and is committed after it", () => {
   const play = new Play({ mode: "log", concurrency: 4 });
@@ -99,7 +10,7 @@ test("log: a partition has one job at a time, and is committed after it", () => 
   play.records([5], { partition: 1 });
   const [first] = play.start(0, 5);
   assert.deepEqual(play.verdicts(), []);
-  play.session.finish(first);
+  play.finish(first);
   play.start(1);
   assert.deepEqual(play.verdicts(), ["commit 0=1"]);
 });
@@ -110,7 +21,7 @@ test("log: a partition is given up after its running job and its commit", () => 
   const [job] = play.start(0);
   play.take({ case: "revoke", value: { partitions: [{ topic: "t", epoch: 1n }] } });
   assert.deepEqual(play.verdicts(), []);
-  play.session.finish(job);
+  play.finish(job);
   play.start();
   assert.deepEqual(play.verdicts(), ["commit 0=1"]);
   play.confirm(1n, status(14, "NO_LEADER"));
@@ -124,8 +35,8 @@ test("log: a partition is given up after its running job and its commit", () => 
 test("log: a stopped member repeats a commit that the broker could not check, three times", () => {
   const play = new Play({ mode: "log" });
   play.records([0]);
-  play.session.finish(play.start(0)[0]);
-  play.session.stop();
+  play.finish(play.start(0)[0]);
+  play.session.work.stop();
   for (const id of [1n, 2n, 3n, 4n]) {
     play.take({ case: "heartbeat", value: {} });
     assert.deepEqual(play.verdicts(), ["commit 0=1"]);
@@ -137,24 +48,27 @@ test("log: a stopped member repeats a commit that the broker could not check, th
 test("log: a record that comes twice on one stream runs once", () => {
   const play = new Play({ mode: "log" });
   play.records([0, 0]);
-  play.session.finish(play.start(0)[0]);
+  play.finish(play.start(0)[0]);
   play.start();
 });
 
 test("log: a resumed session repeats its unconfirmed commit and no record", () => {
   const play = new Play({ mode: "log" });
   play.records([0, 1, 2]);
-  play.session.finish(play.start(0)[0]);
+  play.finish(play.start(0)[0]);
   const [running] = play.start(1);
   play.verdicts();
   play.welcome(true);
   play.assign(1n);
   play.records([0, 1, 2]);
   assert.deepEqual(play.verdicts(), ["commit 0=1"]);
-  play.session.finish(running);
-  play.session.finish(play.start(2)[0]);
+  play.finish(running);
+  play.finish(play.start(2)[0]);
   play.start();
-  assert.deepEqual([play.session.hello.resumeToken, play.session.hello.topics], ["r", undefined]);
+  assert.deepEqual(
+    [play.session.hello.resumeToken, play.session.hello.topics?.names],
+    ["r", ["t"]],
+  );
 });
 
 test("log: a job of a lost epoch commits nothing, but still holds its partition up", () => {
@@ -165,7 +79,7 @@ test("log: a job of a lost epoch commits nothing, but still holds its partition 
   play.records([9]);
   play.records([7], { epoch: 2n });
   play.start();
-  play.session.finish(stale);
+  play.finish(stale);
   play.start(7);
   assert.deepEqual(play.verdicts(), []);
 });
@@ -173,10 +87,10 @@ test("log: a job of a lost epoch commits nothing, but still holds its partition 
 test("log: an error of the handler stops the member without a commit", () => {
   const play = new Play({ mode: "log" });
   play.records([0, 1]);
-  play.session.finish(play.start(0)[0], { error: "boom" });
+  play.finish(play.start(0)[0], { error: "boom" });
   play.start();
   assert.deepEqual([play.messages(), play.session.isFinished], [[], true]);
-  assert.deepEqual(play.session.failure, { error: "boom" });
+  assert.deepEqual(play.session.work.failure, { error: "boom" });
 });
 
 test("log: a gap is committed only after the records before it", () => {
@@ -184,14 +98,14 @@ test("log: a gap is committed only after the records before it", () => {
   play.records([0]);
   play.take({ case: "gap", value: { topic: "t", fromOffset: 1n, toOffset: 50n } });
   assert.deepEqual(play.verdicts(), []);
-  play.session.finish(play.start(0)[0]);
+  play.finish(play.start(0)[0]);
   assert.deepEqual(play.verdicts(), ["commit 0=50"]);
 });
 
 test("log: a commit that the broker could not check is repeated at its heartbeat", () => {
   const play = new Play({ mode: "log" });
   play.records([0]);
-  play.session.finish(play.start(0)[0]);
+  play.finish(play.start(0)[0]);
   play.verdicts();
   play.confirm(1n, status(14, "NO_LEADER"));
   assert.deepEqual(play.verdicts(), []);
@@ -208,7 +122,7 @@ test("credit covers only the free room, in records and in bytes", () => {
   play.records([0, 1]);
   const [job] = play.start(0, 1);
   assert.deepEqual(play.messages(), []);
-  play.session.finish(job);
+  play.finish(job);
   assert.deepEqual(play.messages(), ["ACK 0..1", "credit 1"]);
 
   const small = new Play({ mode: "queue", concurrency: 1, prefetchRecords: 2, bufferBytes: 10 });
@@ -222,12 +136,12 @@ test("queue: errors nack or reject, and the member ends after the confirm", () =
   const play = new Play({ mode: "queue", concurrency: 3 });
   play.records([0, 1, 2, 3]);
   const [a, b, c] = play.start(0, 1, 2);
-  play.session.stop();
-  assert.deepEqual(play.messages(), ["RELEASE 3..4"]);
-  play.session.finish(a);
-  play.session.finish(b, { error: new Error("again") });
-  play.session.finish(c, { error: new RejectError("never") });
-  assert.deepEqual(play.messages(), ["ACK 0..1", "NACK 1..2", "REJECT 2..3"]);
+  play.finish(b, { error: new Error("again") });
+  play.session.work.stop();
+  assert.deepEqual(play.messages(), ["NACK 1..2", "RELEASE 3..4"]);
+  play.finish(a);
+  play.finish(c, { error: new RejectError("never") });
+  assert.deepEqual(play.messages(), ["ACK 0..1", "REJECT 2..3"]);
   play.confirm(1n);
   assert.equal(play.session.isFinished, false);
   play.confirm(2n);
@@ -235,7 +149,7 @@ test("queue: errors nack or reject, and the member ends after the confirm", () =
 });
 
 test("queue: a lease is extended for records that wait or run, one extension at a time", () => {
-  const play = new Play({ mode: "queue" });
+  const play = new Play({ mode: "queue", prefetchRecords: 1 });
   play.records([0, 1]);
   play.start(0);
   assert.equal(play.session.wakeAt(), 300);
@@ -251,8 +165,8 @@ test("queue: a lease is extended for records that wait or run, one extension at 
 test("queue: a stopped member extends no lease of a record that waits", () => {
   const play = new Play({ mode: "queue" });
   play.records([0, 1]);
-  play.session.finish(play.start(0)[0]);
-  play.session.stop();
+  play.finish(play.start(0)[0]);
+  play.session.work.stop();
   assert.deepEqual(play.verdicts(), ["ACK 0..1"]);
   play.now = 300;
   assert.deepEqual(play.verdicts(), ["RELEASE 1..2"]);
@@ -261,7 +175,7 @@ test("queue: a stopped member extends no lease of a record that waits", () => {
 test("queue: a record whose lease may have ended does not start", () => {
   const play = new Play({ mode: "queue" });
   play.records([0, 1]);
-  play.session.finish(play.start(0)[0]);
+  play.finish(play.start(0)[0]);
   play.now = 900;
   play.start();
   assert.deepEqual(play.verdicts(), ["ACK 0..1", "RELEASE 1..2"]);
@@ -281,11 +195,11 @@ test("queue: a resumed session ignores a lease that it holds, and a lost one for
   const [first] = play.start(0);
   play.welcome(true);
   play.records([0, 1, 2], { leaseId: 5n });
-  play.session.finish(first);
+  play.finish(first);
   const [second] = play.start(1);
   assert.deepEqual([play.verdicts(), play.session.hello.lastLeaseId], [["ACK 0..1"], 5n]);
   play.welcome(false);
-  play.session.finish(second);
+  play.finish(second);
   play.start();
   assert.deepEqual([play.verdicts(), play.session.hello.lastLeaseId], [[], 0n]);
 });
@@ -293,7 +207,7 @@ test("queue: a resumed session ignores a lease that it holds, and a lost one for
 test("queue by key: a key has one job at a time, and other keys pass it", () => {
   const play = new Play({ mode: "queue-by-key", concurrency: 3 });
   play.records([0, 1, 2], { keys: "aab" });
-  play.session.finish(play.start(0, 2)[0]);
+  play.finish(play.start(0, 2)[0]);
   play.start(1);
 });
 
@@ -305,8 +219,8 @@ test("a handler that changes its record does not change the verdict", () => {
     const play = new Play({ mode });
     play.records([0]);
     const [job] = play.start(0);
-    job.record.offset = 99n;
-    play.session.finish(job);
+    job.jobs[0].record.offset = 99n;
+    play.finish(job);
     assert.deepEqual(play.verdicts(), [verdict]);
   }
 });
@@ -315,7 +229,7 @@ test("queue: whatever a handler throws nacks its record", () => {
   for (const error of [Object.create(null), Object.assign(new Error(), { message: ["a"] })]) {
     const play = new Play({ mode: "queue" });
     play.records([0]);
-    play.session.finish(play.start(0)[0], { error });
+    play.finish(play.start(0)[0], { error });
     assert.deepEqual(play.verdicts(), ["NACK 0..1"]);
   }
 });
@@ -327,7 +241,7 @@ test("queue: a record does not start after the broker has refused its extension"
   play.now = 300;
   play.verdicts();
   play.confirm(1n, status(9, "LEASE_LOST"));
-  play.session.finish(job);
+  play.finish(job);
   play.start();
 });
 

@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { createServer, type Http2Session, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import type { TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { ConnectError, type ConnectRouter } from "@connectrpc/connect";
@@ -15,6 +16,7 @@ import {
   ProduceService,
   type Status,
   StatusSchema,
+  type SubscribeHello,
   type SubscribeResponseSchema,
 } from "../src/proto.js";
 
@@ -75,7 +77,26 @@ export async function connect(
   routes: (router: ConnectRouter) => void,
   options: Partial<ClientOptions> = {},
 ): Promise<Client> {
-  return new Client({ servers: await serve(t, routes), ...options });
+  return new Client({
+    servers: await serve(t, routes),
+    logger: { warn() {}, error() {} },
+    ...options,
+  });
+}
+
+/** Makes a logger that keeps its lines. */
+export function recorder() {
+  const lines: string[] = [];
+  const keep = (line: string) => void lines.push(line);
+  return { lines, warn: keep, error: keep };
+}
+
+export async function until(condition: () => unknown): Promise<void> {
+  const deadline = performance.now() + 60_000;
+  while (!(await condition())) {
+    if (performance.now() > deadline) throw new Error(`never true: ${condition}`);
+    await setTimeout(5);
+  }
 }
 
 export const forever = new Promise<never>(() => {});
@@ -125,11 +146,14 @@ export function lease(...records: MessageInitShape<typeof LogRecordSchema>[]): S
 }
 
 /** A broker that answers each hello with the events of `greet`, and confirms each settle. */
-export function subscribing(greet: () => Iterable<SubscribeEvent> | AsyncIterable<SubscribeEvent>) {
+export function subscribing(
+  greet: (hello: SubscribeHello) => Iterable<SubscribeEvent> | AsyncIterable<SubscribeEvent>,
+) {
   return (router: ConnectRouter) =>
     router.rpc(ConsumeService.method.subscribe, async function* (requests) {
       for await (const { message } of requests) {
-        if (message.case === "hello") for await (const event of greet()) yield { event };
+        if (message.case === "hello")
+          for await (const event of greet(message.value)) yield { event };
         if (message.case !== "settle") continue;
         yield { event: { case: "confirm", value: { correlationId: message.value.correlationId } } };
       }

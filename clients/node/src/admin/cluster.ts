@@ -1,4 +1,5 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
+import { checked, SIGNAL } from "../check/options.js";
 import { present } from "../errors.js";
 import {
   ClusterService,
@@ -43,7 +44,8 @@ export class Cluster {
    * @throws KeldaError CANCELLED when the client closes; the last error if no node has given it a
    * stream within the client's timeout. It throws the reason of an aborted `signal`.
    */
-  watch({ signal }: Pick<CallOptions, "signal"> = {}): AsyncGenerator<ClusterEvent, void> {
+  watch(options: Pick<CallOptions, "signal"> = {}): AsyncGenerator<ClusterEvent, void> {
+    const { signal } = checked("the options of a watch", options, { signal: SIGNAL });
     return watch(this.#channel, signal);
   }
 

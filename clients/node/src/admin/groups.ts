@@ -1,4 +1,5 @@
-import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { checkedMessage } from "../check/message.js";
 import { present } from "../errors.js";
 import {
   type DeadLetter,
@@ -6,6 +7,7 @@ import {
   type PeekDeadLetterRequestSchema,
   type PurgeDeadLettersRequestSchema,
   RedriveDeadLettersRequestSchema,
+  RetryDeadLettersRequestSchema,
 } from "../gen/kelda/v1/dead_letter_pb.js";
 import type { GroupOffset } from "../gen/kelda/v1/group_pb.js";
 import {
@@ -15,10 +17,14 @@ import {
   type DeleteGroupRequestSchema,
   type DescribeGroupRequestSchema,
   type DescribeGroupResponse,
+  type DescribeRecordRequestSchema,
+  type DescribeRecordResponse,
   type FetchOffsetsRequestSchema,
+  type GroupLoss,
   GroupService,
   ListGroupsRequestSchema,
   type OffsetReset,
+  type PreviewTrimRequestSchema,
   type ResetOffsetsRequestSchema,
   type UpdateGroupRequestSchema,
 } from "../gen/kelda/v1/group_service_pb.js";
@@ -40,7 +46,7 @@ export class Groups {
     request: MessageInitShape<typeof ListGroupsRequestSchema> = {},
     options?: CallOptions,
   ): AsyncGenerator<ConsumerGroup, void> {
-    const next = create(ListGroupsRequestSchema, request);
+    const next = checkedMessage(ListGroupsRequestSchema, request);
     for (let { pageToken } = next; ; ) {
       const page = await this.#channel.call(method.listGroups, { ...next, pageToken }, options);
       yield* page.groups;
@@ -55,6 +61,22 @@ export class Groups {
     options?: CallOptions,
   ): Promise<DescribeGroupResponse> {
     return this.#channel.call(method.describeGroup, request, options);
+  }
+
+  /** Returns the state of one record in a consumer group, and why it came again. */
+  describeRecord(
+    request: MessageInitShape<typeof DescribeRecordRequestSchema>,
+    options?: CallOptions,
+  ): Promise<DescribeRecordResponse> {
+    return this.#channel.call(method.describeRecord, request, options);
+  }
+
+  /** Returns the records that each consumer group would lose by `topics.deleteRecords`. */
+  async previewTrim(
+    request: MessageInitShape<typeof PreviewTrimRequestSchema>,
+    options?: CallOptions,
+  ): Promise<GroupLoss[]> {
+    return (await this.#channel.call(method.previewTrim, request, options)).losses;
   }
 
   /** Changes topics or configuration, pauses or resumes. */
@@ -126,25 +148,54 @@ export class Groups {
     request: MessageInitShape<typeof ListDeadLettersRequestSchema>,
     options?: CallOptions,
   ): AsyncGenerator<DeadLetter, void> {
-    for (let next = create(ListDeadLettersRequestSchema, request); ; ) {
+    for (let next = checkedMessage(ListDeadLettersRequestSchema, request); ; ) {
       const page = await this.#channel.call(method.listDeadLetters, next, options);
       yield* page.deadLetters;
       if (page.nextOffset === undefined) return;
-      next = { ...next, startOffset: page.nextOffset };
+      next = { ...next, startOffset: page.nextOffset, topicId: page.topicId || next.topicId };
     }
   }
 
-  /** Produces dead letters again, and returns their number. The timeout holds for each step. */
+  /**
+   * Puts dead letters back into their queue alone, and returns their number. The timeout holds for
+   * each step. The number lacks those of a step whose answer was lost.
+   */
+  async retryDeadLetters(
+    request: MessageInitShape<typeof RetryDeadLettersRequestSchema>,
+    options?: CallOptions,
+  ): Promise<bigint> {
+    let count = 0n;
+    for (let next = checkedMessage(RetryDeadLettersRequestSchema, request); ; ) {
+      const step = await this.#channel.call(method.retryDeadLetters, next, options);
+      count += step.retriedCount;
+      if (step.nextOffset === undefined) return count;
+      next = { ...next, ...after(step) };
+    }
+  }
+
+  /**
+   * Produces dead letters again, for all readers of their topic, and returns their number. The
+   * timeout holds for each step.
+   */
   async redriveDeadLetters(
     request: MessageInitShape<typeof RedriveDeadLettersRequestSchema>,
     options?: CallOptions,
   ): Promise<bigint> {
     let count = 0n;
-    for (let next = create(RedriveDeadLettersRequestSchema, request); ; ) {
+    for (let next = checkedMessage(RedriveDeadLettersRequestSchema, request); ; ) {
       const step = await this.#channel.callOnce(method.redriveDeadLetters, next, options);
       count += step.redrivenCount;
       if (step.nextOffset === undefined) return count;
-      next = { ...next, startOffset: step.nextOffset, endOffset: step.endOffset };
+      next = { ...next, ...after(step) };
     }
   }
+}
+
+/** The id keeps the offsets from being used on a new topic. An older broker sends none. */
+function after(step: { nextOffset?: bigint | undefined; endOffset: bigint; topicId: bigint }) {
+  return {
+    startOffset: step.nextOffset ?? 0n,
+    endOffset: step.endOffset,
+    topicId: step.topicId || undefined,
+  };
 }

@@ -1,4 +1,5 @@
-import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import type { MessageInitShape } from "@bufbuild/protobuf";
+import { checkedMessage } from "../check/message.js";
 import { present } from "../errors.js";
 import type { Topic } from "../gen/kelda/v1/topic_pb.js";
 import {
@@ -48,7 +49,7 @@ export class Topics {
     request: MessageInitShape<typeof ListTopicsRequestSchema> = {},
     options?: CallOptions,
   ): AsyncGenerator<Topic, void> {
-    const next = create(ListTopicsRequestSchema, request);
+    const next = checkedMessage(ListTopicsRequestSchema, request);
     for (let { pageToken } = next; ; ) {
       const page = await this.#channel.call(method.listTopics, { ...next, pageToken }, options);
       yield* page.topics;

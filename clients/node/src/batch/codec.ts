@@ -4,6 +4,8 @@ import { create, fromBinary } from "@bufbuild/protobuf";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { crc32c } from "@node-rs/crc32";
 import { compressFrameSync, decompressFrameSync } from "lz4-napi";
+import { check, oneOf } from "../check/options.js";
+import { checkRecord } from "../check/record.js";
 import { KeldaError, messageOf } from "../errors.js";
 import {
   type LogRecord,
@@ -30,7 +32,7 @@ const COMPRESSORS: Record<Compression, [Wire, (bytes: Buffer) => Uint8Array]> = 
   gzip: [Wire.GZIP, (bytes) => gzipSync(bytes)],
 };
 
-export const COMPRESSIONS = Object.keys(COMPRESSORS);
+export const COMPRESSION = oneOf(Object.keys(COMPRESSORS));
 
 let loading: Promise<void> | undefined;
 
@@ -49,9 +51,14 @@ export async function packBatch(
   records: Iterable<NewRecord>,
   compression: Compression = "none",
 ): Promise<RecordBatch> {
+  check("records", records, ["iterable", (it) => Symbol.iterator in Object(it)]);
+  check("compression", compression, COMPRESSION);
   await loadCodecs();
   const writer = new RecordSetWriter();
-  for (const record of records) writer.add(record, recordSize(record));
+  for (const record of records) {
+    checkRecord(record);
+    writer.add(record, recordSize(record));
+  }
   return pack(writer.finish(), writer.count, compression);
 }
 

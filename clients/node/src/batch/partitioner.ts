@@ -1,10 +1,15 @@
+import { check, whole } from "../check/options.js";
+import { BYTES } from "../check/record.js";
 import { type Bytes, toBytes } from "../record.js";
 
+const COUNT = whole(1, Number.MAX_SAFE_INTEGER);
 const SEED = 0x9747b28c;
 const MULTIPLIER = 0x5bd1e995;
 
 /** Returns the partition of a key, as the broker and Kafka's default partitioner compute it. */
 export function partitionForKey(key: Bytes, partitionCount: number): number {
+  check("key", key, BYTES);
+  check("partitionCount", partitionCount, COUNT);
   return (murmur2(toBytes(key)) & 0x7fffffff) % partitionCount;
 }
 

@@ -14,11 +14,11 @@ const TAG = {
   ttlMs: 0x30,
 } as const;
 
-/** Returns the size of the encoded LogRecord. It throws if the broker would refuse a field. */
+/** Returns the encoded size of a checked record. It throws if the broker would refuse a field. */
 export function recordSize(record: NewRecord): number {
   let size = fieldSize(record.key) + fieldSize(record.value);
   for (const { key, value } of record.headers ?? []) {
-    if (typeof key !== "string" || byteLength(key) > HEADER_KEY_BYTES_MAX) {
+    if (byteLength(key) > HEADER_KEY_BYTES_MAX) {
       throw invalid(
         `the key of a header must be a string of at most ${HEADER_KEY_BYTES_MAX} bytes`,
       );
@@ -102,12 +102,7 @@ export class RecordSetWriter {
 }
 
 function byteLength(bytes: Bytes): number {
-  if (typeof bytes === "string") return Buffer.byteLength(bytes);
-  // Plain JavaScript may pass anything, and that would spoil the batch of other records.
-  if (!ArrayBuffer.isView(bytes) || bytes.length !== bytes.byteLength) {
-    throw invalid("keys and values must be strings or Uint8Arrays");
-  }
-  return bytes.length;
+  return typeof bytes === "string" ? Buffer.byteLength(bytes) : bytes.length;
 }
 
 function fieldSize(bytes: Bytes | undefined): number {
@@ -115,9 +110,7 @@ function fieldSize(bytes: Bytes | undefined): number {
 }
 
 function timeSize(value: number | undefined): number {
-  if (value === undefined) return 0;
-  if (!Number.isSafeInteger(value)) throw invalid(`${value} is no whole number of milliseconds`);
-  return 1 + varintSize(value);
+  return value === undefined ? 0 : 1 + varintSize(value);
 }
 
 function varintSize(value: number): number {

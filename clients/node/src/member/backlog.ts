@@ -1,25 +1,12 @@
-import type { ConsumedRecord } from "../record.js";
+import type { Job } from "./job.js";
+import { Task } from "./task.js";
 
-/** A record that a member holds. */
-export interface Job {
-  record: ConsumedRecord;
-  /** That of the record, which a handler may change. */
-  offset: bigint;
-  attempt: number;
-  /** Topic and partition; see {@link placeOf}. */
-  place: string;
-  leaseId: bigint;
-  /** The jobs of a lane run one at a time, in their order. */
-  lane: string | symbol;
-  bytes: number;
-}
-
-export function placeOf({ topic, partition }: { topic: string; partition: number }): string {
-  return `${topic}/${partition}`;
-}
+/** The running handlers of several members, by lane. */
+export type Claims = Map<Job["lane"], Task>;
 
 /** The records that a member holds, and the order in which they may run. */
 export class Backlog {
+  readonly tasks = new Set<Task>();
   waiting = 0;
   /** The size of the records that wait or run. */
   bytes = 0;
@@ -28,10 +15,14 @@ export class Backlog {
   /** Lanes with a waiting job and no running one. They take turns. */
   readonly #ready = new Set<Job["lane"]>();
   /** The broker keeps the order too, but may deliver a record again while its handler still runs. */
-  readonly #busy = new Set<Job["lane"]>();
+  readonly #busy: Claims = new Map();
 
-  get running(): number {
-    return this.#busy.size;
+  constructor(private readonly claims: Claims) {}
+
+  /** Returns the handler that the job waits for. That of another member counts until its limit. */
+  blocker({ lane }: Job, now: number): Task | undefined {
+    const claim = this.claims.get(lane);
+    return this.#busy.get(lane) ?? (claim && now < claim.limitAt ? claim : undefined);
   }
 
   push(job: Job): void {
@@ -61,20 +52,41 @@ export class Backlog {
     return dropped;
   }
 
-  start(): Job | undefined {
-    const [lane] = this.#ready;
-    if (lane === undefined) return undefined;
-    const jobs = this.#lanes.get(lane) ?? [];
-    if (jobs.length === 1) this.#lanes.delete(lane);
-    this.#ready.delete(lane);
-    this.#busy.add(lane);
-    this.waiting--;
-    return jobs.shift();
+  /** Starts up to `count` jobs: all of one lane, or each of a lane of its own. */
+  start(
+    count: number,
+    isOneLane: boolean,
+    isReady: (job: Job) => boolean,
+    now: number,
+  ): Task | undefined {
+    const taken: Job[] = [];
+    for (const lane of this.#ready) {
+      const jobs = this.#lanes.get(lane) ?? [];
+      if (!jobs[0] || !isReady(jobs[0]) || this.blocker(jobs[0], now)) continue;
+      taken.push(...jobs.splice(0, isOneLane ? count : 1));
+      if (jobs.length === 0) this.#lanes.delete(lane);
+      this.#ready.delete(lane);
+      if (isOneLane || taken.length === count) break;
+    }
+    const [first, ...rest] = taken;
+    if (!first) return undefined;
+    const task = new Task([first, ...rest], now);
+    for (const { lane } of taken) {
+      this.#busy.set(lane, task);
+      this.claims.set(lane, task);
+    }
+    this.waiting -= taken.length;
+    this.tasks.add(task);
+    return task;
   }
 
-  finish(job: Job): void {
-    this.#busy.delete(job.lane);
-    if (this.#lanes.has(job.lane)) this.#ready.add(job.lane);
-    this.bytes -= job.bytes;
+  finish(task: Task): void {
+    this.tasks.delete(task);
+    for (const { lane, bytes } of task.jobs) {
+      this.#busy.delete(lane);
+      if (this.claims.get(lane) === task) this.claims.delete(lane);
+      if (this.#lanes.has(lane)) this.#ready.add(lane);
+      this.bytes -= bytes;
+    }
   }
 }

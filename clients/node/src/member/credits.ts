@@ -1,5 +1,5 @@
 import type { Credit } from "../gen/kelda/v1/group_pb.js";
-import type { Backlog } from "./backlog.js";
+import type { Dispatcher } from "./dispatcher.js";
 
 /** The credit of one stream. Together with the backlog, it stays within the window. */
 export class Credits {
@@ -7,11 +7,7 @@ export class Credits {
   #records = 0;
   #bytes = 0;
 
-  constructor(
-    private readonly concurrency: number,
-    private readonly prefetchRecords: number,
-    private readonly bufferBytes: number,
-  ) {}
+  constructor(private readonly bufferBytes: number) {}
 
   spend(used: Credit | undefined): void {
     this.#records -= Number(used?.records ?? 0);
@@ -19,15 +15,17 @@ export class Credits {
   }
 
   /** Returns credit for the free room, if that is worth a message. */
-  grant(backlog: Backlog): { records: bigint; bytes: bigint } | undefined {
-    const freeRecords = this.concurrency + this.prefetchRecords - backlog.waiting - backlog.running;
+  grant(work: Dispatcher): { records: bigint; bytes: bigint } | undefined {
+    const { backlog } = work;
+    const prefetchRecords = work.prefetch.records;
+    const freeRecords = work.freeRecords + prefetchRecords - backlog.waiting;
     const freeBytes = this.bufferBytes - backlog.bytes;
     if (freeRecords <= 0 || freeBytes <= 0) return undefined;
     const records = Math.max(freeRecords - this.#records, 0);
     const bytes = Math.max(freeBytes - this.#bytes, 0);
     const isStarved = backlog.waiting === 0 && Math.min(this.#records, this.#bytes) <= 0;
     // Large steps let the broker read many records at once.
-    const isSmall = records <= this.prefetchRecords / 2 && bytes <= this.bufferBytes / 2;
+    const isSmall = records <= prefetchRecords / 2 && bytes <= this.bufferBytes / 2;
     if (isSmall && !isStarved) return undefined;
     this.#records += records;
     this.#bytes += bytes;

@@ -5,7 +5,8 @@ import {
   type Settlement,
   SettlementSchema,
 } from "../gen/kelda/v1/group_pb.js";
-import type { Backlog, Job } from "./backlog.js";
+import type { Backlog } from "./backlog.js";
+import type { Job } from "./job.js";
 import { ENTRIES_MAX } from "./partitions.js";
 
 /** A lease is extended after a third of its time; the rest is for a slow broker or a new stream. */
@@ -15,12 +16,20 @@ const DETAIL_BYTES_MAX = 256;
 /** With {@link ENTRIES_MAX} settlements, a message stays below the broker's 20,000 items. */
 const RANGES_MAX = 10;
 
+export type Verdict = Pick<Settlement, "action" | "durationMs" | "batchFailed"> & {
+  detail?: string;
+};
+
+export const RELEASE: Verdict = { action: SettleAction.RELEASE };
+
 interface Lease {
   id: bigint;
   topic: string;
   partition: number;
   /** The records that wait or run, at least one, in ascending order. */
   offsets: Set<bigint>;
+  /** Those of them that have reached the extension limit. */
+  abandoned?: Set<bigint>;
   /** From then on, another member may have the records. */
   endsAt: number;
   extendAt: number;
@@ -65,8 +74,18 @@ export class Leases {
       (which === "all" || lease.endsAt <= now || (which === "due" && lease.extendAt <= now));
     if (this.backlog.waiting === 0 || ![...this.#held.values()].some(isOver)) return;
     for (const job of this.backlog.remove((job) => isOver(this.#held.get(job.leaseId)))) {
-      this.settle(job, SettleAction.RELEASE);
+      this.settle(job, RELEASE);
     }
+  }
+
+  hasEnded({ leaseId }: Job, now: number): boolean {
+    return now >= (this.#held.get(leaseId)?.endsAt ?? Number.POSITIVE_INFINITY);
+  }
+
+  /** Lets the lease of a record run out. Until then, its verdict still counts. */
+  abandon({ leaseId, offset }: Job): void {
+    const lease = this.#held.get(leaseId);
+    if (lease) lease.abandoned = (lease.abandoned ?? new Set<bigint>()).add(offset);
   }
 
   /** Asks for the extensions that are due. */
@@ -74,7 +93,10 @@ export class Leases {
     for (const lease of this.#held.values()) {
       if (lease.askedAt !== undefined || lease.extendAt > now) continue;
       lease.askedAt = now;
-      for (const offset of lease.offsets) this.#push(lease, offset, SettleAction.EXTEND, "");
+      const verdict = { action: SettleAction.EXTEND, durationMs: BigInt(this.leaseMs) };
+      for (const offset of lease.offsets) {
+        if (!lease.abandoned?.has(offset)) this.#push(lease, offset, verdict);
+      }
     }
   }
 
@@ -87,12 +109,12 @@ export class Leases {
     return at;
   }
 
-  settle({ leaseId, offset }: Job, action: SettleAction, detail = ""): void {
+  settle({ leaseId, offset }: Job, verdict: Verdict): void {
     const lease = this.#held.get(leaseId);
     // It is gone if the session was lost.
     if (!lease?.offsets.delete(offset)) return;
     if (lease.offsets.size === 0) this.#held.delete(leaseId);
-    this.#push(lease, offset, action, detail && shorten(detail));
+    this.#push(lease, offset, verdict);
   }
 
   /** Returns the settlements for one message. */
@@ -117,10 +139,17 @@ export class Leases {
   }
 
   /** Only the last settlement grows: an extension after the nack of its record would be refused. */
-  #push(lease: Lease, offset: bigint, action: SettleAction, detail: string): void {
+  #push(lease: Lease, offset: bigint, verdict: Verdict): void {
+    const { action, durationMs, batchFailed } = verdict;
+    const detail = verdict.detail ? shorten(verdict.detail) : "";
     const { id: leaseId, topic, partition } = lease;
     const last = this.#settlements.at(-1);
-    const isAlike = last?.leaseId === leaseId && last.action === action && last.detail === detail;
+    const isAlike =
+      last?.leaseId === leaseId &&
+      last.action === action &&
+      last.detail === detail &&
+      last.durationMs === durationMs &&
+      last.batchFailed === batchFailed;
     const lastRange = isAlike ? last.ranges.at(-1) : undefined;
     if (lastRange?.endOffset === offset) {
       lastRange.endOffset++;
@@ -131,8 +160,7 @@ export class Leases {
       last.ranges.push(range);
       return;
     }
-    const durationMs = action === SettleAction.EXTEND ? BigInt(this.leaseMs) : undefined;
-    const fields = { topic, partition, leaseId, action, detail, durationMs, ranges: [range] };
+    const fields = { topic, partition, leaseId, ...verdict, detail, ranges: [range] };
     this.#settlements.push(create(SettlementSchema, fields));
   }
 }

@@ -1,55 +1,60 @@
+import { check, checked, FUNCTION, SIGNAL, whole } from "../check/options.js";
 import { KeldaError } from "../errors.js";
-import { Backoff } from "../net/backoff.js";
-import type { Call } from "../net/call.js";
+import { Log, type Logger } from "../log.js";
 import type { Channel } from "../net/channel.js";
-import { blamesNode } from "../net/failures.js";
-import type { Node } from "../net/nodes.js";
-import { Scope } from "../net/scope.js";
+import { Deferred, Scope } from "../net/scope.js";
 import { Tracing } from "../tracing.js";
-import type { Job } from "./backlog.js";
-import { Link } from "./link.js";
-import type { Handler, MemberOptions } from "./options.js";
-import { type Failure, Session } from "./session.js";
+import type { Claims } from "./backlog.js";
+import type { BatchHandler, Handler } from "./handler.js";
+import type { Link } from "./link.js";
+import { Membership } from "./membership.js";
+import { NoticeLog } from "./notices.js";
+import type { BatchOptions, MemberOptions, RunOptions } from "./options.js";
+import { Session } from "./session.js";
+import type { Failure, Task } from "./task.js";
+import { Watched } from "./watched.js";
 
 /** Handlers may block the event loop so long. Then it gets a rest, to send and to receive. */
 const BLOCKED_MS_MAX = 20;
 const REST_MS = 2;
 
+/** A lost partition or lease may go to another member of this process, which must wait too. */
+const claims: Claims = new Map();
+
+type Handle = (task: Task) => unknown;
+
 /**
  * A member of a consumer group, which gives records to a handler.
  *
  * It sends heartbeats, extends the leases of the records that it holds, and gives up a revoked
- * partition after the running handler and its commit. It resumes a broken stream by itself. Delivery
- * is at least once; a resumed session repeats no record.
+ * partition after the running handler and its commit. Once it has joined, it outlasts any outage.
+ * Delivery is at least once; a resumed session repeats no record that is done.
  */
 export class Member implements AsyncDisposable {
-  readonly #channel: Channel;
-  readonly #options: MemberOptions;
+  readonly #timeoutMs: number;
   readonly #session: Session;
-  readonly #scope: Scope;
+  readonly #membership: Membership;
+  readonly #log: NoticeLog;
   readonly #onEnd: () => void;
-  readonly #backoff = new Backoff();
-  readonly #handlers = new Set<Promise<void>>();
-  #handle!: (job: Job) => unknown;
-  #link: Link | undefined;
+  /** It has stopped, and its last handler and callback have ended. */
+  readonly #idle = new Deferred();
+  #handle!: Handle;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #immediate: ReturnType<typeof setImmediate> | undefined;
-  #run: Promise<void> | undefined;
+  #run: Watched<void> | undefined;
   /** No handler starts before this time. */
   #restUntil = 0;
-  /** The last node that has asked the member to stay away. */
-  #avoided: { node: Node; until: number } | undefined;
-  /** It has stopped, and only confirms are missing. */
-  #hasDeadline = false;
-  /** All verdicts are confirmed. If leaving fails now, the session timeout removes the member. */
-  #isLeaving = false;
 
-  /** @internal The member calls `onEnd` after its last handler. */
-  constructor(channel: Channel, options: MemberOptions, onEnd: () => void) {
-    this.#session = new Session(options);
-    this.#channel = channel;
-    this.#scope = new Scope(channel.scope);
-    this.#options = options;
+  /** @internal The member calls `onEnd` when a close has nothing left to wait for or to throw. */
+  constructor(channel: Channel, options: MemberOptions, logger: Logger, onEnd: () => void) {
+    const cluster = channel.nodes.all
+      .map(({ address }) => address)
+      .sort()
+      .join();
+    this.#session = new Session(options, cluster, claims);
+    this.#log = new NoticeLog(new Log(logger, `member of ${options.group}`));
+    this.#membership = new Membership(channel, this.#session, this.#log, () => this.#schedule());
+    this.#timeoutMs = channel.timeoutMs;
     this.#onEnd = onEnd;
   }
 
@@ -57,34 +62,46 @@ export class Member implements AsyncDisposable {
    * Joins, and gives records to `handler` until the member is closed or `signal` aborts. Both end it
    * gracefully, without an error. A member runs once.
    *
-   * A lease is extended for as long as its handler runs, so give a handler that can hang a timeout.
    * While a handler blocks the event loop, no heartbeat and no extension is sent. If one call blocks
    * for half of the session timeout or of the lease, its record may come again.
    *
-   * @throws KeldaError a final error, such as GROUP_MISMATCH or MEMBER_FENCED; the last error if no
-   * node has given it a stream within the client's timeout; DEADLINE_EXCEEDED if the last confirms
-   * take that long. In a log, it also throws whatever the handler has thrown. No handler runs any
-   * more by then.
+   * @throws KeldaError a final error, such as GROUP_MISMATCH or MEMBER_FENCED; the last error if its
+   * first join takes longer than the client's timeout; DEADLINE_EXCEEDED if the last confirms take
+   * that long. In a log, it also throws whatever the handler has thrown. No handler runs any more by
+   * then.
    */
-  async run(
-    handler: Handler,
-    { signal }: { signal?: AbortSignal | undefined } = {},
-  ): Promise<void> {
-    if (this.#run) throw new KeldaError("FAILED_PRECONDITION", "a member runs only once");
-    const stop = new Scope(undefined, signal);
-    stop.onAbort(() => this.#stop());
-    this.#run = this.#live(handler).finally(() => stop.abort());
-    return this.#run;
+  run(handler: Handler, options: RunOptions = {}): Promise<void> {
+    return this.#begin(() => {
+      check("the handler", handler, FUNCTION);
+      const { signal } = checked("the options of a run", options, { signal: SIGNAL });
+      return this.#live((task) => handler(task.jobs[0].record, task.context()), signal);
+    });
+  }
+
+  /** As {@link Member.run}, but the handler gets the records that are at hand, without a wait for more. */
+  runBatches(handler: BatchHandler, options: BatchOptions = {}): Promise<void> {
+    return this.#begin(() => {
+      check("the handler", handler, FUNCTION);
+      const rules = { signal: SIGNAL, batchRecords: whole(1, 10_000) };
+      const { signal, batchRecords = 100 } = checked("the options of a run", options, rules);
+      this.#session.work.batchRecords = batchRecords;
+      return this.#live((task) => handler(recordsOf(task), task.batchContext()), signal);
+    });
   }
 
   /**
-   * Starts no more handlers, waits for the running ones and for the broker's confirms, and leaves.
-   * Errors go to the caller of {@link Member.run}. A handler must not wait for it.
+   * Starts no more handlers, signals the running ones, waits for them and for the broker's confirms,
+   * and leaves. A handler or a callback must not wait for it.
+   *
+   * @throws the error of {@link Member.run}, if nobody has awaited or caught that.
    */
   async close(): Promise<void> {
     this.#stop();
-    await this.#run?.catch(() => {});
-    this.#onEnd();
+    try {
+      await this.#run?.claim();
+    } finally {
+      this.#onEnd();
+    }
   }
 
   /** Calls {@link Member.close}. */
@@ -92,63 +109,48 @@ export class Member implements AsyncDisposable {
     return this.close();
   }
 
+  /** An async function would hide whether the caller watches the result. */
+  #begin(live: () => Promise<void>): Promise<void> {
+    try {
+      if (this.#run) throw new KeldaError("FAILED_PRECONDITION", "a member runs only once");
+      const life = live();
+      this.#run = new Watched<void>((resolve) => resolve(life));
+      return this.#run;
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
   #stop(): void {
-    this.#session.stop();
+    this.#session.work.stop();
     // Not on this stack: the caller may be a handler.
     this.#schedule();
   }
 
-  async #live(handler: Handler): Promise<void> {
+  async #live(handle: Handle, signal: AbortSignal | undefined): Promise<void> {
+    const { work, settings } = this.#session;
+    const stop = new Scope(undefined, signal);
+    stop.onAbort(() => this.#stop());
     const tracing = await Tracing.load();
-    this.#handle = ({ record, attempt }) => {
-      const handle = () => handler(record, { attempt });
-      return tracing ? tracing.process(this.#options.group, record, handle) : handle();
-    };
+    this.#handle = tracing
+      ? (task) => tracing.process(settings.group, recordsOf(task), () => handle(task))
+      : handle;
+    const message = `no confirm within ${this.#timeoutMs} ms, so records may come again`;
+    const late = () => new KeldaError("DEADLINE_EXCEEDED", message);
+    void this.#idle.promise.then(() => this.#membership.scope.abortAfter(this.#timeoutMs, late));
     try {
-      while (!this.#session.isFinished) await this.#serve();
+      if (!work.isStopped) await this.#membership.run();
     } catch (error) {
-      if (!this.#isLeaving) this.#session.failure ??= { error };
+      work.loseSession(performance.now());
+      work.stop({ error });
     }
-    this.#scope.abort();
-    await Promise.all(this.#handlers);
-    // This ends the timer, and tells the last notices.
+    stop.abort();
+    // This tells the last notices. A hung handler must not keep the end out of the log.
     this.#advance();
-    this.#onEnd();
-    if (this.#session.failure) throw this.#session.failure.error;
-  }
-
-  /** Opens a stream and uses it until it breaks. It returns when it is time for the next one. */
-  async #serve(): Promise<void> {
-    const persistence = { scope: this.#scope, backoff: this.#backoff };
-    const link = await this.#channel.persist((call) => this.#open(call), persistence);
-    let drainMs = 0;
-    try {
-      this.#link = link;
-      for (let message = link.stream.first; ; message = await link.next()) {
-        const { event } = message;
-        if (event.case === "drain") drainMs = Number(event.value.retryAfterMs);
-        else if (event.case !== "welcome" && event.case !== "assign") this.#backoff.reset();
-        this.#session.take(message, performance.now());
-        this.#schedule();
-      }
-    } catch (error) {
-      this.#link = undefined;
-      this.#scope.throwIfAborted();
-      if (this.#isLeaving || !KeldaError.is(error) || !error.retryable) throw error;
-      this.#session.notices.push({ type: "disconnected", error });
-      this.#advance();
-      const until = performance.now() + Math.max(drainMs, error.retryAfterMs ?? 0);
-      this.#avoided = { node: link.stream.call.node, until };
-      // The session runs out meanwhile, and the next node has not asked for a pause.
-      if (blamesNode(error)) await this.#scope.sleep(this.#backoff.next());
-      else await this.#channel.pause(error, persistence);
-    }
-  }
-
-  async #open(call: Call): Promise<Link> {
-    const leftMs = this.#avoided?.node === call.node ? this.#avoided.until - performance.now() : 0;
-    if (leftMs > 0) await call.scope.sleep(leftMs);
-    return Link.open(call, this.#session.hello);
+    this.#log.end(work.failure);
+    await this.#idle.promise;
+    if (!work.failure || this.#run?.isWatched) this.#onEnd();
+    if (work.failure) throw work.failure.error;
   }
 
   /** A turn of the event loop between handlers lets messages and heartbeats through. */
@@ -163,56 +165,78 @@ export class Member implements AsyncDisposable {
   #advance(): void {
     clearTimeout(this.#timer);
     const session = this.#session;
-    try {
-      for (const notice of session.notices.splice(0)) this.#options.onNotice?.(notice);
-    } catch (error) {
-      session.failure ??= { error };
-      session.stop();
-    }
-    if (this.#isLeaving || this.#scope.aborted) return;
-    const link = this.#link;
-    if (link) this.#work(link);
+    const { link, isLeaving, scope } = this.#membership;
+    session.review(performance.now());
+    this.#notify();
+    const callback = session.work.handovers.start();
+    if (callback) void this.#callBack(callback);
+    if (session.work.isIdle) this.#idle.resolve();
+    if (isLeaving || scope.aborted) return;
+    const wakeAt = Math.min(
+      link ? this.#work(link) : Number.POSITIVE_INFINITY,
+      session.work.reviewAt,
+    );
     if (session.isFinished) {
-      this.#isLeaving = true;
-      clearTimeout(this.#timer);
-      if (link) link.leave();
-      else this.#scope.abort();
-    } else if (session.isIdle && !this.#hasDeadline) {
-      this.#hasDeadline = true;
-      const { timeoutMs } = this.#channel;
-      const message = `no confirm within ${timeoutMs} ms, so records may come again`;
-      this.#scope.abortAfter(timeoutMs, () => new KeldaError("DEADLINE_EXCEEDED", message));
+      this.#membership.leave();
+    } else if (Number.isFinite(wakeAt)) {
+      // Timers come before I/O, so one that is due at once would leave the event loop no turn.
+      const delayMs = Math.max(Math.ceil(wakeAt - performance.now()), 1);
+      this.#timer = setTimeout(() => this.#schedule(), delayMs);
     }
   }
 
-  #work(link: Link): void {
+  #notify(): void {
+    const { notices, settings, work } = this.#session;
+    for (const notice of notices.splice(0)) {
+      try {
+        this.#log.write(notice);
+        settings.onNotice?.(notice);
+      } catch (error) {
+        work.stop({ error });
+      }
+    }
+  }
+
+  /** Starts handlers and sends messages. Returns when to do so again. */
+  #work(link: Link): number {
     const session = this.#session;
     const start = performance.now();
     let now = start;
     session.tick(now);
     while (now >= this.#restUntil && link.isAlive(now)) {
-      const job = session.start();
-      if (!job) break;
-      const running = this.#process(job).then(() => void this.#handlers.delete(running));
-      this.#handlers.add(running);
+      const task = session.work.start(now);
+      if (!task) break;
+      void this.#process(task);
       now = performance.now();
       if (now - start > BLOCKED_MS_MAX) this.#restUntil = now + REST_MS;
     }
     link.send(now, () => session.message());
-    const wakeAt = Math.min(link.heartbeatAt, session.wakeAt());
-    const delayMs = now < this.#restUntil ? REST_MS : wakeAt - now;
-    // Timers come before I/O, so one that is due at once would leave the event loop no turn.
-    this.#timer = setTimeout(() => this.#schedule(), Math.max(Math.ceil(delayMs), 1));
+    return now < this.#restUntil ? this.#restUntil : Math.min(link.heartbeatAt, session.wakeAt());
   }
 
-  async #process(job: Job): Promise<void> {
-    let failure: Failure | undefined;
-    try {
-      await this.#handle(job);
-    } catch (error) {
-      failure = { error };
-    }
-    this.#session.finish(job, failure);
+  async #process(task: Task): Promise<void> {
+    const failure = await failureOf(() => this.#handle(task));
+    this.#session.work.finish(task, failure, performance.now());
     this.#schedule();
+  }
+
+  async #callBack(callback: () => unknown): Promise<void> {
+    const failure = await failureOf(callback);
+    this.#session.work.handovers.finish();
+    if (failure) this.#session.work.stop(failure);
+    this.#schedule();
+  }
+}
+
+function recordsOf({ jobs }: Task) {
+  return jobs.map((job) => job.record);
+}
+
+async function failureOf(call: () => unknown): Promise<Failure | undefined> {
+  try {
+    await call();
+    return undefined;
+  } catch (error) {
+    return { error };
   }
 }

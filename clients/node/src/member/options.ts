@@ -15,15 +15,18 @@ export type Mode = "log" | "queue" | "queue-by-key";
 export interface MemberOptions {
   /** The name of the consumer group. The first member creates it. */
   group: string;
-  /** Its topics. By default, those that it has. */
+  /** The topics of this member; others may name different ones. By default, all of the consumer group. */
   topics?: readonly string[] | undefined;
-  /** Its mode. */
+  /** The mode of the consumer group. */
   mode: Mode;
   /** Where a new consumer group starts. Default `"earliest"`. */
   from?: Start | undefined;
   /** Most handlers at a time. A partition of a log, or a key, has one at most. Default 1. */
   concurrency?: number | undefined;
-  /** Records to fetch ahead. Default 0 in a queue; in a log 1,000 per handler, up to 16,000. */
+  /**
+   * Records to fetch ahead. The default in a log is 1,000 per handler, up to 16,000. In a queue it is
+   * about 100 ms of work at the measured speed: up to 256, and none at first or for slow handlers.
+   */
   prefetchRecords?: number | undefined;
   /** The member asks for no records while it holds so many bytes. Default 16 MiB. */
   bufferBytes?: number | undefined;
@@ -31,34 +34,63 @@ export interface MemberOptions {
   instanceId?: string | undefined;
   /** Milliseconds that a silent member keeps its partitions and leases. Default 10,000. */
   sessionTimeoutMs?: number | undefined;
+  /** Milliseconds without progress until the broker removes the member. Default 300,000. */
+  processingTimeoutMs?: number | undefined;
+  /** Logs: milliseconds that a rebalance waits for a handler. By default the processing timeout. */
+  revokeTimeoutMs?: number | undefined;
+  /** A member that has joined ends after so many milliseconds without a stream. By default never. */
+  reconnectTimeoutMs?: number | undefined;
+  /**
+   * Queues: after a handler has run for so many milliseconds, its signal aborts and its lease runs
+   * out. By default `processingTimeoutMs` if that is set, otherwise an hour; `Infinity` is allowed.
+   */
+  extensionLimitMs?: number | undefined;
   /** Queues: sets the lease of the consumer group, in milliseconds. */
   leaseMs?: number | undefined;
   /** Queues: sets after how many failed deliveries a record becomes a dead letter. */
   attemptsMax?: number | undefined;
   /** Queues: sets the delay after the first failed delivery, in milliseconds. */
   retryDelayMs?: number | undefined;
-  /** Gets events that are worth a line in a log. If it throws, the member ends with that error. */
+  /** Logs: gets new partitions. Their handlers wait for it. If it throws, the member ends. */
+  onAssign?: ((partitions: OwnedPartition[]) => unknown) | undefined;
+  /**
+   * Logs: gets partitions after their last handler, also at a close. The next owner waits for it,
+   * unless they are `lost` already. If it throws, the member ends.
+   */
+  onRevoke?: ((partitions: OwnedPartition[], context: { lost: boolean }) => unknown) | undefined;
+  /** Gets events, besides the client's logger. If it throws, the member ends with that error. */
   onNotice?: ((notice: Notice) => void) | undefined;
 }
 
-/** What a handler knows besides its record. */
-export interface HandlerContext {
-  /** How many times the record was delivered, this time included. In a log it is always 1. */
-  attempt: number;
+/** Options of {@link Member.run}. */
+export interface RunOptions {
+  /** Closes the member. */
+  signal?: AbortSignal | undefined;
 }
 
-/**
- * Processes a record. Returning acks it. In a queue, an error nacks it and a {@link RejectError}
- * makes a dead letter of it. In a log, any error ends the member.
- */
-export type Handler = (record: ConsumedRecord, context: HandlerContext) => unknown;
+/** Options of {@link Member.runBatches}. */
+export interface BatchOptions extends RunOptions {
+  /** Most records for one call of the handler, up to 10,000. Default 100. */
+  batchRecords?: number | undefined;
+}
+
+/** A partition of a member. */
+export interface OwnedPartition {
+  /** The topic. */
+  topic: string;
+  /** The partition. */
+  partition: number;
+  /** See {@link WorkContext.epoch}. */
+  epoch: bigint;
+}
 
 /**
  * An event of a member.
  *
  * - `joined`: it has a stream. Unless it has `resumed`, all earlier partitions and leases are lost.
  * - `disconnected`: its stream has broken, and it opens another.
- * - `failed`: a handler has thrown.
+ * - `failed`: a handler has thrown. Of a batch, `record` is the first.
+ * - `overdue`: a handler has outlasted the extension limit or the revoke timeout.
  * - `refused`: the broker has refused a commit or a settlement, so records may come again.
  * - `gap`: records were deleted before they were processed.
  * - `throttled`: the broker holds records back.
@@ -67,5 +99,6 @@ export type Notice =
   | { type: "joined"; memberId: string; resumed: boolean }
   | { type: "disconnected" | "refused"; error: KeldaError }
   | { type: "failed"; record: ConsumedRecord; error: unknown }
+  | { type: "overdue"; record: ConsumedRecord }
   | { type: "gap"; gap: Gap }
   | { type: "throttled"; message: string };

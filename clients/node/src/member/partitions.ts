@@ -1,14 +1,15 @@
 import { create } from "@bufbuild/protobuf";
 import { type GroupGap, type GroupOffset, GroupOffsetSchema } from "../gen/kelda/v1/group_pb.js";
 import type { AssignedPartition } from "../gen/kelda/v1/subscribe_pb.js";
-import { type Backlog, type Job, placeOf } from "./backlog.js";
+import type { Backlog } from "./backlog.js";
+import type { Handovers, Tenure } from "./handovers.js";
+import { type Job, placeOf } from "./job.js";
+import type { Task } from "./task.js";
 
 /** So many entries keep a message below the broker's limit, even with the longest names. */
 export const ENTRIES_MAX = 1000;
 
-/** A partition in one epoch. */
-interface Owned {
-  assigned: AssignedPartition;
+interface Owned extends Tenure {
   /** The offset after the records that wait, or that handlers have had. */
   received: bigint;
   /** The offset after the records that handlers have had. */
@@ -19,7 +20,6 @@ interface Owned {
   confirmed: bigint;
   /** The newest gap, from the `received` of its time on. */
   gap?: { from: bigint; to: bigint };
-  isRunning: boolean;
 }
 
 /** LOG mode: the partitions that a member owns, their commits, and giving them up. */
@@ -29,8 +29,12 @@ export class Partitions {
   /** The broker could not check their last commit. */
   readonly #unchecked = new Set<Owned>();
   readonly #revoking = new Set<Owned>();
+  readonly #running = new Map<Task, Owned>();
 
-  constructor(private readonly backlog: Backlog) {}
+  constructor(
+    private readonly backlog: Backlog,
+    private readonly handovers: Handovers,
+  ) {}
 
   get hasCommits(): boolean {
     return this.#uncommitted.size > 0;
@@ -47,7 +51,8 @@ export class Partitions {
     for (const owned of this.#owned.values()) owned.received = owned.started;
   }
 
-  assign(partitions: AssignedPartition[]): void {
+  /** The handlers of lost partitions have until `limitAt`. */
+  assign(partitions: AssignedPartition[], limitAt: number): void {
     const lost = this.#owned;
     this.#owned = new Map();
     for (const assigned of partitions) {
@@ -57,30 +62,39 @@ export class Partitions {
         old?.assigned.epoch === assigned.epoch && old.assigned.topicId === assigned.topicId;
       if (isKept) lost.delete(place);
       const offsets = { received: 0n, started: 0n, done: 0n, confirmed: 0n };
-      this.#owned.set(place, isKept ? old : { assigned, ...offsets, isRunning: false });
+      const owned = isKept ? old : { assigned, ...offsets, isRunning: false, isLost: false };
+      this.#owned.set(place, owned);
+      if (!isKept) this.handovers.arrive(owned);
     }
     this.backlog.remove((job) => lost.has(job.place));
     for (const owned of lost.values()) {
       for (const set of [this.#uncommitted, this.#unchecked, this.#revoking]) set.delete(owned);
+      owned.isLost = true;
+      this.handovers.depart(owned);
     }
+    this.#stopHandlers(limitAt);
   }
 
-  revoke(partitions: AssignedPartition[]): void {
+  revoke(partitions: AssignedPartition[], limitAt: number): void {
     const places = new Set<string>();
     for (const revoked of partitions) {
       const owned = this.#inEpoch(placeOf(revoked), revoked.epoch);
       if (!owned) continue;
       this.#revoking.add(owned);
+      this.handovers.depart(owned);
       places.add(placeOf(revoked));
     }
     this.backlog.remove((job) => places.has(job.place));
+    this.#stopHandlers(limitAt);
   }
 
   /** Tells whether a record is this member's, and is new in this epoch. */
-  admit(job: Job, epoch: bigint): boolean {
-    const owned = this.#inEpoch(job.place, epoch);
+  admit(job: Job): boolean {
+    const owned = this.#inEpoch(job.place, job.epoch);
     if (!owned || job.offset < owned.received) return false;
     owned.received = job.offset + 1n;
+    // A revoke may have been called off while the member had no stream.
+    this.handovers.arrive(owned);
     return true;
   }
 
@@ -109,19 +123,29 @@ export class Partitions {
     this.#unchecked.clear();
   }
 
-  start(job: Job): void {
+  /** Whether no callback holds the job up. */
+  isReady(job: Job): boolean {
     const owned = this.#owned.get(job.place);
-    if (!owned) return;
-    owned.started = job.offset + 1n;
-    owned.isRunning = true;
+    return !owned || !this.handovers.isPending(owned);
   }
 
-  finish(job: Job, isDone: boolean): void {
-    const owned = this.#owned.get(job.place);
-    // Otherwise the job is of an earlier epoch.
-    if (!owned?.isRunning) return;
+  start(task: Task): void {
+    const last = task.jobs.at(-1) ?? task.jobs[0];
+    const owned = this.#owned.get(last.place);
+    if (!owned) return;
+    owned.started = last.offset + 1n;
+    owned.isRunning = true;
+    this.#running.set(task, owned);
+  }
+
+  finish(task: Task, isDone: boolean): void {
+    const owned = this.#running.get(task);
+    this.#running.delete(task);
+    if (!owned) return;
     owned.isRunning = false;
-    if (isDone) this.#commit(owned, job.offset + 1n);
+    if (owned.isLost) return;
+    if (isDone) this.#commit(owned, owned.started);
+    else this.#takeBack(owned, task);
   }
 
   /** Returns the offsets for one message. */
@@ -134,11 +158,32 @@ export class Partitions {
 
   /** Gives up the revoked partitions whose last job is confirmed. The broker limits that wait. */
   takeRevoked(): AssignedPartition[] {
-    const idle = take(this.#revoking, (it) => !it.isRunning && it.confirmed === it.done);
+    const idle = take(
+      this.#revoking,
+      (it) => !it.isRunning && it.confirmed === it.done && !this.handovers.isPending(it),
+    );
     return idle.map(({ assigned }) => ({ ...assigned, metadata: "" }));
   }
 
-  #inEpoch(place: string, epoch: bigint): Owned | undefined {
+  /** If the partition stays after all, no later commit may pass the records of a stopped handler. */
+  #takeBack(owned: Owned, { jobs }: Task): void {
+    const { offset, place } = jobs[0];
+    owned.started = offset;
+    if (this.#revoking.has(owned)) return;
+    const later = this.backlog.remove((job) => job.place === place);
+    for (const job of [...jobs, ...later]) this.backlog.push(job);
+    this.handovers.arrive(owned);
+  }
+
+  #stopHandlers(limitAt: number): void {
+    for (const [task, owned] of this.#running) {
+      if (!owned.isLost && !this.#revoking.has(owned)) continue;
+      task.stop(owned.isLost ? "the partition is lost" : "the partition is revoked");
+      task.limitAt = Math.min(task.limitAt, limitAt);
+    }
+  }
+
+  #inEpoch(place: string, epoch: bigint | undefined): Owned | undefined {
     const owned = this.#owned.get(place);
     return owned?.assigned.epoch === epoch ? owned : undefined;
   }

@@ -4,13 +4,26 @@ import type {
   MessageInitShape,
   MessageShape,
 } from "@bufbuild/protobuf";
-import { atLeast, KeldaError } from "../errors.js";
+import { checkedMessage } from "../check/message.js";
+import {
+  arrayOf,
+  atLeast,
+  CALL_RULES,
+  checked,
+  either,
+  FUNCTION,
+  type Rules,
+  TEXT,
+} from "../check/options.js";
+import { KeldaError } from "../errors.js";
 import { Backoff } from "./backoff.js";
 import { Call } from "./call.js";
 import { hadNoEffect } from "./failures.js";
 import { type Node, Nodes } from "./nodes.js";
 import { Scope } from "./scope.js";
 import { authorization, type TokenSource } from "./token.js";
+
+export const TIMEOUT_MS = 60_000;
 
 /** Options of every client. */
 export interface ConnectionOptions {
@@ -22,11 +35,17 @@ export interface ConnectionOptions {
   /** A bearer token for a proxy before the broker. */
   token?: string | TokenSource | undefined;
   /**
-   * Milliseconds for all attempts of a call. A reader or a member gives up after so long without a
-   * stream. Default 60,000; `Infinity` is allowed.
+   * Milliseconds for all attempts of a call. A reader gives up after so long without a stream, and
+   * so does a member that has never joined. Default 60,000; `Infinity` is allowed.
    */
   timeoutMs?: number | undefined;
 }
+
+export const CONNECTION_RULES: Rules<ConnectionOptions> = {
+  servers: either(TEXT, arrayOf(TEXT)),
+  token: either(TEXT, FUNCTION),
+  timeoutMs: atLeast(1),
+};
 
 /** Options of one call. */
 export interface CallOptions {
@@ -63,7 +82,7 @@ export class Channel {
   constructor(nodes: Node[], options: Omit<ConnectionOptions, "servers">) {
     this.nodes = new Nodes(nodes, this.scope);
     this.#token = options.token;
-    this.timeoutMs = atLeast(1, "timeoutMs", options.timeoutMs ?? 60_000);
+    this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
   }
 
   close(): void {
@@ -125,21 +144,26 @@ export class Channel {
   }
 
   /** Waits before a broken stream is opened again. Throws its error if that cannot help in time. */
-  async pause(error: unknown, { scope, backoff }: { scope: Scope; backoff: Backoff }) {
+  async pause(
+    error: unknown,
+    { scope, backoff, timeoutMs = this.timeoutMs }: Persistence & { backoff: Backoff },
+  ) {
     scope.throwIfAborted();
     if (!KeldaError.is(error) || !error.retryable) throw error;
-    if ((error.retryAfterMs ?? 0) >= this.timeoutMs) throw error;
+    if ((error.retryAfterMs ?? 0) >= timeoutMs) throw error;
     await scope.sleep(backoff.next(error.retryAfterMs));
   }
 
   async #unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
-    { signal, timeoutMs }: CallOptions,
+    options: CallOptions,
     once: boolean,
   ): Promise<MessageShape<O>> {
+    const { signal, timeoutMs } = checked("the options of a call", options, CALL_RULES);
+    const message = checkedMessage(method.input, request) as MessageInitShape<I>;
     const scope = new Scope(this.scope, signal);
-    const attempt = (call: Call, leftMs: number) => call.unary(method, request, leftMs);
+    const attempt = (call: Call, leftMs: number) => call.unary(method, message, leftMs);
     return this.persist(attempt, { scope, timeoutMs, once }).finally(() => scope.abort());
   }
 }

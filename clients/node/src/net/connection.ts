@@ -20,6 +20,8 @@ const DEAD_TICKS = 9;
 
 interface SessionState {
   streams: number;
+  /** Those of them that keep the process alive. */
+  holders: number;
   silentTicks: number;
   /** Destroys the socket. The session only ends it, and that waits for a peer that may be dead. */
   socket: AbortController;
@@ -83,8 +85,8 @@ export class Connection {
       stream.removeAllListeners("readable").resume();
       if (!stream.writableEnded) stream.close(http2.constants.NGHTTP2_CANCEL);
     });
-    this.#count(session, 1);
-    stream.once("close", () => this.#count(session, -1));
+    this.#count(session, path, 1);
+    stream.once("close", () => this.#count(session, path, -1));
     return stream;
   }
 
@@ -111,17 +113,18 @@ export class Connection {
     return streams < SESSION_STREAMS_MAX || usable.length >= SESSIONS_MAX ? session : this.#open();
   }
 
-  /** Only a session with streams keeps the process alive. */
-  #count(session: http2.ClientHttp2Session, change: number): void {
+  /** Only a session with streams keeps the process alive. A producer decides that by its timer. */
+  #count(session: http2.ClientHttp2Session, path: string, change: number): void {
     const state = this.#sessions.get(session);
     if (!state) return;
     state.streams += change;
-    if (state.streams > 0) session.ref();
+    if (!path.endsWith("/ProduceStream")) state.holders += change;
+    if (state.holders > 0) session.ref();
     else session.unref();
   }
 
   #open(): http2.ClientHttp2Session {
-    const state = { streams: 0, silentTicks: 0, socket: new AbortController() };
+    const state = { streams: 0, holders: 0, silentTicks: 0, socket: new AbortController() };
     const socketOptions = { secureContext: this.#tls, signal: state.socket.signal };
     const session = http2.connect(this.authority, {
       ...socketOptions,

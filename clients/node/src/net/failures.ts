@@ -3,6 +3,7 @@ import { codeName, invalid, KeldaError, readDetails } from "../errors.js";
 
 /** A node that is cut off knows of no leader while the others have one. */
 const NODE_REASONS = ["NOT_READY", "NO_LEADER", "NO_CATALOG_LEADER", "CHANGE_UNKNOWN"];
+const STREAM_END = "the broker ended the stream";
 
 /** Translates an error of the transport. */
 export function fromTransport(thrown: unknown, address: string): KeldaError {
@@ -24,7 +25,12 @@ export function silence(address: string, afterMs: number): KeldaError {
 }
 
 export function streamEnded(): KeldaError {
-  return new KeldaError("UNAVAILABLE", "the broker ended the stream");
+  return new KeldaError("UNAVAILABLE", STREAM_END);
+}
+
+/** Whether the broker has ended the stream without an error. */
+export function isStreamEnd({ message }: KeldaError): boolean {
+  return message === STREAM_END;
 }
 
 /** Whether another node may do better. */

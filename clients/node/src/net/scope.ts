@@ -8,11 +8,14 @@ const ENDED = new Error("the work has ended");
  * listeners. `AbortSignal.any` cannot serve: on Node 20 it leaks below a signal that lives long.
  */
 export class Scope {
+  /** Its sleeps, and those of later scopes below it, do not keep the process alive. Node only. */
+  isBackground: boolean;
   readonly #watchers = new Set<(reason: unknown) => void>();
   #aborted = false;
   #reason: unknown;
 
   constructor(parent?: Scope, signal?: AbortSignal) {
+    this.isBackground = parent?.isBackground ?? false;
     if (parent) this.onAbort(parent.onAbort((reason) => this.abort(reason)));
     if (!signal) return;
     const abort = () => this.abort(signal.reason);
@@ -62,6 +65,7 @@ export class Scope {
     const elapsed = new Promise((resolve) => {
       // A timer may fire up to a millisecond early.
       timer = setTimeout(resolve, Math.min(delayMs + 1, TIMER_MS_MAX));
+      if (this.isBackground) timer.unref();
     });
     await this.race(elapsed).finally(() => clearTimeout(timer));
   }

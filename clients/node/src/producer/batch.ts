@@ -4,6 +4,7 @@ import { KeldaError } from "../errors.js";
 import type { RecordBatch } from "../gen/kelda/v1/record_pb.js";
 import { Deferred } from "../net/scope.js";
 import type { RecordPosition } from "../record.js";
+import type { Loss } from "./losses.js";
 
 /** Records of one partition that share an append and its result. */
 export class Batch {
@@ -12,8 +13,11 @@ export class Batch {
   readonly outcome = new Deferred<bigint | KeldaError>();
   /** How many of its records have somebody who waits for their result. */
   watched = 0;
+  /** It has failed while some of its records had nobody. */
+  loss: Loss | undefined;
   /** How many times it was put on a stream. */
   sends = 0;
+  firstSentAt = 0;
   sequence = 0n;
   #packed: RecordBatch | undefined;
 
@@ -21,6 +25,7 @@ export class Batch {
     readonly partition: number,
     readonly bornAt: number,
     capacity: number,
+    readonly onWatch: () => void,
   ) {
     this.writer = new RecordSetWriter(capacity);
   }
@@ -65,7 +70,8 @@ export class BatchDelivery implements Delivery {
 
   result(): Promise<RecordPosition> {
     if (this.#result) return this.#result;
-    this.batch.watched++;
+    if (this.batch.watched++ === 0) this.batch.onWatch();
+    if (this.batch.loss) this.batch.loss.count--;
     this.#result = this.batch.outcome.promise.then((outcome) => {
       if (KeldaError.is(outcome)) throw outcome;
       return { partition: this.batch.partition, offset: outcome + BigInt(this.index) };

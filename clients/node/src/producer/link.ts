@@ -15,14 +15,18 @@ const WINDOW_MAX = 8;
 
 export type Hello = MessageInitShape<typeof ProduceHelloSchema>;
 
+/** The facts of a topic that may change while a producer runs. */
+export interface TopicShape {
+  limits: Limits;
+  partitionCount: number;
+}
+
 /** One produce stream, and what its welcome says. */
-export interface Link {
+export interface Link extends TopicShape {
   stream: Stream<ProduceStreamResponse>;
   requests: Mailbox<MessageInitShape<typeof ProduceStreamRequestSchema>>;
   epoch: number;
   window: number;
-  limits: Limits;
-  partitionCount: number;
   topicId: bigint;
 }
 

@@ -3,15 +3,19 @@ import { framedSize } from "../batch/writer.js";
 import { KeldaError } from "../errors.js";
 import type { NewRecord } from "../record.js";
 import { Batch, BatchDelivery } from "./batch.js";
+import { Losses } from "./losses.js";
 
 /** A batch that was sent more often is not late for a quota, though its repeats may use one up. */
 const RENEWED_SENDS_MAX = 3;
+/** A batch waits no longer for the acks of other partitions, which may have no leader. */
+const NEIGHBOUR_WAIT_MS = 5;
 
 export interface OutboxOptions {
   partitionCount: number;
   batchBytes: number;
   batchRecords: number;
-  lingerMs: number;
+  /** Without it, a batch fills until those that were sent before its birth have their acks. */
+  lingerMs?: number | undefined;
   deliveryTimeoutMs: number;
 }
 
@@ -26,8 +30,8 @@ export class Outbox {
   epoch = 0;
   /** The size of all records without a result, before compression. */
   bytes = 0;
-  /** The first error of a record whose result nobody has asked for. */
-  unreported: KeldaError | undefined;
+  /** Is called when a batch gets its first caller who waits for a result. */
+  onWatch = () => {};
   /** Batches without a sequence, oldest first. */
   #queue: Batch[] = [];
   /** By partition, the batch of the queue that still takes records. */
@@ -48,12 +52,18 @@ export class Outbox {
   constructor(
     readonly options: OutboxOptions,
     firstPartition: number,
+    readonly losses = new Losses(),
   ) {
     this.#sticky = firstPartition;
   }
 
   get inFlight(): number {
     return this.#inFlight.size;
+  }
+
+  /** The number of records without a result. */
+  get records(): number {
+    return this.batches().reduce((sum, batch) => sum + batch.writer.count, 0);
   }
 
   batches(): Batch[] {
@@ -76,7 +86,7 @@ export class Outbox {
     if (batch && isFull) return this.add(record, size, wanted, now);
     if (!batch) {
       // The batch after a full one is likely to fill too, so its buffer need not grow in steps.
-      batch = new Batch(partition, now, isFull ? last.writer.size : 0);
+      batch = new Batch(partition, now, isFull ? last.writer.size : 0, this.onWatch);
       this.#open.set(partition, batch);
       this.#queue.push(batch);
     }
@@ -158,16 +168,24 @@ export class Outbox {
   /** Returns when a linger or a timeout ends. A linger counts only if `window` has room. */
   wakeAt(window: number): number {
     const canAdmit = !this.#hasHole && this.#inFlight.size < window;
-    const lingering = canAdmit ? this.#queue[0] : undefined;
-    const dueAt = lingering ? lingering.bornAt + this.options.lingerMs : Number.POSITIVE_INFINITY;
-    return Math.min(dueAt, this.#firstExpiry());
+    let at = this.#firstExpiry();
+    if (canAdmit) for (const batch of this.#queue) at = Math.min(at, this.#dueAt(batch));
+    return at;
+  }
+
+  #dueAt({ bornAt, partition }: Batch): number {
+    const { lingerMs } = this.options;
+    if (lingerMs !== undefined) return bornAt + lingerMs;
+    const earlier = this.#sent.filter((it) => it.firstSentAt < bornAt);
+    if (earlier.some((it) => it.partition === partition)) return Number.POSITIVE_INFINITY;
+    return earlier.length === 0 ? bornAt : bornAt + NEIGHBOUR_WAIT_MS;
   }
 
   /** A batch goes on filling while the window is full, however long it has lingered. */
   #admit(now: number): Batch | undefined {
     if (this.#hasHole) return undefined;
     const index = this.#queue.findIndex(
-      (it) => this.#open.get(it.partition) !== it || it.bornAt + this.options.lingerMs <= now,
+      (it) => this.#open.get(it.partition) !== it || this.#dueAt(it) <= now,
     );
     const batch = this.#queue[index];
     if (!batch) return undefined;
@@ -175,6 +193,7 @@ export class Outbox {
     this.#seal(batch);
     batch.sequence = this.#sequences.get(batch.partition) ?? 0n;
     this.#sequences.set(batch.partition, batch.sequence + 1n);
+    batch.firstSentAt = now;
     this.#sent.push(batch);
     return batch;
   }
@@ -196,7 +215,8 @@ export class Outbox {
 
   #settle(batch: Batch, outcome: bigint | KeldaError): void {
     this.bytes -= batch.writer.size;
-    if (KeldaError.is(outcome) && batch.watched < batch.writer.count) this.unreported ??= outcome;
+    const unwatched = batch.writer.count - batch.watched;
+    if (KeldaError.is(outcome) && unwatched > 0) batch.loss = this.losses.add(outcome, unwatched);
     batch.settle(outcome);
   }
 

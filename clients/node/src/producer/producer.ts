@@ -1,46 +1,25 @@
 import { randomInt, randomUUID } from "node:crypto";
-import { COMPRESSIONS, type Compression, loadCodecs } from "../batch/codec.js";
+import { loadCodecs } from "../batch/codec.js";
 import { framedSize, recordSize } from "../batch/writer.js";
-import { atLeast, invalid, KeldaError } from "../errors.js";
+import { CALL_RULES, checked, SIGNAL } from "../check/options.js";
+import { checkRecord } from "../check/record.js";
+import { invalid, KeldaError } from "../errors.js";
 import type { Limits } from "../gen/kelda/v1/limits_pb.js";
+import type { Log } from "../log.js";
 import type { CallOptions, Channel } from "../net/channel.js";
-import { Scope } from "../net/scope.js";
+import { Scope, TIMER_MS_MAX } from "../net/scope.js";
 import type { NewRecord, RecordPosition } from "../record.js";
 import { type Traced, Tracing } from "../tracing.js";
 import type { Delivery } from "./batch.js";
-import { type Hello, type Link, openLink } from "./link.js";
+import { guardAtExit } from "./exit.js";
+import { type Hello, type Link, openLink, type TopicShape } from "./link.js";
+import { Losses } from "./losses.js";
+import { type ProducerSettings, SEND_RULES, type SendOptions } from "./options.js";
 import { Outbox } from "./outbox.js";
 import { Sender } from "./sender.js";
 
-/** The broker forgets a session after 24 hours; a batch must have its result well before. */
-const DELIVERY_TIMEOUT_MS_MAX = 12 * 3600 * 1000;
 /** The broker refuses a later `deliverAtMs`. No welcome tells the lower limit of a topic's retention. */
 const DELAY_MS_MAX = 366 * 24 * 3600 * 1000;
-
-/** How a producer writes. `signal` and `timeoutMs` concern only its opening. */
-export interface ProducerOptions extends CallOptions {
-  /** The compression of batches. It runs on the event loop. Default `"none"`. */
-  compression?: Compression | undefined;
-  /** Milliseconds that a batch waits for more records. Default 1. */
-  lingerMs?: number | undefined;
-  /** Bytes of a full batch before compression, up to the limit of the topic. Default 256 KiB. */
-  batchBytes?: number | undefined;
-  /** The producer takes no more records while it holds so many bytes. Default 16 MiB. */
-  bufferBytes?: number | undefined;
-  /**
-   * Milliseconds that a record may be on its way, with all repeats. They begin anew whenever a
-   * quota slows the producer. Default 120,000; at most 12 hours.
-   */
-  deliveryTimeoutMs?: number | undefined;
-}
-
-/** Options of one record. */
-export interface SendOptions {
-  /** By default the key decides. Records without a key go to one partition per batch. */
-  partition?: number | undefined;
-  /** Ends the wait for room in the buffer. A record that the producer has taken is still sent. */
-  signal?: AbortSignal | undefined;
-}
 
 /** A record that waits for room. */
 interface Waiter {
@@ -52,7 +31,10 @@ interface Waiter {
 /**
  * Writes to one topic. The records of a partition are written in the order of the calls, and no
  * retry writes one twice. After a final error of its stream, such as UNKNOWN_TOPIC, all sends
- * throw that error. An open producer keeps the process alive.
+ * throw that error.
+ *
+ * A program that ends without a close still sends its records. If some are not stored, such as after
+ * `process.exit()`, the producer counts them on stderr and turns exit code 0 into 1.
  */
 export class Producer implements AsyncDisposable {
   /** The topic. */
@@ -75,7 +57,8 @@ export class Producer implements AsyncDisposable {
     lifetime: Scope,
     hello: Hello,
     link: Link,
-    options: ReturnType<typeof withDefaults>,
+    options: ProducerSettings,
+    log: Log,
     tracing: Tracing | undefined,
   ) {
     const { limits, partitionCount, topicId } = link;
@@ -85,7 +68,21 @@ export class Producer implements AsyncDisposable {
     this.#limits = limits;
     this.#bufferBytes = options.bufferBytes;
     this.#tracing = tracing;
-    this.#outbox = new Outbox({ ...options, ...bounds(link, options) }, randomInt(partitionCount));
+    const losses = new Losses(({ count, error }) =>
+      log.write("error", "failed", `${count} records have failed: ${error.message}`),
+    );
+    this.#outbox = new Outbox(
+      { ...options, ...bounds(link, options) },
+      randomInt(partitionCount),
+      losses,
+    );
+    const unstored = () => this.#waiters.size + this.#outbox.records + losses.count;
+    lifetime.onAbort(guardAtExit({ topic: this.topic, unstored, hurry: () => void this.#drain() }));
+    if (options.keepProcessAlive) {
+      const timer = setInterval(() => {}, TIMER_MS_MAX);
+      this.#scope.onAbort(() => clearInterval(timer));
+    }
+    lifetime.onAbort(() => log.flush());
     const parts = {
       channel,
       scope: this.#scope,
@@ -93,7 +90,7 @@ export class Producer implements AsyncDisposable {
       hello: { ...hello, topicId },
       compression: options.compression,
       onRoom: () => this.#admitWaiters(),
-      onLink: (next: Link) => {
+      onShape: (next: TopicShape) => {
         this.#limits = next.limits;
         Object.assign(this.#outbox.options, bounds(next, options));
       },
@@ -102,13 +99,18 @@ export class Producer implements AsyncDisposable {
   }
 
   /** @internal Aborting `scope` stops the producer. */
-  static async open(channel: Channel, scope: Scope, topic: string, options: ProducerOptions) {
-    const settings = withDefaults(options);
+  static async open(
+    channel: Channel,
+    scope: Scope,
+    topic: string,
+    settings: ProducerSettings,
+    log: Log,
+  ) {
     const [tracing] = await Promise.all([Tracing.load(), loadCodecs()]);
-    const hello = { topic, sessionId: randomUUID(), withoutSequences: true };
-    const { timeoutMs } = options;
+    const hello = { topic, sessionId: randomUUID(), withoutSequences: true, withUpdates: true };
+    const { timeoutMs } = settings;
     const link = await channel.persist((call) => openLink(call, hello), { scope, timeoutMs });
-    return new Producer(channel, scope, hello, link, settings, tracing);
+    return new Producer(channel, scope, hello, link, settings, log, tracing);
   }
 
   /**
@@ -128,7 +130,10 @@ export class Producer implements AsyncDisposable {
    * @throws KeldaError INVALID_ARGUMENT if the record is too large or malformed, or the partition
    * does not exist; FAILED_PRECONDITION after a close.
    */
-  async enqueue(record: NewRecord, { partition, signal }: SendOptions = {}): Promise<Delivery> {
+  async enqueue(record: NewRecord, options?: SendOptions): Promise<Delivery> {
+    checkRecord(record);
+    const { partition, signal } =
+      options === undefined ? {} : checked("the options of a send", options, SEND_RULES);
     if (this.#closing) throw new KeldaError("FAILED_PRECONDITION", "the producer is closed");
     this.#scope.throwIfAborted();
     signal?.throwIfAborted();
@@ -152,12 +157,11 @@ export class Producer implements AsyncDisposable {
    * @throws KeldaError the first failure since the last flush, among the records whose result
    * nobody has asked for.
    */
-  async flush({ signal }: Pick<CallOptions, "signal"> = {}): Promise<void> {
+  async flush(options: Pick<CallOptions, "signal"> = {}): Promise<void> {
+    const { signal } = checked("the options of a flush", options, { signal: SIGNAL });
     const scope = new Scope(undefined, signal);
     await scope.race(this.#drain()).finally(() => scope.abort());
-    const error = this.#outbox.unreported;
-    this.#outbox.unreported = undefined;
-    if (error) throw error;
+    this.#outbox.losses.raise();
   }
 
   /**
@@ -166,10 +170,10 @@ export class Producer implements AsyncDisposable {
    *
    * @throws KeldaError DEADLINE_EXCEEDED at the deadline, otherwise as {@link Producer.flush} does.
    */
-  close(options: CallOptions = {}): Promise<void> {
+  async close(options: CallOptions = {}): Promise<void> {
     // Only the first caller gets the error, so that `await using` does not throw it again.
     if (this.#closing) return this.#closing.catch(() => {});
-    this.#closing = this.#close(options);
+    this.#closing = this.#close(checked("the options of a close", options, CALL_RULES));
     return this.#closing;
   }
 
@@ -201,7 +205,7 @@ export class Producer implements AsyncDisposable {
   #check(record: NewRecord, partition = 0): number {
     const { recordBytesMax, batchBytesMax, recordHeadersMax } = this.#limits;
     const { partitionCount } = this.#outbox.options;
-    if (!Number.isInteger(partition) || partition < 0 || partition >= partitionCount) {
+    if (partition >= partitionCount) {
       throw invalid(
         `${this.topic} has ${partitionCount} partitions, and no partition ${partition}`,
       );
@@ -265,23 +269,8 @@ export class Producer implements AsyncDisposable {
   }
 }
 
-/** Returns the options of the outbox that a welcome decides. */
-function bounds({ limits, partitionCount }: Link, wanted: { batchBytes: number }) {
+/** Returns the options of the outbox that the topic decides. */
+function bounds({ limits, partitionCount }: TopicShape, wanted: { batchBytes: number }) {
   const batchBytes = Math.min(wanted.batchBytes, limits.batchBytesMax);
   return { partitionCount, batchBytes, batchRecords: limits.batchRecordsMax };
-}
-
-function withDefaults(options: ProducerOptions) {
-  const { compression = "none", lingerMs = 1, deliveryTimeoutMs = 120_000 } = options;
-  const { batchBytes = 256 << 10, bufferBytes = 16 << 20 } = options;
-  if (!COMPRESSIONS.includes(compression))
-    throw invalid(`compression must be one of ${COMPRESSIONS}`);
-  atLeast(1, "deliveryTimeoutMs", deliveryTimeoutMs);
-  return {
-    compression,
-    lingerMs: atLeast(0, "lingerMs", lingerMs),
-    batchBytes: atLeast(1, "batchBytes", batchBytes),
-    bufferBytes: atLeast(1, "bufferBytes", bufferBytes),
-    deliveryTimeoutMs: Math.min(deliveryTimeoutMs, DELIVERY_TIMEOUT_MS_MAX),
-  };
 }

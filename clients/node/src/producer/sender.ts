@@ -1,11 +1,11 @@
 import type { Compression } from "../batch/codec.js";
 import { KeldaError, messageOf, protocolError } from "../errors.js";
-import type { ProduceAck } from "../gen/kelda/v1/produce_service_pb.js";
+import type { ProduceAck, ProduceUpdate } from "../gen/kelda/v1/produce_service_pb.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { Deferred, type Scope, TIMER_MS_MAX } from "../net/scope.js";
-import { type Hello, type Link, openLink } from "./link.js";
+import { type Hello, type Link, openLink, type TopicShape } from "./link.js";
 import type { Outbox } from "./outbox.js";
 
 /** A stream that owes acks and says nothing for so long is given up. */
@@ -21,8 +21,8 @@ export interface SenderParts {
   compression: Compression;
   /** Is called whenever the outbox may have more room. */
   onRoom(): void;
-  /** Is called for each stream after the first: the topic may have changed. */
-  onLink(link: Link): void;
+  /** Is called for each update, and for each stream after the first. */
+  onShape(shape: TopicShape): void;
 }
 
 /** Moves the batches of an outbox over one stream after another. */
@@ -42,6 +42,9 @@ export class Sender {
     first: Link,
   ) {
     const { scope, outbox } = parts;
+    // Only the timer keeps the process alive, and it runs only while there are records.
+    scope.isBackground = true;
+    outbox.onWatch = () => void this.#timer?.ref();
     scope.onAbort((reason) => {
       clearTimeout(this.#timer);
       outbox.expire(Number.POSITIVE_INFINITY, () => asKeldaError(reason));
@@ -60,22 +63,32 @@ export class Sender {
   }
 
   async #run(first: Link): Promise<never> {
-    const { channel, scope, outbox, hello } = this.parts;
-    const open = (call: Call) => openLink(call, { ...hello, sessionEpoch: outbox.epoch });
-    const onFailure = (error: KeldaError) => this.#note(error);
     for (let link = first; ; ) {
       const error = await this.#serve(link);
       if (!error.retryable) throw error;
       if (error !== GIVEN_UP) this.#note(error);
-      await scope.sleep(this.#backoff.next(error.retryAfterMs));
-      while (outbox.bytes === 0) {
+      await this.parts.scope.sleep(this.#backoff.next(error.retryAfterMs));
+      link = await this.#reopen();
+      this.parts.onShape(link);
+    }
+  }
+
+  /** An idle producer needs a stream too, or it would place its next keys by an old count. */
+  async #reopen(): Promise<Link> {
+    const { channel, scope, outbox, hello } = this.parts;
+    const open = (call: Call) => openLink(call, { ...hello, sessionEpoch: outbox.epoch });
+    const onFailure = (error: KeldaError) => this.#note(error);
+    // The delivery timeouts are the only limit.
+    const timeoutMs = Number.POSITIVE_INFINITY;
+    for (;;) {
+      try {
+        return await channel.persist(open, { scope, timeoutMs, backoff: this.#backoff, onFailure });
+      } catch (error) {
+        if (outbox.bytes > 0) throw error;
+        // The cause, such as an expired token, may be gone by the next record.
         this.#work = new Deferred();
         await scope.race(this.#work.promise);
       }
-      // The delivery timeouts are the only limit.
-      const timeoutMs = Number.POSITIVE_INFINITY;
-      link = await channel.persist(open, { scope, timeoutMs, backoff: this.#backoff, onFailure });
-      this.parts.onLink(link);
     }
   }
 
@@ -89,14 +102,21 @@ export class Sender {
         const { message } = await link.stream.next();
         if (message.case === "throttled") outbox.renew(performance.now());
         if (message.case === "ack") this.#take(message.value);
+        if (message.case === "update") this.#update(message.value);
       }
     } catch (thrown) {
       const error = asKeldaError(thrown);
       link.stream.call.fail(error);
       this.#link = undefined;
       outbox.restart();
+      this.#timer?.ref();
       return error;
     }
+  }
+
+  #update({ limits, partitionCount }: ProduceUpdate): void {
+    if (!limits || partitionCount < 1) throw protocolError("an update lacks limits or partitions");
+    this.parts.onShape({ limits, partitionCount });
   }
 
   #take({ correlationId, result, throttledMs }: ProduceAck): void {
@@ -147,6 +167,9 @@ export class Sender {
     const wakeAt = outbox.wakeAt(this.#link?.window ?? 0);
     const delayMs = wakeAt <= this.#pausedUntil ? 0 : Math.ceil(wakeAt - now);
     this.#timer = setTimeout(() => this.#tick(), Math.min(Math.max(delayMs, 1), TIMER_MS_MAX));
+    // The end of the program cuts a linger short that nobody waits for.
+    const isLingering = this.#link && outbox.inFlight === 0;
+    if (isLingering && outbox.batches().every((batch) => batch.watched === 0)) this.#timer.unref();
   }
 
   #feed({ stream, requests, window }: Link, now: number): void {

@@ -1,4 +1,15 @@
 import { create } from "@bufbuild/protobuf";
+import {
+  arrayOf,
+  BOOLEAN,
+  check,
+  checked,
+  FUNCTION,
+  PARTITION,
+  type Rules,
+  SIGNAL,
+  TEXT,
+} from "../check/options.js";
 import { invalid, KeldaError, protocolError } from "../errors.js";
 import {
   type ConsumeRequest,
@@ -13,7 +24,7 @@ import { Backoff } from "../net/backoff.js";
 import type { Call, Stream } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { Scope } from "../net/scope.js";
-import { Position, type Start, startPosition } from "../position.js";
+import { Position, START, type Start, startPosition } from "../position.js";
 import type { ConsumedRecord, Gap } from "../record.js";
 import { Progress, type Unpack } from "./progress.js";
 
@@ -38,6 +49,14 @@ export interface ReaderOptions {
   signal?: AbortSignal | undefined;
 }
 
+const RULES: Rules<ReaderOptions> = {
+  from: START,
+  follow: BOOLEAN,
+  partitions: arrayOf(PARTITION),
+  onGap: FUNCTION,
+  signal: SIGNAL,
+};
+
 /**
  * Reads one topic with `for await`: each partition in order, and each record once. It resumes a
  * broken stream by itself, and reads only a few megabytes ahead. Leaving the loop closes it.
@@ -60,7 +79,9 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
 
   /** @internal Without `unpack`, the broker decodes the records. */
   static async open(channel: Channel, topic: string, options: ReaderOptions, unpack?: Unpack) {
-    const reader = new Reader(channel, topic, options, unpack);
+    check("the topic", topic, TEXT);
+    const settings = checked("the options of a reader", options, RULES);
+    const reader = new Reader(channel, topic, settings, unpack);
     try {
       reader.#records = reader.#read(await reader.#open(reader.#request));
       return reader;

@@ -1,0 +1,54 @@
+import type { NewRecord } from "../record.js";
+import { check, OBJECT, type Rule, unknownName } from "./options.js";
+
+const FIELDS = ["key", "value", "headers", "timestampMs", "deliverAtMs", "ttlMs"];
+const PLACE = ["topic", "partition", "offset"];
+
+export const BYTES: Rule = [
+  "a string or a Uint8Array (jsonValue and protobufValue encode objects)",
+  (it) =>
+    typeof it === "string" ||
+    (ArrayBuffer.isView(it) && (it as Uint8Array).length === it.byteLength),
+];
+const RECORD: Rule = ["an object such as { key, value }", isRecord];
+const HEADERS: Rule = [
+  "an array of { key, value }, with a string as key and a string or a Uint8Array as value",
+  (it) => Array.isArray(it) && it.every(isHeader),
+];
+const TIME: Rule = ["a whole number of milliseconds", Number.isSafeInteger];
+
+/** All fields are optional, so without this any other shape would be stored as an empty record. */
+export function checkRecord(record: NewRecord): void {
+  check("a record", record, RECORD);
+  for (const name of Object.keys(record)) {
+    if (FIELDS.includes(name) || isForwarded(record, name)) continue;
+    throw unknownName("a record", name, FIELDS);
+  }
+  const { key, value, headers, timestampMs, deliverAtMs, ttlMs } = record;
+  if (key !== undefined) check("key", key, BYTES);
+  if (value !== undefined) check("value", value, BYTES);
+  if (headers !== undefined && headers !== null) check("headers", headers, HEADERS);
+  if (timestampMs !== undefined) check("timestampMs", timestampMs, TIME);
+  if (deliverAtMs !== undefined) check("deliverAtMs", deliverAtMs, TIME);
+  if (ttlMs !== undefined) check("ttlMs", ttlMs, TIME);
+}
+
+function isRecord(value: unknown): boolean {
+  if (!OBJECT[1](value)) return false;
+  const prototype = Object.getPrototypeOf(value);
+  // An instance of a class may keep all its data in private fields.
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+  return isPlain || FIELDS.some((name) => name in Object(value));
+}
+
+function isHeader(header: { key?: unknown; value?: unknown } | undefined): boolean {
+  if (typeof header?.key !== "string") return false;
+  if (header.value !== undefined) return BYTES[1](header.value);
+  return Object.keys(header).every((name) => name === "key" || name === "value");
+}
+
+/** A record that was read may be sent on as it is. */
+function isForwarded(record: NewRecord & { offset?: unknown; $typeName?: unknown }, name: string) {
+  if (name.startsWith("$")) return record.$typeName === "kelda.v1.LogRecord";
+  return typeof record.offset === "bigint" && PLACE.includes(name);
+}

@@ -1,0 +1,148 @@
+import { messageOf, RejectError } from "../errors.js";
+import { SettleAction } from "../gen/kelda/v1/group_pb.js";
+import { Backlog, type Claims } from "./backlog.js";
+import { NackError } from "./handler.js";
+import { Handovers } from "./handovers.js";
+import type { Job } from "./job.js";
+import { Leases, RELEASE, type Verdict } from "./leases.js";
+import type { Notice } from "./options.js";
+import { Partitions } from "./partitions.js";
+import { Prefetch } from "./prefetch.js";
+import type { MemberSettings } from "./settings.js";
+import type { Failure, Task } from "./task.js";
+
+/** Running and waiting records are checked at this interval, which costs less than a timer each. */
+const REVIEW_MS = 100;
+/** Without a delay, the record of a hung handler would come straight back for a free one. */
+const RELEASE_LATER: Verdict = { action: SettleAction.RELEASE, durationMs: 1000n };
+
+/** Decides when handlers start and should stop, and what their ends mean. It has no I/O and no clock. */
+export class Dispatcher {
+  readonly backlog: Backlog;
+  readonly handovers: Handovers;
+  readonly partitions: Partitions;
+  readonly prefetch: Prefetch;
+  leases: Leases;
+  /** Most records for one call of the handler. */
+  batchRecords = 1;
+  /** The first error that ends the member, such as that of a handler in LOG mode. */
+  failure: Failure | undefined;
+  isStopped = false;
+  #reviewAt = 0;
+
+  constructor(
+    private readonly settings: MemberSettings,
+    private readonly notices: Notice[],
+    claims: Claims,
+  ) {
+    this.backlog = new Backlog(claims);
+    this.handovers = new Handovers(settings);
+    this.partitions = new Partitions(this.backlog, this.handovers);
+    this.prefetch = new Prefetch(settings, this.backlog);
+    this.leases = new Leases(this.backlog);
+  }
+
+  /** Whether it has stopped, and no handler or callback is left. */
+  get isIdle(): boolean {
+    return this.isStopped && this.backlog.tasks.size === 0 && this.handovers.isIdle;
+  }
+
+  /** The records that idle handlers could take now. */
+  get freeRecords(): number {
+    return (this.settings.concurrency - this.backlog.tasks.size) * this.batchRecords;
+  }
+
+  /** When {@link Dispatcher.review} is due. */
+  get reviewAt(): number {
+    const { waiting, tasks } = this.backlog;
+    return waiting + tasks.size > 0 ? this.#reviewAt : Number.POSITIVE_INFINITY;
+  }
+
+  get #isLog(): boolean {
+    return this.settings.mode === "log";
+  }
+
+  /** Starts no more handlers, and asks the running ones to stop. */
+  stop(failure?: Failure): void {
+    this.failure ??= failure;
+    this.isStopped = true;
+    this.handovers.stop();
+    this.interrupt("the member stops");
+  }
+
+  interrupt(why: string): void {
+    for (const task of this.backlog.tasks) task.stop(why);
+  }
+
+  /** Forgets all partitions and leases. Running handlers keep their lanes. */
+  loseSession(now: number): void {
+    this.interrupt("the session is lost");
+    this.backlog.remove(() => true);
+    this.partitions.assign([], now + this.settings.revokeTimeoutMs);
+    this.leases = new Leases(this.backlog);
+  }
+
+  admit(job: Job, leaseLeftMs: number, now: number): void {
+    const isNew = this.#isLog
+      ? this.partitions.admit(job)
+      : this.leases.admit(job, leaseLeftMs, now);
+    if (isNew) this.backlog.push(job);
+    this.#reviewAt = now;
+  }
+
+  /** Stops handlers that are overdue or have no lease, and releases records that wait in vain. */
+  review(now: number): void {
+    if (now < this.#reviewAt) return;
+    this.#reviewAt = now + REVIEW_MS;
+    for (const task of this.backlog.tasks) {
+      if (task.jobs.some((job) => this.leases.hasEnded(job, now))) task.stop("the lease is lost");
+      if (task.isOverdue || now < task.limitAt) continue;
+      task.isOverdue = true;
+      task.stop("the lease has reached extensionLimitMs");
+      for (const job of task.jobs) this.leases.abandon(job);
+      this.notices.push({ type: "overdue", record: task.jobs[0].record });
+    }
+    if (this.#isLog || this.isStopped) return;
+    const isBehindHung = (job: Job) => this.backlog.blocker(job, now)?.isOverdue === true;
+    for (const job of this.backlog.remove(isBehindHung)) this.leases.settle(job, RELEASE_LATER);
+    for (const job of this.prefetch.takeSurplus(now)) this.leases.settle(job, RELEASE);
+  }
+
+  /** Returns the next call of the handler that may start now. It never waits to fill a batch. */
+  start(now: number): Task | undefined {
+    if (this.isStopped || this.freeRecords <= 0) return undefined;
+    const isReady = (job: Job) => this.partitions.isReady(job);
+    const task = this.backlog.start(this.batchRecords, this.#isLog, isReady, now);
+    if (task && this.#isLog) this.partitions.start(task);
+    else if (task) task.limitAt = now + this.settings.extensionLimitMs;
+    return task;
+  }
+
+  finish(task: Task, failure: Failure | undefined, now: number): void {
+    this.backlog.finish(task);
+    if (failure && !task.isAbort(failure)) {
+      this.notices.push({ type: "failed", record: task.jobs[0].record, error: failure.error });
+    }
+    if (this.#isLog) {
+      if (failure && !task.hasObeyed(failure)) this.stop(failure);
+      this.partitions.finish(task, !failure);
+      return;
+    }
+    this.prefetch.measure(task, failure !== undefined, now);
+    const verdict = failure ? verdictOf(task, failure) : { action: SettleAction.ACK };
+    for (const job of task.jobs) this.leases.settle(job, verdict);
+  }
+}
+
+function verdictOf(task: Task, { error }: Failure): Verdict {
+  const batchFailed = task.jobs.length > 1;
+  const detail = messageOf(error);
+  // The rejection of a batch does not say which record is bad.
+  if (error instanceof RejectError && !batchFailed) return { action: SettleAction.REJECT, detail };
+  const nack = { action: SettleAction.NACK, detail, batchFailed };
+  if (error instanceof NackError) {
+    return error.delayMs === undefined ? nack : { ...nack, durationMs: BigInt(error.delayMs) };
+  }
+  // A stop also fails handlers that ignore their signal, such as by closing their database.
+  return task.isStopped && !task.isOverdue ? RELEASE : nack;
+}
