@@ -4,57 +4,42 @@ import { createInterface } from "node:readline";
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
   Client,
-  type Compression,
   type Gap,
+  jsonValue,
   KeldaError,
-  type Member,
-  type Mode,
   Position,
   type Producer,
   packBatch,
   partitionForKey,
+  protobufValue,
   type Reader,
-  RejectError,
+  readJson,
+  readProtobuf,
+  readText,
   unpackBatch,
 } from "@kelda/client";
-import { QuotaKind, QuotaScope, RecordBatchSchema, StatusSchema } from "@kelda/client/proto";
+import {
+  HeaderSchema,
+  QuotaKind,
+  QuotaScope,
+  RecordBatchSchema,
+  StatusSchema,
+} from "@kelda/client/proto";
+import { startBroker, type TestBroker } from "@kelda/client/testing";
 import { context, ROOT_CONTEXT, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { bytes, type JsonRecord, jsonError, jsonRecord, newRecord, parse, write } from "./json.js";
-
-type Required = Record<
-  | "op"
-  | "name"
-  | "topic"
-  | "group"
-  | "prefix"
-  | "kind"
-  | "mode"
-  | "key"
-  | "batch"
-  | "status"
-  | "outcome",
-  string
-> &
-  Record<"id" | "partitions" | "replication_factor" | "per_second" | "count" | "job", number>;
-type Optional = Record<`${string}_file` | "position" | "traceparent", string> &
-  Record<"follow" | "skip_gaps" | "latest", boolean> &
-  Record<"partition" | "offset" | "concurrency" | "buffer_bytes" | "attempts_max", number> &
-  Record<`${string}_ms`, number> & { compression: Compression };
-type Request = Required & Partial<Optional> & { servers: string[]; records: JsonRecord[] };
+import { memberSettings } from "../src/member/settings.js";
+import { TIMEOUT_MS } from "../src/net/channel.js";
+import { producerSettings } from "../src/producer/options.js";
+import { bytes, jsonError, jsonRecord, newRecord, parse, write } from "./json.js";
+import { finish, member, members } from "./member.js";
+import { get, type Request } from "./request.js";
 
 let client: Client;
-let jobCount = 0;
+let endsByItself = false;
 const producers = new Map<string, Producer>();
 const readers = new Map<string, { reader: Reader; gaps: Gap[] }>();
-const members = new Map<string, Member>();
-const jobs = new Map<number, (outcome: string) => void>();
-
-function get<K, V>(map: Map<K, V>, key: K): V {
-  const value = map.get(key);
-  if (value === undefined) throw new Error(`nothing is called ${key}`);
-  return value;
-}
+const brokers = new Map<string, TestBroker>();
 
 function quotaKey({ topic, kind }: Request) {
   const name = kind.toUpperCase().replace("-", "_") as keyof typeof QuotaKind;
@@ -111,27 +96,35 @@ async function read({ name, count }: Request) {
   return { records, gaps: told, position: reader.position, error };
 }
 
-async function member(request: Request) {
-  const member = client.member({
-    group: request.group,
-    topics: [request.topic],
-    mode: request.mode.replaceAll("_", "-") as Mode,
-    concurrency: request.concurrency,
-    sessionTimeoutMs: request.session_timeout_ms,
-    leaseMs: request.lease_ms,
-    attemptsMax: request.attempts_max,
-    retryDelayMs: request.retry_delay_ms,
-  });
-  members.set(request.name, member);
-  await member.run(async (record, { attempt }) => {
-    const job = ++jobCount;
-    const finished = new Promise<string>((resolve) => jobs.set(job, resolve));
-    write({ id: request.id, event: "job", job, record: jsonRecord(record), attempt });
-    const outcome = await finished;
-    jobs.delete(job);
-    if (outcome === "reject") throw new RejectError("the runner rejects it");
-    if (outcome === "fail") throw new Error("the runner fails it");
-  });
+async function wrongCalls({ name, topic }: Request) {
+  const producer = get(producers, name);
+  const options = { group: `${topic}-wrong`, topics: [topic], mode: "queue" } as const;
+  const mistakes = {
+    "a string as the record": () => producer.send("order" as never),
+    "a list of messages": () => producer.send({ messages: [{ value: "order" }] } as never),
+    "an unknown option": () => client.producer(topic, { linger: 5 } as never),
+    "a concurrency of 0": async () => client.member({ ...options, concurrency: 0 }),
+    "an object as the handler": () => client.member(options).run({ eachMessage() {} } as never),
+  };
+  const calls = [];
+  for (const [call, make] of Object.entries(mistakes)) {
+    calls.push({ call, error: await make().then(() => undefined, jsonError) });
+  }
+  return { calls };
+}
+
+function defaults() {
+  const producer = producerSettings({});
+  const worker = memberSettings({ group: "g", mode: "queue" });
+  return {
+    timeout_ms: TIMEOUT_MS,
+    linger_ms: producer.lingerMs ?? null,
+    batch_bytes: producer.batchBytes,
+    buffer_bytes: producer.bufferBytes,
+    delivery_timeout_ms: producer.deliveryTimeoutMs,
+    concurrency: worker.concurrency,
+    extension_limit_ms: worker.extensionLimitMs,
+  };
 }
 
 const operations: Record<string, (request: Request) => unknown> = {
@@ -151,6 +144,12 @@ const operations: Record<string, (request: Request) => unknown> = {
   parse_position(request) {
     const position = Position.parse(request.position ?? "");
     return { topic_id: position.topicId, offsets: [...position.offsets], position };
+  },
+  defaults,
+  async start_broker({ name, binary }) {
+    const broker = await startBroker({ binary });
+    brokers.set(name, broker);
+    return { address: broker.address };
   },
   connect({ servers, ca_file, cert_file, key_file, token_file, timeout_ms }) {
     const tls = ca_file !== undefined && {
@@ -193,12 +192,25 @@ const operations: Record<string, (request: Request) => unknown> = {
     const producer = await client.producer(request.topic, {
       compression: request.compression,
       lingerMs: request.linger_ms,
+      batchBytes: request.batch_bytes,
       bufferBytes: request.buffer_bytes,
       deliveryTimeoutMs: request.delivery_timeout_ms,
     });
     producers.set(request.name, producer);
   },
   send: (request) => context.with(traceContext(request.traceparent), () => send(request)),
+  async send_and_forget({ name, records }) {
+    for (const record of records) await get(producers, name).enqueue(newRecord(record));
+  },
+  async send_value({ name, format, text }) {
+    const values = {
+      text,
+      json: jsonValue({ text }),
+      protobuf: protobufValue(HeaderSchema, { key: text }),
+    };
+    await get(producers, name).send({ value: values[format] });
+  },
+  wrong_calls: wrongCalls,
   flush: ({ name }) => get(producers, name).flush(),
   async reader(request) {
     const gaps: Gap[] = [];
@@ -210,10 +222,21 @@ const operations: Record<string, (request: Request) => unknown> = {
     readers.set(request.name, { reader, gaps });
   },
   read,
-  member,
-  finish: ({ job, outcome }) => get(jobs, job)(outcome),
+  async read_value({ name, format }) {
+    const { value: record } = await get(readers, name).reader[Symbol.asyncIterator]().next();
+    if (format === "text") return { text: readText(record) };
+    if (format === "json") return { text: readJson<{ text: string }>(record).text };
+    return { text: readProtobuf(HeaderSchema, record).key };
+  },
+  member: (request) => member(client, request),
+  finish,
+  close_client: () => client.close(),
+  exit() {
+    endsByItself = true;
+  },
   async close({ name, timeout_ms }) {
     readers.get(name)?.reader.close();
+    await brokers.get(name)?.close();
     await members.get(name)?.close();
     await producers.get(name)?.close({ timeoutMs: timeout_ms });
   },
@@ -232,4 +255,4 @@ async function answer(request: Request) {
 
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 for await (const line of createInterface({ input: process.stdin })) void answer(parse(line));
-process.stdout.write("", () => process.exit(0));
+if (!endsByItself) process.stdout.write("", () => process.exit(0));

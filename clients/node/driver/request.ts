@@ -1,0 +1,36 @@
+import type { Compression } from "@kelda/client";
+import type { JsonRecord } from "./json.js";
+
+type Required = Record<
+  | "op"
+  | "name"
+  | "topic"
+  | "group"
+  | "prefix"
+  | "kind"
+  | "mode"
+  | "key"
+  | "batch"
+  | "status"
+  | "outcome"
+  | "binary"
+  | "text",
+  string
+> &
+  Record<"id" | "partitions" | "replication_factor" | "per_second" | "count" | "job", number>;
+type Optional = Record<`${string}_file` | "position" | "traceparent" | "instance_id", string> &
+  Record<"follow" | "skip_gaps" | "latest" | "unwatched", boolean> &
+  Record<"partition" | "offset" | "concurrency" | "attempts_max", number> &
+  Record<`${string}_${"ms" | "bytes" | "records"}`, number> & { compression: Compression };
+export type Request = Required &
+  Partial<Optional> & {
+    format: "text" | "json" | "protobuf";
+    servers: string[];
+    records: JsonRecord[];
+  };
+
+export function get<K, V>(map: Map<K, V>, key: K): V {
+  const value = map.get(key);
+  if (value === undefined) throw new Error(`nothing is called ${key}`);
+  return value;
+}
