@@ -226,7 +226,7 @@ impl Work {
                 partition: ticket.partition,
                 offset: ticket.offset + 1,
                 epoch: ticket.grant,
-                metadata: String::new(),
+                ..Default::default()
             }];
             Message::Commit(SubscribeCommit {
                 correlation_id,
@@ -253,6 +253,6 @@ fn settlement(ticket: Ticket, action: SettleAction, duration_ms: Option<i64>) ->
         }],
         action: action.into(),
         duration_ms,
-        detail: String::new(),
+        ..Default::default()
     }
 }
