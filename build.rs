@@ -178,7 +178,8 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec.rs`.
-const GUARDED: [&str; 11] = [
+const GUARDED: [&str; 12] = [
+    "v1.PreviewTrimRequest",
     "v1.CommitOffsetsRequest",
     "v1.ReceiveRequest",
     "v1.ResetOffsetsRequest",

@@ -16,9 +16,9 @@ use crate::{
     batch::nested_items,
     limits::{GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX},
     v1::{
-        CommitOffsetsRequest, ConsumeRequest, DeleteRecordsRequest, ProduceRequest,
-        ProduceStreamRequest, ReceiveRequest, ResetOffsetsRequest, SettleRequest, SubscribeRequest,
-        UpdateGroupRequest, UpdateTopicRequest,
+        CommitOffsetsRequest, ConsumeRequest, DeleteRecordsRequest, PreviewTrimRequest,
+        ProduceRequest, ProduceStreamRequest, ReceiveRequest, ResetOffsetsRequest, SettleRequest,
+        SubscribeRequest, UpdateGroupRequest, UpdateTopicRequest,
     },
 };
 
@@ -93,6 +93,12 @@ impl Guard for ConsumeRequest {
 }
 
 impl Guard for DeleteRecordsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_partitions(encoded)
+    }
+}
+
+impl Guard for PreviewTrimRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         check_partitions(encoded)
     }

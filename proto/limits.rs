@@ -35,6 +35,8 @@ pub const PARTITION_SESSIONS_MAX: usize = 10_000;
 pub const STREAM_WINDOW: usize = 256;
 /// Longest name of a consumer group.
 pub const GROUP_NAME_BYTES_MAX: usize = 200;
+/// Most topic names of a consumer group, and most prefixes.
+pub const GROUP_TOPIC_NAMES_MAX: usize = 100;
 /// Most members of a consumer group.
 pub const GROUP_MEMBERS_MAX: usize = 1000;
 /// Most partitions of a consumer group.

@@ -1,9 +1,7 @@
 //! Commands and states as they are stored.
 
 use kelda_machine::catalog::{Catalog, TopicRange};
-use kelda_machine::consumer_group::{
-    ConsumerGroup, Defaults, Found, Now, PartitionId, TableCapacity, summary,
-};
+use kelda_machine::consumer_group::{ConsumerGroup, Defaults, Found, Now, PartitionId, summary};
 use kelda_machine::partition::Partition;
 use kelda_machine::table::Table;
 use kelda_proto::internal::v1::partition_command::Command;
@@ -132,7 +130,7 @@ pub fn group_machine(input: &[u8]) {
             steady_ms: 1 << 40,
             wall_ms: 0,
         },
-        TableCapacity::Full,
+        kelda_machine::table::BYTES_MAX,
     );
     // A lease that has just ended may have been the last attempt, and a dead letter must be written before the deletion.
     let dead: Vec<_> = group.dead(PartitionId::new(1, 0)).collect();
@@ -195,7 +193,7 @@ fn work(group: &mut ConsumerGroup, time_ms: i64, submits: &[GroupSubmit]) {
             steady_ms: time_ms,
             wall_ms: time_ms,
         },
-        TableCapacity::Plenty,
+        0,
     );
     let id = PartitionId::new(1, 0);
     group.observe(id, time_ms.min(2)..1 << 62);

@@ -14,11 +14,12 @@ pub const RETENTION_MS_DEFAULT: i64 = 7 * 24 * 60 * 60 * 1000;
 const UNLIMITED: i64 = -1;
 
 /// Fields of [`TopicConfig`], as an update mask names them.
-const FIELDS: [&str; 4] = [
+const FIELDS: [&str; 5] = [
     "retention_ms",
     "retention_bytes",
     "record_bytes_max",
     "batch_bytes_max",
+    "keep_until_settled",
 ];
 
 /// An error lists at most so many unknown paths of an update mask: a request can hold millions.
@@ -35,6 +36,8 @@ pub struct Effective {
     pub record_bytes_max: usize,
     /// Largest batch.
     pub batch_bytes_max: usize,
+    /// Whether consumer groups decide when records go. Then `retention_ms` does not apply, and `retention_bytes` refuses produces.
+    pub keep_until_settled: bool,
 }
 
 impl Effective {
@@ -47,6 +50,7 @@ impl Effective {
                 .map(i64::cast_unsigned),
             record_bytes_max: size(config.record_bytes_max, RECORD_BYTES_MAX, RECORD_BYTES_MAX),
             batch_bytes_max: size(config.batch_bytes_max, BATCH_BYTES_DEFAULT, BATCH_BYTES_MAX),
+            keep_until_settled: config.keep_until_settled(),
         }
     }
 }
@@ -64,6 +68,8 @@ impl From<Effective> for TopicConfig {
             ),
             record_bytes_max: size(effective.record_bytes_max),
             batch_bytes_max: size(effective.batch_bytes_max),
+            // Absent if it is off: a client may send this back to a cluster that does not know the field yet.
+            keep_until_settled: effective.keep_until_settled.then_some(true),
         }
     }
 }
@@ -165,6 +171,12 @@ pub fn merge(
             current.batch_bytes_max,
             update.batch_bytes_max,
         ),
+        keep_until_settled: choose(
+            mask,
+            FIELDS[4],
+            current.keep_until_settled,
+            update.keep_until_settled,
+        ),
     };
     violations.extend(validate(&merged));
     if violations.is_empty() {
@@ -236,6 +248,7 @@ mod tests {
             retention_bytes: Some(-1),
             record_bytes_max: Some(1_048_576),
             batch_bytes_max: Some(1_114_112),
+            keep_until_settled: None,
         };
         assert_eq!(TopicConfig::from(effective), reported);
         assert_eq!(validate(&reported), []);
@@ -251,6 +264,7 @@ mod tests {
                 retention_bytes: Some(bad),
                 record_bytes_max: Some(i32::try_from(bad).unwrap_or(i32::MAX)),
                 batch_bytes_max: Some(i32::try_from(bad).unwrap_or(i32::MAX)),
+                keep_until_settled: None,
             };
             assert_eq!(
                 fields(&validate(&config)),
@@ -332,6 +346,7 @@ mod tests {
             retention_bytes: Some(2),
             record_bytes_max: Some(3),
             batch_bytes_max: Some(4),
+            keep_until_settled: Some(true),
         };
         let mut merged = TopicConfig::default();
         for (field, count) in FIELDS.iter().zip(1..) {
@@ -341,6 +356,7 @@ mod tests {
                 merged.retention_bytes,
                 merged.record_bytes_max.map(i64::from),
                 merged.batch_bytes_max.map(i64::from),
+                merged.keep_until_settled.map(i64::from),
             ];
             assert_eq!(set.iter().flatten().count(), count, "{field}");
         }

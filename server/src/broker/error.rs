@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use kelda_proto::rpc;
 
+use kelda_proto::v1::ErrorReason;
+
 use crate::{
     consensus::ChangeError,
     machine::consumer_group::Refusal,
@@ -172,6 +174,21 @@ pub enum Error {
         list(.nodes)
     )]
     ReplicasFull { nodes: Vec<NodeId> },
+    #[error(
+        "partition {partition} of topic {topic} has reached its {limit_bytes} bytes of unsettled records: {}, or raise retention_bytes",
+        backlog_advice(.group.as_deref())
+    )]
+    BacklogFull {
+        topic: String,
+        partition: PartitionNumber,
+        limit_bytes: u64,
+        /// The slowest one, if one is known.
+        group: Option<String>,
+    },
+    #[error(
+        "not all nodes support protocol version {protocol}, which this call needs: start the newest kelda on each"
+    )]
+    NotUpgraded { protocol: u32 },
     #[error("the deadline passed: allow more time, or ask for less")]
     DeadlineExceeded,
     #[error(
@@ -330,6 +347,14 @@ impl Error {
         Some(offset..log_start.into()).filter(|deleted| !deleted.is_empty())
     }
 
+    /// Whether records are damaged on every replica, here or on another node.
+    pub(super) fn is_corrupt(&self) -> bool {
+        match self {
+            Self::Remote(status) => ErrorReason::of(status) == ErrorReason::CorruptData,
+            other => matches!(other, Self::CorruptData { .. }),
+        }
+    }
+
     /// One field at fault.
     pub fn invalid(field: impl Into<String>, message: impl Into<String>) -> Self {
         Self::InvalidFields(vec![Violation::new(field, message)])
@@ -349,6 +374,7 @@ impl Error {
                 | Self::QuotaExceeded(_)
                 | Self::DiskFull { .. }
                 | Self::ReplicasFull { .. }
+                | Self::BacklogFull { .. }
                 | Self::DeadlineExceeded
                 | Self::ReplicaBehind { .. }
                 | Self::Group {
@@ -356,5 +382,12 @@ impl Error {
                     ..
                 }
         )
+    }
+}
+
+fn backlog_advice(group: Option<&str>) -> String {
+    match group {
+        Some(group) => format!("let consumer group {group} catch up, delete it"),
+        None => "let a consumer group read them".to_owned(),
     }
 }

@@ -1,9 +1,15 @@
 //! The log of a partition: the state machine that takes records and serves them.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use kelda_proto::internal::v1::{PartitionCommand, partition_command};
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 use super::{
     Bounds, Error,
@@ -24,7 +30,18 @@ pub(super) struct Log {
     pub(super) number: PartitionNumber,
     pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
+    pub(super) backlog: Mutex<Backlog>,
     stopped: watch::Sender<Stopped>,
+}
+
+/// What retention found last in a log that keeps its records until they are settled.
+#[derive(Default)]
+pub(super) struct Backlog {
+    pub(super) checked: Option<Instant>,
+    /// The slowest consumer group.
+    pub(super) group: Option<String>,
+    /// Bytes of all batches before the start of the log, whether they are purged or not.
+    pub(super) start_bytes: u64,
 }
 
 /// Why a partition does not run here any more.
@@ -49,6 +66,7 @@ impl Log {
         Arc::new(Self {
             topic: key.topic.clone(),
             number: key.number,
+            backlog: Mutex::default(),
             accumulator: Accumulator::new(raft_group.clone(), key),
             raft_group,
             stopped,

@@ -53,10 +53,17 @@ impl Broker {
         let leaders = Arc::new(Leaders::default());
         let broker = Self::build(&resources, directory.clone(), Arc::clone(&leaders));
         gauges::register(&broker.status, &resources.metrics);
+        let freeing = maintenance::deleting::free_backlogs(
+            directory.clone(),
+            Arc::clone(&broker.consumer_groups),
+            Arc::clone(&broker.producer.backlog),
+        );
+        tasks.spawn_on(freeing, &threads.background);
         let retention = maintenance::retention::run(
             directory,
             (raft_groups.clone(), catalog.clone()),
             leaders,
+            Arc::clone(&broker.consumer_groups),
             config.retention_interval,
         );
         tasks.spawn_on(retention, &threads.background);

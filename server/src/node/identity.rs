@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kelda_proto::internal::v1::{
     CatalogCommand, CatalogNode, JoinRequest, JoinResponse,
-    catalog_command::{Command, FoundCluster, RegisterNode},
+    catalog_command::{Command, FoundCluster, RaiseProtocol, RegisterNode},
 };
 
 use super::{StartError, bootstrap::Bootstrap, gossip::Gossip};
@@ -288,6 +288,10 @@ pub(super) async fn enter(
         }
         if catalog.view().node(identity.node).is_none() {
             change(catalog, Command::RegisterNode(this.clone())).await?;
+            // Before it serves: the first client may need the latest version.
+            if let Some(protocol) = catalog.view().next_protocol() {
+                change(catalog, Command::RaiseProtocol(RaiseProtocol { protocol })).await?;
+            }
         }
     }
     let mut view = catalog.watch();

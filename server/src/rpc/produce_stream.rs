@@ -12,7 +12,7 @@ use futures::{
 };
 use kelda_proto::v1::{
     PartitionSequence, ProduceAck, ProduceAppend, ProduceHello, ProduceStreamRequest,
-    ProduceStreamResponse, ProduceThrottled, ProduceWelcome, produce_ack,
+    ProduceStreamResponse, ProduceThrottled, ProduceUpdate, ProduceWelcome, produce_ack,
     produce_stream_request::Message,
     produce_stream_response::{self as response},
 };
@@ -107,6 +107,8 @@ struct Open {
     queueing: Option<Queueing>,
     /// Appends that wait for their commit.
     committing: FuturesUnordered<Committing>,
+    /// Changes of the topic, if the client has asked for them.
+    updates: BoxStream<'static, ProduceUpdate>,
 }
 
 type Queueing = BoxFuture<'static, (u64, Result<PendingProduce, Error>)>;
@@ -136,8 +138,14 @@ impl Opening {
     }
 
     async fn open(self, hello: ProduceHello) -> Result<(ProduceWelcome, Open), Error> {
+        let with_updates = hello.with_updates;
         let call = produce_messages::open_stream(hello)?;
         let terms = self.context.producer.open_stream(&call).await?;
+        let updates = if with_updates {
+            self.context.producer.updates(&call.topic, &terms)
+        } else {
+            stream::pending().boxed()
+        };
         let welcome = ProduceWelcome {
             window: convert::most(
                 self.context
@@ -169,6 +177,7 @@ impl Opening {
             closed: None,
             queueing: None,
             committing: FuturesUnordered::new(),
+            updates,
         };
         Ok((welcome, open))
     }
@@ -187,6 +196,10 @@ impl Open {
             // `Paced` keeps the part of a message that has arrived.
             let ack = tokio::select! {
                 biased;
+                Some(update) = self.updates.next() => {
+                    let message = Some(response::Message::Update(update));
+                    return Ok(Some(ProduceStreamResponse { message }));
+                }
                 Some((id, produced)) = self.committing.next() => Some(ack(id, produced)),
                 (id, queued) = wait_for(&mut self.queueing) => {
                     self.queueing = None;

@@ -96,6 +96,7 @@ impl Routes {
             stopping: stopping.clone(),
         };
         let topics = Topics {
+            consumer_groups: Arc::clone(broker.consumer_groups()),
             topics: Arc::clone(broker.topics()),
             reader: broker.reader().clone(),
             catalog: broker.catalog().clone(),

@@ -20,7 +20,7 @@ use super::{
     status::{of_old_request, status},
 };
 use crate::{
-    broker::{Error, Reader, TopicAdmin},
+    broker::{ConsumerGroups, Error, Reader, TopicAdmin},
     consensus::CatalogGroup,
     middleware::Client,
     types::{PartitionNumber, TopicId},
@@ -32,8 +32,35 @@ pub(super) const PAGE_SIZE_MAX: i32 = 1000;
 /// Manages topics.
 pub(super) struct Topics {
     pub(super) topics: Arc<TopicAdmin>,
+    pub(super) consumer_groups: Arc<ConsumerGroups>,
     pub(super) reader: Reader,
     pub(super) catalog: CatalogGroup,
+}
+
+/// Each partition with the offset to delete before; without one, all records.
+pub(super) fn trims(
+    partitions: &[PartitionTrim],
+) -> Result<Vec<(PartitionNumber, Option<i64>)>, Error> {
+    let mut checks = Checks::default();
+    check_unique(&mut checks, partitions.iter().map(|p| p.partition));
+    if partitions.is_empty() {
+        checks.fail("partitions", "must name at least one partition");
+    }
+    let mut trims = Vec::with_capacity(partitions.len());
+    for (index, trim) in partitions.iter().enumerate() {
+        let before = match trim.records {
+            Some(partition_trim::Records::BeforeOffset(offset)) => Some(offset),
+            Some(partition_trim::Records::All(true)) => None,
+            Some(partition_trim::Records::All(false)) | None => {
+                let field = format!("partitions[{index}]");
+                checks.fail(field, "must have before_offset, or all set to true");
+                None
+            }
+        };
+        trims.push((PartitionNumber(trim.partition), before));
+    }
+    checks.done()?;
+    Ok(trims)
 }
 
 /// Which partitions of a request are named twice.
@@ -112,28 +139,11 @@ impl Topics {
     }
 
     async fn trimmed(&self, request: DeleteRecordsRequest) -> Result<DeleteRecordsResponse, Error> {
-        let mut checks = Checks::default();
-        check_unique(&mut checks, request.partitions.iter().map(|p| p.partition));
-        if request.partitions.is_empty() {
-            checks.fail("partitions", "must name at least one partition");
-        }
-        let mut trims = Vec::with_capacity(request.partitions.len());
-        for (index, trim) in request.partitions.iter().enumerate() {
-            let before = match trim.records {
-                Some(partition_trim::Records::BeforeOffset(offset)) => Some(offset),
-                Some(partition_trim::Records::All(true)) => None,
-                Some(partition_trim::Records::All(false)) | None => {
-                    let field = format!("partitions[{index}]");
-                    checks.fail(field, "must have before_offset, or all set to true");
-                    None
-                }
-            };
-            trims.push((PartitionNumber(trim.partition), before));
-        }
-        checks.done()?;
+        let trims = trims(&request.partitions)?;
         let topic_id = request.topic_id.map(TopicId);
         let trimmed = self.topics.delete_records(&request.topic, topic_id, &trims);
-        let (topic_id, offsets) = trimmed.await?;
+        let (topic_id, offsets, deletions) = trimmed.await?;
+        self.consumer_groups.count_losses(&deletions).await;
         Ok(DeleteRecordsResponse {
             offsets,
             topic_id: topic_id.0,

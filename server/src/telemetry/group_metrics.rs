@@ -18,7 +18,7 @@ use crate::types::{PartitionNumber, lock::Locked as _};
 /// Name, help, and how its value is read.
 type Metric<From, Value> = (&'static str, &'static str, fn(&From) -> Value);
 
-const COUNTERS: [Metric<GroupCounts, i64>; 6] = [
+const COUNTERS: [Metric<GroupCounts, i64>; 7] = [
     (
         "kelda.group.rebalances",
         "Number of changes of members or topics that moved partitions.",
@@ -46,11 +46,24 @@ const COUNTERS: [Metric<GroupCounts, i64>; 6] = [
     ),
     (
         "kelda.group.skipped_records",
-        "Number of records of a queue that were deleted before they were settled.",
+        "Number of records that were deleted before a consumer group had processed them.",
         |it| it.skipped,
     ),
+    (
+        "kelda.group.dropped_records",
+        "Number of unprocessed records that resets have passed over.",
+        |it| it.dropped,
+    ),
 ];
-const GAUGES: [Metric<GroupState, Option<f64>>; 3] = [
+/// The values of the label `cause`, in the order of [`by_cause`].
+const CAUSES: [&str; 5] = [
+    "nacked",
+    "lease_expired",
+    "member_lost",
+    "released",
+    "redriven",
+];
+const GAUGES: [Metric<GroupState, Option<f64>>; 5] = [
     (
         "kelda.group.members",
         "Number of members of a consumer group.",
@@ -65,6 +78,16 @@ const GAUGES: [Metric<GroupState, Option<f64>>; 3] = [
         "kelda.group.lag_seconds",
         "Time that the oldest unprocessed record of a consumer group has waited.",
         |it| Some(it.lag?.oldest_ms as f64 / 1000.0),
+    ),
+    (
+        "kelda.group.retention_used_ratio",
+        "Part of its topic's retention, by age or size, that the oldest unprocessed record of a consumer group has used.",
+        |it| Some(it.lag?.retention_used),
+    ),
+    (
+        "kelda.group.waiting_dead_letters",
+        "Number of dead letters that are neither redriven nor purged.",
+        |it| Some(it.dead_letters? as f64),
     ),
 ];
 const PAUSES: [(&str, ThrottleReason); 2] = [
@@ -90,6 +113,8 @@ pub struct GroupState {
     pub paused: Option<ThrottleReason>,
     /// `None` if that of a partition is not known.
     pub lag: Option<Lag>,
+    /// Number of dead letters that wait for an operator, if it is known.
+    pub dead_letters: Option<i64>,
 }
 
 /// The records that a consumer group has not processed yet.
@@ -99,6 +124,8 @@ pub struct Lag {
     pub records: i64,
     /// How long the oldest has waited.
     pub oldest_ms: i64,
+    /// The largest part of its topic's retention that one of them has used. At 1, retention deletes it.
+    pub retention_used: f64,
 }
 
 #[derive(Default)]
@@ -111,6 +138,7 @@ struct Values {
 #[derive(Default)]
 struct Group {
     counts: [i64; COUNTERS.len()],
+    causes: [i64; CAUSES.len()],
     state: Option<GroupState>,
 }
 
@@ -135,6 +163,12 @@ impl GroupMetrics {
             "kelda.group.paused",
             "1 if a consumer group is paused for this reason, otherwise 0.",
             move |series| read.locked().show_pauses(series),
+        );
+        let read = Arc::clone(&values);
+        instruments.observe_counters(
+            "kelda.group.redeliveries_by_cause",
+            "Number of records that a queue delivered again, by cause.",
+            move |series| read.locked().show_causes(series),
         );
         let (read, wake) = (Arc::clone(&values), Arc::clone(&scraped));
         instruments.observe_gauges(
@@ -172,6 +206,14 @@ impl GroupMetrics {
         for (count, (_, _, pick)) in group.counts.iter_mut().zip(COUNTERS) {
             // The counts of a deleted consumer group fall to 0.
             *count += (pick(after) - pick(before)).max(0);
+        }
+        for ((count, before), after) in group
+            .causes
+            .iter_mut()
+            .zip(by_cause(before))
+            .zip(by_cause(after))
+        {
+            *count += (after - before).max(0);
         }
     }
 
@@ -224,12 +266,24 @@ impl GroupMetrics {
 }
 
 impl Values {
-    fn show(&self, series: &Series<'_>, pick: impl Fn(&Group) -> Option<f64>) {
+    fn all(&self) -> impl Iterator<Item = (&str, &Group)> {
         let named = self
             .named
             .iter()
             .map(|(name, group)| (name.as_str(), group));
-        for (name, group) in named.chain([(OTHER, &self.other)]) {
+        named.chain([(OTHER, &self.other)])
+    }
+
+    fn show_causes(&self, series: &Series<'_>) {
+        for (name, group) in self.all() {
+            for (cause, count) in CAUSES.into_iter().zip(group.causes) {
+                series.show(count as f64, &[("group", name), ("cause", cause)]);
+            }
+        }
+    }
+
+    fn show(&self, series: &Series<'_>, pick: impl Fn(&Group) -> Option<f64>) {
+        for (name, group) in self.all() {
             if let Some(value) = pick(group) {
                 series.show(value, &[("group", name)]);
             }
@@ -247,4 +301,14 @@ impl Values {
             }
         }
     }
+}
+
+fn by_cause(counts: &GroupCounts) -> [i64; CAUSES.len()] {
+    [
+        counts.redeliveries_nacked,
+        counts.redeliveries_lease_expired,
+        counts.redeliveries_member_lost,
+        counts.redeliveries_released,
+        counts.redeliveries_redriven,
+    ]
 }

@@ -83,6 +83,7 @@ impl Member {
     /// Commits the offset after these records.
     pub(super) fn commit(&mut self, records: &v1::GroupRecords) {
         let offsets = vec![v1::GroupOffset {
+            topic_id: None,
             topic: records.topic.clone(),
             partition: records.partition,
             offset: records.next_offset,

@@ -27,6 +27,7 @@ fn partitions_have_the_ids_of_their_replicas_and_minus_one_for_what_is_not_known
         partition_count: 2,
         replication_factor: 3,
         config: Some(new::TopicConfig {
+            keep_until_settled: None,
             retention_ms: Some(1),
             retention_bytes: Some(2),
             record_bytes_max: Some(3),

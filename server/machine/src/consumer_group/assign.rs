@@ -2,16 +2,18 @@
 //! new owner only after the old one has given it up or its time is over.
 //!
 //! No target is stored: the next step follows from the owners alone, so a new coordinator goes on where the last one stopped.
+//!
+//! The topics that the same members read form a *pool*. Each pool is dealt out by itself, first to the members that have least.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque},
+    collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap, VecDeque},
 };
 
 use kelda_proto::v1::{AssignedPartition, GroupMode};
 use kelda_types::PartitionNumber;
 
-use super::{Balance, ConsumerGroup, PartitionId};
+use super::{Balance, ConsumerGroup, PartitionId, topics::includes};
 
 type RackOf<'a> = &'a dyn Fn(&str, PartitionNumber) -> String;
 
@@ -20,6 +22,8 @@ struct Share {
     member: String,
     rack: String,
     capacity: usize,
+    /// How many it should have of the pools before this one.
+    load: usize,
     /// Its partitions that are not being revoked.
     kept: Vec<PartitionId>,
     /// How many it should have.
@@ -37,13 +41,21 @@ impl ConsumerGroup {
         }
         if self.balance != Balance::Even && self.settings.mode() == GroupMode::Log {
             let revision_before = self.revisions.members;
-            let mut shares = self.shares();
-            let lacking = shares.iter().filter(|share| share.kept.len() < share.size);
-            let wanted = lacking.map(|share| share.rack.clone()).collect();
-            shares
-                .iter_mut()
-                .for_each(|share| self.revoke_surplus(share, &wanted, rack_of));
-            self.assign_free(shares, rack_of);
+            let mut loads = BTreeMap::new();
+            for pool in self.pools() {
+                let mut shares = self.shares(&pool, &loads);
+                loads.extend(
+                    shares
+                        .iter()
+                        .map(|it| (it.member.clone(), it.load + it.size)),
+                );
+                let lacking = shares.iter().filter(|share| share.kept.len() < share.size);
+                let wanted = lacking.map(|share| share.rack.clone()).collect();
+                shares
+                    .iter_mut()
+                    .for_each(|share| self.revoke_surplus(share, &wanted, rack_of));
+                self.assign_free(&pool, shares, rack_of);
+            }
             if self.balance == Balance::Changed && self.revisions.members != revision_before {
                 self.counts_mut().rebalances += 1;
             }
@@ -51,10 +63,42 @@ impl ConsumerGroup {
         self.balance = Balance::Even;
     }
 
+    /// The partitions of each pool. Those that few members can take come first.
+    fn pools(&self) -> Vec<BTreeSet<PartitionId>> {
+        let mut choices: HashMap<_, usize> = HashMap::new();
+        self.members
+            .values()
+            .for_each(|it| *choices.entry(it.topics()).or_default() += 1);
+        let mut pools: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (name, id) in &self.settings.topic_ids {
+            let readers = choices
+                .iter()
+                .map(|(topics, count)| if includes(*topics, name) { *count } else { 0 });
+            let partitions = self
+                .partitions
+                .range(PartitionId::new(*id, 0)..PartitionId::new(*id, i32::MAX));
+            pools
+                .entry(readers.collect::<Vec<_>>())
+                .or_default()
+                .extend(partitions.map(|it| *it.0));
+        }
+        let mut pools: Vec<_> = pools.into_iter().filter(|it| !it.1.is_empty()).collect();
+        // This also undoes the order of the hash map.
+        pools.sort_by_cached_key(|(readers, pool)| {
+            (readers.iter().sum::<usize>(), pool.first().copied())
+        });
+        pools.into_iter().map(|it| it.1).collect()
+    }
+
     /// Deals the partitions out evenly, as far as capacities allow. The odd ones go to those who have most, so fewest move.
-    fn shares(&self) -> Vec<Share> {
-        let shares = self.members.iter().map(|(id, member)| {
-            let owned = member.partitions.iter().copied();
+    fn shares(&self, pool: &BTreeSet<PartitionId>, loads: &BTreeMap<String, usize>) -> Vec<Share> {
+        let topic = pool.first().map_or("", |id| &self.partitions[id].topic);
+        let readers = self
+            .members
+            .iter()
+            .filter(|(_, member)| member.reads(topic));
+        let shares = readers.map(|(id, member)| {
+            let owned = member.partitions.intersection(pool).copied();
             Share {
                 member: id.clone(),
                 rack: member
@@ -64,14 +108,15 @@ impl ConsumerGroup {
                     .map(|it| it.rack.clone())
                     .unwrap_or_default(),
                 capacity: member.stored.partitions_max as usize,
+                load: loads.get(id).copied().unwrap_or(0),
                 kept: owned.filter(|id| !self.revoking.contains_key(id)).collect(),
                 size: 0,
             }
         });
         let mut shares: Vec<Share> = shares.collect();
         let turn = |index: usize, share: &Share| {
-            (share.size < share.capacity).then_some((
-                Reverse(share.size),
+            (share.load + share.size < share.capacity).then_some((
+                Reverse(share.load + share.size),
                 share.kept.len(),
                 Reverse(index),
             ))
@@ -80,7 +125,7 @@ impl ConsumerGroup {
         let mut turns: BinaryHeap<_> = turns
             .filter_map(|(index, share)| turn(index, share))
             .collect();
-        for _ in 0..self.partitions.len() {
+        for _ in pool {
             let Some((.., Reverse(index))) = turns.pop() else {
                 break;
             };
@@ -118,13 +163,15 @@ impl ConsumerGroup {
         }
     }
 
-    fn assign_free(&mut self, mut shares: Vec<Share>, rack_of: RackOf<'_>) {
+    fn assign_free(
+        &mut self,
+        pool: &BTreeSet<PartitionId>,
+        mut shares: Vec<Share>,
+        rack_of: RackOf<'_>,
+    ) {
         shares.retain(|share| share.kept.len() < share.size);
-        let free = self
-            .partitions
-            .iter()
-            .filter(|(_, it)| it.stored.owner.is_empty());
-        let free: Vec<_> = free.map(|(id, _)| *id).collect();
+        let is_free = |id: &PartitionId| self.partitions[id].stored.owner.is_empty();
+        let free: Vec<_> = pool.iter().copied().filter(is_free).collect();
         if shares.is_empty() || free.is_empty() {
             return;
         }

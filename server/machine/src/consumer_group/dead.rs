@@ -1,19 +1,14 @@
-//! Dead letters: which are still to be written, the breaker, and which were redriven.
+//! Dead letters: which are still to be written, and the breaker.
 
-use kelda_proto::{
-    internal::v1::Redriven,
-    v1::{DeadLetterReason, OffsetRange, ThrottleReason},
-};
+use kelda_proto::v1::{DeadLetterReason, RecordState, ThrottleReason};
 
 use super::{
-    ConsumerGroup, Key, PartitionId, Refusal,
+    ConsumerGroup, Key, PartitionId,
     queue::{At, State},
 };
 
 /// The breaker checks so many records, so that their number is a percentage.
 const BREAKER_RECORDS: u32 = 100;
-/// Separate ranges of redriven dead letters.
-pub const REDRIVEN_RANGES_MAX: usize = 50_000;
 
 /// Why a record is given up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +36,8 @@ pub struct Dead {
     pub due_ms: i64,
     /// Why.
     pub death: Death,
+    /// If it was a dead letter before: where that is, which has its bytes.
+    pub letter: Option<(PartitionId, i64)>,
 }
 
 impl From<DeadLetterReason> for Death {
@@ -50,14 +47,6 @@ impl From<DeadLetterReason> for Death {
             detail: String::new(),
         }
     }
-}
-
-impl Refusal {
-    /// More than [`REDRIVEN_RANGES_MAX`].
-    pub const TOO_MANY_RANGES: Self = Self::Limit {
-        what: "ranges of redriven dead letters",
-        limit: REDRIVEN_RANGES_MAX,
-    };
 }
 
 impl ConsumerGroup {
@@ -98,6 +87,7 @@ impl ConsumerGroup {
                 attempts: record.attempts,
                 due_ms: record.due_ms,
                 death: Death::clone(death),
+                letter: record.past().letter.map(|it| (self.letter_partition(), it)),
             })
         })
     }
@@ -108,43 +98,11 @@ impl ConsumerGroup {
             let at = (dead.partition, dead.offset);
             // A reset may have come in between.
             if matches!(self.queue.state(at), Some(State::Dead(_))) {
-                self.queue.finish(at);
+                self.end(at, RecordState::DeadLetter);
                 self.counts_mut().dead_letters += 1;
             }
         }
         self.dead_letter_failure = written.err();
         self.revisions.progress += 1;
     }
-
-    /// Adds to the dead letters that are redriven, and returns all of that dead-letter topic. Those of an older one are forgotten.
-    pub fn add_redriven(&mut self, added: &Redriven) -> Result<Redriven, Refusal> {
-        self.check_mode(self.is_queue())?;
-        let mut all = added.clone();
-        if added.topic_id == self.redriven.topic_id {
-            all.ranges.extend(&self.redriven.ranges);
-        }
-        join_ranges(&mut all.ranges);
-        if all.ranges.len() > REDRIVEN_RANGES_MAX {
-            return Err(Refusal::TOO_MANY_RANGES);
-        }
-        if !all.ranges.is_empty() && all.topic_id >= self.redriven.topic_id && all != self.redriven
-        {
-            self.redriven = all.clone();
-            self.changed.insert(Key::Redriven);
-        }
-        Ok(all)
-    }
-}
-
-/// Sorts ranges, and joins those that touch.
-pub fn join_ranges(ranges: &mut Vec<OffsetRange>) {
-    ranges.retain(|range| range.start_offset < range.end_offset);
-    ranges.sort_by_key(|range| range.start_offset);
-    ranges.dedup_by(|next, last| {
-        let touches = next.start_offset <= last.end_offset;
-        if touches {
-            last.end_offset = last.end_offset.max(next.end_offset);
-        }
-        touches
-    });
 }

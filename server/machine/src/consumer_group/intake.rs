@@ -1,25 +1,21 @@
-//! How records come into a queue: it reads a little ahead of its members, as far as its windows allow.
+//! How records come into a queue: it reads a little ahead of its members, as far as its windows and its budget allow.
 
-use std::ops::{Bound, Range};
+use std::{
+    collections::BTreeMap,
+    ops::{Bound, Range},
+};
 
-use kelda_proto::v1::{GroupGap, GroupMode};
-use kelda_types::COUNTER_MAX;
+use kelda_proto::v1::{GroupMode, RecordState};
 
 use super::{
-    ConsumerGroup, PartitionId, Refusal, TAKE_BYTES_MAX, TAKE_RECORDS_MAX, TableCapacity,
+    ConsumerGroup, PartitionId, Refusal, TAKE_BYTES_MAX, TAKE_RECORDS_MAX,
     queue::{Record, State},
 };
 
-/// From so many records on, those that are scheduled or blocked count towards the windows. Their rows take some 7 MB.
-const RECORDS_MAX: usize = 250_000;
-/// The window of a partition when the table is full.
-const WINDOW_MIN: i64 = 32;
 /// Ready records of all partitions at which reading pauses.
 const READY_MAX: usize = 32_768;
 /// Ready records of a partition below which it is read past any number of blocked ones.
 const READY_MIN: i64 = 128;
-/// Gaps that wait for a member; further ones are only counted.
-const GAPS_MAX: usize = 100;
 
 /// What a queue needs to know of a record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,9 +32,29 @@ pub struct Found {
     pub ttl_ms: Option<i64>,
 }
 
+impl Found {
+    /// Whether its producer has asked for a delay.
+    pub(super) fn is_scheduled(&self) -> bool {
+        self.deliver_at_ms > Some(self.append_time_ms)
+    }
+
+    /// As a scheduled record without a key.
+    pub(super) fn record(&self) -> Record {
+        Record {
+            size_bytes: self.size_bytes,
+            due_ms: self
+                .append_time_ms
+                .max(self.deliver_at_ms.unwrap_or(i64::MIN)),
+            ttl_ms: self.ttl_ms.unwrap_or(0),
+            ..Record::default()
+        }
+    }
+}
+
 impl ConsumerGroup {
-    /// Takes note of the offsets that a partition's log has. Records before them are skipped, unless a member has them.
+    /// Takes note of the offsets that a partition's log has. Records before them are lost, unless a member has them.
     pub fn observe(&mut self, id: PartitionId, log: Range<i64>) {
+        self.lose_before(id, log.start);
         let is_queue = self.is_queue();
         let Some(partition) = self.partitions.get_mut(&id).filter(|_| is_queue) else {
             return;
@@ -47,35 +63,7 @@ impl ConsumerGroup {
             partition.end = log.end;
             self.revisions.progress += 1;
         }
-        let next = partition.stored.offset;
-        if next < Some(log.start) {
-            self.position_mut(id).offset = Some(log.start);
-        }
-        self.skip(id, next.unwrap_or(log.start).min(log.start)..log.start);
         self.note_unread(id);
-    }
-
-    /// Skips records that were never read, and the unsettled ones before them.
-    fn skip(&mut self, id: PartitionId, unread: Range<i64>) {
-        let (mut from_offset, mut skipped) = (unread.start, unread.end - unread.start);
-        let gone = self.queue.range(id, 0..unread.end);
-        let gone = gone.filter(|(_, record)| !matches!(record.state, State::Leased { .. }));
-        for at in gone.map(|(at, _)| at).collect::<Vec<_>>() {
-            self.queue.finish(at);
-            from_offset = from_offset.min(at.1);
-            skipped += i64::from(at.1 < unread.start);
-        }
-        if skipped > 0 {
-            let all = self.counts.skipped.saturating_add(skipped);
-            self.counts_mut().skipped = all.min(COUNTER_MAX.cast_signed());
-            self.gaps.push(GroupGap {
-                topic: self.partitions[&id].topic.clone(),
-                partition: id.number.0,
-                from_offset,
-                to_offset: unread.end,
-            });
-            self.gaps.truncate(GAPS_MAX);
-        }
     }
 
     pub(super) fn note_unread(&mut self, id: PartitionId) {
@@ -116,19 +104,29 @@ impl ConsumerGroup {
             .unread
             .range((Bound::Excluded(last), Bound::Unbounded));
         let unread = later.chain(self.queue.unread.range(..=last));
-        // Records that a full window holds back must not keep other partitions from being read.
-        let has_enough = self.queue.ready_count() >= READY_MAX && self.next_to_lease().is_some();
-        unread.take_while(move |_| !has_enough).filter_map(|id| {
-            let (partition, tally) = (&self.partitions[id], self.queue.tally(*id));
-            // The further it reads, the more records are blocked, and each of these costs a step more.
-            let has_few = tally.ready < READY_MIN || tally.ready + tally.blocked < TAKE_RECORDS_MAX;
-            let is_low = has_few && tally.ready_bytes < TAKE_BYTES_MAX;
-            (is_low && !self.is_full(*id)).then_some((
-                *id,
-                &*partition.topic,
-                partition.stored.offset?,
-            ))
-        })
+        let mut can_lease = BTreeMap::new();
+        let has_enough = self.queue.ready_count() >= READY_MAX;
+        let has_budget = !self.is_budget_full();
+        unread
+            .take_while(move |_| has_budget)
+            .filter_map(move |id| {
+                let (partition, tally) = (&self.partitions[id], self.queue.tally(*id));
+                // The further it reads, the more records are blocked, and each of these costs a step more.
+                let has_few =
+                    tally.ready < READY_MIN || tally.ready + tally.blocked < TAKE_RECORDS_MAX;
+                // Records that a full window holds back, or that other members wait for, must not keep a topic from being read.
+                let is_low = has_few
+                    && tally.ready_bytes < TAKE_BYTES_MAX
+                    && !(has_enough
+                        && *can_lease
+                            .entry(id.topic)
+                            .or_insert_with(|| self.can_lease_of(id.topic)));
+                (is_low && !self.is_full(*id)).then_some((
+                    *id,
+                    &*partition.topic,
+                    partition.stored.offset?,
+                ))
+            })
     }
 
     /// Whether the window of a partition is full.
@@ -137,12 +135,9 @@ impl ConsumerGroup {
             self.queue.tally(id),
             i64::from(self.config().window_records()),
         );
-        let all = tally.in_window() + tally.scheduled + tally.blocked;
-        match self.table_capacity {
-            TableCapacity::Plenty if self.queue.len() < RECORDS_MAX => tally.in_window() >= window,
-            TableCapacity::Plenty | TableCapacity::Little => all >= window,
-            TableCapacity::Full => all >= window.min(WINDOW_MIN),
-        }
+        // Users choose a window of 1 to keep a partition in order.
+        let delayed = if window == 1 { tally.delayed } else { 0 };
+        tally.ready + tally.leased + tally.dead + delayed >= window
     }
 
     /// Adds the records from offset `from` on while they fit, if the queue is still there.
@@ -166,22 +161,30 @@ impl ConsumerGroup {
         let is_by_key = self.settings.mode() == GroupMode::QueueByKey;
         let mut next = from;
         for found in found {
-            if self.is_full(id) {
+            if self.is_full(id) || self.is_budget_full() {
                 break;
             }
-            let deliver_at_ms = found.deliver_at_ms.unwrap_or(i64::MIN);
-            let record = Record {
+            let mut record = Record {
                 key: found.key.filter(|_| is_by_key),
-                size_bytes: found.size_bytes,
-                due_ms: found.append_time_ms.max(deliver_at_ms),
-                ttl_ms: found.ttl_ms.unwrap_or(0),
-                ..Record::default()
+                ..found.record()
             };
+            if self.queue.state((id, next)) == Some(&State::Unread) {
+                record.past = self.queue.take((id, next)).past;
+            }
             match self.queue.state((id, next)) {
-                // It was cancelled.
-                Some(_) => self.queue.finish((id, next)),
-                None if deliver_at_ms > self.now.wall_ms => self.queue.insert((id, next), record),
-                None => self.queue.line_up((id, next), record),
+                Some(State::Cancelled) => self.end((id, next), RecordState::Cancelled),
+                // Its dead letter is back in the queue.
+                Some(_) => {}
+                None if found.deliver_at_ms > Some(self.now.wall_ms) => {
+                    self.queue.insert((id, next), record)
+                }
+                None => {
+                    if found.is_scheduled() {
+                        record.past_mut().waited_until_ms =
+                            record.past().waited_until_ms.max(Some(record.due_ms));
+                    }
+                    self.queue.line_up((id, next), record);
+                }
             }
             next += 1;
         }
@@ -204,11 +207,11 @@ impl ConsumerGroup {
             return Err(Refusal::NotScheduled);
         }
         match self.queue.state((id, offset)) {
-            Some(State::Scheduled) => self.queue.finish((id, offset)),
+            Some(State::Scheduled) => self.end((id, offset), RecordState::Cancelled),
             Some(State::Cancelled) => {}
             Some(_) => return Err(Refusal::NotScheduled),
             None if Some(offset) < partition.stored.offset => {}
-            None if self.table_capacity == TableCapacity::Full => return Err(Refusal::TABLE_FULL),
+            None if self.is_table_full() => return Err(Refusal::TABLE_FULL),
             None => {
                 let cancelled = Record {
                     state: State::Cancelled,

@@ -2,27 +2,21 @@
 
 use kelda_proto::{
     internal::v1::{GroupLease, GroupLeases, GroupTake, MemberStream},
-    v1::{Credit, DeadLetterReason},
+    v1::{Credit, RecordState, RedeliveryCause},
 };
 
 use super::{
-    ConsumerGroup, Death, Key, PartitionId, Refusal,
+    ConsumerGroup, Refusal,
     queue::{At, Lease, Record, State},
+    routing::Offer,
 };
 
 /// Most records that one call leases.
 pub const TAKE_RECORDS_MAX: i64 = 1000;
 /// Most bytes of them, unless there is only one.
 pub const TAKE_BYTES_MAX: i64 = 1 << 20;
-/// Scheduled records that become due in one step. Very many may have the same time.
-const DUE_AT_ONCE: usize = 4096;
 
 impl ConsumerGroup {
-    /// Whether [`ConsumerGroup::take`] has something for any caller.
-    pub fn has_offer(&self) -> bool {
-        !self.gaps.is_empty() || (self.paused().is_none() && self.next_to_lease().is_some())
-    }
-
     /// Leases records to a member, or to a caller that is none. `callers` wait for records, this one included: it gets no
     /// more than its part.
     pub fn take(
@@ -44,16 +38,18 @@ impl ConsumerGroup {
             self.lease_id
         };
         let mut leases = self.leases(holder, after, credit);
-        if leases.is_empty() && self.paused().is_none() {
+        if leases.is_empty() {
             let part = self.queue.ready_count().div_ceil(callers.max(1));
             credit.records = credit.records.min(part as i64);
             let before = self.lease_id;
-            self.lease(holder, credit);
+            self.lease(member, take, credit)?;
             leases = self.leases(holder, before, credit);
         }
+        self.note_take(member, !leases.is_empty());
+        let gaps = self.take_gaps(member, take)?;
         Ok(GroupLeases {
             leases,
-            gaps: std::mem::take(&mut self.gaps),
+            gaps,
             throttles: Vec::new(),
         })
     }
@@ -62,62 +58,81 @@ impl ConsumerGroup {
         member.map_or(Ok(0), |stream| Ok(self.member(stream)?.stored.epoch))
     }
 
-    /// The partition whose turn it is.
-    pub(super) fn next_to_lease(&self) -> Option<PartitionId> {
-        let later = self.queue.ready_after(self.last_leased);
-        let mut turns = later.chain(self.queue.ready_after(PartitionId::default()));
-        turns.find(|id| !self.partitions[id].is_unreachable && self.next_of(*id).is_some())
-    }
-
-    /// Records that were scheduled or blocked may be ready beyond the window.
-    pub(super) fn next_of(&self, id: PartitionId) -> Option<At> {
-        let is_window_open = self.queue.tally(id).leased < self.config().window_records().into();
-        self.queue.first_ready(id).filter(|_| is_window_open)
-    }
-
     /// Makes one lease for each partition, until the credit is used.
-    fn lease(&mut self, holder: u64, credit: Credit) {
+    fn lease(
+        &mut self,
+        member: Option<&MemberStream>,
+        take: &GroupTake,
+        credit: Credit,
+    ) -> Result<(), Refusal> {
+        let holder = self.holder(member)?;
         let until_ms = self.now.steady_ms + i64::from(self.config().lease_ms());
         let mut left = credit;
-        while left.records > 0
-            && left.bytes > 0
-            && let Some(id) = self.next_to_lease()
-        {
+        while left.records > 0 && left.bytes > 0 {
+            let selection = match self.offer(&self.taker(member, take)?) {
+                Some(Offer::Records(selection)) => selection,
+                Some(Offer::Drain) => {
+                    self.draining = Some(holder);
+                    break;
+                }
+                None => break,
+            };
+            if !selection.suspects {
+                self.draining.take_if(|it| *it == holder);
+            }
             let lease = Lease {
                 holder,
                 id: self.lease_id + 1,
             };
+            // A gateway reads a lease from one topic: that of its records, or that of the dead letters.
+            let mut has_letters = None;
             while left.records > 0
-                && let Some(at) = self.next_of(id)
+                && let Some(at) = self.next_of(selection)
             {
-                let Record {
-                    size_bytes,
-                    due_ms,
-                    ttl_ms,
-                    ..
-                } = *self.queue.record(at);
-                if ttl_ms > 0 && due_ms.saturating_add(ttl_ms) <= self.now.wall_ms {
-                    self.queue.finish(at);
-                    self.counts_mut().expired += 1;
+                let record = self.queue.record(at);
+                if record.has_expired(self.now.wall_ms) {
+                    self.expire(at);
                     continue;
                 }
-                if i64::from(size_bytes) > left.bytes && left != credit {
-                    return;
+                let (size_bytes, is_letter) = (i64::from(record.size_bytes), !record.needs_log());
+                if (size_bytes > left.bytes || selection.is_single()) && left != credit {
+                    return Ok(());
+                }
+                if *has_letters.get_or_insert(is_letter) != is_letter {
+                    break;
                 }
                 left = Credit {
-                    records: left.records - 1,
-                    bytes: left.bytes - i64::from(size_bytes),
+                    records: if selection.is_single() {
+                        0
+                    } else {
+                        left.records - 1
+                    },
+                    bytes: left.bytes - size_bytes,
                 };
                 self.deliver(at, State::Leased { lease, until_ms });
-                (self.lease_id, self.last_leased) = (lease.id, id);
+                (self.lease_id, self.last_leased) = (lease.id, at.0);
             }
         }
+        Ok(())
+    }
+
+    pub(super) fn expire(&mut self, at: At) {
+        self.end(at, RecordState::Expired);
+        self.counts_mut().expired += 1;
     }
 
     fn deliver(&mut self, at: At, state: State) {
         let record = self.queue.take(at);
-        self.counts.redeliveries += i64::from(record.attempts > 0);
-        self.changed.insert(Key::Counters);
+        let counts = self.counts_mut();
+        counts.redeliveries += i64::from(record.attempts > 0);
+        match record.past().cause {
+            RedeliveryCause::Unspecified => {}
+            RedeliveryCause::Nacked => counts.redeliveries_nacked += 1,
+            RedeliveryCause::LeaseExpired => counts.redeliveries_lease_expired += 1,
+            RedeliveryCause::MemberLost => counts.redeliveries_member_lost += 1,
+            RedeliveryCause::Released => counts.redeliveries_released += 1,
+            RedeliveryCause::Redriven => counts.redeliveries_redriven += 1,
+        }
         let attempts = record.attempts.saturating_add(1);
         self.queue.insert(
             at,
@@ -151,6 +166,14 @@ impl ConsumerGroup {
                 });
             }
             let last = leases.last_mut().expect("one was added above");
+            if let Some(past) = &record.past {
+                last.causes.resize(last.offsets.len(), 0);
+                last.push_causes(past.cause);
+                if let Some(letter) = past.letter {
+                    last.letter_offsets.push(letter);
+                    last.letter_topic_id = self.redriven.topic_id;
+                }
+            }
             last.offsets.push(at.1);
             last.attempts.push(record.attempts);
             last.size_bytes += i64::from(record.size_bytes);
@@ -159,72 +182,5 @@ impl ConsumerGroup {
             credit.bytes -= i64::from(record.size_bytes);
         }
         leases
-    }
-
-    pub(super) fn end_timers(&mut self) {
-        while let Some((until_ms, at)) = self.queue.first_timer()
-            && until_ms <= self.now.steady_ms
-        {
-            match self.queue.record(at).state {
-                State::Leased { .. } => self.fail(at, None, &DeadLetterReason::LeaseExpired.into()),
-                _ => self.queue.set_state(at, State::Ready),
-            }
-        }
-        for _ in 0..DUE_AT_ONCE {
-            let due = self
-                .queue
-                .first_scheduled()
-                .filter(|(due_ms, _)| *due_ms <= self.now.wall_ms);
-            let Some((_, at)) = due else { break };
-            let record = self.queue.take(at);
-            self.queue.line_up(at, record);
-        }
-    }
-
-    /// A delivery has failed. Without a delay, that of the consumer group counts.
-    pub(super) fn fail(&mut self, at: At, delay_ms: Option<i64>, death: &Death) {
-        let (config, attempts) = (self.config(), self.queue.record(at).attempts);
-        if attempts >= config.attempts_max().unsigned_abs() {
-            return self.give_up(at, death);
-        }
-        let doubled = i64::from(config.retry_delay_ms()) << attempts.saturating_sub(1).min(31);
-        let delay_ms = delay_ms.unwrap_or(doubled.min(config.retry_delay_ms_max().into()));
-        self.queue.set_state(at, self.after(delay_ms));
-    }
-
-    /// A delivery does not count.
-    pub(super) fn release(&mut self, at: At, delay_ms: i64) {
-        let record = self.queue.take(at);
-        let (state, attempts) = (self.after(delay_ms), record.attempts.saturating_sub(1));
-        self.queue.insert(
-            at,
-            Record {
-                state,
-                attempts,
-                ..record
-            },
-        );
-    }
-
-    fn after(&self, delay_ms: i64) -> State {
-        match delay_ms {
-            ..=0 => State::Ready,
-            _ => State::Delayed {
-                until_ms: self.now.steady_ms.saturating_add(delay_ms),
-            },
-        }
-    }
-
-    /// It counts as an attempt, since a record may be what killed the member.
-    pub(super) fn fail_leases(&mut self, holder: u64) {
-        for at in self.queue.held_by(holder, 0).collect::<Vec<_>>() {
-            self.fail(at, None, &DeadLetterReason::MemberLost.into());
-        }
-    }
-
-    pub(super) fn release_leases(&mut self, holder: u64) {
-        for at in self.queue.held_by(holder, 0).collect::<Vec<_>>() {
-            self.release(at, 0);
-        }
     }
 }

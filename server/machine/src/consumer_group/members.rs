@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use kelda_proto::{
     internal::v1::{GroupLeave, MemberStream, StoredMember},
     limits::GROUP_MEMBERS_MAX,
-    v1::{MemberState, SubscribeWelcome},
+    v1::{GroupTopics, MemberState, SubscribeWelcome},
 };
 
-use super::{Balance, ConsumerGroup, Key, PartitionId, Refusal, TableCapacity};
+use super::{Balance, ConsumerGroup, Key, PartitionId, Refusal, routing::Health, topics::includes};
 
 /// A member counts as connected for so long after a watch, since the next is on its way.
 const BETWEEN_WATCHES_MS: i64 = 500;
@@ -29,6 +29,7 @@ pub(super) struct Member {
     pub(super) is_stalled: bool,
     /// Whether it has said that it processes nothing any more.
     pub(super) has_left: bool,
+    pub(super) health: Health,
 }
 
 impl Member {
@@ -49,6 +50,15 @@ impl Member {
 
     pub(super) fn session_ms(&self) -> i64 {
         self.stored.session_timeout_ms.into()
+    }
+
+    /// `None`: all of the consumer group.
+    pub(super) fn topics(&self) -> Option<&GroupTopics> {
+        self.stored.description.as_ref()?.topics.as_ref()
+    }
+
+    pub(super) fn reads(&self, topic: &str) -> bool {
+        includes(self.topics(), topic)
     }
 
     fn is_session_of(&self, stream: &MemberStream) -> bool {
@@ -90,9 +100,7 @@ impl ConsumerGroup {
                     limit: GROUP_MEMBERS_MAX,
                 });
             }
-            None if self.table_capacity == TableCapacity::Full
-                && self.members.len() >= MEMBERS_MIN =>
-            {
+            None if self.is_table_full() && self.members.len() >= MEMBERS_MIN => {
                 return Err(Refusal::TABLE_FULL);
             }
             None => self.next_epoch(),
@@ -111,9 +119,18 @@ impl ConsumerGroup {
             *member = Member {
                 until_ms: self.now.steady_ms + i64::from(stored.session_timeout_ms),
                 partitions: std::mem::take(&mut member.partitions),
+                health: if goes_on {
+                    member.health.resumed()
+                } else {
+                    Health::default()
+                },
                 stored,
                 ..Member::default()
             };
+            // A static member may come back with other topics.
+            let mut foreign = member.partitions.clone();
+            foreign.retain(|it| !member.reads(&self.partitions[it].topic));
+            foreign.into_iter().for_each(|it| self.disown(it));
             self.member_changed(id);
         }
         Ok(welcome)

@@ -7,34 +7,50 @@
 //! Start reading at `members.rs` and `assign.rs` for the mode LOG, and at `queue.rs` and `leases.rs` for the others.
 
 mod assign;
+mod budget;
+mod chunks;
 mod dead;
+mod failures;
+mod history;
 mod intake;
 mod leases;
+mod loss;
 mod members;
 mod offsets;
+mod outline;
 mod queue;
+mod redrive;
+mod reset;
+mod retention;
+mod routing;
 mod rows;
 mod settings;
 mod submit;
 #[cfg(test)]
 mod tests;
+mod topics;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use dead::{Dead, Death, REDRIVEN_RANGES_MAX, join_ranges};
+use budget::Usage;
+pub use dead::{Dead, Death};
 pub use intake::Found;
 use kelda_proto::{
-    internal::v1::{GroupSettings, Redriven, StoredPosition},
+    internal::v1::{GroupHistory, GroupSettings, Redriven, StoredPosition},
     v1::{GroupCounts, GroupGap, GroupMode},
 };
 use kelda_types::{PartitionNumber, TopicId};
 pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
 use members::Member;
+pub use outline::Outline;
 use queue::Queue;
+pub use redrive::{REDRIVEN_RANGES_MAX, join_ranges};
+pub use retention::Eviction;
 use rows::Key;
 pub use rows::summary;
-pub use settings::{Defaults, selected};
+pub use settings::Defaults;
+pub use topics::selected;
 pub use views::most_lagging;
 
 use super::table;
@@ -49,7 +65,9 @@ pub const NODE_PARTITIONS_MAX: usize = 400_000;
 #[derive(Clone, Debug, Default)]
 pub struct ConsumerGroup {
     now: Now,
-    table_capacity: TableCapacity,
+    /// Size of its table, which other consumer groups share.
+    table_bytes: usize,
+    usage: Usage,
     /// Whether its node has [`NODE_PARTITIONS_MAX`].
     is_node_full: bool,
     /// Without a mode, the consumer group does not exist.
@@ -74,9 +92,15 @@ pub struct ConsumerGroup {
     /// Why dead letters cannot be written.
     dead_letter_failure: Option<String>,
     redriven: Redriven,
+    history: GroupHistory,
+    /// As in its row.
+    wake_ms: Option<i64>,
+    /// The holder that gets no more records, so that it can take a suspect alone.
+    draining: Option<u64>,
     changed: BTreeSet<Key>,
     revisions: Revisions,
-    progress: Option<views::Progress>,
+    /// One for each choice of topics among the members.
+    progress: Vec<views::Progress>,
 }
 
 /// The time, in milliseconds.
@@ -86,18 +110,6 @@ pub struct Now {
     pub steady_ms: i64,
     /// Since the Unix epoch.
     pub wall_ms: i64,
-}
-
-/// The capacity that the table has left. It refuses less needed rows first, so that all consumer groups can go on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum TableCapacity {
-    /// Enough for everything.
-    #[default]
-    Plenty,
-    /// Scheduled and blocked records count towards the window of their partition.
-    Little,
-    /// Windows are small, and no consumer groups or partitions are added.
-    Full,
 }
 
 /// A partition of a topic.
@@ -162,6 +174,14 @@ pub enum Refusal {
     LeaseLost,
     #[error("cannot cancel the record: it has no deliver_at_ms, or that time has come")]
     NotScheduled,
+    #[error(
+        "no longer reads the topic of a dead letter, or that topic was replaced: redrive it to a topic, or purge it"
+    )]
+    SourceGone,
+    #[error(
+        "would exceed its budget of {limit} bytes for unsettled records: let its members settle some, then try again"
+    )]
+    BudgetFull { limit: usize },
     #[error("would exceed the limit of {limit} {what}: use fewer, or delete some first")]
     Limit { what: &'static str, limit: usize },
 }
@@ -202,14 +222,10 @@ impl Refusal {
     };
 }
 
-impl TableCapacity {
-    /// Returns the capacity that a table of this size has left.
-    pub fn beside(table_bytes: usize) -> Self {
-        match table_bytes * 4 / table::BYTES_MAX {
-            0 | 1 => Self::Plenty,
-            2 => Self::Little,
-            _ => Self::Full,
-        }
+impl Partition {
+    /// The first offset that is neither committed, nor read by a queue, nor counted as lost. `None`: the oldest record.
+    fn next(&self) -> Option<i64> {
+        self.stored.offset.max(self.stored.lost_end_offset)
     }
 }
 
@@ -224,9 +240,9 @@ impl PartitionId {
 }
 
 impl ConsumerGroup {
-    /// Sets the time and the table's capacity for the calls that follow. Ends the leases and delays that are over.
-    pub fn advance(&mut self, now: Now, table_capacity: TableCapacity) {
-        (self.now, self.table_capacity) = (now, table_capacity);
+    /// Sets the time and the table's size for the calls that follow. Ends the leases and delays that are over.
+    pub fn advance(&mut self, now: Now, table_bytes: usize) {
+        (self.now, self.table_bytes) = (now, table_bytes);
         self.end_timers();
     }
 
@@ -288,6 +304,17 @@ impl ConsumerGroup {
     pub fn find(&self, topic: &str, partition: i32) -> Option<PartitionId> {
         let id = PartitionId::new(*self.settings.topic_ids.get(topic)?, partition);
         self.partitions.contains_key(&id).then_some(id)
+    }
+
+    /// As [`ConsumerGroup::find`], if the topic has the id that the client demands.
+    pub fn find_with_id(
+        &self,
+        topic: &str,
+        topic_id: Option<u64>,
+        partition: i32,
+    ) -> Option<PartitionId> {
+        self.find(topic, partition)
+            .filter(|id| topic_id.is_none_or(|it| it == id.topic.0))
     }
 
     /// The row of a partition that it has, to change it.

@@ -1,8 +1,8 @@
-//! Offsets: committed by members or by readers of their own, and reset by operators.
+//! Offsets: committed by members or by readers of their own.
 
-use kelda_proto::v1::{GroupMode, GroupOffset, OffsetReset, ResetOffsetsRequest};
+use kelda_proto::v1::{GroupMode, GroupOffset};
 
-use super::{ConsumerGroup, PartitionId, Refusal, TableCapacity, rows::is_counter, selected};
+use super::{ConsumerGroup, PartitionId, Refusal, rows::is_counter, selected};
 use crate::catalog::Catalog;
 
 /// Bytes of metadata that an offset may have when the table is full.
@@ -16,7 +16,7 @@ impl ConsumerGroup {
             let old = id.map_or(0, |id| self.partitions[&id].stored.metadata.len());
             offset.metadata.len() > old.max(METADATA_BYTES_MIN)
         };
-        if self.table_capacity == TableCapacity::Full && offsets.iter().any(grows) {
+        if self.is_table_full() && offsets.iter().any(grows) {
             Err(Refusal::TABLE_FULL)
         } else {
             Ok(())
@@ -26,7 +26,9 @@ impl ConsumerGroup {
     /// Returns whether the member owns the partition.
     pub(super) fn commit(&mut self, member: &str, offset: &GroupOffset) -> bool {
         let owned = self.owned(member, (&offset.topic, offset.partition), offset.epoch);
-        let Some(id) = owned.filter(|_| is_counter(offset.offset)) else {
+        let Some(id) = owned.filter(|id| {
+            is_counter(offset.offset) && offset.topic_id.is_none_or(|it| it == id.topic.0)
+        }) else {
             return false;
         };
         // A call that was given up may still come after a later one.
@@ -73,7 +75,7 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    fn store_offset(&mut self, id: PartitionId, offset: i64, metadata: &str) {
+    pub(super) fn store_offset(&mut self, id: PartitionId, offset: i64, metadata: &str) {
         let old = &self.partitions[&id].stored;
         if old.offset != Some(offset) || old.metadata != metadata {
             let position = self.position_mut(id);
@@ -94,78 +96,19 @@ impl ConsumerGroup {
                 topic: it.topic.clone(),
                 partition: it.stored.partition,
                 epoch: 0,
+                topic_id: None,
                 metadata: it.stored.metadata.clone(),
             })
         });
         Ok(offsets.collect())
     }
-
-    /// The partitions that a reset means, with the names of their topics.
-    pub fn to_reset(
-        &self,
-        reset: &ResetOffsetsRequest,
-    ) -> Result<Vec<(PartitionId, String)>, Refusal> {
-        self.check_exists()?;
-        let find = |number| self.find(&reset.topic, number).ok_or(Refusal::NotRead);
-        if !reset.partitions.is_empty() {
-            let named = reset.partitions.iter();
-            return named
-                .map(|number| Ok((find(*number)?, reset.topic.clone())))
-                .collect();
-        }
-        if !reset.topic.is_empty() {
-            find(0)?;
-        }
-        let meant = self
-            .partitions()
-            .filter(|(_, topic)| reset.topic.is_empty() || reset.topic == *topic);
-        Ok(meant.map(|(id, topic)| (id, topic.to_owned())).collect())
-    }
-
-    /// Moves to these offsets, in those of the partitions that it still has.
-    pub fn reset(
-        &mut self,
-        reset: &ResetOffsetsRequest,
-        targets: &[(PartitionId, i64)],
-    ) -> Result<Vec<OffsetReset>, Refusal> {
-        self.check_exists()?;
-        if !reset.dry_run && !reset.force {
-            self.check_inactive()?;
-        }
-        let mut resets = Vec::new();
-        for (id, offset) in targets.iter().copied() {
-            let Some(partition) = self.partitions.get(&id) else {
-                continue;
-            };
-            resets.push(OffsetReset {
-                topic: partition.topic.clone(),
-                partition: id.number.0,
-                from_offset: self
-                    .queue
-                    .oldest(id)
-                    .map(|(offset, _)| offset)
-                    .or(partition.stored.offset),
-                to_offset: offset,
-            });
-            if !reset.dry_run {
-                self.queue.clear(id);
-                self.store_offset(id, offset, "");
-                self.note_unread(id);
-            }
-        }
-        if !reset.dry_run {
-            for id in self.member_ids() {
-                self.release_leases(self.members[&id].stored.epoch);
-                self.remove_member(&id);
-            }
-        }
-        Ok(resets)
-    }
 }
 
 fn can_be_stored(offset: &GroupOffset, catalog: &Catalog) -> bool {
     let topic = catalog.topic(&offset.topic);
-    let topic = topic.filter(|it| it.has_records() && !it.unopened);
+    let topic = topic.filter(|it| {
+        it.has_records() && !it.unopened && offset.topic_id.is_none_or(|id| id == it.id.0)
+    });
     let partition = topic.and_then(|it| it.partition(offset.partition.into()));
     partition.is_some() && is_counter(offset.offset)
 }

@@ -10,8 +10,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
-    ops::{Bound, Range},
+    ops::Range,
 };
+
+use kelda_proto::{internal::v1::QueueSummary, v1::RedeliveryCause};
 
 use super::{Death, PartitionId};
 
@@ -32,7 +34,11 @@ pub(super) struct Queue {
     blocked: BTreeSet<(u64, At)>,
     /// Only looked up, so its order decides nothing.
     held_keys: HashSet<(u64, PartitionId)>,
-    ready: BTreeSet<At>,
+    ready: BTreeSet<(PartitionId, Class, i64)>,
+    /// Number of ready suspects.
+    suspects: usize,
+    /// Those that were dead letters, by their offset in that topic.
+    letters: BTreeSet<(i64, At)>,
     leased: BTreeSet<(Lease, At)>,
     /// Ends of leases and delays.
     timers: BTreeSet<(i64, At)>,
@@ -55,6 +61,30 @@ pub(super) struct Record {
     pub(super) due_ms: i64,
     /// 0: none.
     pub(super) ttl_ms: i64,
+    /// Boxed, as most records have none.
+    pub(super) past: Option<Box<Past>>,
+}
+
+/// What a record that has waited or come back carries along.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Past {
+    pub(super) cause: RedeliveryCause,
+    /// The holder that failed it last.
+    pub(super) failed_by: u64,
+    /// Whether it has failed together with others, and so is delivered alone.
+    pub(super) is_suspect: bool,
+    /// When its last wait ends, by the wall clock.
+    pub(super) waited_until_ms: Option<i64>,
+    /// Offset of the dead letter that has its bytes.
+    pub(super) letter: Option<i64>,
+}
+
+/// The ready records of one class may go to the same members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Class {
+    pub(super) is_suspect: bool,
+    /// `None` if no delivery has failed.
+    pub(super) failed_by: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -73,6 +103,8 @@ pub(super) enum State {
     Dead(Box<Death>),
     /// Before the queue came to it.
     Cancelled,
+    /// It had waited, and a reset has moved the queue back before it. Retention must still spare it.
+    Unread,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,9 +127,48 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Those that always count towards the window.
-    pub(super) fn in_window(&self) -> i64 {
-        self.ready + self.leased + self.delayed + self.dead
+    /// Those that are neither scheduled nor cancelled.
+    pub(super) fn due(&self) -> i64 {
+        self.blocked + self.ready + self.leased + self.delayed + self.dead
+    }
+}
+
+impl Record {
+    pub(super) fn past(&self) -> Past {
+        self.past.as_deref().copied().unwrap_or_default()
+    }
+
+    pub(super) fn past_mut(&mut self) -> &mut Past {
+        self.past.get_or_insert_default()
+    }
+
+    /// When its last wait ends. `None`: the queue has not made it wait.
+    pub(super) fn waited_until_ms(&self) -> Option<i64> {
+        let scheduled = (self.state == State::Scheduled).then_some(self.due_ms);
+        scheduled.or(self.past().waited_until_ms)
+    }
+
+    /// Whether it is scheduled, or waits for a retry.
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.state, State::Scheduled | State::Delayed { .. })
+            || (self.state == State::Ready && self.attempts > 0)
+    }
+
+    pub(super) fn has_expired(&self, wall_ms: i64) -> bool {
+        self.ttl_ms > 0 && self.due_ms.saturating_add(self.ttl_ms) <= wall_ms
+    }
+
+    /// Whether its bytes may still be read from its partition.
+    pub(super) fn needs_log(&self) -> bool {
+        self.state != State::Cancelled && self.past().letter.is_none()
+    }
+
+    fn class(&self) -> Class {
+        let past = self.past();
+        Class {
+            is_suspect: past.is_suspect,
+            failed_by: (self.attempts > 0).then_some(past.failed_by),
+        }
     }
 }
 
@@ -125,10 +196,13 @@ impl Queue {
 
     fn index(&mut self, at: At, record: &Record, is_in: bool) {
         self.changed.insert((at.0, at.1 - at.1 % CHUNK_RECORDS));
+        if let Some(letter) = record.past().letter {
+            mark(&mut self.letters, (letter, at), is_in);
+        }
         let tally = self.tallies.entry(at.0).or_default();
         let one = if is_in { 1 } else { -1 };
         match record.state {
-            State::Cancelled => return,
+            State::Cancelled | State::Unread => return,
             State::Scheduled => {
                 tally.scheduled += one;
                 return mark(&mut self.scheduled, (record.due_ms, at), is_in);
@@ -137,7 +211,11 @@ impl Queue {
             State::Ready => {
                 tally.ready += one;
                 tally.ready_bytes += one * i64::from(record.size_bytes);
-                mark(&mut self.ready, at, is_in);
+                let class = record.class();
+                mark(&mut self.ready, (at.0, class, at.1), is_in);
+                if class.is_suspect {
+                    self.suspects = self.suspects.saturating_add_signed(one as isize);
+                }
             }
             State::Leased { lease, until_ms } => {
                 tally.leased += one;
@@ -183,24 +261,27 @@ impl Queue {
     }
 
     /// Removes a record for good. If it held its key, the next one of that key is ready.
-    pub(super) fn finish(&mut self, at: At) {
-        if let Some(key) = self.take(at).key
+    pub(super) fn finish(&mut self, at: At) -> Record {
+        let finished = self.take(at);
+        if let Some(key) = finished.key
             && !self.held_keys.contains(&(key, at.0))
-            && let Some((_, next)) = self
+            && let Some(&(_, next)) = self
                 .blocked
                 .range((key, (at.0, 0))..(key, (at.0, i64::MAX)))
                 .next()
         {
-            self.set_state(*next, State::Ready);
+            let mut record = self.take(next);
+            // It has waited as long as the one before it.
+            if finished.waited_until_ms() > record.waited_until_ms() {
+                record.past_mut().waited_until_ms = finished.waited_until_ms();
+            }
+            self.line_up(next, record);
         }
+        finished
     }
 
     pub(super) fn clear(&mut self, id: PartitionId) {
-        for at in self
-            .range(id, 0..i64::MAX)
-            .map(|(at, _)| at)
-            .collect::<Vec<_>>()
-        {
+        for at in self.offsets(id, 0..i64::MAX) {
             self.take(at);
         }
         self.tallies.remove(&id);
@@ -231,33 +312,69 @@ impl Queue {
         records.map(|(at, record)| (*at, record))
     }
 
+    /// As [`Queue::range`], for a caller that changes the records.
+    pub(super) fn offsets(&self, id: PartitionId, offsets: Range<i64>) -> Vec<At> {
+        self.range(id, offsets).map(|(at, _)| at).collect()
+    }
+
     pub(super) fn tally(&self, id: PartitionId) -> Tally {
         self.tallies.get(&id).copied().unwrap_or_default()
     }
 
-    /// Offset of the first record that is due, and since when it is.
-    pub(super) fn oldest(&self, id: PartitionId) -> Option<(i64, i64)> {
-        let at = self.due.range((id, 0)..(id, i64::MAX)).next()?;
-        Some((at.1, self.records[at].due_ms))
+    /// `None` if the partition has no records.
+    pub(super) fn summary(&self, id: PartitionId) -> Option<QueueSummary> {
+        let ((_, first_offset), _) = self.range(id, 0..i64::MAX).next()?;
+        let due = self.due.range((id, 0)..(id, i64::MAX)).next();
+        Some(QueueSummary {
+            first_offset,
+            due_records: self.tally(id).due(),
+            due_offset: due.map_or(0, |at| at.1),
+            due_ms: due.map_or(0, |at| self.records[at].due_ms),
+        })
     }
 
     pub(super) fn ready_count(&self) -> usize {
         self.ready.len()
     }
 
-    pub(super) fn first_ready(&self, id: PartitionId) -> Option<At> {
-        self.ready.range((id, 0)..(id, i64::MAX)).next().copied()
+    pub(super) fn has_ready_suspects(&self) -> bool {
+        self.suspects > 0
+    }
+
+    /// The offset of the first ready record of each class in a partition.
+    pub(super) fn first_ready(&self, id: PartitionId) -> impl Iterator<Item = (Class, i64)> {
+        let after = move |class, offset| {
+            let (partition, class, offset) = self.ready.range((id, class, offset)..).next()?;
+            (*partition == id).then_some((*class, *offset))
+        };
+        std::iter::successors(after(Class::default(), 0), move |(class, _)| {
+            after(*class, i64::MAX)
+        })
     }
 
     /// The partitions after this one that have a ready record.
     pub(super) fn ready_after(&self, id: PartitionId) -> impl Iterator<Item = PartitionId> {
         let next = |id: &PartitionId| {
-            let mut later = self
-                .ready
-                .range((Bound::Excluded((*id, i64::MAX)), Bound::Unbounded));
-            later.next().map(|at| at.0)
+            let following = PartitionId::new(id.topic.0, id.number.0.checked_add(1)?);
+            self.ready
+                .range((following, Class::default(), 0)..)
+                .next()
+                .map(|it| it.0)
         };
         std::iter::successors(next(&id), next)
+    }
+
+    /// The records that were dead letters, in order of their offsets in that topic.
+    pub(super) fn letters(&self) -> impl Iterator<Item = (i64, At)> {
+        self.letters.iter().copied()
+    }
+
+    /// The records whose lease or delay ends by this time.
+    pub(super) fn timers_until(&self, now_ms: i64) -> impl Iterator<Item = (i64, At)> {
+        self.timers
+            .iter()
+            .copied()
+            .take_while(move |it| it.0 <= now_ms)
     }
 
     pub(super) fn has_leases(&self) -> bool {

@@ -5,21 +5,18 @@ use std::collections::BTreeMap;
 use bytes::{BufMut as _, Bytes};
 use kelda_proto::{
     internal::v1::{
-        GroupCounters, GroupRow, QueueChunk, QueueRecord, QueueState, StoredMember, StoredPosition,
-        TableRow, group_row::Row,
+        GroupCounters, GroupRow, StoredMember, StoredPosition, TableRow, group_row::Row,
     },
-    limits::DELAY_MS_MAX,
     v1,
 };
 use kelda_types::COUNTER_MAX;
 use prost::Message as _;
 
 use super::{
-    Balance, ConsumerGroup, Death, GRACE_MS, Member, Now, Partition, PartitionId, Revisions,
-    queue::{At, CHUNK_RECORDS, Lease, Record, State},
+    Balance, ConsumerGroup, GRACE_MS, Member, Now, Partition, PartitionId, Revisions, queue::At,
     views,
 };
-use crate::{Invalid, ensure, table::Rows};
+use crate::{Invalid, ensure, protocol, table::Rows};
 
 /// Key of a row: a frozen number, then the fields, big-endian. A row refers only to rows with a lower number.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,10 +27,11 @@ pub(super) enum Key {
     Position(PartitionId),
     Chunk(At),
     Redriven,
+    History,
 }
 
 impl Key {
-    fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let of_partition = |number: u8, id: &PartitionId| {
             let mut key = vec![number];
             key.put_u64(id.topic.0);
@@ -47,6 +45,7 @@ impl Key {
             Self::Position(id) => of_partition(4, id),
             Self::Chunk((id, offset)) => [&of_partition(5, id)[..], &offset.to_be_bytes()].concat(),
             Self::Redriven => vec![6],
+            Self::History => vec![7],
         })
     }
 }
@@ -76,6 +75,58 @@ pub(super) fn is_counter(number: i64) -> bool {
     u64::try_from(number).is_ok_and(|number| number <= COUNTER_MAX)
 }
 
+/// Adds to a count, no further than a row allows.
+pub(super) fn add_to_counter(counter: &mut i64, count: i64) {
+    *counter = counter.saturating_add(count).min(COUNTER_MAX.cast_signed());
+}
+
+/// A row as a cluster of protocol version 1 takes it.
+fn as_version_1(mut row: Row) -> Option<Row> {
+    match &mut row {
+        Row::Settings(_) | Row::Redriven(_) => {}
+        Row::Counters(counters) => {
+            let v1::GroupCounts {
+                rebalances,
+                acked,
+                redeliveries,
+                dead_letters,
+                expired,
+                skipped,
+                ..
+            } = counters.counts.unwrap_or_default();
+            counters.counts = Some(v1::GroupCounts {
+                rebalances,
+                acked,
+                redeliveries,
+                dead_letters,
+                expired,
+                skipped,
+                ..Default::default()
+            });
+            counters.wake_ms = None;
+        }
+        Row::Member(member) => member
+            .description
+            .iter_mut()
+            .for_each(|it| it.topics = None),
+        Row::Position(it) => {
+            (
+                it.lost_records,
+                it.lost_end_offset,
+                it.history_offset,
+                it.summary,
+            ) = Default::default()
+        }
+        Row::Chunk(chunk) => {
+            for it in &mut chunk.records {
+                (it.cause, it.failed_by, it.is_suspect, it.waited_ms) = Default::default();
+            }
+        }
+        Row::History(_) => return None,
+    }
+    Some(row)
+}
+
 impl ConsumerGroup {
     /// Whether rows have changed since [`ConsumerGroup::changes`].
     pub fn has_changes(&self) -> bool {
@@ -85,16 +136,51 @@ impl ConsumerGroup {
     /// The rows that have changed since the last call, each once. They must be written together.
     pub fn changes(&mut self) -> Vec<TableRow> {
         self.revisions.progress += u64::from(self.has_changes());
+        let mut touched: Vec<_> = self.queue.changed.iter().map(|at| at.0).collect();
+        touched.dedup();
+        self.summarize(&touched);
         let chunks = std::mem::take(&mut self.queue.changed)
             .into_iter()
             .map(Key::Chunk);
         let keys = std::mem::take(&mut self.changed).into_iter().chain(chunks);
         let encode = |row| GroupRow { row: Some(row) }.encode_to_vec().into();
-        keys.map(|key| TableRow {
-            key: key.encode(),
-            value: self.row(&key).map(encode),
+        self.usage.set_written_records(self.queue.len());
+        keys.map(|key| {
+            let row = self.row(&key);
+            let row = if self.settings.is_version_2 {
+                row
+            } else {
+                row.and_then(as_version_1)
+            };
+            let value: Option<Bytes> = row.map(encode);
+            if let Key::Chunk(first) = key {
+                self.usage.set_chunk(first, value.as_ref().map(Bytes::len));
+            }
+            TableRow {
+                key: key.encode(),
+                value,
+            }
         })
         .collect()
+    }
+
+    /// Writes the fields of protocol version 2 from now on, if the cluster speaks it.
+    pub(super) fn follow_protocol(&mut self, spoken: u32) {
+        if spoken < protocol::SECOND || self.settings.is_version_2 || !self.exists() {
+            return;
+        }
+        self.settings.is_version_2 = true;
+        self.changed
+            .extend([Key::Settings, Key::Counters, Key::History]);
+        self.changed
+            .extend(self.members.keys().cloned().map(Key::Member));
+        let ids: Vec<_> = self.partitions.keys().copied().collect();
+        for id in &ids {
+            if let Some(offset) = self.partitions[id].stored.offset {
+                self.position_mut(*id).history_offset = offset;
+            }
+        }
+        self.summarize(&ids);
     }
 
     fn row(&self, key: &Key) -> Option<Row> {
@@ -107,68 +193,25 @@ impl ConsumerGroup {
                 counts: Some(self.counts),
                 deaths: self.deaths as u64,
                 earlier_deaths: (self.deaths >> u64::BITS) as u64,
+                wake_ms: self.wake_ms,
             }),
             Key::Member(id) => Row::Member(self.members.get(id)?.stored.clone()),
             Key::Position(id) => Row::Position(self.partitions.get(id)?.stored.clone()),
             Key::Chunk(first) => Row::Chunk(self.chunk(*first)?),
             Key::Redriven => Row::Redriven(self.redriven.clone()),
+            Key::History if self.history.ranges.is_empty() => return None,
+            Key::History => Row::History(self.history.clone()),
         })
-    }
-
-    fn chunk(&self, (id, base_offset): At) -> Option<QueueChunk> {
-        let records = self
-            .queue
-            .range(id, base_offset..base_offset + CHUNK_RECORDS);
-        let records = records.map(|(at, record)| QueueRecord {
-            index: (at.1 - base_offset) as u32,
-            ..self.stored(record)
-        });
-        let records: Vec<_> = records.collect();
-        (!records.is_empty()).then_some(QueueChunk {
-            topic_id: id.topic.0,
-            partition: id.number.0,
-            base_offset,
-            time_ms: self.now.wall_ms,
-            records,
-        })
-    }
-
-    fn stored(&self, record: &Record) -> QueueRecord {
-        let mut stored = QueueRecord {
-            key: record.key,
-            size_bytes: record.size_bytes,
-            due_ms: record.due_ms.wrapping_sub(self.now.wall_ms),
-            ttl_ms: record.ttl_ms,
-            attempts: record.attempts,
-            ..QueueRecord::default()
-        };
-        let state = match &record.state {
-            State::Scheduled => QueueState::Scheduled,
-            State::Blocked => QueueState::Blocked,
-            State::Ready => QueueState::Ready,
-            State::Cancelled => QueueState::Cancelled,
-            State::Leased { lease, until_ms } => {
-                (stored.holder, stored.lease_id) = (lease.holder, lease.id);
-                stored.left_ms = until_ms - self.now.steady_ms;
-                QueueState::Leased
-            }
-            State::Delayed { until_ms } => {
-                stored.left_ms = until_ms - self.now.steady_ms;
-                QueueState::Delayed
-            }
-            State::Dead(death) => {
-                (stored.reason, stored.detail) = (death.reason.into(), death.detail.clone());
-                QueueState::Dead
-            }
-        };
-        stored.set_state(state);
-        stored
     }
 
     /// The consumer group of these rows; of none, one that does not exist. Its members are not connected yet.
     ///
     /// `revision` must be far from any that an earlier coordinator has sent to a member.
-    pub fn restore(rows: &Rows, now: Now, revision: u64) -> Result<Self, Invalid> {
+    pub fn restore<'a>(
+        rows: impl IntoIterator<Item = (&'a Bytes, &'a Bytes)>,
+        now: Now,
+        revision: u64,
+    ) -> Result<Self, Invalid> {
         let revisions = Revisions {
             members: revision,
             partitions: revision,
@@ -181,6 +224,8 @@ impl ConsumerGroup {
             ..Self::default()
         };
         let mut names = BTreeMap::new();
+        let mut rows = rows.into_iter().peekable();
+        let is_new = rows.peek().is_none();
         for (key, value) in rows {
             let own_key = match decode(value)? {
                 Row::Settings(settings) => {
@@ -196,7 +241,15 @@ impl ConsumerGroup {
                 Row::Counters(counters) => group.restore_counters(counters)?,
                 Row::Member(member) => group.restore_member(member)?,
                 Row::Position(position) => group.restore_position(position, &names)?,
-                Row::Chunk(chunk) => group.restore_chunk(&chunk)?,
+                Row::Chunk(chunk) => {
+                    let first = group.restore_chunk(&chunk)?;
+                    group.usage.set_chunk(first, Some(value.len()));
+                    Key::Chunk(first)
+                }
+                Row::History(history) => {
+                    group.history = history;
+                    Key::History
+                }
                 Row::Redriven(redriven) => {
                     group.redriven = redriven;
                     Key::Redriven
@@ -204,8 +257,9 @@ impl ConsumerGroup {
             };
             ensure(own_key.encode() == key, "a row has the key of another")?;
         }
-        ensure(rows.is_empty() || group.exists(), "the mode is not known")?;
+        ensure(is_new || group.exists(), "the mode is not known")?;
         group.queue.changed.clear();
+        group.usage.set_written_records(group.queue.len());
         Ok(group)
     }
 
@@ -218,6 +272,12 @@ impl ConsumerGroup {
             dead_letters,
             expired,
             skipped,
+            dropped,
+            redeliveries_nacked,
+            redeliveries_lease_expired,
+            redeliveries_member_lost,
+            redeliveries_released,
+            redeliveries_redriven,
         } = counts;
         let numbers = [
             rebalances,
@@ -226,6 +286,12 @@ impl ConsumerGroup {
             dead_letters,
             expired,
             skipped,
+            dropped,
+            redeliveries_nacked,
+            redeliveries_lease_expired,
+            redeliveries_member_lost,
+            redeliveries_released,
+            redeliveries_redriven,
         ];
         let is_sound = numbers.into_iter().all(is_counter)
             && counters.epoch.max(counters.lease_id) <= COUNTER_MAX;
@@ -233,6 +299,7 @@ impl ConsumerGroup {
         (self.epoch, self.lease_id, self.counts) = (counters.epoch, counters.lease_id, counts);
         self.deaths =
             u128::from(counters.earlier_deaths) << u64::BITS | u128::from(counters.deaths);
+        self.wake_ms = counters.wake_ms;
         Ok(Key::Counters)
     }
 
@@ -259,8 +326,16 @@ impl ConsumerGroup {
             .get(&stored.topic_id)
             .ok_or(Invalid("a partition has no topic"))?
             .clone();
+        let summary = stored.summary.unwrap_or_default();
+        let numbers = [
+            stored.offset(),
+            stored.lost_records,
+            stored.lost_end_offset(),
+            summary.due_records,
+            summary.due_offset,
+        ];
         ensure(
-            stored.offset.is_none_or(is_counter),
+            numbers.into_iter().all(is_counter),
             "an offset is out of range",
         )?;
         if !stored.owner.is_empty() {
@@ -282,61 +357,5 @@ impl ConsumerGroup {
             },
         );
         Ok(Key::Position(id))
-    }
-
-    fn restore_chunk(&mut self, chunk: &QueueChunk) -> Result<Key, Invalid> {
-        let id = PartitionId::new(chunk.topic_id, chunk.partition);
-        let is_aligned = is_counter(chunk.base_offset) && chunk.base_offset % CHUNK_RECORDS == 0;
-        ensure(
-            is_aligned && self.partitions.contains_key(&id),
-            "records are in no partition",
-        )?;
-        ensure(!chunk.records.is_empty(), "a row has no records")?;
-        // A wall clock that is behind makes no lease longer than it was when it was written.
-        let passed_ms = self.now.wall_ms.saturating_sub(chunk.time_ms).max(0);
-        for stored in &chunk.records {
-            let at = (id, chunk.base_offset + i64::from(stored.index));
-            let is_free = i64::from(stored.index) < CHUNK_RECORDS && self.queue.state(at).is_none();
-            ensure(is_free, "a record has the offset of another")?;
-            let record = Record {
-                state: self.restored_state(stored, passed_ms)?,
-                key: stored.key,
-                size_bytes: stored.size_bytes,
-                attempts: stored.attempts,
-                due_ms: stored.due_ms.wrapping_add(chunk.time_ms),
-                ttl_ms: stored.ttl_ms,
-            };
-            self.queue.insert(at, record);
-        }
-        Ok(Key::Chunk((id, chunk.base_offset)))
-    }
-
-    fn restored_state(&self, stored: &QueueRecord, passed_ms: i64) -> Result<State, Invalid> {
-        let left_ms = stored
-            .left_ms
-            .saturating_sub(passed_ms)
-            .clamp(0, DELAY_MS_MAX);
-        Ok(match stored.state() {
-            QueueState::Unspecified => return Err(Invalid("a record has no known state")),
-            QueueState::Scheduled => State::Scheduled,
-            QueueState::Blocked => State::Blocked,
-            QueueState::Ready => State::Ready,
-            QueueState::Cancelled => State::Cancelled,
-            QueueState::Leased => State::Leased {
-                lease: Lease {
-                    holder: stored.holder,
-                    id: stored.lease_id,
-                },
-                until_ms: self.now.steady_ms
-                    + left_ms.max(GRACE_MS.min(self.config().lease_ms().into())),
-            },
-            QueueState::Delayed => State::Delayed {
-                until_ms: self.now.steady_ms + left_ms,
-            },
-            QueueState::Dead => State::Dead(Box::new(Death {
-                reason: stored.reason(),
-                detail: stored.detail.clone(),
-            })),
-        })
     }
 }

@@ -5,11 +5,15 @@ use std::{collections::BTreeSet, ops::Range};
 use kelda_proto::{
     internal::v1::{GroupSubmit, MemberStream},
     limits::{DELAY_MS_MAX, GROUP_REQUEST_ITEMS_MAX},
-    v1::{DeadLetterReason, GroupOutcome, SettleAction, Settlement, subscribe_request::Message},
+    v1::{
+        DeadLetterReason, GroupOutcome, RecordState, SettleAction, Settlement,
+        subscribe_request::Message,
+    },
 };
 
 use super::{
-    ConsumerGroup, Death, PartitionId, Refusal, TableCapacity,
+    ConsumerGroup, Death, PartitionId, Refusal,
+    failures::Blame,
     queue::{At, Lease, State},
     rows::is_counter,
 };
@@ -20,12 +24,18 @@ const DETAIL_BYTES_MAX: usize = 256;
 const DETAILS_MAX: i64 = 10_000;
 
 /// Settles for one caller.
+#[derive(Default)]
 struct Settling {
     holder: u64,
     /// The records that this call has extended.
     extended: BTreeSet<At>,
     /// How many of them it may still extend again. A few bytes extend a thousand records, and can do so over and over.
     repeats: usize,
+    /// Whether the present message nacks more than one record.
+    nacks_several: bool,
+    /// Whether it has acked a record, and whether it has nacked one.
+    has_acked: bool,
+    has_nacked: bool,
 }
 
 /// The outcome of items, of each of which `take` says how much it took and whether that was all.
@@ -48,8 +58,8 @@ impl ConsumerGroup {
     ) -> Result<Vec<GroupOutcome>, Refusal> {
         let mut settling = Settling {
             holder: self.holder(member)?,
-            extended: BTreeSet::new(),
             repeats: GROUP_REQUEST_ITEMS_MAX,
+            ..Settling::default()
         };
         self.check_mode(member.is_some() || self.is_queue())?;
         for request in &submit.requests {
@@ -63,7 +73,15 @@ impl ConsumerGroup {
             .iter()
             .map(|request| match (&request.message, id) {
                 (Some(Message::Settle(settle)), _) => {
-                    outcome(&settle.settlements, |it| self.settle(&mut settling, it))
+                    let is_nack = |it: &&Settlement| it.action() == SettleAction::Nack;
+                    settling.nacks_several =
+                        settle.settlements.iter().filter(is_nack).nth(1).is_some();
+                    (settling.has_acked, settling.has_nacked) = (false, false);
+                    let outcome = outcome(&settle.settlements, |it| self.settle(&mut settling, it));
+                    if let Some(id) = id.filter(|_| settling.has_acked || settling.has_nacked) {
+                        self.note_result(id, settling.has_acked);
+                    }
+                    outcome
                 }
                 (Some(Message::Commit(commit)), Some(id)) => outcome(&commit.offsets, |offset| {
                     let is_taken = self.commit(id, offset);
@@ -115,23 +133,33 @@ impl ConsumerGroup {
                 let repeated = held.iter().filter(|at| !settling.extended.insert(**at));
                 settling.repeats = settling.repeats.saturating_sub(repeated.count());
             }
+            let are_several = settling.nacks_several || settlement.ranges.len().max(held.len()) > 1;
+            let blame = match settlement.batch_failed {
+                Some(true) => Blame::Shared,
+                None if are_several => Blame::Unknown,
+                _ => Blame::Own,
+            };
             held.into_iter()
-                .for_each(|at| self.act(at, lease, settlement));
+                .for_each(|at| self.act(at, lease, settlement, blame));
         }
+        settling.has_acked |= taken > 0 && settlement.action() == SettleAction::Ack;
+        settling.has_nacked |= taken > 0 && settlement.action() == SettleAction::Nack;
         (taken, is_all)
     }
 
     /// Whether all records of a range are settled, except so many.
     fn is_settled_but(&self, id: PartitionId, range: Range<i64>, unsettled: usize) -> bool {
-        Some(range.end) <= self.partitions[&id].stored.offset
+        // A dead letter may be back in the queue at an offset that a reset has made unread.
+        let is_all_held =
+            unsettled > 0 && range.end.saturating_sub(range.start) == unsettled as i64;
+        (is_all_held || Some(range.end) <= self.partitions[&id].stored.offset)
             && self.queue.range(id, range).nth(unsettled).is_none()
     }
 
-    fn act(&mut self, at: At, lease: Lease, settlement: &Settlement) {
+    fn act(&mut self, at: At, lease: Lease, settlement: &Settlement, blame: Blame) {
         let duration_ms = settlement.duration_ms.map(|it| it.clamp(0, DELAY_MS_MAX));
-        let is_kept = self.table_capacity == TableCapacity::Plenty
-            && self.queue.tally(at.0).dead < DETAILS_MAX;
-        let death = |reason| {
+        let death = |group: &Self, reason| {
+            let is_kept = !group.is_budget_full() && group.queue.tally(at.0).dead < DETAILS_MAX;
             let fits =
                 |(start, c): &(usize, char)| is_kept && start + c.len_utf8() <= DETAIL_BYTES_MAX;
             let kept = settlement.detail.char_indices().take_while(fits);
@@ -142,18 +170,26 @@ impl ConsumerGroup {
         };
         match settlement.action() {
             SettleAction::Ack => {
-                self.queue.finish(at);
+                if !self.queue.finish(at).needs_log() {
+                    // The history has it as a dead letter.
+                    self.remember(at.0, at.1..at.1 + 1, RecordState::Done);
+                }
                 self.counts_mut().acked += 1;
                 self.count_for_breaker(false);
             }
-            SettleAction::Nack => self.fail(at, duration_ms, &death(DeadLetterReason::Nacked)),
+            SettleAction::Nack => self.fail(
+                at,
+                duration_ms,
+                &death(self, DeadLetterReason::Nacked),
+                blame,
+            ),
             SettleAction::Extend => {
                 let until_ms =
                     self.now.steady_ms + duration_ms.unwrap_or(self.config().lease_ms().into());
                 self.queue.set_state(at, State::Leased { lease, until_ms });
             }
             SettleAction::Release => self.release(at, duration_ms.unwrap_or(0)),
-            SettleAction::Reject => self.give_up(at, &death(DeadLetterReason::Rejected)),
+            SettleAction::Reject => self.give_up(at, &death(self, DeadLetterReason::Rejected)),
             SettleAction::Unspecified => {}
         }
     }

@@ -3,24 +3,25 @@
 use std::cmp::Reverse;
 
 use kelda_proto::{
-    internal::v1::{GroupNews, GroupSettings, MemberStream},
+    internal::v1::{GroupNews, GroupSettings, MemberStream, QueueSummary},
     v1::{
         self, AssignedPartition, DescribeGroupResponse, GroupCounts, GroupMember, GroupPartition,
-        GroupPosition, GroupThrottle, SubscribeAssign, SubscribeHeartbeat, SubscribeRevoke,
-        ThrottleReason,
+        GroupPosition, GroupThrottle, GroupTopics, SubscribeAssign, SubscribeHeartbeat,
+        SubscribeRevoke, ThrottleReason,
     },
 };
 
-use super::{ConsumerGroup, Member, PartitionId, Refusal, queue::State};
+use super::{ConsumerGroup, Member, PartitionId, Refusal, queue::State, topics::includes};
 
 /// Positions in a heartbeat.
 const POSITIONS_MAX: usize = 100;
 /// For so long, all members of a queue get the same progress: a queue may have many members and partitions.
 const PROGRESS_MS: i64 = 250;
 
-/// The part of the news of a queue that is the same for all members.
+/// The part of the news of a queue that is the same for all members with the same topics.
 #[derive(Clone, Debug)]
 pub(super) struct Progress {
+    topics: Option<GroupTopics>,
     until_ms: i64,
     news: GroupNews,
 }
@@ -39,6 +40,7 @@ pub(super) fn summary(settings: &GroupSettings, members: usize) -> v1::ConsumerG
         mode: settings.mode,
         topics: settings.topics.clone(),
         config: settings.config,
+        added_prefixes: settings.added_prefixes.clone(),
         member_count: members as i32,
         paused: settings.paused() != ThrottleReason::Unspecified,
     }
@@ -67,12 +69,15 @@ impl ConsumerGroup {
             _ => None,
         });
         let lease_left_ms = left.min();
-        let recent = self
-            .progress
-            .take()
-            .filter(|it| self.now.steady_ms < it.until_ms);
-        let progress = recent.unwrap_or_else(|| self.progress());
-        let mut news = self.progress.insert(progress).news.clone();
+        let (topics, failing) = (member.topics().cloned(), self.failing_throttle(member));
+        self.progress.retain(|it| self.now.steady_ms < it.until_ms);
+        let recent = self.progress.iter().position(|it| it.topics == topics);
+        let index = recent.unwrap_or_else(|| {
+            self.progress.push(self.progress(topics));
+            self.progress.len() - 1
+        });
+        let mut news = self.progress[index].news.clone();
+        news.throttles.extend(failing);
         news.heartbeat.get_or_insert_default().lease_left_ms = lease_left_ms;
         Ok(news)
     }
@@ -111,12 +116,11 @@ impl ConsumerGroup {
         }
     }
 
-    fn progress(&self) -> Progress {
-        let mut positions: Vec<_> = self
-            .partitions
-            .keys()
-            .map(|id| self.position(*id))
-            .collect();
+    fn progress(&self, topics: Option<GroupTopics>) -> Progress {
+        let read = self
+            .partitions()
+            .filter(|(_, topic)| includes(topics.as_ref(), topic));
+        let mut positions: Vec<_> = read.map(|(id, _)| self.position(id)).collect();
         most_lagging(&mut positions, |it| it.lag_records);
         let news = GroupNews {
             revision: self.revisions.progress,
@@ -128,6 +132,7 @@ impl ConsumerGroup {
             ..GroupNews::default()
         };
         Progress {
+            topics,
             until_ms: self.now.steady_ms + PROGRESS_MS,
             news,
         }
@@ -135,19 +140,32 @@ impl ConsumerGroup {
 
     /// Where it is in one of its partitions, as far as it knows the log, which in the mode LOG is not at all.
     pub fn position(&self, id: PartitionId) -> GroupPosition {
-        let (partition, tally, oldest) = (
-            &self.partitions[&id],
-            self.queue.tally(id),
-            self.queue.oldest(id),
-        );
+        self.position_with(id, self.queue.summary(id))
+    }
+
+    /// The committed offset of one of its partitions, in the mode LOG.
+    pub fn committed(&self, id: PartitionId) -> Option<i64> {
+        self.partitions[&id]
+            .stored
+            .offset
+            .filter(|_| !self.is_queue())
+    }
+
+    pub(super) fn position_with(
+        &self,
+        id: PartitionId,
+        summary: Option<QueueSummary>,
+    ) -> GroupPosition {
+        let (partition, summary) = (&self.partitions[&id], summary.unwrap_or_default());
+        let oldest = (summary.due_records > 0).then_some((summary.due_offset, summary.due_ms));
         let next = partition.stored.offset.unwrap_or(0);
         let end_offset = partition.end.max(next);
-        let lag_records = tally.in_window() + tally.blocked + (end_offset - next);
+        let lag_records = summary.due_records + (end_offset - next);
         let waited_ms = oldest.map(|(_, due_ms)| self.now.wall_ms.saturating_sub(due_ms).max(0));
         GroupPosition {
             topic: partition.topic.clone(),
             partition: id.number.0,
-            offset: oldest.map_or(next, |(offset, _)| offset),
+            offset: oldest.map_or(next, |(offset, _)| offset.min(next)),
             end_offset,
             lag_records,
             lag_ms: waited_ms.or((lag_records == 0).then_some(0)),
@@ -175,7 +193,7 @@ impl ConsumerGroup {
         let held_back = || {
             self.queue
                 .ready_after(PartitionId::default())
-                .find(|id| self.next_of(*id).is_none())
+                .find(|id| !self.is_window_open(*id))
         };
         let full = full.or_else(held_back).map(|id| {
             format!(
@@ -201,6 +219,7 @@ impl ConsumerGroup {
         let all = [
             (self.settings.paused(), paused),
             (ThrottleReason::WindowFull, full),
+            (ThrottleReason::BudgetFull, self.budget_throttle()),
             (ThrottleReason::Unavailable, failure),
             (ThrottleReason::Unavailable, unwritten),
             (ThrottleReason::PartitionLimit, over),
@@ -246,15 +265,24 @@ impl ConsumerGroup {
                 delayed_records: tally.delayed,
                 scheduled_records: tally.scheduled,
                 blocked_records: tally.blocked,
+                lost_records: partition.stored.lost_records,
+                log_start_offset: None,
+                topic_id: id.topic.0,
             }
         });
+        let mut throttles = self.throttles();
+        throttles.extend(
+            self.members
+                .values()
+                .find_map(|it| self.failing_throttle(it)),
+        );
         Ok(DescribeGroupResponse {
             group: Some(self.summary()),
             epoch: self.epoch,
             members: members.collect(),
             partitions: partitions.collect(),
             counts: Some(self.counts),
-            throttles: self.throttles(),
+            throttles,
             ..DescribeGroupResponse::default()
         })
     }

@@ -16,11 +16,14 @@ use schema::Schema;
 /// The version that every node knows.
 pub const FIRST: u32 = 1;
 
+/// The version from which retention asks the consumer groups, and these store losses, causes and the topics of members.
+pub const SECOND: u32 = 2;
+
 /// The latest version that this software knows.
 #[cfg(not(feature = "tomorrow"))]
-pub const PROTOCOL: u32 = 1;
-#[cfg(feature = "tomorrow")]
 pub const PROTOCOL: u32 = 2;
+#[cfg(feature = "tomorrow")]
+pub const PROTOCOL: u32 = 3;
 
 /// Every field and enum value that a stored message reaches, with the version that brought it.
 const FIELDS: &str = include_str!("fields.txt");

@@ -3,14 +3,14 @@
 use futures::future::try_join_all;
 use kelda_proto::v1::{
     CancelScheduledRequest, CommitOffsetsRequest, ConsumerGroup, DeleteGroupRequest,
-    DescribeGroupRequest, DescribeGroupResponse, FetchOffsetsRequest, FetchOffsetsResponse,
-    ListGroupsRequest, ListGroupsResponse, ResetOffsetsRequest, ResetOffsetsResponse,
-    UpdateGroupRequest, UpdateGroupResponse,
+    DescribeGroupRequest, DescribeGroupResponse, DescribeRecordRequest, DescribeRecordResponse,
+    FetchOffsetsRequest, FetchOffsetsResponse, ListGroupsRequest, ListGroupsResponse, RecordState,
+    ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
 };
 use tokio::time::Instant;
 
 use super::{ConsumerGroupCaller, ConsumerGroups, topic::PARTITIONS, wire::Header};
-use crate::broker::Error;
+use crate::{broker::Error, types::TopicId};
 
 impl ConsumerGroups {
     /// A page of consumer groups from all coordinators. Its tokens are plain names.
@@ -103,12 +103,44 @@ impl ConsumerGroupCaller {
         &self,
         reset: ResetOffsetsRequest,
     ) -> Result<ResetOffsetsResponse, Error> {
+        self.check_topic_id(&reset.topic, reset.topic_id).await?;
         self.call(&reset).await
     }
 
     /// Keeps a scheduled record from being delivered.
     pub async fn cancel_scheduled(&self, cancel: CancelScheduledRequest) -> Result<(), Error> {
+        self.check_topic_id(&cancel.topic, cancel.topic_id).await?;
         self.call(&cancel).await
+    }
+
+    /// What became of a record.
+    pub async fn describe_record(
+        &self,
+        record: DescribeRecordRequest,
+    ) -> Result<DescribeRecordResponse, Error> {
+        self.gateway.check_upgraded()?;
+        self.check_topic_id(&record.topic, record.topic_id).await?;
+        let mut described = self.call(&record).await?;
+        if matches!(
+            described.state(),
+            RecordState::DeadLetter | RecordState::Passed
+        ) && let Some(letter) = self.find_dead_letter(&record).await
+        {
+            described.set_state(RecordState::DeadLetter);
+            (described.attempts, described.dead_letter) = (letter.attempts, Some(letter));
+        }
+        Ok(described)
+    }
+
+    /// Gives the error that names both ids. The coordinator checks again.
+    async fn check_topic_id(&self, topic: &str, id: Option<u64>) -> Result<(), Error> {
+        if id.is_some() {
+            self.gateway
+                .lookup
+                .find_topic(topic, id.map(TopicId))
+                .await?;
+        }
+        Ok(())
     }
 }
 

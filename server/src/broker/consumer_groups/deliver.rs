@@ -10,9 +10,9 @@ use kelda_proto::{
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ConsumerGroupCaller, is_unreached, release::Release};
+use super::{ConsumerGroupCaller, dead_letters::read_letter, is_unreached, release::Release};
 use crate::{
-    broker::Error,
+    broker::{Error, PageRecord},
     machine::consumer_group::PartitionId,
     middleware::{Answer, Exceeded},
     types::Amount,
@@ -139,11 +139,22 @@ impl ConsumerGroupCaller {
     ) -> Result<Vec<(i64, usize, LogRecord)>, Error> {
         let id = PartitionId::new(lease.topic_id, lease.partition);
         let mut found = Vec::with_capacity(lease.offsets.len());
-        let picking = self
-            .reader
-            .pick_each(&lease.topic, id, &lease.offsets, |it| {
-                found.push((it.offset, it.encoded.len(), it.decode()));
-            });
+        let picking = async {
+            if lease.letter_offsets.is_empty() {
+                let take =
+                    |it: PageRecord<'_>| found.push((it.offset, it.encoded.len(), it.decode()));
+                return self
+                    .reader
+                    .pick_each(&lease.topic, id, &lease.offsets, take)
+                    .await;
+            }
+            let letters = PartitionId::new(lease.letter_topic_id, 0);
+            for (offset, letter) in lease.offsets.iter().zip(&lease.letter_offsets) {
+                let record = read_letter(&self.reader, &self.group, (letters, *letter)).await?;
+                found.push((*offset, record.encoded_len(), record));
+            }
+            Ok(())
+        };
         match timeout_at(deadline, picking)
             .await
             .unwrap_or(Err(Error::DeadlineExceeded))
@@ -171,6 +182,7 @@ impl ConsumerGroupCaller {
                 offset,
                 record: Some(record),
                 delivery_count: attempts.cast_signed(),
+                last_cause: lease.causes.get(records.len()).copied().unwrap_or_default(),
             });
             amount.records += 1;
             amount.bytes += bytes as u64;

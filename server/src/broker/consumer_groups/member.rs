@@ -20,6 +20,7 @@ use crate::{
         read::remote::{LEADERS_AT_ONCE, position},
     },
     machine::consumer_group::{PartitionId, Refusal},
+    types::TopicId,
 };
 
 /// How long one call waits for news. It can be long: both nodes notice by their pulse when the other is lost.
@@ -167,7 +168,7 @@ impl ConsumerGroupCaller {
         let topic = self
             .gateway
             .lookup
-            .find_topic(&offset.topic, None)
+            .find_topic(&offset.topic, offset.topic_id.map(TopicId))
             .await?
             .topic
             .id;

@@ -7,6 +7,7 @@
 mod admin;
 pub(super) mod coordinator;
 mod dead_letters;
+mod deletions;
 mod deliver;
 mod member;
 mod release;
@@ -17,6 +18,7 @@ mod wire;
 use std::{sync::Arc, time::Duration};
 
 use coordinator::{Coordinator, context::CoordinatorContext, dispatch::Serve, survey};
+use crc_fast::{CrcAlgorithm, checksum};
 use dead_letters::write::DeadLetterWriter;
 use futures::FutureExt as _;
 use kelda_proto::{
@@ -36,7 +38,7 @@ use crate::{
         readiness::Readiness, route::Router, to_the_end::ChangeRunner,
     },
     consensus::{CatalogGroup, Groups},
-    machine::{consumer_group::Refusal, topic_config::validate_name},
+    machine::{consumer_group::Refusal, protocol, topic_config::validate_name},
     telemetry::Metrics,
     types::PartitionNumber,
 };
@@ -119,7 +121,7 @@ impl ConsumerGroups {
         }
     }
 
-    /// Starts the tasks that measure the consumer groups and replicate their topic.
+    /// Starts the tasks that measure the consumer groups and replicate their topics.
     pub(super) fn spawn_tasks(&self, tasks: &mut JoinSet<()>, thread: &Handle) {
         let survey = survey::run(Arc::clone(&self.coordinators), Arc::clone(&self.lookup));
         tasks.spawn_on(survey, thread);
@@ -159,6 +161,16 @@ impl ConsumerGroups {
         Coordinator::of(&partition)?
             .serve_wire(&self.coordinators, request)
             .await
+    }
+
+    /// Fails while a coordinator may lack the calls of protocol version 2.
+    fn check_upgraded(&self) -> Result<(), Error> {
+        if self.catalog.view().protocol() < protocol::SECOND {
+            return Err(Error::NotUpgraded {
+                protocol: protocol::SECOND,
+            });
+        }
+        Ok(())
     }
 
     async fn call<C: Serve>(&self, header: Header<'_>, call: &C) -> Result<C::Response, Error> {
@@ -211,6 +223,11 @@ impl ConsumerGroupCaller {
 /// Whether a call has failed because it did not reach the coordinator.
 fn is_unreached(error: &Error) -> bool {
     matches!(error, Error::NoLeader { .. })
+}
+
+/// How a queue knows a key. It is stored.
+fn key_hash(key: &[u8]) -> u64 {
+    checksum(CrcAlgorithm::Crc64Nvme, key)
 }
 
 /// A number that nobody else has, and that is not 0.

@@ -62,16 +62,20 @@ impl Release {
                 }],
                 action: SettleAction::Release.into(),
                 duration_ms: Some(delay_ms),
-                detail: String::new(),
+                ..Settlement::default()
             }));
     }
 
     /// A lease whose records cannot be read. Returns what to tell the client, unless the coordinator will.
     pub(super) fn unread(&mut self, lease: &GroupLease, error: &Error) -> Option<GroupThrottle> {
         if let Some(deleted) = error.deleted() {
+            let (topic_id, partition) = match lease.letter_topic_id {
+                0 => (lease.topic_id, lease.partition),
+                id => (id, 0),
+            };
             self.log_starts.push(LogStart {
-                topic_id: lease.topic_id,
-                partition: lease.partition,
+                topic_id,
+                partition,
                 offset: deleted.end,
             });
             self.add(lease, 0, 0);

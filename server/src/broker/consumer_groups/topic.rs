@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
-use kelda_proto::{GROUPS_TOPIC, internal::v1::MachineKind, v1::UpdateTopicRequest};
+use kelda_proto::{
+    DEAD_LETTER_SUFFIX, GROUPS_TOPIC, internal::v1::MachineKind, v1::UpdateTopicRequest,
+};
 use tokio::time::{Duration, sleep, timeout};
 
 use crate::{
     broker::{Error, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT},
-    machine::catalog::Topic,
+    machine::catalog::{Topic, TopicRange},
 };
 
 /// The name of a consumer group decides its partition, so this never changes.
@@ -76,35 +78,28 @@ impl GroupsTopic {
         is_open().then_some(true).ok_or(Error::NotReady)
     }
 
-    /// Gives the topic more replicas when a cluster grows to three nodes: nobody has chosen to have only one. An operator may lower
-    /// the number again, to shrink the cluster. Every node that sees the growth asks for the same change.
+    /// Gives the topic and the dead-letter topics more replicas when a cluster grows to three nodes: nobody has chosen to have only
+    /// one. An operator may lower the number again, to shrink the cluster. Every node that sees the growth asks for the same change.
     pub(super) async fn replicate(self: Arc<Self>) {
         let mut directory = self.lookup.watch();
-        let replicas = || {
-            Some(
-                self.lookup
-                    .catalog()
-                    .topic(GROUPS_TOPIC)
-                    .filter(|topic| !topic.has_records())?
-                    .replication_factor
-                    .cast_signed(),
-            )
-        };
-        let has_too_few =
-            || replicas().is_some_and(|has| has < self.topics.default_replication_factor());
-        if has_too_few() {
+        for name in self.lacking_replicas() {
             tracing::warn!(
-                "consumer groups have only one replica: raise the replication factor of {GROUPS_TOPIC}"
+                "consumer groups have only one replica: raise the replication factor of {name}"
             );
         }
         // The topic counts, too: the cluster may grow while it is created.
-        let wanted = || replicas().map(|_| self.topics.default_replication_factor());
+        let wanted = || {
+            let exists = self.lookup.catalog().topic(GROUPS_TOPIC).is_some();
+            exists.then(|| self.topics.default_replication_factor())
+        };
         let mut settled = wanted();
         while directory.changed().await.is_ok() {
             let before = std::mem::replace(&mut settled, wanted());
-            while settled > before && has_too_few() {
+            while settled > before
+                && let Some(name) = self.lacking_replicas().pop()
+            {
                 let change = UpdateTopicRequest {
-                    name: GROUPS_TOPIC.to_owned(),
+                    name,
                     replication_factor: self.topics.default_replication_factor(),
                     ..Default::default()
                 };
@@ -114,5 +109,21 @@ impl GroupsTopic {
                 }
             }
         }
+    }
+
+    /// The topics of consumer groups that have fewer replicas than a new one would get.
+    fn lacking_replicas(&self) -> Vec<String> {
+        let (catalog, wanted) = (
+            self.lookup.catalog(),
+            self.topics.default_replication_factor(),
+        );
+        let all = catalog.topics_from(TopicRange {
+            prefix: "",
+            after: "",
+        });
+        let own = all.filter(|it| !it.has_records() || it.name.ends_with(DEAD_LETTER_SUFFIX));
+        own.filter(|it| it.replication_factor.cast_signed() < wanted)
+            .map(|it| it.name.clone())
+            .collect()
     }
 }

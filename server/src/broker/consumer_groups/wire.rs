@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use kelda_proto::{
     internal::v1::{
-        CoordinateRequest, GroupJoin, GroupLeases, GroupLeave, GroupNews, GroupSubmit,
-        GroupSubmitted, GroupTake, GroupTerms, GroupWatch, MemberStream, Redriven,
-        coordinate_request::Call, coordinate_response::Answer,
+        CoordinateRequest, Deletions, GroupJoin, GroupLeases, GroupLeave, GroupNews, GroupRetry,
+        GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds, MemberStream,
+        Redriven, coordinate_request::Call, coordinate_response::Answer,
     },
     v1,
 };
@@ -108,6 +108,9 @@ coordinator_call!(Fetch: v1::FetchOffsetsRequest => v1::FetchOffsetsResponse);
 coordinator_call!(Reset: v1::ResetOffsetsRequest => v1::ResetOffsetsResponse);
 coordinator_call!(Cancel: v1::CancelScheduledRequest);
 coordinator_call!(Redriven: Redriven => Redriven);
+coordinator_call!(Retry: GroupRetry => Redriven);
+coordinator_call!(Record: v1::DescribeRecordRequest => v1::DescribeRecordResponse);
+coordinator_call!(Deletions: Deletions => Holds);
 
 fn names_topics(terms: Option<&GroupTerms>) -> bool {
     terms.is_some_and(|terms| terms.topics.is_some())

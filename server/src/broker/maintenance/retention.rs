@@ -1,4 +1,5 @@
-//! Retention: deletes the oldest batches of each partition by age and size, as its topic says.
+//! Retention: deletes the oldest batches of each partition by age and size, as its topic says. `deleting.rs` asks the consumer
+//! groups first.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,11 +8,15 @@ use tokio::{
     time::{sleep, sleep_until},
 };
 
-use super::age::AgeClock;
+use super::{
+    age::AgeClock,
+    deleting::{self, Candidate},
+};
 use crate::{
     broker::{
+        ConsumerGroups,
         directory::{Directory, TopicHandle},
-        log::{Log, Stopped},
+        log::Log,
         route::Leaders,
     },
     consensus::{CatalogGroup, Groups, Sleep},
@@ -66,6 +71,7 @@ pub(in crate::broker) async fn run(
     mut directory: watch::Receiver<Arc<Directory>>,
     (raft_groups, catalog): (Groups, CatalogGroup),
     leaders: Arc<Leaders>,
+    consumer_groups: Arc<ConsumerGroups>,
     interval: Duration,
 ) {
     let clock = AgeClock::new(raft_groups.peers().clocks().clone());
@@ -81,7 +87,7 @@ pub(in crate::broker) async fn run(
                 && known.outlook.left(&clock) > Duration::ZERO
         };
         if !known.is_some_and(is_same) {
-            let outlook = check_all(&now, &catalog, &leaders, &clock).await;
+            let outlook = check_all(&now, &catalog, &leaders, &consumer_groups, &clock).await;
             let before = std::mem::replace(&mut forgotten, raft_groups.sessions_forgotten());
             if forgotten > before {
                 let sessions = forgotten - before;
@@ -124,11 +130,25 @@ async fn check_all(
     directory: &Directory,
     catalog: &CatalogGroup,
     leaders: &Leaders,
+    consumer_groups: &ConsumerGroups,
     clock: &AgeClock,
 ) -> Outlook {
     let mut outlook = Outlook::NOTHING;
+    let mut candidates = Vec::new();
     for topic in directory.topics() {
-        outlook = outlook.and(check_topic(topic, clock).await);
+        // What the leader deletes is deleted here too, once it is applied.
+        for log in deleting::logs(topic) {
+            if log.may_lead() {
+                outlook = outlook.and(check(topic, log, clock, &mut candidates).await);
+            }
+        }
+    }
+    outlook.settled &= candidates.is_empty();
+    deleting::delete(consumer_groups, candidates).await;
+    for topic in directory.topics() {
+        for log in deleting::logs(topic) {
+            outlook.settled &= log.purge().await;
+        }
     }
     let view = catalog.view();
     leaders.retain(|raft_group| view.partition_of_group(raft_group).is_some());
@@ -139,59 +159,58 @@ async fn check_all(
     outlook
 }
 
-async fn check_topic(topic: &TopicHandle, clock: &AgeClock) -> Outlook {
+/// Adds a log to the candidates if it has records to delete.
+async fn check<'a>(
+    topic: &TopicHandle,
+    log: &'a Log,
+    clock: &AgeClock,
+    candidates: &mut Vec<Candidate<'a>>,
+) -> Outlook {
     let mut outlook = Outlook::NOTHING;
-    let partitions = topic.slots().iter().flatten();
-    for log in partitions.filter_map(|partition| partition.log().ok()) {
-        if *log.stopped().borrow() == Stopped::No {
-            outlook = outlook.and(check(log, &topic.config, clock).await);
+    if let Some(bytes_max) = log.raft_group.session_bytes_max() {
+        outlook.settled = false;
+        if let Err(error) = log.forget_sessions(bytes_max).await {
+            tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
         }
     }
-    outlook
-}
-
-async fn check(log: &Log, config: &Effective, clock: &AgeClock) -> Outlook {
-    let mut outlook = Outlook::NOTHING;
-    // What the leader deletes is deleted here too, once it is applied.
-    if log.may_lead() {
-        if let Some(bytes_max) = log.raft_group.session_bytes_max() {
+    if topic.config.keep_until_settled {
+        candidates.extend(Candidate::settled(topic, log));
+        return outlook;
+    }
+    match first_kept(log, &topic.config, clock).await {
+        Ok(kept) => {
+            outlook.expires_ms = kept.expires_ms;
+            candidates.extend(Candidate::expired(topic, log, kept.by_age, kept.by_size));
+        }
+        Err(error) => {
             outlook.settled = false;
-            if let Err(error) = log.forget_sessions(bytes_max).await {
-                tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
-            }
-        }
-        match first_kept(log, config, clock).await {
-            Ok((kept, _)) if kept > log.bounds().log_start => {
-                outlook.settled = false;
-                if let Err(error) = log.trim(kept).await {
-                    tracing::warn!(topic = log.topic, partition = log.number.0, %error, "retention failed");
-                    return outlook;
-                }
-                tracing::info!(topic = log.topic, partition = log.number.0, log_start = %kept, "deleted old records");
-            }
-            Ok((_, expires_ms)) => outlook.expires_ms = expires_ms,
-            Err(error) => {
-                outlook.settled = false;
-                tracing::error!(topic = log.topic, partition = log.number.0, %error, "retention failed");
-            }
+            tracing::error!(topic = log.topic, partition = log.number.0, %error, "retention failed");
         }
     }
-    outlook.settled &= log.purge().await;
     outlook
 }
 
-/// Offset of the first batch that is to be kept, since whole batches are deleted or none of their records; and when that
-/// one becomes too old.
+/// The offset of the first batch that each limit keeps: it deletes whole batches.
+struct Kept {
+    by_age: Offset,
+    by_size: Offset,
+    /// When the first of them becomes too old.
+    expires_ms: i64,
+}
+
 async fn first_kept(
     log: &Log,
     config: &Effective,
     clock: &AgeClock,
-) -> Result<(Offset, i64), storage::Error> {
+) -> Result<Kept, storage::Error> {
     let view = log.raft_group.view();
-    let mut kept = view.log_start;
-    let mut expires_ms = i64::MAX;
+    let mut kept = Kept {
+        by_age: view.log_start,
+        by_size: view.log_start,
+        expires_ms: i64::MAX,
+    };
     if view.log_start == view.end {
-        return Ok((kept, expires_ms));
+        return Ok(kept);
     }
     let store = log.raft_group.store();
     if let Some(retention_ms) = config.retention_ms {
@@ -204,7 +223,7 @@ async fn first_kept(
             .await?;
         if let Some(row) = &row {
             let appended_ms = raft_group.appended_at(row, now_ms);
-            expires_ms = appended_ms.saturating_add(retention_ms);
+            kept.expires_ms = appended_ms.saturating_add(retention_ms);
         }
         let mut young = row.map_or(view.end, |row| row.base_offset);
         if let Some(age_max) = clock.age_max()
@@ -214,15 +233,15 @@ async fn first_kept(
             let left_ms = retention_ms.saturating_sub(age_max);
             if left_ms > 0 {
                 young = opened_with.end;
-                expires_ms = now_ms.saturating_add(left_ms);
+                kept.expires_ms = now_ms.saturating_add(left_ms);
             }
         }
-        kept = kept.max(young);
+        kept.by_age = young.min(view.end);
     }
     if let Some(retention_bytes) = config.retention_bytes {
         let deletable = view.end_bytes.saturating_sub(retention_bytes);
         let row = store.find(Search::EndBytesAbove(deletable)).await?;
-        kept = kept.max(row.map_or(view.end, |row| row.base_offset));
+        kept.by_size = row.map_or(view.end, |row| row.base_offset.min(view.end));
     }
-    Ok((kept.min(view.end), expires_ms))
+    Ok(kept)
 }

@@ -1,23 +1,22 @@
 //! Produce: check, choose partitions, queue in front of the groups, wait for the commit.
 
 pub(super) mod accumulator;
+pub(super) mod backlog;
 pub(super) mod capacity;
 mod fields;
 pub(super) mod forward;
 pub(super) mod pending;
+mod streams;
 mod traced;
 pub(super) mod validate;
 pub(super) mod wide;
 
 use std::{sync::Arc, time::Instant};
 
+use backlog::BacklogGate;
 use capacity::Capacity;
 use forward::Forwarder;
-use kelda_proto::{
-    internal::v1::SessionStamp,
-    limits::{SESSION_RECENT_MAX, STREAM_WINDOW},
-    v1,
-};
+use kelda_proto::internal::v1::SessionStamp;
 use pending::{Failure, Origin, Pending, ResponseReceiver};
 use tokio::{sync::oneshot, task::coop::consume_budget};
 use traced::Contexts;
@@ -26,10 +25,8 @@ use wide::Pacer;
 
 use crate::{
     broker::{
-        Acks, Error, OpenStream, PartitionProduced, Produce, Produced, Reader, StreamTerms,
-        Violation,
+        Acks, Error, PartitionProduced, Produce, Produced, Reader, Violation,
         blocking::Decompression,
-        contract::{count, node_limits},
         directory::{
             NotOpen, TopicHandle,
             lookup::{TopicLookup, undemanded},
@@ -95,6 +92,7 @@ pub struct Producer {
     metrics: Arc<Metrics>,
     decompression: Decompression,
     pacer: Pacer,
+    pub(super) backlog: Arc<BacklogGate>,
 }
 
 impl Producer {
@@ -114,6 +112,7 @@ impl Producer {
     ) -> Self {
         Self {
             pacer: Pacer::default(),
+            backlog: Arc::default(),
             lookup,
             forwarder,
             capacity,
@@ -244,6 +243,15 @@ impl Producer {
             .sum();
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let waiting = trace.span("wait for room");
+        if topic.config.keep_until_settled
+            && let Some(limit) = topic.config.retention_bytes
+        {
+            let here = targets
+                .iter()
+                .filter_map(|(target, _)| target.here())
+                .collect();
+            Box::pin(self.backlog.admit(here, limit)).await?;
+        }
         let permit = self.capacity.acquire_permit(bytes, origin).await?;
         drop(waiting);
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
@@ -318,36 +326,6 @@ impl Producer {
             return Err(not_led(&self.raft_groups, topic, number));
         }
         Ok(Target::Here(here, term))
-    }
-
-    /// What a produce stream may do, and, if that is asked, what its session has done.
-    pub async fn open_stream(&self, call: &OpenStream) -> Result<StreamTerms, Error> {
-        self.readiness.check()?;
-        check(call.violations())?;
-        let topic = &*self.lookup.find_topic(&call.topic, call.topic_id).await?;
-        let has_session = !call.session_id.is_empty();
-        let last_sequences = if has_session && call.with_sequences {
-            self.reader
-                .last_sequences(topic, &call.session_id, call.session_epoch)
-                .await?
-        } else {
-            Vec::new()
-        };
-        Ok(StreamTerms {
-            window: if has_session {
-                SESSION_RECENT_MAX
-            } else {
-                STREAM_WINDOW
-            },
-            limits: v1::Limits {
-                record_bytes_max: count(topic.config.record_bytes_max),
-                batch_bytes_max: count(topic.config.batch_bytes_max),
-                ..node_limits(&self.raft_groups)
-            },
-            partition_count: topic.partition_count(),
-            last_sequences,
-            topic_id: topic.topic.id,
-        })
     }
 }
 

@@ -96,7 +96,7 @@ pub(super) fn check_queue_times(
         return Ok(());
     };
     let delay_ms = latest_ms.saturating_sub(now_ms());
-    let advice = match config.retention_ms {
+    let advice = match config.retention_ms.filter(|_| !config.keep_until_settled) {
         _ if delay_ms > DELAY_MS_MAX => {
             format!(
                 "{latest_ms} is more than 366 days ahead: give an earlier time, in milliseconds"

@@ -1,19 +1,22 @@
 //! Measures the lag of consumer groups, and resolves their start positions.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::ready, ops::Range, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::{
     internal::v1::{ReadRequest, ReadResponse, read_request::Question},
     v1::{GroupPosition, StartPosition},
 };
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::Reader;
 use crate::{
     broker::{Error, partition::Partition, read::remote::LEADERS_AT_ONCE},
     machine::consumer_group::PartitionId,
 };
+
+/// The answers of logs to [`Reader::ask_logs`].
+pub(in crate::broker) type Logs = BTreeMap<PartitionId, ReadResponse>;
 
 /// Who says where a log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,42 +34,58 @@ impl Reader {
         positions: Vec<(PartitionId, &mut GroupPosition)>,
         wait_max: Duration,
     ) {
-        self.measure_lag_from(Source::Leader, positions, wait_max)
-            .await;
+        let asked = positions
+            .iter()
+            .map(|(id, it)| (*id, GroupPosition::clone(it)))
+            .collect();
+        let logs = self.ask_logs(Source::Leader, asked, wait_max).await;
+        for (id, position) in positions {
+            self.fit_lag(position, logs.get(&id), false);
+        }
     }
 
-    pub(in crate::broker) async fn measure_lag_from(
+    /// The bounds of the logs, and the append times at these positions, as far as they come in time.
+    pub(in crate::broker) async fn ask_logs(
         &self,
         source: Source,
-        positions: Vec<(PartitionId, &mut GroupPosition)>,
+        positions: Vec<(PartitionId, GroupPosition)>,
         wait_max: Duration,
+    ) -> Logs {
+        let asking = stream::iter(positions).map(|(id, position)| async move {
+            let question = Question::AppendTimeOffset(position.offset);
+            Some((
+                id,
+                self.ask_source(source, &position.topic, id, question)
+                    .await
+                    .ok()?,
+            ))
+        });
+        asking
+            .buffer_unordered(LEADERS_AT_ONCE)
+            .filter_map(ready)
+            .take_until(sleep(wait_max))
+            .collect()
+            .await
+    }
+
+    /// Completes a position with the answer of its log. A queue must have counted its lost records before.
+    pub(in crate::broker) fn fit_lag(
+        &self,
+        position: &mut GroupPosition,
+        log: Option<&ReadResponse>,
+        is_queue: bool,
     ) {
-        let mut questions = Vec::with_capacity(positions.len());
-        for (id, position) in positions {
-            // A queue knows better since when a scheduled record is due.
-            let known_ms = position.lag_ms.take().filter(|_| position.lag_records > 0);
-            questions.push((id, position, known_ms));
-        }
-        let asking = stream::iter(questions).for_each_concurrent(
-            LEADERS_AT_ONCE,
-            |(id, position, known_ms)| async move {
-                let question = Question::AppendTimeOffset(position.offset);
-                if let Ok(log) = self.ask_source(source, &position.topic, id, question).await {
-                    fit(position, &log);
-                    let waited_ms = log.append_time_ms.map_or(0, |it| {
-                        self.path
-                            .raft_groups
-                            .peers()
-                            .clocks()
-                            .now_ms()
-                            .saturating_sub(it)
-                            .max(0)
-                    });
-                    position.lag_ms = known_ms.or(Some(waited_ms));
-                }
-            },
-        );
-        let _ = timeout(wait_max, asking).await;
+        // A queue knows better since when a scheduled record is due.
+        let known_ms = position.lag_ms.take().filter(|_| position.lag_records > 0);
+        let Some(log) = log else { return };
+        // Its records before the start of the log are leased, or back from the dead letters.
+        let start = if is_queue { 0 } else { log.log_start_offset };
+        fit(position, start..log.end_offset);
+        let now_ms = self.path.raft_groups.peers().clocks().now_ms();
+        position.lag_ms = known_ms.or(Some(
+            log.append_time_ms
+                .map_or(0, |it| now_ms.saturating_sub(it).max(0)),
+        ));
     }
 
     async fn ask_source(
@@ -116,10 +135,10 @@ impl Reader {
 }
 
 /// New records add to the lag, deleted ones take from it.
-fn fit(position: &mut GroupPosition, log: &ReadResponse) {
-    let end_offset = position.end_offset.max(log.end_offset);
+fn fit(position: &mut GroupPosition, log: Range<i64>) {
+    let end_offset = position.end_offset.max(log.end);
     let lag = position.lag_records + (end_offset - position.end_offset);
-    position.offset = position.offset.max(log.log_start_offset);
+    position.offset = position.offset.max(log.start);
     position.lag_records = lag.min(end_offset - position.offset);
     position.end_offset = end_offset;
 }
@@ -147,14 +166,7 @@ mod tests {
             ((9, 10, 1), 0..8, (9, 10, 1)),
         ] {
             let mut known = position(known);
-            fit(
-                &mut known,
-                &ReadResponse {
-                    log_start_offset: log.start,
-                    end_offset: log.end,
-                    ..Default::default()
-                },
-            );
+            fit(&mut known, log);
             assert_eq!(known, position(fitted));
         }
     }

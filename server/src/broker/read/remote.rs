@@ -279,6 +279,7 @@ impl Reader {
             }
             Some(Question::AppendTimeOffset(from)) => {
                 response.append_time_ms = reader.append_time_ms(offset(*from)).await?;
+                response.size_bytes = log.raft_group.stored_bytes();
             }
             None => return Err(Error::invalid("question", "must be given")),
         }

@@ -413,13 +413,13 @@ fn rejected(name: &str, rejection: Rejection) -> Error {
             format!("was changed to {partition_count} by another call: read the topic again"),
         ),
         Rejection::LimitReached { limit } => Error::LimitReached { limit },
+        Rejection::ProtocolTooNew { protocol } => Error::NotUpgraded { protocol },
         // No command of a topic is refused for the others.
         Rejection::UnknownNode
         | Rejection::ReplicasChanged { .. }
         | Rejection::NodeInUse { .. }
         | Rejection::NodeGivenPartitions { .. }
         | Rejection::LastNode
-        | Rejection::ProtocolTooNew { .. }
         | Rejection::NodeTooOld { .. }
         | Rejection::Malformed(_) => Error::Internal {
             detail: rejection.to_string(),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::{
-    internal::v1::{TrimRequest, TrimResponse},
+    internal::v1::{Deletion, TrimRequest, TrimResponse},
     v1,
 };
 
@@ -27,16 +27,17 @@ use crate::{
 
 impl TopicAdmin {
     /// Deletes records below an offset in each of some partitions; without one, all that are there now. The records are
-    /// out of sight when this returns; their space is freed in the background. Answers with the topic's id.
+    /// out of sight when this returns; their space is freed in the background. Answers with the topic's id, the new
+    /// offsets, and what the consumer groups must be told.
     pub async fn delete_records(
         &self,
         topic: &str,
         topic_id: Option<TopicId>,
         trims: &[(PartitionNumber, Option<i64>)],
-    ) -> Result<(TopicId, Vec<v1::PartitionOffset>), Error> {
+    ) -> Result<(TopicId, Vec<v1::PartitionOffset>, Vec<Deletion>), Error> {
         self.readiness.check()?;
         let topic = Arc::clone(&self.lookup.directory().topic_of(topic, topic_id)?.topic);
-        self.check_trims(&topic, trims).await?;
+        let mut deletions = self.check_trims(&topic, trims).await?;
         let trimming = trims.iter().copied().map(|(number, before)| {
             let topic = &topic;
             async move {
@@ -46,24 +47,35 @@ impl TopicAdmin {
         });
         // Each waits for its commit.
         let trimmed = stream::iter(trimming).buffered(LEADERS_AT_ONCE);
-        Ok((topic.id, trimmed.try_collect().await?))
+        let offsets: Vec<v1::PartitionOffset> = trimmed.try_collect().await?;
+        for (deletion, trimmed) in deletions.iter_mut().zip(&offsets) {
+            deletion.end_offset = trimmed.offset;
+        }
+        Ok((topic.id, offsets, deletions))
     }
 
-    /// Checks every trim before the first is carried out.
-    async fn check_trims(
+    /// Checks every trim before the first is carried out, and says what each would delete now.
+    pub(in crate::broker) async fn check_trims(
         &self,
         topic: &Topic,
         trims: &[(PartitionNumber, Option<i64>)],
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<Deletion>, Error> {
         let numbers: Vec<PartitionNumber> = trims.iter().map(|(number, _)| *number).collect();
         let readers = self
             .reader
             .readers(&topic.name, Some(topic.id), &numbers, false);
         let readers = readers.await?;
-        for (reader, (_, before)) in readers.iter().zip(trims) {
-            below(*before, reader.bounds())?;
-        }
-        Ok(())
+        let deletions = readers.iter().zip(trims).map(|(reader, (number, before))| {
+            Ok(Deletion {
+                topic: topic.name.clone(),
+                topic_id: topic.id.0,
+                partition: number.0,
+                start_offset: reader.bounds().log_start.into(),
+                end_offset: below(*before, reader.bounds())?.into(),
+                ..Deletion::default()
+            })
+        });
+        deletions.collect()
     }
 
     /// Takes records below an offset out of sight, wherever the partition is led.

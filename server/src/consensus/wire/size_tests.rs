@@ -54,6 +54,7 @@ fn topic(number: usize) -> CatalogTopic {
         id,
         name: format!("{number:0>TOPIC_NAME_BYTES_MAX$}"),
         config: Some(TopicConfig {
+            keep_until_settled: Some(true),
             retention_ms: Some(i64::MAX),
             retention_bytes: Some(i64::MAX),
             record_bytes_max: Some(i32::MAX),

@@ -4,8 +4,8 @@ use kelda_proto::{
     limits::GROUP_NAME_BYTES_MAX,
     v1::{
         CommitOffsetsRequest, CommitOffsetsResponse, ListGroupsRequest, ListGroupsResponse,
-        ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
-        reset_offsets_request::Target,
+        PreviewTrimRequest, PreviewTrimResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+        UpdateGroupRequest, UpdateGroupResponse, reset_offsets_request::Target,
     },
 };
 
@@ -13,8 +13,9 @@ use crate::{
     broker::{ConsumerGroupCaller, ConsumerGroups, Error},
     rpc::{
         convert::{self, Checks},
-        topics::{PAGE_SIZE_MAX, check_unique, name_in, page_token},
+        topics::{PAGE_SIZE_MAX, check_unique, name_in, page_token, trims},
     },
+    types::TopicId,
 };
 
 pub(super) async fn list(
@@ -85,6 +86,9 @@ pub(super) async fn reset(
     if request.topic.is_empty() && !request.partitions.is_empty() {
         checks.fail("topic", "must be given with partitions");
     }
+    if request.topic.is_empty() && request.topic_id.is_some() {
+        checks.fail("topic", "must be given with topic_id");
+    }
     match request.target {
         Some(Target::Position(position)) => _ = checks.take(convert::start(Some(position))),
         Some(Target::AgoMs(ago_ms)) => checks.within("ago_ms", Some(ago_ms), 0..=i64::MAX),
@@ -92,4 +96,16 @@ pub(super) async fn reset(
     }
     checks.done()?;
     caller.reset_offsets(request).await
+}
+
+pub(super) async fn preview_trim(
+    consumer_groups: &ConsumerGroups,
+    request: PreviewTrimRequest,
+) -> Result<PreviewTrimResponse, Error> {
+    Checks::default().few("partitions", request.partitions.len())?;
+    let trims = trims(&request.partitions)?;
+    let losses = consumer_groups
+        .preview_trim(&request.topic, request.topic_id.map(TopicId), &trims)
+        .await?;
+    Ok(PreviewTrimResponse { losses })
 }

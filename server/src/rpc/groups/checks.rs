@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
     internal::v1::GroupTerms,
-    limits::DELAY_MS_MAX,
+    limits::{DELAY_MS_MAX, GROUP_TOPIC_NAMES_MAX},
     v1::{GroupMode, GroupOffset, GroupTopics, QueueConfig, SettleAction, Settlement},
 };
 
@@ -14,7 +14,6 @@ use crate::{
     rpc::convert::{self, Checks},
 };
 
-const TOPIC_NAMES_MAX: usize = 100;
 const METADATA_BYTES_MAX: usize = 1024;
 /// Up to 12 hours, as in Amazon SQS.
 const LEASE_MS: RangeInclusive<i64> = 100..=43_200_000;
@@ -61,10 +60,10 @@ impl Checks {
         if names.is_empty() && prefix.is_empty() {
             self.fail("topics", "must have names or a prefix");
         }
-        if names.len() > TOPIC_NAMES_MAX {
+        if names.len() > GROUP_TOPIC_NAMES_MAX {
             self.fail(
                 "topics.names",
-                format!("must be at most {TOPIC_NAMES_MAX}: use a prefix"),
+                format!("must be at most {GROUP_TOPIC_NAMES_MAX}: use a prefix"),
             );
         }
         for (index, name) in names.iter().enumerate() {

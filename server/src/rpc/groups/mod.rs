@@ -91,6 +91,23 @@ impl GroupService for ConsumerGroupService {
         list.made(caller.describe().await)
     }
 
+    async fn describe_record(
+        &self,
+        request: Request<v1::DescribeRecordRequest>,
+    ) -> Answered<v1::DescribeRecordResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(caller.describe_record(request.into_inner()).await)
+    }
+
+    async fn preview_trim(
+        &self,
+        request: Request<v1::PreviewTrimRequest>,
+    ) -> Answered<v1::PreviewTrimResponse> {
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(admin::preview_trim(&self.consumer_groups, request.into_inner()).await)
+    }
+
     async fn update_group(
         &self,
         request: Request<v1::UpdateGroupRequest>,
@@ -149,6 +166,15 @@ impl GroupService for ConsumerGroupService {
         let caller = self.caller(&request, &request.get_ref().group)?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.peek_dead_letter(request.into_inner()).await)
+    }
+
+    async fn retry_dead_letters(
+        &self,
+        request: Request<v1::RetryDeadLettersRequest>,
+    ) -> Answered<v1::RetryDeadLettersResponse> {
+        let caller = self.caller(&request, &request.get_ref().group)?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(caller.retry_dead_letters(request.into_inner()).await)
     }
 
     async fn redrive_dead_letters(

@@ -214,6 +214,22 @@ fn reply(error: &Error) -> Reply {
                 .with("node_ids", &nodes.join(","))
                 .with_quota("disk")
         }
+        Error::BacklogFull {
+            topic,
+            partition,
+            limit_bytes,
+            group,
+        } => {
+            let reply = say(ErrorReason::BacklogFull)
+                .with("topic", topic)
+                .with("partition", partition)
+                .with("limit_bytes", limit_bytes)
+                .with_quota("retention_bytes");
+            group
+                .iter()
+                .fold(reply, |reply, it| reply.with("group", it))
+        }
+        Error::NotUpgraded { .. } => say(ErrorReason::Unimplemented),
         Error::DeadlineExceeded => say(ErrorReason::DeadlineExceeded),
         Error::CorruptData {
             topic, partition, ..
@@ -273,6 +289,12 @@ fn reply(error: &Error) -> Reply {
         } => say(ErrorReason::LimitReached)
             .with("limit", limit)
             .with_quota(*what),
+        Error::Group {
+            refusal: Refusal::BudgetFull { limit },
+            ..
+        } => say(ErrorReason::LimitReached)
+            .with("limit", limit)
+            .with_quota("bytes for unsettled records"),
         Error::Group { group, refusal } => say(reason_of(refusal)).with("group", group),
         Error::InPart(failure) => reply(failure).in_part(error.to_string()),
         Error::Remote(error) => Reply::from_item(error),
@@ -287,6 +309,7 @@ fn reason_of(refusal: &Refusal) -> ErrorReason {
         | Refusal::NoMode
         | Refusal::OtherTopics
         | Refusal::NoTopics
+        | Refusal::SourceGone
         | Refusal::NotRead => ErrorReason::GroupMismatch,
         Refusal::Active | Refusal::DeadLettersUnwritten => ErrorReason::GroupActive,
         Refusal::SessionEnded(_) => ErrorReason::SessionEnded,
@@ -294,7 +317,7 @@ fn reason_of(refusal: &Refusal) -> ErrorReason {
         Refusal::StaleEpoch => ErrorReason::StaleEpoch,
         Refusal::LeaseLost => ErrorReason::LeaseLost,
         Refusal::NotScheduled => ErrorReason::NotScheduled,
-        Refusal::Limit { .. } => ErrorReason::LimitReached,
+        Refusal::Limit { .. } | Refusal::BudgetFull { .. } => ErrorReason::LimitReached,
     }
 }
 

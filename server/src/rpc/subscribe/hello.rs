@@ -81,7 +81,6 @@ async fn join_with(
     let format = checks.take(convert::format(hello.format));
     let terms = terms(&mut checks, &hello, format);
     let mut token = token(&mut checks, &hello)?;
-    let member = member(&mut checks, &hello, &token)?;
     let processing_ms = setting(
         &mut checks,
         "processing_timeout_ms",
@@ -89,6 +88,7 @@ async fn join_with(
         300_000,
         1000..=24 * HOUR_MS,
     );
+    let member = member(&mut checks, &hello, &token, processing_ms)?;
     checks.done()?;
     let times = Times::new(millis(member.session_timeout_ms), millis(processing_ms));
     let resumes = !hello.resume_token.is_empty();
@@ -219,6 +219,7 @@ fn member(
     checks: &mut Checks,
     hello: &SubscribeHello,
     token: &Token,
+    processing_ms: u32,
 ) -> Result<StoredMember, Error> {
     for (field, text) in [
         ("rack", &hello.rack),
@@ -253,8 +254,8 @@ fn member(
             checks,
             "revoke_timeout_ms",
             hello.revoke_timeout_ms,
-            30_000,
-            100..=HOUR_MS,
+            processing_ms,
+            100..=24 * HOUR_MS,
         ),
         partitions_max: checks
             .number(

@@ -329,7 +329,8 @@ impl LogFeed {
         let topic_id = self
             .topic_ids
             .as_ref()
-            .and_then(|ids| ids.get(&offset.topic));
+            .and_then(|ids| ids.get(&offset.topic))
+            .filter(|id| offset.topic_id.is_none_or(|it| it == **id));
         let key = topic_id.map(|id| (PartitionId::new(*id, offset.partition), offset.epoch));
         let offsets = key.and_then(|key| self.partitions.get(&key)?.offsets());
         offsets.is_some_and(|[start, _, end]| (start..=end).contains(&offset.offset))

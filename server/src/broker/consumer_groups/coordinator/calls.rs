@@ -3,13 +3,13 @@
 use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{
-        GroupJoin, GroupLeave, GroupSubmit, GroupSubmitted, GroupTake, GroupWatch, MemberStream,
-        Redriven,
+        GroupJoin, GroupLeave, GroupRetry, GroupSubmit, GroupSubmitted, GroupTake, GroupWatch,
+        MemberStream, Redriven,
     },
     v1::{
         CancelScheduledRequest, CommitOffsetsRequest, DeleteGroupRequest, DescribeGroupRequest,
-        FetchOffsetsRequest, FetchOffsetsResponse, GroupMode, ResetOffsetsRequest,
-        UpdateGroupRequest,
+        DescribeRecordRequest, FetchOffsetsRequest, FetchOffsetsResponse, GroupMode,
+        ResetOffsetsRequest, UpdateGroupRequest,
     },
 };
 
@@ -133,6 +133,22 @@ impl ConsumerGroupCall for Redriven {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
         running.call(|group, _| group.add_redriven(self)).await
+    }
+}
+
+impl ConsumerGroupCall for GroupRetry {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running
+            .call(|group, catalog| group.retry(self, catalog))
+            .await
+    }
+}
+
+impl ConsumerGroupCall for DescribeRecordRequest {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        running.describe_record(self).await
     }
 }
 

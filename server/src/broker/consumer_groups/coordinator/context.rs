@@ -2,10 +2,13 @@
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, time::timeout};
 
 use crate::{
-    broker::{Reader, consumer_groups::dead_letters::write::DeadLetterWriter, route::Router},
+    broker::{
+        Error, Reader, consumer_groups::dead_letters::write::DeadLetterWriter, route::Router,
+        timing::CATCH_UP_TIMEOUT,
+    },
     consensus::{CatalogGroup, CatalogView, Groups},
     telemetry::Metrics,
     types::{NodeId, PartitionNumber},
@@ -50,6 +53,19 @@ impl CoordinatorContext {
     /// The time that most nodes agree on, in milliseconds since the Unix epoch.
     pub(super) fn wall_ms(&self) -> i64 {
         self.raft_groups.peers().clocks().now_ms()
+    }
+
+    pub(super) async fn wait_for_catalog(&self, version: u64) -> Result<(), Error> {
+        let mut catalog = self.catalog.watch();
+        match timeout(
+            CATCH_UP_TIMEOUT,
+            catalog.wait_for(|it| it.version() >= version),
+        )
+        .await
+        {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Error::NotReady),
+        }
     }
 
     /// The rack of a partition's leader, as far as this node knows; empty if it has none.

@@ -39,16 +39,7 @@ impl<C: ConsumerGroupCall> Serve for C {
             header.consumer_group,
             self.creates_consumer_group(),
         )?;
-        let applying = async {
-            // The first write stands for loading the consumer group.
-            running.wait_for_write(1).await;
-            self.apply(&running, header).await
-        };
-        // A call may be dropped anywhere: each change is whole, and the driver commits it.
-        tokio::select! {
-            response = applying => response,
-            error = running.ended() => Err(error),
-        }
+        running.when_loaded(|| self.apply(&running, header)).await
     }
 }
 
@@ -86,6 +77,9 @@ impl Coordinator {
             Some(Call::Reset(call)) => self.serve_boxed(context, header, call),
             Some(Call::Cancel(call)) => self.serve_boxed(context, header, call),
             Some(Call::Redriven(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Retry(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Record(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Deletions(call)) => self.serve_boxed(context, header, call),
             None => {
                 self.tenure().await?;
                 return Err(Error::invalid("call", "must be given"));

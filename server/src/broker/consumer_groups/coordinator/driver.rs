@@ -5,16 +5,14 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use kelda_proto::{
-    internal::v1::TableWrite,
-    v1::{GroupCounts, ThrottleReason},
-};
+use kelda_proto::{internal::v1::TableWrite, v1::GroupCounts};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
     ASK_AGAIN, Tenure,
     feed::Feed,
     running::{Running, State},
+    warnings::Warnings,
 };
 use crate::{
     broker::{Error, blocking::run_blocking, consumer_groups::random},
@@ -28,6 +26,8 @@ const LAZY: Duration = Duration::from_millis(100);
 const IDLE: Duration = Duration::from_secs(30);
 /// Longest sleep towards a deadline: the wall clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(10);
+/// How soon a caller is considered again from which ready records are held back.
+const RECONSIDER: Duration = Duration::from_millis(100);
 /// More rows are decoded on the blocking pool.
 const INLINE_ROWS_MAX: usize = 64;
 
@@ -39,7 +39,7 @@ struct Driver<'a> {
     /// When the changes that nobody waits for are written.
     lazy_write: Option<Instant>,
     feed: Feed<'a>,
-    paused: Option<ThrottleReason>,
+    warnings: Warnings,
     /// As of the last write.
     counts: GroupCounts,
 }
@@ -93,7 +93,7 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
         writing: FuturesUnordered::new(),
         lazy_write: None,
         feed: Feed::new(running),
-        paused: group.paused(),
+        warnings: Warnings::new(&group),
         counts: group.counts(),
     };
     running.with_state(|state, _| (state.group, state.followed, state.writes) = (group, 0, 1));
@@ -101,7 +101,7 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
     driver.run().await
 }
 
-pub(super) async fn load(tenure: &Tenure, name: &str, now: Now) -> Result<ConsumerGroup, Error> {
+async fn load(tenure: &Tenure, name: &str, now: Now) -> Result<ConsumerGroup, Error> {
     let rows = tenure.table.table().rows(name).cloned().unwrap_or_default();
     let (is_small, revision) = (rows.len() <= INLINE_ROWS_MAX, random()? / 2);
     let restore = move || ConsumerGroup::restore(&rows, now, revision);
@@ -164,14 +164,8 @@ impl Driver<'_> {
                 self.write(state);
             }
         }
-        if std::mem::replace(&mut self.paused, state.group.paused()).is_none()
-            && self.paused == Some(ThrottleReason::Breaker)
-        {
-            tracing::warn!(
-                consumer_group = running.name,
-                "too many records died, so the consumer group is paused: look at its dead letters, then resume it"
-            );
-        }
+        let next_warning = self.warnings.log(&running.name, &state.group, now);
+        let is_held_back = !state.takers.is_empty() && state.group.holds_back();
         let left = state
             .group
             .next_deadline_ms()
@@ -179,6 +173,8 @@ impl Driver<'_> {
         left.map(|left| now + left.min(SLEEP_MAX))
             .into_iter()
             .chain(self.lazy_write)
+            .chain(next_warning)
+            .chain(is_held_back.then(|| now + RECONSIDER))
             .min()
     }
 

@@ -6,18 +6,17 @@ use std::{
     time::Duration,
 };
 
-use crc_fast::{CrcAlgorithm, checksum};
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{AbortHandle, Abortable, BoxFuture, abortable},
     stream::FuturesUnordered,
 };
-use kelda_proto::batch::queue_fields;
+use kelda_proto::{batch::queue_fields, v1::DeadLetterReason};
 use tokio::{task::yield_now, time::sleep};
 
 use super::running::{Running, State};
 use crate::{
-    broker::{Error, More, PageRecord, PartitionReader},
+    broker::{Error, More, PageRecord, PartitionReader, consumer_groups::key_hash},
     machine::consumer_group::{ConsumerGroup, Dead, Found, PartitionId, TAKE_BYTES_MAX},
 };
 
@@ -116,17 +115,24 @@ impl<'a> Feed<'a> {
 
     fn start_dead_letters(&mut self, group: &ConsumerGroup) {
         let mut dead = group.dead(self.last_dead).peekable();
-        let Some(id) = dead.peek().map(|it| it.partition) else {
+        // The records of one write are read from one log.
+        let source = |it: &Dead| {
+            (
+                it.partition,
+                it.letter.map_or(it.partition, |letter| letter.0),
+            )
+        };
+        let Some((id, log)) = dead.peek().map(source) else {
             return;
         };
         let mut bytes = 0;
         let dead = dead.take(DEAD_AT_ONCE).take_while(|it| {
-            let fits = bytes < TAKE_BYTES_MAX && it.partition == id;
+            let fits = bytes < TAKE_BYTES_MAX && source(it) == (id, log);
             bytes += i64::from(it.size_bytes);
             fits
         });
         self.dead_letters
-            .push(write_dead_letters(self.running, id, dead.collect()).boxed());
+            .push(write_dead_letters(self.running, log, dead.collect()).boxed());
         self.last_dead = id;
     }
 
@@ -194,14 +200,23 @@ impl Watch {
     }
 }
 
+/// Some records from an offset on.
+pub(super) async fn find(
+    running: &Running,
+    id: PartitionId,
+    topic: &str,
+    from: i64,
+) -> Result<Vec<Found>, Error> {
+    let page = running.reader.page(topic, id, from).await?;
+    Ok(page
+        .records_from(from)
+        .take(READ_RECORDS_MAX)
+        .map(found)
+        .collect())
+}
+
 async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
-    let page = running.reader.page(&topic, id, from).await;
-    let found = page.map(|page| {
-        page.records_from(from)
-            .take(READ_RECORDS_MAX)
-            .map(found)
-            .collect::<Vec<_>>()
-    });
+    let found = find(running, id, &topic, from).await;
     let has_succeeded = tell(running, |group| {
         let failure = match found {
             Ok(found) => {
@@ -234,7 +249,7 @@ async fn read_again(running: &Running, id: PartitionId) -> (PartitionId, bool) {
 fn found(record: PageRecord<'_>) -> Found {
     let fields = queue_fields(record.encoded);
     Found {
-        key: fields.key.map(|key| checksum(CrcAlgorithm::Crc64Nvme, key)),
+        key: fields.key.map(key_hash),
         size_bytes: record.encoded.len() as u32,
         append_time_ms: record.append_time_ms,
         deliver_at_ms: fields.deliver_at_ms,
@@ -262,6 +277,17 @@ async fn write_dead_letters(running: &Running, id: PartitionId, dead: Vec<Dead>)
         .await
     {
         Ok(()) => {
+            let evicted = dead
+                .iter()
+                .filter(|it| it.death.reason == DeadLetterReason::Retention)
+                .count();
+            if evicted > 0 {
+                tracing::warn!(
+                    consumer_group = running.name,
+                    records = evicted,
+                    "retention has made dead letters of waiting records: retry them, and raise the topic's retention"
+                );
+            }
             tell(running, |group| group.dead_letters_written(Ok(&dead)));
             running.commit().await;
         }

@@ -6,6 +6,8 @@
 
 mod calls;
 pub(super) mod context;
+mod deletions;
+mod describe;
 pub(super) mod dispatch;
 mod driver;
 mod feed;
@@ -13,6 +15,7 @@ mod operations;
 mod polls;
 mod running;
 pub(super) mod survey;
+mod warnings;
 
 use std::{
     collections::HashMap,

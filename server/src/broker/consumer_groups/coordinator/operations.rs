@@ -5,9 +5,9 @@ use kelda_proto::{
     internal::v1::{GroupJoin, GroupTerms},
     limits::GROUP_PARTITIONS_MAX,
     v1::{
-        CancelScheduledRequest, ConsumerGroup, DescribeGroupResponse, GroupMode,
-        ResetOffsetsRequest, ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest,
-        UpdateGroupResponse, reset_offsets_request::Target,
+        CancelScheduledRequest, ConsumerGroup, GroupMode, ResetOffsetsRequest,
+        ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest, UpdateGroupResponse,
+        reset_offsets_request::Target,
     },
 };
 use tokio::time::{Duration, timeout};
@@ -18,13 +18,10 @@ use crate::{
         Error, Start,
         consumer_groups::wire::Header,
         read::remote::{from_position, position},
-        timing::CATCH_UP_TIMEOUT,
     },
     machine::consumer_group::{Defaults, PartitionId, Refusal, selected},
 };
 
-/// How long the leaders of partitions may take to say where their logs end.
-pub(super) const LAG_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a deletion or a reset waits for dead letters to be written. The first of them has to create its topic.
 const DEAD_LETTERS_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -34,28 +31,17 @@ impl Running {
         let version = self
             .with_state(|state, _| state.group.catalog_version())
             .max(header.catalog_version);
-        let mut catalog = self.context.catalog.watch();
-        match timeout(
-            CATCH_UP_TIMEOUT,
-            catalog.wait_for(|it| it.version() >= version),
-        )
-        .await
-        {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(Error::NotReady),
-        }
+        self.context.wait_for_catalog(version).await
     }
 
     pub(super) async fn open(&self, terms: &GroupTerms, mode: GroupMode) -> Result<(), Error> {
         let start = terms.start.unwrap_or_default();
         let partitions = self.with_state(|state, catalog| {
-            let needs_starts =
-                !state.group.has_topics() && from_position(&start) != Start::Earliest;
-            let topics = terms
-                .topics
-                .iter()
-                .filter(|_| needs_starts)
-                .flat_map(|it| selected(it, catalog));
+            let needs_starts = from_position(&start) != Start::Earliest;
+            let named = terms.topics.iter().filter(|_| needs_starts);
+            let topics = named
+                .flat_map(|it| selected(it, catalog))
+                .filter(|it| state.group.lacks(&it.name));
             let partitions = topics.flat_map(|topic| {
                 let numbers = (0..).take(topic.partitions.len());
                 numbers.map(|number| (PartitionId::new(topic.id.0, number), topic.name.clone()))
@@ -74,42 +60,19 @@ impl Running {
 
     pub(super) async fn join(&self, join: &GroupJoin) -> Result<SubscribeWelcome, Error> {
         let mut terms = join.terms.clone().unwrap_or_default();
+        let mut member = join.member.clone().unwrap_or_default();
+        member
+            .description
+            .get_or_insert_default()
+            .topics
+            .clone_from(&terms.topics);
         // An operator may have changed them since the member joined.
         if join.resumes && self.with_state(|state, _| state.group.has_topics()) {
             (terms.topics, terms.config) = (None, None);
         }
         self.open(&terms, GroupMode::Log).await?;
-        let member = join.member.clone().unwrap_or_default();
-        self.call(|group, _| group.join(member, join.resumes)).await
-    }
 
-    pub(super) async fn describe(
-        &self,
-        coordinator_partition: i32,
-    ) -> Result<DescribeGroupResponse, Error> {
-        let described = self.call(|group, _| {
-            Ok((
-                group.describe()?,
-                group.partitions().map(|it| it.0).collect::<Vec<_>>(),
-            ))
-        });
-        let (mut described, ids) = described.await?;
-        let positions = described
-            .partitions
-            .iter_mut()
-            .map(|it| it.position.get_or_insert_default());
-        let positions = ids.into_iter().zip(positions).collect();
-        self.reader.measure_lag(positions, LAG_TIMEOUT).await;
-        described
-            .group
-            .get_or_insert_default()
-            .name
-            .clone_from(&self.name);
-        Ok(DescribeGroupResponse {
-            coordinator_partition,
-            coordinator_id: self.context.raft_groups.node().0,
-            ..described
-        })
+        self.call(|group, _| group.join(member, join.resumes)).await
     }
 
     pub(super) async fn update(
@@ -131,12 +94,12 @@ impl Running {
         self.wait_for_dead_letters().await;
         self.call(|group, _| group.delete()).await?;
         // Calls that wait for records must not get those of the next consumer group of this name.
-        self.offer.notify_waiters();
+        self.with_state(|state, _| state.takers.iter().for_each(|it| it.offer.notify_one()));
         Ok(())
     }
 
     /// A reject is confirmed before its dead letter is written, so the caller's next call could be refused for it.
-    async fn wait_for_dead_letters(&self) {
+    pub(super) async fn wait_for_dead_letters(&self) {
         let mut progress = self.progress.subscribe();
         let written = async {
             while self.with_state(|state, _| state.group.has_dead()) {
@@ -166,6 +129,7 @@ impl Running {
             tracing::info!(
                 consumer_group = self.name,
                 partitions = resets.len(),
+                dropped_records = resets.iter().map(|it| it.dropped_records).sum::<i64>(),
                 "offsets were reset"
             );
         }
@@ -176,7 +140,7 @@ impl Running {
         let id = self.call(|group, _| {
             group.check_mode(group.is_queue())?;
             group
-                .find(&cancel.topic, cancel.partition)
+                .find_with_id(&cancel.topic, cancel.topic_id, cancel.partition)
                 .ok_or(Refusal::NotRead)
         });
         let (id, offsets) = (id.await?, [cancel.offset]);

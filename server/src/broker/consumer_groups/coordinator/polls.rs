@@ -1,17 +1,36 @@
 //! The two calls that wait: for a member's news, and for records.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use kelda_proto::internal::v1::{
     GroupLeases, GroupNews, GroupSubmit, GroupTake, GroupWatch, MemberStream,
 };
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep_until, timeout, timeout_at},
+};
 
 use super::running::{Running, State};
-use crate::broker::{Error, consumer_groups::release::Release};
+use crate::{
+    broker::{Error, consumer_groups::release::Release},
+    machine::consumer_group::ConsumerGroup,
+};
 
 /// A member hears of the progress of a queue at most this often.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A call that waits for records.
+pub(super) struct Taker {
+    member: Option<MemberStream>,
+    take: GroupTake,
+    pub(super) offer: Notify,
+}
+
+impl Taker {
+    pub(super) fn has_offer(&self, group: &ConsumerGroup) -> bool {
+        group.has_offer_for(self.member.as_ref(), &self.take)
+    }
+}
 
 /// Changes the state when a call ends, however it does.
 struct OnEnd<'a, F: Fn(&mut State)>(&'a Running, F);
@@ -97,15 +116,25 @@ impl Running {
         take: &GroupTake,
         deadline: Instant,
     ) -> Result<GroupLeases, Error> {
-        self.with_state(|state, _| (state.takers, state.is_consumed) = (state.takers + 1, true));
-        let _waiting = OnEnd(self, |state| state.takers -= 1);
+        let taker = Arc::new(Taker {
+            member: member.cloned(),
+            take: take.clone(),
+            offer: Notify::new(),
+        });
+        self.with_state(|state, _| {
+            state.takers.push_back(Arc::clone(&taker));
+            state.is_consumed = true;
+        });
+        let _waiting = OnEnd(self, |state| {
+            state.takers.retain(|it| !Arc::ptr_eq(it, &taker))
+        });
         loop {
-            let taken = self.change(|state, _| state.group.take(member, take, state.takers));
+            let taken = self.change(|state, _| state.group.take(member, take, state.takers.len()));
             let taken = taken.map_err(|refusal| self.refused(refusal))?;
             if taken != GroupLeases::default() {
                 return Ok(taken);
             }
-            if timeout_at(deadline, self.offer.notified()).await.is_err() {
+            if timeout_at(deadline, taker.offer.notified()).await.is_err() {
                 let throttles = self.with_state(|state, _| state.group.throttles());
                 return Ok(GroupLeases { throttles, ..taken });
             }

@@ -1,8 +1,11 @@
 //! A consumer group that runs on this node: its machine, and what its callers wait for.
 
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use tokio::{
@@ -10,13 +13,13 @@ use tokio::{
     time::Instant,
 };
 
-use super::{ASK_AGAIN, context::CoordinatorContext};
+use super::{ASK_AGAIN, context::CoordinatorContext, polls::Taker};
 use crate::{
-    broker::{Error, Reader},
+    broker::{Error, Reader, consumer_groups::dead_letters::topic_name},
     consensus::TableGroup,
     machine::{
         catalog::Catalog,
-        consumer_group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal, TableCapacity},
+        consumer_group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal},
     },
     types::lock::Locked as _,
 };
@@ -41,8 +44,6 @@ pub(super) struct Running {
     pub(super) end: watch::Sender<Option<Error>>,
     /// Wakes the driver.
     pub(super) work: Notify,
-    /// Wakes the caller that has waited longest for records.
-    pub(super) offer: Notify,
     /// Those of `Revisions`.
     pub(super) members: watch::Sender<u64>,
     pub(super) progress: watch::Sender<u64>,
@@ -57,8 +58,8 @@ pub(super) struct State {
     pub(super) writes: u64,
     /// The last write that a caller waits for.
     pub(super) awaited: u64,
-    /// Callers that wait for records.
-    pub(super) takers: usize,
+    /// Callers that wait for records, the longest first.
+    pub(super) takers: VecDeque<Arc<Taker>>,
     /// Whether anybody has asked for records or joined: a queue that is only looked at reads nothing.
     pub(super) is_consumed: bool,
     /// Its part of the node's count of partitions.
@@ -93,7 +94,7 @@ impl Running {
             committed: watch::Sender::default(),
             end: watch::Sender::default(),
             work: Notify::new(),
-            offer: Notify::new(),
+
             members: watch::Sender::default(),
             progress: watch::Sender::default(),
         }))
@@ -108,15 +109,18 @@ impl Running {
 
     /// Uses the state as of now, and wakes the callers that this concerns. The driver is not woken.
     pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
-        let capacity = TableCapacity::beside(self.table.table().bytes());
+        let table_bytes = self.table.table().bytes();
         let mut state = self.state.locked();
         let catalog = self.context.catalog.view();
-        state.group.advance(self.now(), capacity);
+        state.group.advance(self.now(), table_bytes);
         let node_partitions = self.partitions().load(Relaxed);
         state.group.set_node_partitions(node_partitions);
         let followed = std::mem::replace(&mut state.followed, catalog.version());
         if followed != catalog.version() || state.group.has_capacity_again() {
             state.group.follow(&catalog);
+            state
+                .group
+                .follow_dead_letters(&topic_name(&self.name), &catalog);
         }
         let done = work(&mut state, &catalog);
         let revisions = state.group.revisions();
@@ -126,8 +130,11 @@ impl Running {
         ] {
             sender.send_if_modified(|old| std::mem::replace(old, now) != now);
         }
-        if state.takers > 0 && state.group.has_offer() {
-            self.offer.notify_one();
+        if !state.takers.is_empty()
+            && state.group.has_offer()
+            && let Some(taker) = state.takers.iter().find(|it| it.has_offer(&state.group))
+        {
+            taker.offer.notify_one();
         }
         let count = state.group.partitions().len() + PARTITIONS_EXTRA;
         self.partitions().fetch_add(count, Relaxed);
@@ -154,7 +161,7 @@ impl Running {
         self.wait_for_write(write).await;
     }
 
-    pub(super) async fn wait_for_write(&self, write: u64) {
+    async fn wait_for_write(&self, write: u64) {
         // It cannot fail, as `self` has the sender.
         let _ = self.committed.subscribe().wait_for(|it| *it >= write).await;
     }
@@ -169,13 +176,30 @@ impl Running {
         response.map_err(|refusal| self.refused(refusal))
     }
 
+    /// Does some work once the consumer group is loaded, unless its driver ends first.
+    pub(super) async fn when_loaded<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        work: impl FnOnce() -> F,
+    ) -> Result<T, Error> {
+        let working = async {
+            // The first write stands for loading the consumer group.
+            self.wait_for_write(1).await;
+            work().await
+        };
+        // The work may be dropped anywhere: each change is whole, and the driver commits it.
+        tokio::select! {
+            response = working => response,
+            error = self.ended() => Err(error),
+        }
+    }
+
     /// Whether a caller has panicked in the middle of a change.
     pub(super) fn is_broken(&self) -> bool {
         self.state.is_poisoned()
     }
 
     /// Waits until its driver has ended, and says why.
-    pub(super) async fn ended(&self) -> Error {
+    async fn ended(&self) -> Error {
         let mut end = self.end.subscribe();
         let ended = end.wait_for(Option::is_some).await;
         ended

@@ -3,18 +3,20 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use kelda_proto::{GROUPS_TOPIC, v1::GroupPosition};
+use kelda_proto::{GROUPS_TOPIC, internal::v1::ReadResponse, v1::GroupPosition};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    Coordinator, Running, Tenure, context::CoordinatorContext, driver::load,
-    operations::LAG_TIMEOUT,
-};
+use super::{Coordinator, Tenure, context::CoordinatorContext, describe::LAG_TIMEOUT};
 use crate::{
-    broker::{directory::lookup::TopicLookup, read::lag::Source},
+    broker::{
+        consumer_groups::dead_letters::topic_name,
+        directory::lookup::TopicLookup,
+        read::lag::{Logs, Source},
+    },
     machine::{
-        consumer_group::{ConsumerGroup, Now, PartitionId, TableCapacity},
+        consumer_group::{Outline, PartitionId},
         table,
+        topic_config::Effective,
     },
     telemetry::{GroupState, Lag},
     types::{PartitionNumber, lock::Locked as _},
@@ -24,9 +26,6 @@ use crate::{
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 /// Consumer groups whose partitions are asked at a time.
 const GROUPS_AT_ONCE: usize = 8;
-
-/// What a consumer group knows itself.
-type Seen = (GroupState, Vec<(PartitionId, GroupPosition)>);
 
 /// See the module.
 pub(in crate::broker) async fn run(context: Arc<CoordinatorContext>, lookup: Arc<TopicLookup>) {
@@ -102,57 +101,113 @@ async fn measure(
     tenure: &Arc<Tenure>,
     name: &str,
 ) -> Option<GroupState> {
-    let (state, mut positions) = inspect(context, tenure, name).await?;
-    let asked = positions
-        .iter_mut()
-        .map(|(id, position)| (*id, position))
-        .collect();
-    context
-        .reader
-        .measure_lag_from(Source::QuietReplica, asked, LAG_TIMEOUT)
-        .await;
+    let (wall_ms, catalog) = (context.wall_ms(), context.catalog.view());
+    let outline = Outline::of(tenure.table.table().rows(name)?, wall_ms, &catalog).ok()?;
+    let (members, positions, logs) = inspect(context, tenure, name, &outline).await?;
     let lag = positions
         .iter()
-        .try_fold(Lag::default(), |lag, (_, position)| {
+        .try_fold(Lag::default(), |lag, (id, position)| {
+            let config = Effective::of(&catalog.topic(&position.topic)?.config);
             Some(Lag {
                 records: lag.records.saturating_add(position.lag_records),
                 oldest_ms: lag.oldest_ms.max(position.lag_ms?),
+                retention_used: lag.retention_used.max(retention_used(
+                    position,
+                    logs.get(id)?,
+                    &config,
+                )),
             })
         });
-    Some(GroupState { lag, ..state })
+    Some(GroupState {
+        members,
+        paused: outline.paused(),
+        lag,
+        dead_letters: waiting_dead_letters(context, name, &outline).await,
+    })
 }
 
+/// The number of members, the positions with their lag, and the logs. An idle consumer group is not loaded for that.
 async fn inspect(
     context: &Arc<CoordinatorContext>,
     tenure: &Arc<Tenure>,
     name: &str,
-) -> Option<Seen> {
-    let is_loaded = |running: &Arc<Running>| *running.committed.borrow() > 0;
-    let running = tenure.running.locked().get(name).cloned();
-    if let Some(running) = running.filter(is_loaded) {
-        return running.with_state(|state, _| see(&state.group));
+    outline: &Outline,
+) -> Option<(i32, Vec<(PartitionId, GroupPosition)>, Logs)> {
+    let runs = tenure.running.locked().contains_key(name);
+    if !runs && !outline.must_run() {
+        let mut positions: Vec<_> = outline.positions().collect();
+        let logs = context
+            .reader
+            .ask_logs(Source::QuietReplica, positions.clone(), LAG_TIMEOUT)
+            .await;
+        let has_lost = |(id, needed): (PartitionId, Option<i64>)| {
+            logs.get(&id)
+                .is_some_and(|log| log.log_start_offset > needed.unwrap_or(0))
+        };
+        if !outline.needed().any(has_lost) {
+            for (id, position) in &mut positions {
+                context
+                    .reader
+                    .fit_lag(position, logs.get(id), outline.is_queue());
+            }
+            return Some((0, positions, logs));
+        }
     }
-    // A copy that is thrown away: an idle consumer group keeps no memory and writes nothing.
-    let now = Now {
-        steady_ms: 0,
-        wall_ms: context.wall_ms(),
-    };
-    let mut group = load(tenure, name, now).await.ok()?;
-    // Members and leases that the last coordinator has left expire, and dead letters are written, only while it runs.
-    if !group.is_idle() {
-        let _ = tenure.run(context, name, false);
-    }
-    group.advance(now, TableCapacity::default());
-    group.follow(&context.catalog.view());
-    see(&group)
+    let running = tenure.run(context, name, false).ok()?;
+    let logs = running
+        .when_loaded(|| running.observe_logs(Source::QuietReplica).map(Ok))
+        .await
+        .ok()?;
+    running.with_state(|state, _| {
+        let group = &state.group;
+        let positions = group
+            .partitions()
+            .map(|(id, _)| (id, running.position(group, id, &logs)))
+            .collect();
+        group
+            .exists()
+            .then(|| (group.summary().member_count, positions, logs))
+    })
 }
 
-fn see(group: &ConsumerGroup) -> Option<Seen> {
-    let state = GroupState {
-        members: group.summary().member_count,
-        paused: group.paused(),
-        lag: None,
+/// The part of its topic's retention that the oldest unprocessed record has used, by age or by size.
+fn retention_used(position: &GroupPosition, log: &ReadResponse, config: &Effective) -> f64 {
+    let retention_ms = config.retention_ms.filter(|_| !config.keep_until_settled);
+    let by_age = retention_ms.map_or(0.0, |it| position.lag_ms() as f64 / it as f64);
+    // The records count as equally large.
+    let unprocessed = (log.end_offset - position.offset.max(log.log_start_offset)).max(0);
+    let share = unprocessed as f64 / (log.end_offset - log.log_start_offset).max(1) as f64;
+    let by_size = config
+        .retention_bytes
+        .map_or(0.0, |it| share * log.size_bytes as f64 / it as f64);
+    by_age.max(by_size)
+}
+
+async fn waiting_dead_letters(
+    context: &CoordinatorContext,
+    name: &str,
+    outline: &Outline,
+) -> Option<i64> {
+    let topic = topic_name(name);
+    let id = context
+        .catalog
+        .view()
+        .topic(&topic)
+        .map(|it| PartitionId::new(it.id.0, 0));
+    let Some(id) = id.filter(|_| outline.is_queue()) else {
+        return Some(0);
     };
-    let positions = group.partitions().map(|(id, _)| (id, group.position(id)));
-    group.exists().then(|| (state, positions.collect()))
+    let asked = vec![(
+        id,
+        GroupPosition {
+            topic,
+            ..GroupPosition::default()
+        },
+    )];
+    let logs = context
+        .reader
+        .ask_logs(Source::QuietReplica, asked, LAG_TIMEOUT)
+        .await;
+    let log = logs.get(&id)?;
+    Some(outline.waiting_dead_letters(id, log.log_start_offset..log.end_offset))
 }

@@ -5,20 +5,24 @@
 
 mod format;
 mod redrive;
+mod retry;
 mod store;
 pub(super) mod write;
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
     v1::{
-        DeadLetter, DeadLetterFilter, DeadLetterReason, ListDeadLettersRequest,
-        ListDeadLettersResponse, OffsetRange, PeekDeadLetterRequest, PeekDeadLetterResponse,
-        PurgeDeadLettersRequest, PurgeDeadLettersResponse,
+        DeadLetter, DeadLetterFilter, DeadLetterReason, DescribeRecordRequest,
+        ListDeadLettersRequest, ListDeadLettersResponse, OffsetRange, PeekDeadLetterRequest,
+        PeekDeadLetterResponse, PurgeDeadLettersRequest, PurgeDeadLettersResponse,
     },
 };
+pub(super) use store::read_letter;
 use store::{BYTES_MAX, LETTERS_MAX, Wanted};
+use tokio::time::timeout;
 
 use super::ConsumerGroupCaller;
 use crate::{
@@ -28,6 +32,8 @@ use crate::{
 
 const PARTITION: PartitionNumber = PartitionNumber(0);
 const PAGE_SIZE_DEFAULT: usize = 100;
+/// How long the dead letter of one record is looked for.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ConsumerGroupCaller {
     /// A page of dead letters. Checks the fields of the request.
@@ -39,7 +45,7 @@ impl ConsumerGroupCaller {
         let start = check_offset("start_offset", request.start_offset)?;
         let page_size =
             check_count("page_size", request.page_size, LETTERS_MAX)?.unwrap_or(PAGE_SIZE_DEFAULT);
-        let Some(store) = self.store().await? else {
+        let Some(store) = self.store(request.topic_id).await? else {
             return Ok(ListDeadLettersResponse::default());
         };
         let portion = self.throttle.portion(&store.topic.name);
@@ -55,6 +61,7 @@ impl ConsumerGroupCaller {
         Ok(ListDeadLettersResponse {
             dead_letters,
             next_offset: scan.rest.next(),
+            topic_id: store.topic.id.0,
         })
     }
 
@@ -69,7 +76,7 @@ impl ConsumerGroupCaller {
             end: Offset(log.end.cast_unsigned()),
         };
         let store = self
-            .store()
+            .store(request.topic_id)
             .await?
             .ok_or_else(|| missing(&Range::default()))?;
         let letter = store
@@ -87,7 +94,7 @@ impl ConsumerGroupCaller {
         request: PurgeDeadLettersRequest,
     ) -> Result<PurgeDeadLettersResponse, Error> {
         let end = check_offset("end_offset", request.end_offset.unwrap_or(i64::MAX))?;
-        let Some(store) = self.store().await? else {
+        let Some(mut store) = self.store(request.topic_id).await? else {
             return Ok(PurgeDeadLettersResponse::default());
         };
         // The first dead letter that stays keeps its detached headers.
@@ -95,15 +102,56 @@ impl ConsumerGroupCaller {
         let (start, end) = (store.log.start, end.min(store.log.end).max(store.log.start));
         let overlap =
             |it: &OffsetRange| (it.end_offset.min(end) - it.start_offset.max(start)).max(0);
-        let redriven: i64 = store.redriven.iter().map(overlap).sum();
+        let redriven: i64 = store.redriven.ranges.iter().map(overlap).sum();
+        // First: from then on, no retry can begin to need one of them.
+        store.redriven = self
+            .add_redriven(store.topic.id.0, vec![below(end)])
+            .await?;
         store.trim(end).await?;
-        if redriven > 0 {
-            // This only saves memory at the coordinator, and the next redrive does it, too.
-            let _ = self.add_redriven(store.topic.id.0, vec![below(end)]).await;
-        }
         Ok(PurgeDeadLettersResponse {
             purged_count: end - start - redriven,
         })
+    }
+
+    /// The dead letter of a record, if it can be found soon.
+    pub(super) async fn find_dead_letter(
+        &self,
+        record: &DescribeRecordRequest,
+    ) -> Option<DeadLetter> {
+        let searching = async {
+            let source = self
+                .gateway
+                .lookup
+                .find_topic(&record.topic, None)
+                .await
+                .ok()?;
+            let store = self.store(None).await.ok()??;
+            // Earlier ones are of a deleted topic of this name.
+            let filter = DeadLetterFilter {
+                start_time_ms: Some(source.topic.create_time_ms),
+                ..DeadLetterFilter::default()
+            };
+            let wanted = Wanted {
+                filter,
+                letters_max: LETTERS_MAX,
+                bytes_max: BYTES_MAX,
+                whole: false,
+            };
+            let mut rest = store.log.clone();
+            while !rest.is_empty() {
+                let scan = store.scan(rest, &wanted).await.ok()?;
+                let found = scan.letters.into_iter().map(|it| it.message).find(|it| {
+                    (&it.source_topic, it.source_partition, it.source_offset)
+                        == (&record.topic, record.partition, record.offset)
+                });
+                if found.is_some() {
+                    return found;
+                }
+                rest = scan.rest;
+            }
+            None
+        };
+        timeout(SEARCH_TIMEOUT, searching.boxed()).await.ok()?
     }
 
     /// Counts an answer for quotas and metrics.
@@ -123,7 +171,7 @@ impl ConsumerGroupCaller {
     }
 }
 
-fn topic_name(group: &str) -> String {
+pub(super) fn topic_name(group: &str) -> String {
     format!("{group}{DEAD_LETTER_SUFFIX}")
 }
 

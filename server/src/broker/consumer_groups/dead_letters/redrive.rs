@@ -1,13 +1,14 @@
 //! Produces dead letters again. A step is made of rounds: each reads some, produces them, and marks them as redriven.
 //!
 //! A round has one produce for each destination, and ends before the next begins. So the records of a key keep their order,
-//! whichever produce fails.
+//! whichever produce fails. A round of `retry.rs` hands them to their queue instead.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, future::join_all};
-use kelda_proto::v1::{
-    LogRecord, OffsetRange, RedriveDeadLettersRequest, RedriveDeadLettersResponse,
+use kelda_proto::{
+    internal::v1::Redriven,
+    v1::{LogRecord, OffsetRange, RedriveDeadLettersRequest, RedriveDeadLettersResponse},
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -34,10 +35,20 @@ const STEP: Duration = Duration::from_secs(1);
 /// More rounds make the rate more even, and each costs two commits.
 const ROUNDS_PER_SECOND: usize = 5;
 
+/// Who gets redriven records.
+#[derive(Clone, Copy)]
+pub(super) enum Recipient {
+    /// All readers of a topic.
+    Topic,
+    /// Their consumer group alone.
+    Queue,
+}
+
 struct Step<'a> {
     caller: &'a ConsumerGroupCaller,
     store: Store<'a>,
     wanted: Wanted,
+    recipient: Recipient,
     /// `None`: each goes where it came from.
     target: Option<Arc<TopicHandle>>,
     rest: Range<i64>,
@@ -61,7 +72,7 @@ struct Batch {
 struct Sent {
     count: usize,
     /// All that are redriven now.
-    redriven: Vec<OffsetRange>,
+    redriven: Redriven,
     failures: Vec<Error>,
 }
 
@@ -70,6 +81,14 @@ impl ConsumerGroupCaller {
     pub async fn redrive_dead_letters(
         &self,
         request: RedriveDeadLettersRequest,
+    ) -> Result<RedriveDeadLettersResponse, Error> {
+        self.redrive(request, Recipient::Topic).boxed().await
+    }
+
+    pub(super) async fn redrive(
+        &self,
+        request: RedriveDeadLettersRequest,
+        recipient: Recipient,
     ) -> Result<RedriveDeadLettersResponse, Error> {
         let filter = check_filter(request.filter)?;
         let rate = check_count("records_per_second", request.records_per_second, RATE_MAX)?
@@ -82,7 +101,7 @@ impl ConsumerGroupCaller {
                 "must not be the dead-letter topic itself",
             ));
         }
-        let store = self.store().await?;
+        let store = self.store(request.topic_id).await?;
         let target = match request.topic.as_str() {
             "" => None,
             name => Some(self.gateway.lookup.find_topic(name, None).await?),
@@ -93,6 +112,7 @@ impl ConsumerGroupCaller {
         let letters_max = rate.div_ceil(ROUNDS_PER_SECOND).min(LETTERS_MAX);
         let step = Step {
             caller: self,
+            recipient,
             rest: start..end.min(store.log.end),
             store,
             wanted: Wanted {
@@ -150,20 +170,37 @@ impl Step<'_> {
             skipped_count: self.skipped_count as i64,
             end_offset: self.rest.end,
             next_offset: self.rest.next(),
+            topic_id: self.store.topic.id.0,
         })
     }
 
     /// If it fails, `rest` stays as it was.
     async fn round(&mut self) -> Result<(), Error> {
         let scan = self.store.scan(self.rest.clone(), &self.wanted).await?;
-        let (mut round, mut next) = (Round::new(), scan.rest.start);
-        for letter in scan.letters {
+        let left = match self.recipient {
+            Recipient::Topic => self.produce(scan.letters).await?,
+            Recipient::Queue => {
+                let count = self.caller.put_back(&mut self.store, &scan.letters).await?;
+                self.redriven_count += count;
+                scan.letters.get(count).map(|it| it.message.offset)
+            }
+        };
+        let next = left.unwrap_or(scan.rest.start);
+        self.skipped_count += scan.skipped.partition_point(|offset| *offset < next);
+        self.rest.start = next;
+        Ok(())
+    }
+
+    /// Returns the offset of the first dead letter that must wait for the next round.
+    async fn produce(&mut self, letters: Vec<Letter>) -> Result<Option<i64>, Error> {
+        let (mut round, mut next) = (Round::new(), None);
+        for letter in letters {
             let offset = letter.message.offset;
             match self.add(&mut round, letter).await {
                 Ok(true) => {}
                 Err(error) if round.is_empty() => return Err(error),
                 Ok(false) | Err(_) => {
-                    next = offset;
+                    next = Some(offset);
                     break;
                 }
             }
@@ -171,9 +208,7 @@ impl Step<'_> {
         if !round.is_empty() {
             self.send(round).await?;
         }
-        self.skipped_count += scan.skipped.partition_point(|offset| *offset < next);
-        self.rest.start = next;
-        Ok(())
+        Ok(next)
     }
 
     /// False if the dead letter must wait for the next round.
@@ -240,7 +275,7 @@ impl Step<'_> {
     /// Fails if the coordinator would refuse to mark the records of a round.
     fn check_range_limit(&self, round: &Round) -> Result<(), Error> {
         let mut all = vec![below(self.store.log.start)];
-        all.extend(&self.store.redriven);
+        all.extend(&self.store.redriven.ranges);
         all.extend(round.values().flat_map(|batch| &batch.ranges));
         join_ranges(&mut all);
         if all.len() > REDRIVEN_RANGES_MAX {

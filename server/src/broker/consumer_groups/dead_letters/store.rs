@@ -5,7 +5,7 @@ use std::{ops::Range, sync::Arc};
 use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{Redriven, read_request::Question},
-    v1::{DeadLetter, DeadLetterFilter, DeadLetterReason, OffsetRange, StartPosition},
+    v1::{DeadLetter, DeadLetterFilter, DeadLetterReason, LogRecord, OffsetRange, StartPosition},
 };
 use prost::Message as _;
 use tokio::{task::yield_now, time::timeout};
@@ -20,6 +20,7 @@ use crate::{
         ConsumerGroupCaller, Cost, Error, Page, Reader, TopicAdmin, timing::CATCH_UP_TIMEOUT,
     },
     machine::{catalog::Topic, consumer_group::PartitionId},
+    types::TopicId,
 };
 
 /// Most dead letters that a scan returns, and their bytes unless it is only one.
@@ -36,8 +37,8 @@ pub(super) struct Store<'a> {
     pub(super) topic: Arc<Topic>,
     /// Start and end of the log.
     pub(super) log: Range<i64>,
-    /// Ascending; no two touch.
-    pub(super) redriven: Vec<OffsetRange>,
+    /// As the coordinator said last.
+    pub(super) redriven: Redriven,
 }
 
 /// What a scan looks for.
@@ -62,7 +63,7 @@ pub(super) struct Scan {
 
 impl ConsumerGroupCaller {
     /// `None` if the topic is missing. Fails unless the consumer group is a queue, and the quotas allow a read.
-    pub(super) async fn store(&self) -> Result<Option<Store<'_>>, Error> {
+    pub(super) async fn store(&self, topic_id: Option<u64>) -> Result<Option<Store<'_>>, Error> {
         let (lookup, name) = (&self.gateway.lookup, topic_name(&self.group));
         self.throttle.admit(&name, Cost::FirstRead)?;
         if lookup.directory().topic(&name).is_err() {
@@ -71,7 +72,7 @@ impl ConsumerGroupCaller {
                 .await
                 .map_err(|_| Error::NotReady)?;
         }
-        let topic = match lookup.find_topic(&name, None).await {
+        let topic = match lookup.find_topic(&name, topic_id.map(TopicId)).await {
             Err(Error::UnknownTopic { .. }) => None,
             found => Some(Arc::clone(&found?.topic)),
         };
@@ -99,10 +100,32 @@ impl ConsumerGroupCaller {
         &self,
         topic_id: u64,
         ranges: Vec<OffsetRange>,
-    ) -> Result<Vec<OffsetRange>, Error> {
-        let all = self.call(&Redriven { topic_id, ranges }).await?;
-        Ok(all.ranges)
+    ) -> Result<Redriven, Error> {
+        self.call(&Redriven {
+            topic_id,
+            ranges,
+            needed_offset: None,
+        })
+        .await
     }
+}
+
+/// The record of a dead letter that is back in its queue. Fails as [`Reader::page`].
+pub(in crate::broker::consumer_groups) async fn read_letter(
+    reader: &Reader,
+    group: &str,
+    (id, offset): (PartitionId, i64),
+) -> Result<LogRecord, Error> {
+    let page = reader.page(&topic_name(group), id, offset).await?;
+    let mut parser = Parser::default();
+    // Detached headers are in one batch with their record, so also in its page.
+    let mut parse = |offset| parser.parse(page.records_from(offset).next()?);
+    parse(offset - 1);
+    parse(offset)
+        .and_then(|it| it.message.record)
+        .ok_or_else(|| Error::Internal {
+            detail: format!("consumer group {group} has no dead letter at offset {offset}"),
+        })
 }
 
 fn partition(topic: &Topic) -> PartitionId {
@@ -116,9 +139,8 @@ impl Store<'_> {
     /// The first offset from this one on that is neither deleted nor redriven.
     pub(super) fn pending_from(&self, offset: i64) -> i64 {
         let offset = offset.max(self.log.start);
-        let next = self
-            .redriven
-            .get(self.redriven.partition_point(|it| it.end_offset <= offset));
+        let ranges = &self.redriven.ranges;
+        let next = ranges.get(ranges.partition_point(|it| it.end_offset <= offset));
         next.filter(|it| it.start_offset <= offset)
             .map_or(offset, |it| it.end_offset)
     }
@@ -187,9 +209,11 @@ impl Store<'_> {
         scan.letters.len() >= wanted.letters_max
     }
 
-    /// Deletes the records below an offset, and the redriven ones that follow them.
+    /// Deletes the records below an offset, and the redriven ones that follow them, as far as the queue does not need them.
     pub(super) async fn trim(&self, end: i64) -> Result<(), Error> {
-        let end = self.pending_from(end);
+        let end = self
+            .pending_from(end)
+            .min(self.redriven.needed_offset.unwrap_or(i64::MAX));
         if end > self.log.start {
             self.topics
                 .trim_at_leader(&self.topic, PARTITION, Some(end))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use kelda_proto::v1::{LogRecord, TopicConfig};
 
-use super::{PARTITION, format, topic_name};
+use super::{PARTITION, format, read_letter, topic_name};
 use crate::{
     broker::{
         Acks, Content, Error, Produce, Producer, Reader, TopicAdmin,
@@ -40,6 +40,7 @@ impl DeadLetterWriter {
     }
 
     /// Returns when the dead letters of these ascending records of one partition are committed. After an error, some may be.
+    /// All of them were dead letters before, or none was.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if one of the records is deleted, and those of a produce.
@@ -54,10 +55,19 @@ impl DeadLetterWriter {
             return Ok(());
         };
         let handle = self.find_or_create(&topic_name(group)).boxed().await?;
-        let offsets: Vec<_> = dead.iter().map(|it| it.offset).collect();
-        let records = reader
+        let offsets: Vec<_> = dead
+            .iter()
+            .filter(|it| it.letter.is_none())
+            .map(|it| it.offset)
+            .collect();
+        let mut records = reader
             .pick(&first.topic, first.partition, &offsets, |it| it.decode())
             .await?;
+        for dead in dead {
+            if let Some(letter) = dead.letter {
+                records.push(read_letter(reader, group, letter).await?);
+            }
+        }
         // All are checked first: otherwise each retry would write those before a refused one again.
         for batch in batches(&handle, records, dead, now_ms())? {
             self.append(&handle.topic, Some(PARTITION), Content::Records(batch))

@@ -1,0 +1,150 @@
+//! Lost records: a log has deleted them before the consumer group was done with them. Each is counted once.
+
+use std::ops::Range;
+
+use kelda_proto::{
+    internal::v1::Deletion,
+    v1::{GroupGap, GroupLoss, RecordState},
+};
+
+use super::{
+    ConsumerGroup, PartitionId,
+    queue::{At, State},
+    rows::{add_to_counter, is_counter},
+};
+
+/// Gaps that wait for a member; further ones are only counted.
+const GAPS_MAX: usize = 100;
+
+impl From<&Deletion> for PartitionId {
+    fn from(deletion: &Deletion) -> Self {
+        Self::new(deletion.topic_id, deletion.partition)
+    }
+}
+
+impl ConsumerGroup {
+    /// Counts the records that a log has deleted.
+    pub fn deleted(&mut self, deletion: &Deletion) {
+        for start in [deletion.start_offset, deletion.end_offset] {
+            self.observe(deletion.into(), start..start);
+        }
+    }
+
+    /// Adds what [`ConsumerGroup::deleted`] would count, and the leased records.
+    pub fn preview(&self, deletion: &Deletion, loss: &mut GroupLoss) {
+        let id = PartitionId::from(deletion);
+        let Some(partition) = self.partitions.get(&id) else {
+            return;
+        };
+        let next = partition.next().unwrap_or(0).max(deletion.start_offset);
+        add_to_counter(
+            &mut loss.records,
+            deletion.end_offset.saturating_sub(next).max(0),
+        );
+        for (at, record) in self
+            .queue
+            .range(id, deletion.start_offset..deletion.end_offset)
+        {
+            loss.records += i64::from(record.needs_log()) - i64::from(at.1 >= next);
+            loss.waiting_records += i64::from(record.needs_log() && record.is_waiting());
+        }
+    }
+
+    /// A log starts at this offset. If the consumer group has no position there, it starts there, too.
+    pub(super) fn lose_before(&mut self, id: PartitionId, log_start: i64) {
+        if id == self.letter_partition() {
+            return self.lose_letters(log_start);
+        }
+        if !self.partitions.contains_key(&id) || !is_counter(log_start) {
+            return;
+        }
+        if self.is_queue() {
+            self.start_at(&[(id, log_start)]);
+            let gone = self.queue.range(id, 0..log_start);
+            let gone = gone.filter(|(_, it)| {
+                it.needs_log() && !matches!(it.state, State::Leased { .. } | State::Unread)
+            });
+            for at in gone.map(|(at, _)| at).collect::<Vec<_>>() {
+                self.lose_record(at);
+            }
+            self.skip_to(id, log_start);
+        } else if self.settings.is_version_2 {
+            // The committed offset stays, so that its reader hears of the gap.
+            match self.partitions[&id].next() {
+                Some(next) if next >= log_start => return,
+                Some(next) => self.lose(id, next..log_start),
+                None => self.position_mut(id).history_offset = log_start,
+            }
+            self.position_mut(id).lost_end_offset = Some(log_start);
+        }
+    }
+
+    /// Lets a queue go on at this offset, if it has not read so far.
+    pub(super) fn skip_to(&mut self, id: PartitionId, end: i64) {
+        let Some(mut next) = self.partitions[&id].next().filter(|it| *it < end) else {
+            return;
+        };
+        for at in self.queue.offsets(id, next..end) {
+            self.lose(id, next..at.1);
+            next = at.1 + 1;
+            match self.queue.record(at).state {
+                State::Cancelled => self.end(at, RecordState::Cancelled),
+                State::Unread => self.lose_record(at),
+                // It is back from the dead letters.
+                _ => {}
+            }
+        }
+        self.lose(id, next..end);
+        self.position_mut(id).offset = Some(end);
+        self.note_unread(id);
+    }
+
+    /// The dead-letter topic has deleted the bytes of the records that came back from before this offset.
+    pub(super) fn lose_letters(&mut self, log_start: i64) {
+        let gone = self
+            .queue
+            .letters()
+            .take_while(|(letter, _)| *letter < log_start);
+        for (_, at) in gone.collect::<Vec<_>>() {
+            self.lose_record(at);
+        }
+    }
+
+    pub(super) fn lose_record(&mut self, at: At) {
+        self.queue.finish(at);
+        self.lose(at.0, at.1..at.1 + 1);
+    }
+
+    fn lose(&mut self, id: PartitionId, offsets: Range<i64>) {
+        if offsets.is_empty() {
+            return;
+        }
+        let count = offsets.end - offsets.start;
+        add_to_counter(&mut self.counts_mut().skipped, count);
+        add_to_counter(&mut self.position_mut(id).lost_records, count);
+        self.remember(id, offsets.clone(), RecordState::Lost);
+        if self.is_queue() {
+            self.add_gap(id, offsets);
+        }
+    }
+
+    /// A partition has at most one gap that no member has heard of.
+    fn add_gap(&mut self, id: PartitionId, offsets: Range<i64>) {
+        let (topic, partition) = (&self.partitions[&id].topic, id.number.0);
+        if let Some(gap) = self
+            .gaps
+            .iter_mut()
+            .rfind(|it| it.partition == partition && it.topic == *topic)
+        {
+            gap.from_offset = gap.from_offset.min(offsets.start);
+            gap.to_offset = gap.to_offset.max(offsets.end);
+        } else if self.gaps.len() < GAPS_MAX {
+            self.gaps.push(GroupGap {
+                topic: topic.clone(),
+                partition,
+                from_offset: offsets.start,
+                to_offset: offsets.end,
+            });
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! A consumer group without its unsettled records. Metrics and retention look at all consumer groups, and must not decode those.
+
+use std::ops::Range;
+
+use kelda_proto::v1::{GroupPosition, ThrottleReason};
+
+use super::{ConsumerGroup, Key, Now, PartitionId, queue::At};
+use crate::{Invalid, catalog::Catalog, table::Rows};
+
+/// See the module. It shows what is committed.
+pub struct Outline {
+    group: ConsumerGroup,
+    /// False if rows of protocol version 1 have records, since these lack a summary.
+    is_whole: bool,
+}
+
+impl Outline {
+    /// The outline of the consumer group with these rows, with the partitions that the catalog has now.
+    pub fn of(rows: &Rows, wall_ms: i64, catalog: &Catalog) -> Result<Self, Invalid> {
+        let chunks = Key::Chunk(At::default()).encode()..Key::Redriven.encode();
+        let others = rows
+            .range(..chunks.start.clone())
+            .chain(rows.get_key_value(&chunks.end));
+        let mut group = ConsumerGroup::restore(
+            others,
+            Now {
+                steady_ms: 0,
+                wall_ms,
+            },
+            0,
+        )?;
+        let is_whole = group.settings.is_version_2 || rows.range(chunks).next().is_none();
+        group.follow(catalog);
+        Ok(Self { group, is_whole })
+    }
+
+    /// Those of these topics that the consumer group with these rows reads. It decodes one row.
+    pub fn read_among<'a>(rows: &Rows, topics: &[&'a str]) -> Vec<&'a str> {
+        let settings = rows.get_key_value(&Key::Settings.encode());
+        let group = ConsumerGroup::restore(settings, Now::default(), 0).unwrap_or_default();
+        topics
+            .iter()
+            .copied()
+            .filter(|it| group.reads(it))
+            .collect()
+    }
+
+    /// As [`ConsumerGroup::catalog_version`]. With an older catalog, it may lack partitions.
+    pub fn catalog_version(&self) -> u64 {
+        self.group.catalog_version()
+    }
+
+    /// Whether it is one of a queue.
+    pub fn is_queue(&self) -> bool {
+        self.group.is_queue()
+    }
+
+    /// Whether only the whole consumer group can say where it is, or it has work that needs no call: members and leases to
+    /// expire, dead letters to write, scheduled records that are due.
+    pub fn must_run(&self) -> bool {
+        let is_due = self
+            .group
+            .wake_ms
+            .is_some_and(|it| it <= self.group.now.wall_ms);
+        !self.is_whole || is_due || !self.group.members.is_empty()
+    }
+
+    /// As [`ConsumerGroup::paused`].
+    pub fn paused(&self) -> Option<ThrottleReason> {
+        self.group.paused()
+    }
+
+    /// As [`ConsumerGroup::position`], for each partition.
+    pub fn positions(&self) -> impl Iterator<Item = (PartitionId, GroupPosition)> {
+        self.group
+            .partitions
+            .iter()
+            .map(|(id, it)| (*id, self.group.position_with(*id, it.stored.summary)))
+    }
+
+    /// Each partition with the first offset that the consumer group may still need. `None`: its oldest record.
+    pub fn needed(&self) -> impl Iterator<Item = (PartitionId, Option<i64>)> {
+        self.group.partitions.iter().map(|(id, it)| {
+            let unsettled = it.stored.summary.map_or(i64::MAX, |it| it.first_offset);
+            (
+                *id,
+                it.next()
+                    .filter(|_| self.is_whole)
+                    .map(|next| next.min(unsettled)),
+            )
+        })
+    }
+
+    /// Number of these offsets of a dead-letter topic that are not redriven.
+    pub fn waiting_dead_letters(&self, id: PartitionId, log: Range<i64>) -> i64 {
+        let ranges = self
+            .group
+            .redriven
+            .ranges
+            .iter()
+            .filter(|_| id == self.group.letter_partition());
+        let redriven: i64 = ranges
+            .map(|it| {
+                it.end_offset
+                    .min(log.end)
+                    .saturating_sub(it.start_offset.max(log.start))
+                    .max(0)
+            })
+            .sum();
+        log.end - log.start - redriven
+    }
+}
+
+impl ConsumerGroup {
+    /// Stores what an [`Outline`] needs to know of the records of these partitions.
+    pub(super) fn summarize(&mut self, ids: &[PartitionId]) {
+        if !self.settings.is_version_2 {
+            return;
+        }
+        for id in ids {
+            let summary = self.queue.summary(*id);
+            if self
+                .partitions
+                .get(id)
+                .is_some_and(|it| it.stored.summary != summary)
+            {
+                self.position_mut(*id).summary = summary;
+            }
+        }
+        let is_busy = self.queue.first_timer().is_some() || self.has_dead();
+        let wake_ms = is_busy
+            .then_some(0)
+            .or(self.queue.first_scheduled().map(|it| it.0));
+        if std::mem::replace(&mut self.wake_ms, wake_ms) != wake_ms {
+            self.changed.insert(Key::Counters);
+        }
+    }
+}

@@ -1,0 +1,175 @@
+//! Redrives: which dead letters are redriven, and those that come back into the queue.
+//!
+//! Such a record has its first offset again, but its bytes are read from the dead-letter topic: the log may have deleted them.
+
+use kelda_proto::{
+    internal::v1::{GroupRetry, Redriven, RetriedLetter},
+    v1::{GroupMode, OffsetRange, RedeliveryCause},
+};
+
+use super::{
+    ConsumerGroup, Key, PartitionId, Refusal,
+    queue::{Past, Record, State},
+    rows::is_counter,
+};
+use crate::catalog::Catalog;
+
+/// Separate ranges of redriven dead letters.
+pub const REDRIVEN_RANGES_MAX: usize = 50_000;
+
+impl Refusal {
+    /// More than [`REDRIVEN_RANGES_MAX`].
+    pub const TOO_MANY_RANGES: Self = Self::Limit {
+        what: "ranges of redriven dead letters",
+        limit: REDRIVEN_RANGES_MAX,
+    };
+}
+
+impl ConsumerGroup {
+    /// Adds to the dead letters that are redriven, and returns all of that dead-letter topic. Those of an older one are forgotten.
+    pub fn add_redriven(&mut self, added: &Redriven) -> Result<Redriven, Refusal> {
+        self.check_mode(self.is_queue())?;
+        let mut all = Redriven {
+            needed_offset: None,
+            ..added.clone()
+        };
+        if added.topic_id == self.redriven.topic_id {
+            all.ranges.extend(&self.redriven.ranges);
+        }
+        join_ranges(&mut all.ranges);
+        if all.ranges.len() > REDRIVEN_RANGES_MAX {
+            return Err(Refusal::TOO_MANY_RANGES);
+        }
+        if !all.ranges.is_empty() && all.topic_id >= self.redriven.topic_id && all != self.redriven
+        {
+            if all.topic_id != self.redriven.topic_id {
+                self.lose_letters(i64::MAX);
+            }
+            self.redriven = all.clone();
+            self.changed.insert(Key::Redriven);
+        }
+        if all.topic_id == self.redriven.topic_id {
+            // The record before it may have its headers.
+            all.needed_offset = self.queue.letters().next().map(|(letter, _)| letter - 1);
+        }
+        Ok(all)
+    }
+
+    /// Puts dead letters back into the queue, all or none, except those that are redriven already. Returns as
+    /// [`ConsumerGroup::add_redriven`].
+    pub fn retry(&mut self, retry: &GroupRetry, catalog: &Catalog) -> Result<Redriven, Refusal> {
+        self.check_mode(self.is_queue())?;
+        let is_read = |it: &RetriedLetter| {
+            is_counter(it.offset)
+                && it.range.is_some_and(|range| range.end_offset > 0)
+                && self
+                    .partitions
+                    .contains_key(&PartitionId::new(it.topic_id, it.partition))
+        };
+        if retry.topic_id < self.redriven.topic_id || !retry.letters.iter().all(is_read) {
+            return Err(Refusal::SourceGone);
+        }
+        self.check_budget()?;
+        let is_new = |it: &&RetriedLetter| {
+            let (ranges, end) = (
+                &self.redriven.ranges,
+                it.range.unwrap_or_default().end_offset,
+            );
+            let around = ranges.get(ranges.partition_point(|range| range.end_offset < end));
+            retry.topic_id != self.redriven.topic_id
+                || around.is_none_or(|range| range.start_offset >= end)
+        };
+        let letters: Vec<_> = retry.letters.iter().filter(is_new).collect();
+        let deleted = OffsetRange {
+            start_offset: 0,
+            end_offset: retry.log_start_offset,
+        };
+        let mut added = Redriven {
+            topic_id: retry.topic_id,
+            ranges: letters
+                .iter()
+                .filter_map(|it| it.range)
+                .chain([deleted])
+                .collect(),
+            needed_offset: None,
+        };
+        self.add_redriven(&added)?;
+        letters.into_iter().for_each(|letter| self.put_back(letter));
+        // An older catalog would take the dead-letter topic for deleted.
+        self.settings.catalog_version = self.catalog_version().max(catalog.version());
+        self.changed.insert(Key::Settings);
+        added.ranges.clear();
+        self.add_redriven(&added)
+    }
+
+    fn put_back(&mut self, letter: &RetriedLetter) {
+        let at = (
+            PartitionId::new(letter.topic_id, letter.partition),
+            letter.offset,
+        );
+        let due_ms = letter.due_ms.max(self.now.wall_ms);
+        match self.queue.state(at) {
+            // The writer has not reported this dead letter yet.
+            Some(State::Dead(_)) => {
+                self.queue.finish(at);
+                self.counts_mut().dead_letters += 1;
+            }
+            // It was written twice, or a reset has brought its record back.
+            Some(_) => {
+                let mut record = self.queue.take(at);
+                record.past_mut().waited_until_ms = record.waited_until_ms().max(Some(due_ms));
+                return self.queue.insert(at, record);
+            }
+            None => {}
+        }
+        let past = Past {
+            cause: RedeliveryCause::Redriven,
+            waited_until_ms: Some(due_ms),
+            letter: letter.range.map(|it| it.end_offset - 1),
+            ..Past::default()
+        };
+        let record = Record {
+            key: letter
+                .key
+                .filter(|_| self.settings.mode() == GroupMode::QueueByKey),
+            size_bytes: letter.size_bytes,
+            due_ms,
+            past: Some(Box::new(past)),
+            ..Record::default()
+        };
+        if due_ms > self.now.wall_ms {
+            self.queue.insert(at, record);
+        } else {
+            self.queue.line_up(at, record);
+        }
+        // Its partition may have no row yet.
+        self.position_mut(at.0);
+    }
+
+    /// Counts the records as lost whose bytes were in the dead-letter topic of this name, if that is deleted.
+    pub fn follow_dead_letters(&mut self, topic: &str, catalog: &Catalog) {
+        let is_there = catalog
+            .topic(topic)
+            .is_some_and(|it| it.id.0 == self.redriven.topic_id);
+        if !is_there && catalog.version() >= self.catalog_version() {
+            self.lose_letters(i64::MAX);
+        }
+    }
+
+    pub(super) fn letter_partition(&self) -> PartitionId {
+        PartitionId::new(self.redriven.topic_id, 0)
+    }
+}
+
+/// Sorts ranges, and joins those that touch.
+pub fn join_ranges(ranges: &mut Vec<OffsetRange>) {
+    ranges.retain(|range| range.start_offset < range.end_offset);
+    ranges.sort_by_key(|range| range.start_offset);
+    ranges.dedup_by(|next, last| {
+        let touches = next.start_offset <= last.end_offset;
+        if touches {
+            last.end_offset = last.end_offset.max(next.end_offset);
+        }
+        touches
+    });
+}

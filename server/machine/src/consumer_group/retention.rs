@@ -1,0 +1,143 @@
+//! What a queue does before retention deletes its records (ADR 0034).
+//!
+//! A record that the queue has made wait ages from the end of that wait, and the log keeps it meanwhile. If it must go all the
+//! same, it becomes a dead letter first. A leased record stays until it is settled. The rest of the backlog is lost.
+
+use kelda_proto::{internal::v1::Deletion, v1::DeadLetterReason};
+
+use super::{
+    ConsumerGroup, Found, PartitionId,
+    queue::{At, Record, State},
+};
+
+/// Records that one call gives up: a few milliseconds of work.
+const EVICTIONS_AT_ONCE: usize = 4096;
+
+/// The next step of an eviction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Eviction {
+    /// The queue needs no record before this offset, once its changes are committed.
+    Done(i64),
+    /// Pass the records from this offset on to [`ConsumerGroup::evict_unread`]: some may be scheduled.
+    Read(i64),
+    /// Call again when the dead letters are written.
+    Wait,
+}
+
+impl ConsumerGroup {
+    /// The first record that the log must keep for this queue, or the end of the deletion.
+    pub fn held_from(&self, deletion: &Deletion) -> i64 {
+        let start = deletion.start_offset.max(deletion.oversize_end_offset);
+        let mut records = self
+            .queue
+            .range(deletion.into(), start..deletion.end_offset);
+        let held = records.find(|(_, record)| self.is_held(record, deletion));
+        held.map_or(deletion.end_offset, |(at, _)| at.1)
+    }
+
+    fn is_held(&self, record: &Record, deletion: &Deletion) -> bool {
+        let until_ms = record
+            .waited_until_ms()
+            .map(|it| it.saturating_add(deletion.retention_ms));
+        record.needs_log()
+            && until_ms > Some(self.now.wall_ms)
+            && !record.has_expired(self.now.wall_ms)
+    }
+
+    /// Gives up some of the records of a deletion, as far as it does not hold them.
+    pub fn evict(&mut self, deletion: &Deletion) -> Eviction {
+        let id = PartitionId::from(deletion);
+        if !self.is_queue() || !self.partitions.contains_key(&id) {
+            return Eviction::Done(deletion.end_offset);
+        }
+        self.lose_before(id, deletion.start_offset);
+        let end = self.held_from(deletion);
+        let unleased = |group: &Self, count| -> Vec<At> {
+            let records = group.queue.range(id, deletion.start_offset..end);
+            let records = records.filter(|(_, it)| {
+                it.needs_log() && !matches!(it.state, State::Leased { .. } | State::Unread)
+            });
+            records.map(|(at, _)| at).take(count).collect()
+        };
+        for at in unleased(self, EVICTIONS_AT_ONCE) {
+            self.evict_record(at);
+        }
+        if !unleased(self, 1).is_empty() {
+            return Eviction::Wait;
+        }
+        match self.partitions[&id].next() {
+            Some(next) if next < end => Eviction::Read(next),
+            _ => Eviction::Done(self.needed_from(deletion)),
+        }
+    }
+
+    /// The first record of a deletion that a queue has not given up, or its end.
+    pub fn needed_from(&self, deletion: &Deletion) -> i64 {
+        let id = PartitionId::from(deletion);
+        let Some(partition) = self.partitions.get(&id) else {
+            return deletion.end_offset;
+        };
+        let end = partition
+            .next()
+            .unwrap_or(deletion.start_offset)
+            .min(deletion.end_offset);
+        let mut records = self.queue.range(id, deletion.start_offset..end);
+        records
+            .find(|(_, it)| it.needs_log())
+            .map_or(end, |(at, _)| at.1)
+    }
+
+    /// Gives up unread records from offset `from` on, if the queue is still there. Shortens the deletion if it holds one.
+    pub fn evict_unread(&mut self, deletion: &mut Deletion, from: i64, found: &[Found]) {
+        let id = PartitionId::from(&*deletion);
+        if !self.is_queue()
+            || self
+                .partitions
+                .get(&id)
+                .is_none_or(|it| it.next() != Some(from))
+        {
+            return;
+        }
+        let mut end = from;
+        for (offset, found) in (from..self.held_from(deletion)).zip(found) {
+            let (at, record) = ((id, offset), found.record());
+            let is_exception = found.is_scheduled() || record.has_expired(self.now.wall_ms);
+            if is_exception && self.queue.state(at).is_none() {
+                if offset >= deletion.oversize_end_offset && self.is_held(&record, deletion) {
+                    deletion.end_offset = offset;
+                    break;
+                }
+                self.queue.insert(at, record);
+            }
+            if self.queue.state(at).is_some() && self.queue.record(at).needs_log() {
+                self.skip_to(id, offset);
+                self.position_mut(id).offset = Some(offset + 1);
+                self.evict_record(at);
+            }
+            end = offset + 1;
+        }
+        self.skip_to(id, end);
+        self.note_unread(id);
+    }
+
+    fn evict_record(&mut self, at: At) {
+        let record = self.queue.record(at);
+        if matches!(record.state, State::Dead(_)) {
+            return;
+        }
+        if record.has_expired(self.now.wall_ms) {
+            self.expire(at);
+        } else if record.waited_until_ms().is_some() {
+            // It may not be the one that holds its key. The breaker does not count it, since no member has failed.
+            let state = State::Dead(Box::new(DeadLetterReason::Retention.into()));
+            let record = Record {
+                state,
+                key: None,
+                ..self.queue.finish(at)
+            };
+            self.queue.insert(at, record);
+        } else {
+            self.lose_record(at);
+        }
+    }
+}

@@ -1,0 +1,333 @@
+//! Which ready records a caller may get.
+//!
+//! - Only those of its topics.
+//! - A suspect only while it holds nothing else, and nothing beside a suspect. One member at a time drains for that.
+//! - Not one that it has failed, while a healthy member takes records.
+//! - If it keeps failing beside a healthy member: no retries, and one record at a time, after a growing pause.
+
+use kelda_proto::{
+    internal::v1::{GroupTake, MemberStream},
+    v1::{GroupGap, GroupThrottle, GroupTopics, MemberState, ThrottleReason},
+};
+use kelda_types::TopicId;
+
+use super::{
+    ConsumerGroup, Member, PartitionId, Refusal,
+    queue::{At, Class},
+    topics::includes,
+};
+
+/// After so many failures without an ack, a member is failing.
+const FAILURES_MIN: u32 = 3;
+/// Its first pause, which doubles with each further failure.
+const PAUSE_MS: i64 = 100;
+const PAUSE_MS_MAX: i64 = 10_000;
+/// A retry waits for another member that has taken records within this time.
+const RECENT_MS: i64 = 5000;
+
+/// How a member of a queue works. It is not stored: the next coordinator learns it within a few deliveries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Health {
+    /// Since its last ack. Records that fail together count once.
+    failures: u32,
+    failed_ms: i64,
+    took_ms: Option<i64>,
+    /// Whether it has asked for records, and there were none.
+    is_waiting: bool,
+}
+
+/// A caller that asks for records.
+pub(super) struct Taker<'a> {
+    holder: u64,
+    topics: Option<&'a GroupTopics>,
+    health: Health,
+}
+
+pub(super) enum Offer {
+    Records(Selection),
+    /// A suspect waits until the caller has settled all that it holds.
+    Drain,
+}
+
+/// The ready records of one partition that a caller may get.
+#[derive(Clone, Copy)]
+pub(super) struct Selection {
+    id: PartitionId,
+    /// Only suspects, or none.
+    pub(super) suspects: bool,
+    /// Not those that this holder has failed.
+    avoided: Option<u64>,
+    /// The caller is failing: no retries.
+    is_probe: bool,
+}
+
+impl Health {
+    /// A new stream has asked for nothing yet.
+    pub(super) fn resumed(self) -> Self {
+        Self {
+            is_waiting: false,
+            ..self
+        }
+    }
+
+    fn is_failing(self) -> bool {
+        self.failures >= FAILURES_MIN
+    }
+
+    fn paused_until_ms(self) -> i64 {
+        self.failed_ms
+            + (PAUSE_MS << self.failures.saturating_sub(FAILURES_MIN).min(31)).min(PAUSE_MS_MAX)
+    }
+
+    fn note(&mut self, has_acked: bool, now_ms: i64) {
+        if has_acked {
+            self.failures = 0;
+        } else {
+            (self.failures, self.failed_ms) = (self.failures.saturating_add(1), now_ms);
+        }
+    }
+}
+
+impl Selection {
+    /// Whether the caller gets one record and no other.
+    pub(super) fn is_single(self) -> bool {
+        self.suspects || self.is_probe
+    }
+
+    fn has(self, class: Class) -> bool {
+        let is_avoided =
+            class.failed_by.is_some() && (self.is_probe || class.failed_by == self.avoided);
+        class.is_suspect == self.suspects && !is_avoided
+    }
+}
+
+impl ConsumerGroup {
+    /// Whether [`ConsumerGroup::take`] may have something for some caller.
+    pub fn has_offer(&self) -> bool {
+        !self.gaps.is_empty() || (self.paused().is_none() && self.turns().next().is_some())
+    }
+
+    /// Whether [`ConsumerGroup::take`] would do something for this caller, or refuse it.
+    pub fn has_offer_for(&self, member: Option<&MemberStream>, take: &GroupTake) -> bool {
+        let Ok(taker) = self.taker(member, take) else {
+            return true;
+        };
+        self.gaps
+            .iter()
+            .any(|gap| includes(taker.topics, &gap.topic))
+            || self.offer(&taker).is_some_and(|offer| {
+                matches!(offer, Offer::Records(_)) || self.draining != Some(taker.holder)
+            })
+    }
+
+    /// Whether time alone may bring a caller records that are held back from it now.
+    pub fn holds_back(&self) -> bool {
+        let has_retry = |id| {
+            self.queue
+                .first_ready(id)
+                .any(|(class, _)| class.failed_by.is_some())
+        };
+        self.has_offer()
+            && (self.members.values().any(|it| it.health.is_failing())
+                || self.turns().any(has_retry))
+    }
+
+    pub(super) fn taker<'a>(
+        &'a self,
+        member: Option<&MemberStream>,
+        take: &'a GroupTake,
+    ) -> Result<Taker<'a>, Refusal> {
+        Ok(match member.map(|it| self.member(it)).transpose()? {
+            Some(member) => Taker {
+                holder: member.stored.epoch,
+                topics: member.topics(),
+                health: member.health,
+            },
+            None => Taker {
+                holder: 0,
+                topics: take.terms.as_ref().and_then(|it| it.topics.as_ref()),
+                health: Health::default(),
+            },
+        })
+    }
+
+    pub(super) fn offer(&self, taker: &Taker<'_>) -> Option<Offer> {
+        if self.paused().is_some() || self.holds_suspect(taker.holder) {
+            return None;
+        }
+        let first = |suspects| self.turns().find_map(|id| self.select(taker, id, suspects));
+        if self.queue.has_ready_suspects()
+            && let Some(suspects) = first(true)
+        {
+            if self.first_held(taker.holder).is_none() {
+                return Some(Offer::Records(suspects));
+            }
+            if self
+                .draining
+                .is_none_or(|it| it == taker.holder || self.first_held(it).is_none())
+            {
+                return Some(Offer::Drain);
+            }
+        }
+        first(false).map(Offer::Records)
+    }
+
+    /// `None` if the partition has no such record for the caller.
+    fn select(&self, taker: &Taker<'_>, id: PartitionId, suspects: bool) -> Option<Selection> {
+        let (topic, holder) = (&self.partitions[&id].topic, taker.holder);
+        if !includes(taker.topics, topic) {
+            return None;
+        }
+        let mut others = self
+            .healthy_readers(topic)
+            .filter(|it| it.stored.epoch != holder);
+        let is_probe = taker.health.is_failing() && self.is_served(topic);
+        if is_probe
+            && (self.now.steady_ms < taker.health.paused_until_ms()
+                || self.first_held(holder).is_some())
+        {
+            return None;
+        }
+        let has_failed = holder != 0
+            && self
+                .queue
+                .first_ready(id)
+                .any(|(class, _)| class.failed_by == Some(holder));
+        let avoided = (has_failed && others.any(|it| self.takes_records(it))).then_some(holder);
+        let selection = Selection {
+            id,
+            suspects,
+            avoided,
+            is_probe,
+        };
+        self.next_of(selection).map(|_| selection)
+    }
+
+    pub(super) fn next_of(&self, selection: Selection) -> Option<At> {
+        let allowed = self
+            .queue
+            .first_ready(selection.id)
+            .filter(|(class, _)| selection.has(*class));
+        let offset = allowed.map(|(_, offset)| offset).min()?;
+        self.is_window_open(selection.id)
+            .then_some((selection.id, offset))
+    }
+
+    /// The partitions with records to lease, from the one whose turn it is.
+    fn turns(&self) -> impl Iterator<Item = PartitionId> {
+        let earlier = self
+            .queue
+            .ready_after(PartitionId::default())
+            .take_while(|id| *id <= self.last_leased);
+        self.queue
+            .ready_after(self.last_leased)
+            .chain(earlier)
+            .filter(|id| self.can_lease(*id))
+    }
+
+    fn can_lease(&self, id: PartitionId) -> bool {
+        !self.partitions[&id].is_unreachable && self.is_window_open(id)
+    }
+
+    pub(super) fn can_lease_of(&self, topic: TopicId) -> bool {
+        let ready = self.queue.ready_after(PartitionId::new(topic.0, -1));
+        ready
+            .take_while(|id| id.topic == topic)
+            .any(|id| self.can_lease(id))
+    }
+
+    /// Records that were scheduled, blocked or delayed may be ready beyond the window.
+    pub(super) fn is_window_open(&self, id: PartitionId) -> bool {
+        self.queue.tally(id).leased < self.config().window_records().into()
+    }
+
+    /// Each call of Receive stands for a worker that holds nothing.
+    fn first_held(&self, holder: u64) -> Option<At> {
+        self.queue.held_by(holder, 0).next().filter(|_| holder != 0)
+    }
+
+    fn holds_suspect(&self, holder: u64) -> bool {
+        self.first_held(holder)
+            .is_some_and(|at| self.queue.record(at).past().is_suspect)
+    }
+
+    fn healthy_readers(&self, topic: &str) -> impl Iterator<Item = &Member> {
+        self.members.values().filter(move |it| {
+            !it.health.is_failing()
+                && it.state(self.now.steady_ms) == MemberState::Active
+                && it.reads(topic)
+        })
+    }
+
+    fn takes_records(&self, member: &Member) -> bool {
+        member.health.is_waiting
+            || member
+                .health
+                .took_ms
+                .is_some_and(|it| self.now.steady_ms - it < RECENT_MS)
+    }
+
+    /// Whether a healthy member works on a topic, however long its records take.
+    fn is_served(&self, topic: &str) -> bool {
+        self.healthy_readers(topic)
+            .any(|it| self.takes_records(it) || self.first_held(it.stored.epoch).is_some())
+    }
+
+    pub(super) fn failing_throttle(&self, member: &Member) -> Option<GroupThrottle> {
+        let mut topics = self.settings.topic_ids.keys();
+        let is_slowed =
+            member.health.is_failing() && topics.any(|it| member.reads(it) && self.is_served(it));
+        let id = &member.stored.stream.as_ref()?.member_id;
+        is_slowed.then(|| GroupThrottle {
+            reason: ThrottleReason::MemberFailing.into(),
+            message: format!("member {id} keeps failing while others do not, so it gets few records until it acks one: check its log"),
+        })
+    }
+
+    pub(super) fn note_take(&mut self, member: Option<&MemberStream>, has_taken: bool) {
+        let holder = self.holder(member).unwrap_or(0);
+        let is_draining = self.draining == Some(holder) && self.first_held(holder).is_some();
+        let is_waiting = !has_taken && !is_draining && !self.holds_suspect(holder);
+        if let Some(member) = member.and_then(|it| self.members.get_mut(&it.member_id)) {
+            member.health.is_waiting = is_waiting;
+            if has_taken {
+                member.health.took_ms = Some(self.now.steady_ms);
+            }
+        }
+    }
+
+    /// A member has acked a record, or has only nacked.
+    pub(super) fn note_result(&mut self, id: &str, has_acked: bool) {
+        if let Some(member) = self.members.get_mut(id) {
+            member.health.note(has_acked, self.now.steady_ms);
+            // It is about to ask again, and a failing member must not use that moment.
+            member.health.took_ms = Some(self.now.steady_ms);
+        }
+    }
+
+    pub(super) fn note_expiry(&mut self, holder: u64) {
+        if let Some(member) = self
+            .members
+            .values_mut()
+            .find(|it| it.stored.epoch == holder)
+        {
+            member.health.note(false, self.now.steady_ms);
+        }
+    }
+
+    /// The gaps in a caller's topics, which no other caller hears of then.
+    pub(super) fn take_gaps(
+        &mut self,
+        member: Option<&MemberStream>,
+        take: &GroupTake,
+    ) -> Result<Vec<GroupGap>, Refusal> {
+        let topics = self.taker(member, take)?.topics;
+        let (own, others) = self
+            .gaps
+            .iter()
+            .cloned()
+            .partition(|gap| includes(topics, &gap.topic));
+        self.gaps = others;
+        Ok(own)
+    }
+}
