@@ -147,7 +147,7 @@ def main():
         sys.exit(128 - failures)
     text = table(names, list(arguments.drivers), failures)
     print(text, end="")
-    if "options" in names:
+    if "defaults" in names:
         print("\n" + markdown(*option_table.rows(run.defaults, failures)), end="")
     if arguments.table:
         arguments.table.write_text(text)

@@ -109,7 +109,8 @@ class Case(Shared):
             return driver, proxy
 
         driver, proxy = await self.run.once(("observed", self.language), start)
-        self.drivers.append(driver)
+        if driver not in self.drivers:
+            self.drivers.append(driver)
         return driver, proxy
 
     async def common_driver(self):

@@ -1,4 +1,4 @@
-"""The table of options by language. Its copy in clients/README.md is what the scenario `options` expects."""
+"""The table of options by language. Its copy in clients/README.md is what the scenario `defaults` expects."""
 
 from pathlib import Path
 

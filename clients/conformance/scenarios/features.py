@@ -110,6 +110,17 @@ async def test_fixture(case: Case) -> None:
     require(code != 0, "the fixture's broker runs after its close")
 
 
+async def hello(case: Case, mode: str, **given: Any) -> dict[str, Any]:
+    """The options that a new member of the case's topic sends. The topic must have a record."""
+    driver, proxy = await case.observed_driver()
+    member = Member(driver, case.name, mode, group=driver.name(case.name), **given)
+    await member.until_jobs(1)
+    await member.close()
+    message = sent(proxy, member.group, HELLO)[0]
+    found = {name: message.get(number) for name, number in HELLO_FIELDS.items()}
+    return {**found, "retry_delay_ms": fields(message.get(5, b"")).get(3)}
+
+
 @scenario()
 async def options(case: Case) -> None:
     (driver, proxy), topic = await case.observed_driver(), await case.topic(replicas=1)
@@ -119,27 +130,24 @@ async def options(case: Case) -> None:
     await request.acks()
     require(len(sent(proxy, topic, APPEND)) >= 3, "batch_bytes does not limit the batches")
 
-    async def hello(mode: str, **given: Any) -> dict[str, Any]:
-        member = Member(driver, topic, mode, group=driver.name(topic), **given)
-        await member.until_jobs(1)
-        await member.close()
-        message = sent(proxy, member.group, HELLO)[0]
-        found = {name: message.get(number) for name, number in HELLO_FIELDS.items()}
-        return {**found, "retry_delay_ms": fields(message.get(5, b"")).get(3)}
-
     timeouts = {"session_timeout_ms": 91_000, "processing_timeout_ms": 92_000, "revoke_timeout_ms": 93_000}
-    found = await hello("log", instance_id="one", **timeouts)
+    found = await hello(case, "log", instance_id="one", **timeouts)
     same("the hello", found, {**timeouts, "instance_id": b"one", "retry_delay_ms": None})
-    same("retry_delay_ms", (await hello("queue", retry_delay_ms=1234))["retry_delay_ms"], 1234)
+    same("retry_delay_ms", (await hello(case, "queue", retry_delay_ms=1234))["retry_delay_ms"], 1234)
     # Released brokers refuse more than an hour. Without a value, today's take the processing timeout.
     for processing, revoke in ((600_000, 600_000), (7_200_000, None)):
-        found = await hello("log", processing_timeout_ms=processing)
+        found = await hello(case, "log", processing_timeout_ms=processing)
         same(f"revoke timeout for a processing timeout of {processing}", found["revoke_timeout_ms"], revoke)
 
-    found = {**await hello("log", session_timeout_ms=None), **await driver.call("defaults")}
+
+@scenario()
+async def defaults(case: Case) -> None:
+    driver = await case.common_driver()
+    await case.cluster.produce(await case.topic(replicas=1), ["first"])
+    found = {**await hello(case, "log", session_timeout_ms=None), **await driver.call("defaults")}
     # What applies if a library has no value.
-    defaults = {"linger_ms": 0, "session_timeout_ms": 10_000, "processing_timeout_ms": 300_000}
-    defaults.update((name, round(it)) for name, it in found.items() if it is not None)
-    case.run.defaults[case.language] = defaults
-    actual, documented = option_table.column(defaults), option_table.documented(case.language)
+    numbers = {"linger_ms": 0, "session_timeout_ms": 10_000, "processing_timeout_ms": 300_000}
+    numbers.update((name, round(it)) for name, it in found.items() if it is not None)
+    case.run.defaults[case.language] = numbers
+    actual, documented = option_table.column(numbers), option_table.documented(case.language)
     same("the library's options, against clients/README.md", [*actual.items()], [*documented.items()])

@@ -30,7 +30,9 @@ async def revoke_signal(case: Case) -> None:
     await second.until_jobs(1)
     same("the record of the new owner", second.jobs[0].record, moved.record)
     require(second.jobs[0].epoch > moved.epoch, "the epoch of the new owner is not higher")
-    await first.until("both members have called back", lambda: first.callbacks["revoked"] and second.callbacks["assigned"])
+    await first.until(
+        "both members have called back", lambda: first.callbacks["revoked"] and second.callbacks["assigned"]
+    )
     same("revoked partitions", first.callbacks["revoked"], [moved.record["partition"]])
     same("assigned partitions", second.callbacks["assigned"], [moved.record["partition"]])
     require(not kept.stopped, "the handler of a partition that stays was told to stop")
@@ -65,7 +67,9 @@ async def extension_limit(case: Case) -> None:
 
     patient = Member(driver, topic, "queue", hold, group=f"{topic}-patient", prefetch_records=3)
     await patient.until_jobs(1)
-    await cluster.until_group(patient.group, "three records wait", lambda it: it["partitions"][0]["leased_records"] == 4)
+    await cluster.until_group(
+        patient.group, "three records wait", lambda it: it["partitions"][0]["leased_records"] == 4
+    )
 
     options = {"prefetch_records": 3, "lease_ms": 8000, "extension_limit_ms": 2000, "retry_delay_ms": 0}
     hung = Member(driver, topic, "queue", hold, **options)
@@ -101,7 +105,9 @@ async def adaptive_prefetch(case: Case) -> None:
     await cluster.produce(topic, ["fast"] * 100)
     member = Member(driver, topic, "queue", hold, lease_ms=4 * PATIENCE_MS)
     await member.until_jobs(1)
-    same("leases before any handler has ended", (await cluster.group(member.group))["partitions"][0]["leased_records"], 1)
+    same(
+        "leases before any handler has ended", (await cluster.group(member.group))["partitions"][0]["leased_records"], 1
+    )
     member.release()
 
     # Handlers are not always fast on a busy machine, so they get work until they have been.
