@@ -1,4 +1,4 @@
-# The Go client. `smoke` needs a broker at $KELDA_SERVER.
+# The Go client. `smoke` needs a broker at $KELDA_SERVER, and its binary in $TEST_KELDA_BINARY or on the PATH.
 MODULE := github.com/kelda-io/kelda/clients/go
 PROTO := ../../proto
 PROTOS := $(sort $(patsubst $(PROTO)/%,%,$(wildcard $(PROTO)/kelda/v1/*.proto)))
@@ -12,7 +12,7 @@ check:
 	@unformatted=$$(gofmt -s -l .) && test -z "$$unformatted" || { echo "run gofmt -s -w on: $$unformatted"; exit 1; }
 	go mod tidy -diff
 	go mod tidy -C tools -diff
-	go vet ./...
+	go vet -tags smoke ./...
 	go vet -C tools ./...
 	go test ./...
 
@@ -27,6 +27,7 @@ driver:
 	go build -C tools -o ../build/driver ./driver
 
 smoke:
+	go test -tags smoke -count=1 ./keldatest
 	go run -C tools ./smoke ..
 
 # Not a part of `check`: it compiles all dependencies a second time.

@@ -89,16 +89,18 @@ func (a *accumulator) seal(b *batch) {
 // press makes all present batches due.
 func (a *accumulator) press() { a.pressedID = a.lastID }
 
+func (a *accumulator) mayLinger(b *batch) bool { return b.id > a.pressedID && a.open[b.partition] == b }
+
 // takeDue removes the oldest batch that is due and allowed. Without one, it returns when the next is due, or zero. The batches
 // of a partition leave in their order, because all but the newest are sealed.
-func (a *accumulator) takeDue(now time.Time, isAllowed func(partition int32) bool) (b *batch, dueAt time.Time) {
+func (a *accumulator) takeDue(now time.Time, isAllowed func(*batch) bool) (b *batch, dueAt time.Time) {
 	for i, b := range a.waiting {
 		at := b.bornAt.Add(a.linger)
-		if at.After(now) && b.id > a.pressedID && a.open[b.partition] == b {
+		if at.After(now) && a.mayLinger(b) {
 			if dueAt.IsZero() {
 				dueAt = at
 			}
-		} else if isAllowed(b.partition) {
+		} else if isAllowed(b) {
 			a.seal(b)
 			a.waiting = slices.Delete(a.waiting, i, i+1)
 			return b, time.Time{}

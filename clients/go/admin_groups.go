@@ -4,8 +4,6 @@ import (
 	"context"
 	"iter"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -63,39 +61,14 @@ func (a Admin) CancelScheduled(ctx context.Context, request *keldav1.CancelSched
 	return err
 }
 
-// ListDeadLetters yields the dead letters that match the filter, oldest first and without value and headers. Nil matches all.
-func (a Admin) ListDeadLetters(ctx context.Context, group string, filter *keldav1.DeadLetterFilter) iter.Seq2[*keldav1.DeadLetter, error] {
-	return paged(func(offset int64) ([]*keldav1.DeadLetter, int64, error) {
-		request := &keldav1.ListDeadLettersRequest{Group: group, Filter: filter, StartOffset: offset}
-		page, err := repeatable[keldav1.ListDeadLettersResponse](ctx, a, keldav1.GroupService_ListDeadLetters_FullMethodName, request)
-		return page.GetDeadLetters(), page.GetNextOffset(), err
-	})
+// DescribeRecord says what became of one record in a consumer group. It fails with [ErrOffsetOutOfRange] if the log has not
+// reached the offset.
+func (a Admin) DescribeRecord(ctx context.Context, request *keldav1.DescribeRecordRequest) (*keldav1.DescribeRecordResponse, error) {
+	return repeatable[keldav1.DescribeRecordResponse](ctx, a, keldav1.GroupService_DescribeRecord_FullMethodName, request)
 }
 
-// PeekDeadLetter returns one dead letter with its whole record. It fails with [ErrOffsetOutOfRange] if there is none.
-func (a Admin) PeekDeadLetter(ctx context.Context, group string, offset int64) (*keldav1.DeadLetter, error) {
-	request := &keldav1.PeekDeadLetterRequest{Group: group, Offset: offset}
-	response, err := repeatable[keldav1.PeekDeadLetterResponse](ctx, a, keldav1.GroupService_PeekDeadLetter_FullMethodName, request)
-	return response.GetDeadLetter(), err
-}
-
-// RedriveDeadLetters produces dead letters again, step by step until all are done. It returns their number, also after an
-// error; a further call goes on with the rest.
-func (a Admin) RedriveDeadLetters(ctx context.Context, request *keldav1.RedriveDeadLettersRequest) (int64, error) {
-	request = proto.CloneOf(request)
-	var count int64
-	for {
-		step, err := atMostOnce[keldav1.RedriveDeadLettersResponse](ctx, a, keldav1.GroupService_RedriveDeadLetters_FullMethodName, request)
-		count += step.GetRedrivenCount()
-		if err != nil || step.NextOffset == nil {
-			return count, err
-		}
-		request.StartOffset, request.EndOffset = *step.NextOffset, &step.EndOffset
-	}
-}
-
-// PurgeDeadLetters deletes dead letters, and returns their number.
-func (a Admin) PurgeDeadLetters(ctx context.Context, request *keldav1.PurgeDeadLettersRequest) (int64, error) {
-	response, err := atMostOnce[keldav1.PurgeDeadLettersResponse](ctx, a, keldav1.GroupService_PurgeDeadLetters_FullMethodName, request)
-	return response.GetPurgedCount(), err
+// PreviewTrim returns the records that each consumer group would lose by [Admin.DeleteRecords]. It changes nothing.
+func (a Admin) PreviewTrim(ctx context.Context, request *keldav1.PreviewTrimRequest) ([]*keldav1.GroupLoss, error) {
+	response, err := repeatable[keldav1.PreviewTrimResponse](ctx, a, keldav1.GroupService_PreviewTrim_FullMethodName, request)
+	return response.GetLosses(), err
 }

@@ -26,6 +26,7 @@ type broker struct {
 	keldav1.UnimplementedProduceServiceServer
 	keldav1.UnimplementedConsumeServiceServer
 
+	groups               keldav1.GroupServiceServer
 	isNotReady, isFrozen bool
 	config               *keldav1.TopicConfig
 	// call answers GetTopic and DeleteTopic.
@@ -80,6 +81,9 @@ func (b *broker) start(t *testing.T, options ...grpc.ServerOption) string {
 	keldav1.RegisterTopicServiceServer(server, b)
 	keldav1.RegisterProduceServiceServer(server, b)
 	keldav1.RegisterConsumeServiceServer(server, b)
+	if b.groups != nil {
+		keldav1.RegisterGroupServiceServer(server, b.groups)
+	}
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
 	return listener.Addr().String()
@@ -91,8 +95,14 @@ func (b *broker) client(t *testing.T, options ...ClientOption) *Client {
 
 func connect(t *testing.T, addresses []string, options ...ClientOption) *Client {
 	client := must(NewClient(addresses, options...))
-	t.Cleanup(func() { client.Close() })
+	t.Cleanup(func() { client.Shutdown(ended()) })
 	return client
+}
+
+func ended() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
 }
 
 func hang(ctx context.Context) error {

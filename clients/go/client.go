@@ -1,7 +1,6 @@
 package kelda
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -10,6 +9,8 @@ import (
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/credentials"
+
+	"github.com/kelda-io/kelda/clients/go/internal/defaults"
 )
 
 const (
@@ -25,6 +26,10 @@ type Client struct {
 	timeout   time.Duration
 	logger    *slog.Logger
 	tracer    trace.Tracer
+	// warnings is behind the logger, unless the program has given its own.
+	warnings *warnings
+	// grace is stopGrace, which tests shorten.
+	grace time.Duration
 
 	// life ends with Close.
 	life context.Context
@@ -32,6 +37,8 @@ type Client struct {
 	// mu guards the connections, and keeps them and goroutines from starting after Close.
 	mu         sync.Mutex
 	goroutines sync.WaitGroup
+	members    registry[*memberRun]
+	producers  registry[*Producer]
 }
 
 // NewClient returns a client of the cluster that has nodes at these addresses, each "host:port". It connects on first use,
@@ -40,9 +47,9 @@ type Client struct {
 //
 // It fails with the code InvalidArgument if an address or an option is not valid, or a file cannot be read.
 func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
-	config := clientConfig{timeout: time.Minute}
-	for _, option := range options {
-		option(&config)
+	config := clientConfig{timeout: defaults.Timeout}
+	if err := apply(&config, options); err != nil {
+		return nil, err
 	}
 	addresses = entries(addresses)
 	if len(addresses) == 0 || config.timeout <= 0 {
@@ -59,8 +66,13 @@ func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
 		transport: transport,
 		tokens:    &tokenSource{path: config.tokenFile, token: config.token},
 		timeout:   config.timeout,
-		logger:    cmp.Or(config.logger, slog.New(slog.DiscardHandler)),
+		logger:    config.logger,
+		warnings:  &warnings{},
+		grace:     stopGrace,
 		tracer:    config.tracerProvider.Tracer(modulePath),
+	}
+	if c.logger == nil {
+		c.logger = slog.New(warningHandler{warnings: c.warnings})
 	}
 	if _, err := c.tokens.get(0); err != nil {
 		return nil, invalid("cannot read the token: %v", err).because(err)
@@ -79,22 +91,6 @@ func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
 		c.nodes.all = append(c.nodes.all, n)
 	}
 	return c, nil
-}
-
-// Close ends all calls, producers, readers and members at once, and waits for the goroutines of the client. Close
-// producers and stop members first, so that they can finish their work. The error is always nil.
-func (c *Client) Close() error {
-	c.mu.Lock()
-	c.end(ending{closedError("client")})
-	for _, n := range c.nodes.all {
-		for _, conn := range n.connections {
-			c.closeConnection(conn)
-		}
-		n.connections = nil
-	}
-	c.mu.Unlock()
-	c.goroutines.Wait()
-	return nil
 }
 
 // spawn runs f in a goroutine that Close waits for. It reports false if the client is closed.

@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
@@ -16,24 +17,37 @@ type Receipt struct {
 }
 
 // Delivery is the result that a record will get. Only a successful [Producer.Send] returns a valid one. A program may drop it
-// and rely on [Producer.Flush].
+// and rely on the error of [Producer.Flush], [Producer.Close] or [Client.Close].
 type Delivery struct {
 	batch *batch
 	index int
 }
 
 // Done returns a channel that is closed when the record has its result.
-func (d Delivery) Done() <-chan struct{} { return d.batch.done }
+func (d Delivery) Done() <-chan struct{} {
+	if d.batch == nil {
+		done := make(chan struct{})
+		close(done)
+		return done
+	}
+	return d.batch.done
+}
 
 // Wait returns the result of the record. If ctx ends first, the producer still goes on with the record.
 //
 // After an error, the record may have been written, whatever the code: a batch whose ack was lost fails with the error that
 // keeps the producer from repeating it, such as Unauthenticated.
 func (d Delivery) Wait(ctx context.Context) (Receipt, error) {
+	if d.batch == nil {
+		return Receipt{}, invalid("the delivery has no record: check the error of Send")
+	}
 	if err := d.batch.wait(ctx); err != nil {
 		return Receipt{}, err
 	}
 	if d.batch.err != nil {
+		if !d.batch.seen[d.index].Swap(true) {
+			d.batch.loss.records.Add(-1)
+		}
 		return Receipt{}, d.batch.err
 	}
 	return Receipt{Partition: d.batch.partition, Offset: d.batch.baseOffset + int64(d.index)}, nil
@@ -61,6 +75,9 @@ type batch struct {
 	done       chan struct{}
 	baseOffset int64
 	err        *Error
+	// After an error, loss counts each record until a Wait has seen its result.
+	loss *loss
+	seen []atomic.Bool
 }
 
 // recordSpan is the span of the record at index.
@@ -82,9 +99,11 @@ func (b *batch) wait(ctx context.Context) *Error {
 	}
 }
 
-func (b *batch) hasResult() bool {
+func (b *batch) hasResult() bool { return isClosed(b.done) }
+
+func isClosed(done <-chan struct{}) bool {
 	select {
-	case <-b.done:
+	case <-done:
 		return true
 	default:
 		return false

@@ -9,6 +9,9 @@
 //
 // All of them retry by themselves, and move to another node when theirs fails.
 //
+// Close the client before the program ends, and check the error: see [Client.Close]. The package keldatest starts a broker for
+// tests.
+//
 // # Errors
 //
 // A failed operation returns an [*Error]. Match its [Reason] with [errors.Is], and get its code and metadata with

@@ -2,15 +2,24 @@ package kelda
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"runtime/debug"
-
-	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/trace"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/kelda-io/kelda/clients/go/internal/session"
-	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// The causes with which a [StopContext] ends; see [context.Cause].
+var (
+	// ErrStopping means that the member stops.
+	ErrStopping error = session.Stopping
+	// ErrRevoked means that the partition moves to another member after this handler, or after the revoke timeout.
+	ErrRevoked error = session.Revoked
+	// ErrOwnershipLost means that another member may have the partition or the record by now.
+	ErrOwnershipLost error = session.Lost
+	// ErrExtensionLimit means that the lease is extended no more; see [WithExtensionLimit].
+	ErrExtensionLimit error = session.Overdue
 )
 
 // Handler processes one record of a consumer group. It may get a record more than once.
@@ -20,8 +29,75 @@ import (
 // next owner of the partition gets the record again.
 //
 // The context has the values of that of Run, and the span of the record. A graceful stop does not cancel it; only a final
-// error of the member does, such as [Client.Close].
+// error of the member does, such as [Client.Close]. A long handler should work with its [StopContext].
 type Handler func(ctx context.Context, record ConsumedRecord) error
+
+// BatchHandler is a [Handler] for one or more records, and its result counts for all of them. In [ModeLog] they are of one
+// partition, in order. After a failed batch, a queue delivers each of its records alone; but [Reject] makes dead letters of all.
+type BatchHandler func(ctx context.Context, records []ConsumedRecord) error
+
+// StopContext takes the context of a handler, and returns one that also ends when that handler should stop: with the cause
+// [ErrStopping], [ErrRevoked], [ErrOwnershipLost] or [ErrExtensionLimit]. It returns any other context as it is.
+//
+// The handler may still finish its work. If it returns an error instead, the record comes again; that costs no attempt, except
+// at the extension limit, and does not end a member in [ModeLog].
+func StopContext(ctx context.Context) context.Context {
+	signal, ok := ctx.Value(stopSignalKey{}).(*stopSignal)
+	if !ok {
+		return ctx
+	}
+	signal.isWatched.Store(true)
+	if ctx == signal.handler {
+		// A loop may call this for each of its rounds.
+		return signal.own()
+	}
+	return signal.follow(ctx)
+}
+
+type stopSignalKey struct{}
+
+// stopSignal is that of one call of a handler.
+type stopSignal struct {
+	// fired also ends after the handler, which frees the contexts that follow it.
+	fired     context.Context
+	fire      context.CancelCauseFunc
+	isWatched atomic.Bool
+	// handler is the context of the handler, and own returns its StopContext.
+	handler context.Context
+	own     func() context.Context
+}
+
+// attach returns the context for the handler.
+func (s *stopSignal) attach(ctx context.Context) context.Context {
+	s.handler = context.WithValue(ctx, stopSignalKey{}, s)
+	s.own = sync.OnceValue(func() context.Context { return s.follow(s.handler) })
+	return s.handler
+}
+
+func (s *stopSignal) follow(ctx context.Context) context.Context {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := func() { cancel(context.Cause(s.fired)) }
+	if s.fired.Err() != nil {
+		stop()
+	} else {
+		context.AfterFunc(s.fired, stop)
+	}
+	return ctx
+}
+
+// RetryAfter marks the error of a [Handler] in a queue, so that the record comes again after this delay and not after that of the
+// consumer group. It counts as an attempt. A delay is kept within 0 and 366 days.
+func RetryAfter(delay time.Duration, err error) error {
+	return postponement{err, min(max(delay, 0), aheadMax)}
+}
+
+type postponement struct {
+	cause error
+	delay time.Duration
+}
+
+func (p postponement) Error() string { return fmt.Sprint(p.cause) }
+func (p postponement) Unwrap() error { return p.cause }
 
 // Reject marks the error of a [Handler] as one that no further attempt can mend. The dead letter keeps its text.
 func Reject(err error) error { return rejection{err} }
@@ -30,48 +106,3 @@ type rejection struct{ cause error }
 
 func (r rejection) Error() string { return fmt.Sprint(r.cause) }
 func (r rejection) Unwrap() error { return r.cause }
-
-// result is what a handler has made of a job.
-type result struct {
-	job *session.Job
-	err error
-}
-
-func (r result) verdict() session.Verdict {
-	switch {
-	case r.err == nil:
-		return session.Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_ACK}
-	case errors.As(r.err, &rejection{}):
-		return session.Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_REJECT, Detail: r.err.Error()}
-	default:
-		return session.Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_NACK, Detail: r.err.Error()}
-	}
-}
-
-// handle runs the handler within its span, and reports a result however the handler ends.
-func (m *Member) handle(ctx context.Context, handler Handler, job *session.Job, results chan<- result) {
-	record := ConsumedRecord{
-		Record:    recordFromProto(job.Record.GetRecord()),
-		Topic:     job.Topic(),
-		Partition: job.Partition(),
-		Offset:    job.Record.GetOffset(),
-		Attempt:   max(int(job.Record.GetDeliveryCount()), 1),
-	}
-	options := spanOptions(trace.SpanKindConsumer, "process", record.Topic)
-	ctx, span := m.client.tracer.Start(record.TraceContext(ctx), "process "+record.Topic, options...)
-	if span.IsRecording() {
-		span.SetAttributes(placeAttributes(record.Partition, record.Offset)...)
-		span.SetAttributes(attribute.String("messaging.consumer.group.name", m.config.hello.Group))
-	}
-	err := errHandlerExited
-	defer func() {
-		if value := recover(); value != nil {
-			err = fmt.Errorf("the handler panicked: %v\n%s", value, debug.Stack())
-		}
-		endSpan(span, err)
-		results <- result{job, err}
-	}()
-	err = handler(ctx, record)
-}
-
-var errHandlerExited = errors.New("the handler ended its goroutine")

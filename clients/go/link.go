@@ -2,6 +2,8 @@ package kelda
 
 import (
 	"context"
+	"io"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -18,6 +20,11 @@ const (
 // link has one stream of a member after another. None of its methods blocks, except leave and close.
 type link struct {
 	client *Client
+	logger *slog.Logger
+	// reconnectTimeout limits the opening of each stream but the first, unless it is 0.
+	reconnectTimeout time.Duration
+	// heardAt is the time of the last message, or zero before the first join.
+	heardAt time.Time
 	// stream is nil while the next one is being opened. Then opened gets the outcome.
 	stream     *memberStream
 	opened     chan opening
@@ -50,7 +57,9 @@ type received struct {
 
 // open begins to open a stream. After a failure it cancels the present one: to close its side would mean to leave.
 func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure *Error) {
+	timeout := l.client.timeout
 	if failure != nil {
+		timeout = l.reconnectTimeout
 		asked := *failure
 		asked.RetryAfter = max(asked.RetryAfter, l.stream.drain)
 		failure = l.client.resumeAfter(&asked)
@@ -58,9 +67,20 @@ func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure 
 		l.stream = nil
 	}
 	l.goroutines.Go(func() {
+		ctx, cancel := ctx, func() {}
+		if timeout > 0 {
+			ctx, cancel = context.WithTimeout(ctx, timeout)
+		}
+		defer cancel()
 		var o opening
-		o.err = l.client.retry(ctx, &l.pauses, failure, func(ctx context.Context) *Error {
+		// Its own count, since that of the pauses goes on across streams that make no progress.
+		var outage backoff
+		o.err = l.client.persist(ctx, &l.pauses, failure, func(ctx context.Context) *Error {
 			_, err := l.client.openStream(ctx, mainLane, func(r *route) error { return o.greet(r, hello) })
+			if err != nil && err.Retryable {
+				outage.failures++
+				l.logger.Log(ctx, outage.level(), "kelda: the member cannot reach its consumer group, and keeps trying", "error", err)
+			}
 			return err
 		})
 		l.opened <- o
@@ -98,7 +118,7 @@ func (o *opening) greet(r *route, hello *keldav1.SubscribeHello) error {
 // adopt takes the outcome of open.
 func (l *link) adopt(o opening) *Error {
 	if o.err == nil {
-		l.stream = o.stream
+		l.stream, l.heardAt = o.stream, time.Now()
 		l.goroutines.Go(o.stream.transmit)
 		l.goroutines.Go(o.stream.receive)
 	}
@@ -126,7 +146,7 @@ func (l *link) check(heard received, now time.Time) *Error {
 		// Also with a message: if this process was frozen, the message is stale.
 		return s.explain(silenceError(s.silenceMax))
 	case heard.message != nil:
-		s.silentAt = now.Add(s.silenceMax)
+		s.silentAt, l.heardAt = now.Add(s.silenceMax), now
 		if drain := heard.message.GetDrain(); drain != nil {
 			s.drain = milliseconds(drain.GetRetryAfterMs())
 		} else if heard.message.GetAssign() == nil {
@@ -158,22 +178,21 @@ func (l *link) send(now time.Time, next func() *keldav1.SubscribeRequest) time.T
 	return now.Add(fullPause)
 }
 
-// leave closes this side, and waits for the broker to close its own. If that fails, the session timeout removes the member.
-func (l *link) leave() {
+// leave closes this side of the present stream, and waits for the broker to close its own.
+func (l *link) leave() *Error {
 	s := l.stream
-	if s == nil {
-		return
-	}
 	close(s.outgoing)
 	defer s.limitSilence(s.silenceMax)()
 	for {
 		select {
 		case heard := <-s.incoming:
-			if heard.err != nil {
-				return
+			if heard.err == io.EOF {
+				return nil
+			} else if heard.err != nil {
+				return s.explain(heard.err)
 			}
 		case <-s.ctx.Done():
-			return
+			return s.explain(s.ctx.Err())
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestAWorkerSettlesByTheResultOfItsHandlerAcrossStreamsAndLeaves(t *testing.
 	seen := make(chan string, 10)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	member := delivering(4, seen).client(t).NewMember("g", []string{"t"}, ModeQueue)
+	member := delivering(4, seen).client(t).NewMember("g", []string{"t"}, ModeQueue, WithPrefetch(3))
 	is(t, member.Run(ctx, func(ctx context.Context, record ConsumedRecord) error {
 		equal(t, trace.SpanContextFromContext(ctx).TraceID().String(), traceparent[3:35])
 		switch record.Offset {
@@ -96,6 +96,7 @@ func TestAnErrorEndsALogMember(t *testing.T) {
 
 func TestClosingTheClientCancelsHandlers(t *testing.T) {
 	client := delivering(1, nil).client(t)
+	client.grace = time.Millisecond
 	is(t, client.NewMember("g", []string{"t"}, ModeQueue).Run(t.Context(), func(ctx context.Context, _ ConsumedRecord) error {
 		client.Close()
 		return hang(ctx)
@@ -130,8 +131,7 @@ func TestAStreamThatWasSilentForTooLongIsDeadEvenWithAMessage(t *testing.T) {
 
 func TestNoHandlerStartsWithoutALiveStream(t *testing.T) {
 	member := connect(t, []string{"127.0.0.1:1"}).NewMember("g", nil, ModeQueue)
-	r := &memberRun{Member: member, life: t.Context(), results: make(chan result, 1)}
-	r.session = session.New(member.config.hello, member.config.limits)
+	r := member.newRun(t.Context(), member.config.limits, nil)
 	records := &keldav1.GroupRecords{LeaseId: 1, LeaseLeftMs: 600_000, Records: []*keldav1.ConsumedRecord{{}}}
 	equal(t, r.take(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Records{Records: records}}), nil)
 	r.advance()

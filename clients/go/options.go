@@ -56,13 +56,14 @@ func WithTokenFile(path string) ClientOption {
 	return func(c *clientConfig) { c.token, c.tokenFile = "", path }
 }
 
-// WithTimeout limits all attempts of one call together, and the time in which a reader or member must get a new stream.
-// The default is 1 minute. A context may end them earlier.
+// WithTimeout limits all attempts of one call together, and the time in which a reader must get a new stream, or a member
+// its first. The default is 1 minute. A context may end them earlier. See also [WithReconnectTimeout].
 func WithTimeout(timeout time.Duration) ClientOption {
 	return func(c *clientConfig) { c.timeout = timeout }
 }
 
-// WithLogger logs the events that the client deals with by itself, such as a lost stream. By default it logs nothing.
+// WithLogger gets all events, also those that the client deals with by itself, such as a lost stream. By default, warnings and
+// errors go to [slog.Default], at most 10 of a kind in 10 seconds. A logger with [slog.DiscardHandler] turns that off.
 func WithLogger(logger *slog.Logger) ClientOption {
 	return func(c *clientConfig) { c.logger = logger }
 }
@@ -70,6 +71,16 @@ func WithLogger(logger *slog.Logger) ClientOption {
 // WithTracerProvider makes spans with this provider instead of the global one of OpenTelemetry.
 func WithTracerProvider(provider trace.TracerProvider) ClientOption {
 	return func(c *clientConfig) { c.tracerProvider = provider }
+}
+
+func apply[Config any, Option ~func(*Config)](config *Config, options []Option) *Error {
+	for i, option := range options {
+		if option == nil {
+			return invalid("option %d is nil", i+1)
+		}
+		option(config)
+	}
+	return nil
 }
 
 func (c *clientConfig) credentials() (credentials.TransportCredentials, error) {

@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -28,6 +29,7 @@ const (
 type outbox struct {
 	accumulator
 	deliveryTimeout time.Duration
+	isEager         bool
 
 	// flying has the batches that have a sequence, in the order of sending.
 	flying    []*batch
@@ -36,8 +38,8 @@ type outbox struct {
 	hasHole   bool
 	// renewedAt is the last time that a quota has delayed the stream.
 	renewedAt time.Time
-	// failure is the first one that no flush has reported.
-	failure *Error
+	// unflushed has the failures that no flush has reported, or is nil. Unlogged has those that are not in the log yet.
+	unflushed, unlogged *loss
 
 	// Of the present stream.
 	window, unacked int
@@ -78,9 +80,15 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 	if o.hasHole || bytes >= flyingBytesMax {
 		return nil, time.Time{}
 	}
-	b, dueAt = o.takeDue(now, func(partition int32) bool {
-		oldest := o.oldestFlying(partition)
-		return oldest == nil || o.sequences[partition]-oldest.sequence < recentSequences
+	if o.isEager && len(o.flying) == 0 {
+		o.press()
+	}
+	b, dueAt = o.takeDue(now, func(b *batch) bool {
+		oldest := o.oldestFlying(b.partition)
+		if oldest != nil && o.isEager && o.mayLinger(b) {
+			return false
+		}
+		return oldest == nil || o.sequences[b.partition]-oldest.sequence < recentSequences
 	})
 	if b == nil {
 		return nil, dueAt
@@ -197,8 +205,9 @@ func (o *outbox) fail(err *Error, matches func(*batch) bool) {
 }
 
 func (o *outbox) resolve(b *batch, baseOffset int64, err *Error) {
-	if o.failure == nil {
-		o.failure = err
+	if err != nil {
+		o.unflushed, o.unlogged = o.unflushed.add(b.count, err), o.unlogged.add(b.count, err)
+		b.loss, b.seen = o.unflushed, make([]atomic.Bool, b.count)
 	}
 	o.bytes -= len(b.encoded)
 	b.resolve(baseOffset, err)

@@ -192,3 +192,22 @@ func TestAKeyChoosesThePartitionEvenIfItIsEmpty(t *testing.T) {
 		equal(t, o.add(anyPartition, record, recordSize(record), t0).partition, PartitionForKey(record.Key, 1000))
 	}
 }
+
+func TestByDefaultABatchWaitsOnlyWhileAnotherIsInFlight(t *testing.T) {
+	o := newOutbox()
+	o.isEager = true
+	first := o.put(0, t0)
+	equal(t, o.sent(t0), "0/0")
+	o.put(0, t0)
+	o.put(1, t0)
+	equal(t, o.sent(t0), "")
+	later := t0.Add(o.linger)
+	equal(t, o.sent(later), "1/0")
+	o.accept(first)
+	equal(t, o.sent(later), "0/1")
+	o.putFull(0, later)
+	equal(t, o.sent(later), "0/2")
+	o.put(0, later)
+	o.press()
+	equal(t, o.sent(later), "0/3")
+}

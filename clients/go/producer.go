@@ -1,7 +1,6 @@
 package kelda
 
 import (
-	"cmp"
 	"context"
 	cryptorand "crypto/rand"
 	"math/rand/v2"
@@ -32,6 +31,8 @@ type Producer struct {
 	// work wakes the goroutine that sends; done is closed when that has ended.
 	work, done chan struct{}
 	horizon    horizon
+	// logging keeps Close, and so the program, from ending before a loss is in the log.
+	logging sync.Mutex
 
 	mu      sync.Mutex
 	outbox  outbox
@@ -49,8 +50,8 @@ type Producer struct {
 	refusal *Error
 }
 
-// NewProducer opens a producer, which the caller must close. The context limits only the opening. It fails with
-// [ErrUnknownTopic] if the topic does not exist.
+// NewProducer opens a producer, which the caller must close, by itself or with the client. The context limits only the opening.
+// It fails with [ErrUnknownTopic] if the topic does not exist.
 func (c *Client) NewProducer(ctx context.Context, topic string, options ...ProducerOption) (*Producer, error) {
 	config, err := newProducerConfig(options)
 	if err != nil {
@@ -69,6 +70,7 @@ func (c *Client) NewProducer(ctx context.Context, topic string, options ...Produ
 		outbox: outbox{
 			accumulator:     accumulator{bufferBytes: config.bufferBytes, linger: config.linger, open: map[int32]*batch{}},
 			deliveryTimeout: config.deliveryTimeout,
+			isEager:         config.isEager,
 			sequences:       map[int32]int64{},
 		},
 	}
@@ -85,6 +87,10 @@ func (c *Client) NewProducer(ctx context.Context, topic string, options ...Produ
 	if !c.spawn(func() { p.run(life, stream) }) {
 		stream.cancel(nil)
 		return nil, contextError(c.life)
+	}
+	if !c.producers.add(p) {
+		p.halt()
+		return nil, closedError("client")
 	}
 	return p, nil
 }
@@ -202,42 +208,6 @@ func checkRecord(record *Record, size int, limits *keldav1.Limits) *Error {
 	return nil
 }
 
-// Flush sends all records at once, and waits until those that were sent before the call have their results. It returns the
-// error of ctx, or otherwise the first failure of a record that it has waited for, or that no earlier Flush has returned.
-func (p *Producer) Flush(ctx context.Context) error {
-	p.mu.Lock()
-	p.outbox.press()
-	batches := p.outbox.batches()
-	p.mu.Unlock()
-	p.wake()
-	// A concurrent Flush may take the failure from the outbox first.
-	var failure *Error
-	for _, b := range batches {
-		if err := b.wait(ctx); err != nil {
-			return err
-		}
-		failure = cmp.Or(failure, b.err)
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	failure = cmp.Or(p.outbox.failure, failure)
-	p.outbox.failure = nil
-	return failure.orNil()
-}
-
-// Close takes no more records, flushes, and returns the error of [Producer.Flush]. When ctx ends, the records that are left
-// fail with [ErrClosed]. A second call does no harm.
-func (p *Producer) Close(ctx context.Context) error {
-	p.mu.Lock()
-	p.refusal = closedError("producer")
-	p.announce()
-	p.mu.Unlock()
-	err := p.Flush(ctx)
-	p.stop(ending{closedError("producer")})
-	<-p.done
-	return err
-}
-
 func (p *Producer) wake() {
 	select {
 	case p.work <- struct{}{}:
@@ -256,6 +226,7 @@ func (p *Producer) announce() {
 
 // expire runs on a timer, so that deadlines hold whatever the stream does.
 func (p *Producer) expire() {
+	defer p.logLoss()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	late := newError(codes.DeadlineExceeded, "no ack came within %v", p.config.deliveryTimeout)

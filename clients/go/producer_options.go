@@ -1,6 +1,13 @@
 package kelda
 
-import "time"
+import (
+	"time"
+
+	"github.com/kelda-io/kelda/clients/go/internal/defaults"
+)
+
+// busyLinger is how long a batch waits by default for those of other partitions, so that a slow one does not hold it up.
+const busyLinger = 2 * time.Millisecond
 
 // ProducerOption configures a [Producer].
 type ProducerOption func(*producerConfig)
@@ -9,6 +16,8 @@ type producerConfig struct {
 	compression             Compression
 	linger, deliveryTimeout time.Duration
 	batchBytes, bufferBytes int
+	// isEager lets the batches in flight decide the linger.
+	isEager bool
 }
 
 // WithCompression compresses each batch that gets smaller by it. The default is [CompressionNone].
@@ -16,9 +25,10 @@ func WithCompression(compression Compression) ProducerOption {
 	return func(c *producerConfig) { c.compression = compression }
 }
 
-// WithLinger sets how long a batch that is not full waits for more records. The default is 2 ms.
+// WithLinger sets how long a batch that is not full waits for more records. By default it goes at once if nothing is in
+// flight. Otherwise it waits for the ack of its own partition, and up to 2 ms for those of others.
 func WithLinger(linger time.Duration) ProducerOption {
-	return func(c *producerConfig) { c.linger = linger }
+	return func(c *producerConfig) { c.linger, c.isEager = linger, false }
 }
 
 // WithBatchBytes sets the size of a full batch before compression, within the limit of the topic. A larger record gets a
@@ -41,13 +51,14 @@ func WithDeliveryTimeout(timeout time.Duration) ProducerOption {
 func newProducerConfig(options []ProducerOption) (producerConfig, *Error) {
 	c := producerConfig{
 		compression:     CompressionNone,
-		linger:          2 * time.Millisecond,
-		deliveryTimeout: 2 * time.Minute,
-		batchBytes:      256 << 10,
-		bufferBytes:     32 << 20,
+		linger:          busyLinger,
+		isEager:         true,
+		deliveryTimeout: defaults.DeliveryTimeout,
+		batchBytes:      defaults.BatchBytes,
+		bufferBytes:     defaults.BufferBytes,
 	}
-	for _, option := range options {
-		option(&c)
+	if err := apply(&c, options); err != nil {
+		return c, err
 	}
 	switch {
 	case !c.compression.isKnown():

@@ -40,6 +40,7 @@ func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 		SessionId:        p.sessionID,
 		SessionEpoch:     p.outbox.restart(),
 		WithoutSequences: true,
+		WithUpdates:      true,
 		TopicId:          p.topicID,
 	}
 	p.mu.Unlock()
@@ -63,14 +64,23 @@ func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 }
 
 func (p *Producer) welcome(welcome *keldav1.ProduceWelcome) *Error {
-	if welcome.GetWindow() <= 0 || welcome.GetPartitionCount() <= 0 || welcome.GetLimits() == nil {
-		return protocolError("a produce stream did not begin with window, partitions and limits")
+	if welcome.GetWindow() <= 0 {
+		return protocolError("a produce stream did not begin with its window")
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.topicID, p.limits = &welcome.TopicId, welcome.Limits
-	p.outbox.window = int(welcome.Window)
-	p.outbox.partitionCount = welcome.PartitionCount
+	p.topicID, p.outbox.window = &welcome.TopicId, int(welcome.Window)
+	return p.update(welcome.PartitionCount, welcome.Limits)
+}
+
+// update takes the state of the topic for all further records. The caller holds mu.
+func (p *Producer) update(partitionCount int32, limits *keldav1.Limits) *Error {
+	if partitionCount <= 0 || limits == nil {
+		return protocolError("a produce stream did not tell partitions and limits")
+	}
+	p.limits = limits
+	// A node that lags may not know of the newest partitions.
+	p.outbox.partitionCount = max(p.outbox.partitionCount, partitionCount)
 	p.outbox.batchBytes = min(p.config.batchBytes, int(p.limits.BatchBytesMax))
 	p.outbox.batchRecords = int(p.limits.BatchRecordsMax)
 	return nil
@@ -79,13 +89,14 @@ func (p *Producer) welcome(welcome *keldav1.ProduceWelcome) *Error {
 // run sends on one stream after another, until ctx ends or an error is final. Then it fails all that is left.
 func (p *Producer) run(ctx context.Context, stream *produceStream) {
 	defer close(p.done)
+	defer p.logLoss()
 	var pauses backoff
 	err := p.serve(ctx, stream, &pauses)
 	for err == nil || err.Retryable {
 		if err = p.prepare(ctx, err, &pauses); err != nil {
 			break
 		}
-		if stream, err = p.open(ctx); err == nil {
+		if stream, err = p.reopen(ctx); err == nil {
 			err = p.serve(ctx, stream, &pauses)
 		}
 	}
@@ -101,10 +112,10 @@ func (p *Producer) run(ctx context.Context, stream *produceStream) {
 	p.announce()
 }
 
-// prepare waits until the pause after a failure, if any, is over, and there is something to send.
+// prepare waits until the pause after a failure, if any, is over.
 func (p *Producer) prepare(ctx context.Context, failure *Error, pauses *backoff) *Error {
 	if failure != nil {
-		p.client.logger.Info("kelda: the producer has no stream", "topic", p.topic, "error", failure)
+		p.client.logger.Log(ctx, pauses.level(), "kelda: the producer has no stream", "topic", p.topic, "error", failure)
 		asked := p.client.resumeAfter(failure).RetryAfter
 		p.mu.Lock()
 		p.trouble = failure
@@ -114,23 +125,33 @@ func (p *Producer) prepare(ctx context.Context, failure *Error, pauses *backoff)
 			p.announce()
 		}
 		p.mu.Unlock()
-		if err := p.client.sleep(ctx, pauses.pause(asked)); err != nil {
-			return err
-		}
+		p.logLoss()
+		return p.client.sleep(ctx, pauses.pause(asked))
 	}
-	for ctx.Err() == nil {
-		p.mu.Lock()
-		isEmpty := p.outbox.bytes == 0
-		p.mu.Unlock()
-		if !isEmpty {
-			return nil
-		}
+	return nil
+}
+
+// reopen is open for all but the first stream. An idle producer needs one too, to learn of new partitions before its next record.
+// But a refusal, such as of an expired token, stops it only if that still holds when it has something to send.
+func (p *Producer) reopen(ctx context.Context) (*produceStream, *Error) {
+	stream, err := p.open(ctx)
+	if err == nil || err.Retryable || !p.isIdle() {
+		return stream, err
+	}
+	for p.isIdle() {
 		select {
 		case <-p.work:
 		case <-ctx.Done():
+			return nil, contextError(ctx)
 		}
 	}
-	return contextError(ctx)
+	return p.open(ctx)
+}
+
+func (p *Producer) isIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.outbox.bytes == 0
 }
 
 // serve uses a stream until it fails. It returns nil if the session needs a new epoch.
@@ -211,13 +232,21 @@ func (p *Producer) receive(s *produceStream, pauses *backoff) error {
 		if ack.GetOk() != nil {
 			p.trouble, *pauses = nil, backoff{}
 		}
-		s.watch(p.outbox.unacked > 0)
+		if update := response.GetUpdate(); update != nil {
+			p.horizon.isStale.Store(true)
+			failure = p.update(update.PartitionCount, update.Limits)
+		} else {
+			s.watch(p.outbox.unacked > 0)
+		}
 		if failure != nil {
 			// No further batch may go out behind one that is refused.
 			s.cancel(nil)
 		}
 		p.announce()
 		p.mu.Unlock()
+		if ack.GetError() != nil {
+			p.logLoss()
+		}
 		if failure != nil {
 			return failure
 		}

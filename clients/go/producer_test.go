@@ -149,7 +149,7 @@ func TestEachFlushThatWaitsForAFailedRecordFails(t *testing.T) {
 		go func() { results <- p.Flush(ctx) }()
 		<-ctx.waits
 	}
-	client.Close()
+	client.Shutdown(ended())
 	is(t, <-results, ErrClosed)
 	is(t, <-results, ErrClosed)
 	is(t, p.Flush(t.Context()), nil)
@@ -194,4 +194,16 @@ func TestThrottledReachesTheOutbox(t *testing.T) {
 	must(p.Produce(t.Context(), Record{}))
 	is(t, p.Close(t.Context()), nil)
 	equal(t, p.outbox.renewedAt.IsZero(), false)
+}
+
+func TestOnlyAProducerWithoutALingerIsEager(t *testing.T) {
+	client := neverAcking().client(t)
+	equal(t, must(client.NewProducer(t.Context(), "t")).outbox.isEager, true)
+	equal(t, must(client.NewProducer(t.Context(), "t", WithLinger(busyLinger))).outbox.isEager, false)
+}
+
+func TestRetentionDoesNotLimitADeliverAtInATopicThatKeepsRecords(t *testing.T) {
+	retentionMs, keep := int64(1000), true
+	b := neverAcking().withTopic(&keldav1.TopicConfig{RetentionMs: &retentionMs, KeepUntilSettled: &keep})
+	must(must(b.client(t).NewProducer(t.Context(), "t")).Send(t.Context(), Record{DeliverAt: time.Now().Add(time.Hour)}))
 }

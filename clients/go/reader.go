@@ -36,8 +36,11 @@ type Reader struct {
 // opening. It fails with [ErrUnknownTopic], [ErrOffsetOutOfRange] or [ErrTopicReplaced] if there is no such start.
 func (c *Client) NewReader(ctx context.Context, topic string, options ...ReaderOption) (*Reader, error) {
 	var config readerConfig
-	for _, option := range options {
-		option(&config)
+	if err := apply(&config, options); err != nil {
+		return nil, err
+	}
+	if config.onGap == nil {
+		config.onGap = func(gap Gap) { c.logger.Warn("kelda: records were deleted before they were read", "gap", gap) }
 	}
 	r := &Reader{topic: topic, onGap: config.onGap, steps: make(chan step), done: make(chan struct{})}
 	r.position.Offsets = map[int32]int64{}
@@ -95,7 +98,7 @@ func (r *Reader) Next(ctx context.Context) (ConsumedRecord, error) {
 		if len(s.records) == 0 {
 			r.moveTo(s.partition, s.nextOffset)
 		}
-		if s.gap != nil && r.onGap != nil {
+		if s.gap != nil {
 			r.onGap(*s.gap)
 		}
 	}

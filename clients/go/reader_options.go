@@ -62,7 +62,7 @@ func WithFollow() ReaderOption {
 }
 
 // WithSkipGaps goes on at the oldest record if the one that is due has been deleted. By default the reader fails with
-// [ErrOffsetOutOfRange]. Unless onGap is nil, [Reader.Next] calls it for each gap, before the records after it.
+// [ErrOffsetOutOfRange]. [Reader.Next] calls onGap for each gap, before the records after it. With nil, it logs the gap.
 func WithSkipGaps(onGap func(Gap)) ReaderOption {
 	return func(c *readerConfig) { c.skipGaps, c.onGap = true, onGap }
 }

@@ -43,6 +43,11 @@ type ConsumedRecord struct {
 	Offset int64
 	// Attempt says how many times a queue has delivered the record, this time included. Outside of queues it is 1.
 	Attempt int
+	// LastCause says why a queue delivers the record again. It is 0 for a first delivery, and outside of queues.
+	LastCause keldav1.RedeliveryCause
+	// Epoch is, in [ModeLog], that in which the member got the partition. Each later owner has a higher one, so a database can
+	// use it as a fencing token. Elsewhere it is 0.
+	Epoch uint64
 }
 
 // Gap tells of the records in [FromOffset, ToOffset), which were deleted before they were read.

@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"context"
+	"log/slog"
 	"math/rand/v2"
 	"time"
 
@@ -24,16 +25,29 @@ func (b *backoff) pause(asked time.Duration) time.Duration {
 	return max(asked, asked+rand.N(ceiling))
 }
 
+// level returns the level at which to log a failure. The first is routine, such as the restart of a node. The second in a row is an
+// outage, of which a warning then reminds about once a minute.
+func (b *backoff) level() slog.Level {
+	if b.failures%60 == 1 {
+		return slog.LevelWarn
+	}
+	return slog.LevelInfo
+}
+
 // retry repeats attempt until it succeeds, fails for good, or runs out of time. If last is not nil, it starts with the pause
 // after that error. The context of attempt ends with ctx, and after the client's timeout.
 func (c *Client) retry(ctx context.Context, b *backoff, last *Error, attempt func(context.Context) *Error) *Error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	deadline, _ := ctx.Deadline()
+	return c.persist(ctx, b, last, attempt)
+}
+
+// persist is retry without the client's timeout.
+func (c *Client) persist(ctx context.Context, b *backoff, last *Error, attempt func(context.Context) *Error) *Error {
+	deadline, hasDeadline := ctx.Deadline()
 	for {
 		if last != nil {
-			left := time.Until(deadline)
-			if !last.Retryable || last.RetryAfter >= left {
+			if !last.Retryable || hasDeadline && last.RetryAfter >= time.Until(deadline) {
 				return last
 			}
 			c.logger.DebugContext(ctx, "kelda: retrying", "error", last)

@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +20,8 @@ type horizon struct {
 	turn   chan struct{}
 	ahead  time.Duration
 	readAt time.Time
+	// isStale is set when the topic has changed.
+	isStale atomic.Bool
 }
 
 // checkSchedule refuses a DeliverAt for which the broker would refuse the whole batch.
@@ -32,6 +35,9 @@ func (p *Producer) checkSchedule(ctx context.Context, deliverAt time.Time) *Erro
 		defer func() { <-h.turn }()
 	case <-ctx.Done():
 		return contextError(ctx)
+	}
+	if h.isStale.Swap(false) {
+		h.readAt = time.Time{}
 	}
 	if age := time.Since(h.readAt); age > horizonAgeMax || age > horizonAgeMaxToRefuse && time.Until(deliverAt) > h.ahead {
 		ahead := p.readHorizon(ctx)
@@ -51,7 +57,7 @@ func (p *Producer) readHorizon(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	topic, _ := p.client.Admin().GetTopic(ctx, p.topic)
-	if ms := topic.GetConfig().GetRetentionMs(); ms > 0 {
+	if ms := topic.GetConfig().GetRetentionMs(); ms > 0 && !topic.GetConfig().GetKeepUntilSettled() {
 		return min(milliseconds(ms), aheadMax)
 	}
 	return aheadMax

@@ -82,8 +82,7 @@ func run(address string) error {
 	// The server goes first, because its requests still need the producer. At the deadline, the client ends all that is left.
 	grace, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	defer context.AfterFunc(grace, func() { client.Close() })()
-	err = errors.Join(server.Shutdown(grace), producer.Close(grace))
+	err = errors.Join(server.Shutdown(grace), client.Shutdown(grace))
 	parts.Wait()
 	return errors.Join(err, serverErr, memberErr)
 }

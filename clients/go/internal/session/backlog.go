@@ -2,6 +2,7 @@ package session
 
 import (
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,45 +14,32 @@ type place struct {
 	partition int32
 }
 
-// sequence names records that run one at a time: those of a partition, or of a key in it.
+// sequence names records that run one at a time: those of a partition, those of a key in it, or the deliveries of one record.
 type sequence struct {
 	place
 	key string
+	// offset is -1 unless this is one record.
+	offset int64
 }
 
 // chunk has the waiting records of one message.
 type chunk struct {
 	place
-	leaseID uint64
+	// lease is nil in LOG mode.
+	lease   *lease
+	cameAt  time.Time
 	records []*keldav1.ConsumedRecord
 }
 
-// Job is one record for a handler. It must come back to [Session.Finish].
-type Job struct {
-	// Record is the record. The handler may change its content.
-	Record *keldav1.ConsumedRecord
-
-	place
-	leaseID   uint64
-	sequence  sequence
-	isOrdered bool
-	bytes     int
-}
-
-// Topic returns the topic of the record.
-func (j *Job) Topic() string { return j.topic }
-
-// Partition returns the partition of the record.
-func (j *Job) Partition() int32 { return j.partition }
-
-// backlog has the records that wait, oldest first, and counts those that run.
+// backlog has the records that wait, oldest first, and the jobs that run.
 type backlog struct {
 	mode   keldav1.GroupMode
 	chunks []*chunk
 	// The broker keeps the order, too, but it may deliver a record again while a handler that lost it still runs.
-	busy map[sequence]bool
-	// waiting and running count records; bytes is the size of both.
-	waiting, running, bytes int
+	busy    map[sequence]*Job
+	running map[*Job]bool
+	// waiting counts records; bytes is their size and that of the running ones.
+	waiting, bytes int
 }
 
 func (b *backlog) push(c *chunk) {
@@ -74,48 +62,89 @@ func (b *backlog) remove(matches func(*chunk) bool) {
 	})
 }
 
-// start makes a job of the oldest record that may run.
-func (b *backlog) start() *Job {
-	for i, c := range b.chunks {
-		for j, record := range c.records {
-			seq, isOrdered := b.sequenceOf(c, record)
-			if isOrdered && b.busy[seq] {
-				if b.mode == keldav1.GroupMode_GROUP_MODE_LOG {
-					break
-				}
-				continue
-			}
-			// The records before it move up, which costs nothing in the usual case that there are none.
-			copy(c.records[1:], c.records[:j])
-			c.records[0] = nil
-			if c.records = c.records[1:]; len(c.records) == 0 {
-				b.chunks = slices.Delete(b.chunks, i, i+1)
-			}
-			if isOrdered {
-				b.busy[seq] = true
-			}
-			b.waiting--
-			b.running++
-			return &Job{Record: record, place: c.place, leaseID: c.leaseID, sequence: seq, isOrdered: isOrdered, bytes: proto.Size(record)}
+// start makes a job of the oldest records that may run, or returns nil.
+func (b *backlog) start(recordsMax int, isPrepared func(place) bool) *Job {
+	job := &Job{}
+	for i := 0; i < len(b.chunks) && len(job.Items) < recordsMax; i++ {
+		c := b.chunks[i]
+		if b.isLog() && (!isPrepared(c.place) || len(job.Items) > 0 && job.Items[0].place != c.place) {
+			continue
+		}
+		if b.fill(job, c, recordsMax); len(c.records) == 0 {
+			b.chunks = slices.Delete(b.chunks, i, i+1)
+			i--
 		}
 	}
-	return nil
+	if len(job.Items) == 0 {
+		return nil
+	}
+	b.waiting -= len(job.Items)
+	b.running[job] = true
+	return job
+}
+
+// fill moves the records of a chunk that may run into a job.
+func (b *backlog) fill(job *Job, c *chunk, recordsMax int) {
+	for i := 0; i < len(c.records) && len(job.Items) < recordsMax; {
+		record := c.records[i]
+		seq := b.sequenceOf(c, record)
+		switch holder := b.busy[seq]; {
+		case holder != nil && !b.isLog():
+			i++
+		case holder != nil && holder != job:
+			return
+		default:
+			// The records before it move up, which costs nothing in the usual case that there are none.
+			copy(c.records[1:], c.records[:i])
+			c.records[0] = nil
+			c.records = c.records[1:]
+			b.busy[seq] = job
+			job.Items = append(job.Items, Item{record, c.place, c.lease, seq, proto.Size(record)})
+		}
+	}
 }
 
 func (b *backlog) finish(job *Job) {
-	if job.isOrdered {
-		delete(b.busy, job.sequence)
+	for _, item := range job.Items {
+		delete(b.busy, item.sequence)
+		b.bytes -= item.bytes
 	}
-	b.running--
-	b.bytes -= job.bytes
+	delete(b.running, job)
 }
 
-func (b *backlog) sequenceOf(c *chunk, record *keldav1.ConsumedRecord) (seq sequence, isOrdered bool) {
-	if b.mode == keldav1.GroupMode_GROUP_MODE_QUEUE_BY_KEY {
-		key := record.GetRecord().GetKey()
-		return sequence{c.place, string(key)}, key != nil
+func (b *backlog) signal(s Signal) {
+	for job := range b.running {
+		job.signal(s)
 	}
-	return sequence{place: c.place}, b.mode == keldav1.GroupMode_GROUP_MODE_LOG
+}
+
+func (b *backlog) abandoned() (jobs int) {
+	for job := range b.running {
+		if job.isAbandoned() {
+			jobs++
+		}
+	}
+	return jobs
+}
+
+func (b *backlog) isBehindAbandoned(c *chunk) bool {
+	return slices.ContainsFunc(c.records, func(record *keldav1.ConsumedRecord) bool {
+		holder := b.busy[b.sequenceOf(c, record)]
+		return holder != nil && holder.isAbandoned()
+	})
+}
+
+func (b *backlog) isLog() bool { return b.mode == keldav1.GroupMode_GROUP_MODE_LOG }
+
+func (b *backlog) sequenceOf(c *chunk, record *keldav1.ConsumedRecord) sequence {
+	switch key := record.GetRecord().GetKey(); {
+	case b.isLog():
+		return sequence{place: c.place, offset: -1}
+	case b.mode == keldav1.GroupMode_GROUP_MODE_QUEUE_BY_KEY && key != nil:
+		return sequence{place: c.place, key: string(key), offset: -1}
+	default:
+		return sequence{place: c.place, offset: record.GetOffset()}
+	}
 }
 
 func (c *chunk) size() (bytes int) {

@@ -13,7 +13,7 @@ func (c *credits) spend(used *keldav1.Credit) {
 
 // grant returns credit for the room that is free, or nil if that is not worth a message.
 func (c *credits) grant(limits Limits, b *backlog) *keldav1.Credit {
-	freeRecords := int64(limits.Concurrency + limits.Prefetch - b.waiting - b.running)
+	freeRecords := int64(limits.Concurrency-len(b.running))*int64(limits.BatchRecords) + int64(limits.Prefetch-b.waiting)
 	freeBytes := int64(limits.BufferBytes - b.bytes)
 	if freeRecords <= 0 || freeBytes <= 0 {
 		return nil

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,15 +17,16 @@ const (
 
 // leases has, in a queue, the leases that a member holds, and keeps them alive.
 type leases struct {
-	// leaseMs is the length of an extension.
-	leaseMs     int64
+	// length is that of an extension.
+	length      time.Duration
 	held        map[uint64]*lease
 	settlements settlements
 }
 
 type lease struct {
 	place
-	// offsets has the records that wait or run, at least one.
+	id uint64
+	// offsets has the records that wait or run, at least one, and whether each is still extended.
 	offsets map[int64]bool
 	// From endsAt on, another member may have the records.
 	endsAt time.Time
@@ -38,31 +38,34 @@ type lease struct {
 func newLeases() leases { return leases{held: map[uint64]*lease{}} }
 
 // admit notes the lease of a chunk, and leaves only the records that it did not hold already.
-func (ls *leases) admit(c *chunk, leftMs int64, now time.Time) {
+func (ls *leases) admit(c *chunk, id uint64, leftMs int64, now time.Time) {
 	if len(c.records) == 0 {
 		return
 	}
-	l := ls.held[c.leaseID]
+	l := ls.held[id]
 	if l == nil {
 		left := time.Duration(leftMs) * time.Millisecond
-		l = &lease{place: c.place, offsets: map[int64]bool{}, endsAt: now.Add(left), extendAt: now.Add(left / extensionsPerLease)}
-		ls.held[c.leaseID] = l
+		l = &lease{place: c.place, id: id, offsets: map[int64]bool{}, endsAt: now.Add(left), extendAt: now.Add(left / extensionsPerLease)}
+		ls.held[id] = l
 	}
+	c.lease = l
 	c.records = slices.DeleteFunc(c.records, func(r *keldav1.ConsumedRecord) bool {
-		isHeld := l.offsets[r.GetOffset()]
-		l.offsets[r.GetOffset()] = true
+		_, isHeld := l.offsets[r.GetOffset()]
+		if !isHeld {
+			l.offsets[r.GetOffset()] = true
+		}
 		return isHeld
 	})
 }
 
-// release returns the waiting records whose lease may have ended, or all.
-func (ls *leases) release(now time.Time, all bool, b *backlog) {
+// release gives waiting records back.
+func (ls *leases) release(b *backlog, matches func(*chunk) bool) {
 	b.remove(func(c *chunk) bool {
-		if l := ls.held[c.leaseID]; l == nil || !all && now.Before(l.endsAt) {
+		if !matches(c) {
 			return false
 		}
 		for _, record := range c.records {
-			ls.settle(c.leaseID, record.GetOffset(), Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_RELEASE})
+			ls.settle(c.lease, record.GetOffset(), Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_RELEASE})
 		}
 		return true
 	})
@@ -74,20 +77,41 @@ func (ls *leases) extend(now time.Time) (next time.Time) {
 		switch {
 		case l.isAsked:
 		case !l.extendAt.After(now):
-			l.extendAt, l.isAsked = now, true
-			extend := decision{l.place, id, Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_EXTEND}, ls.leaseMs}
-			ls.settlements.push(extend, slices.Collect(maps.Keys(l.offsets))...)
-		case next.IsZero() || l.extendAt.Before(next):
-			next = l.extendAt
+			if offsets := l.extended(); len(offsets) > 0 {
+				l.extendAt, l.isAsked = now, true
+				extend := Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_EXTEND, Duration: ls.length, HasDuration: ls.length > 0}
+				ls.settlements.push(decision{l.place, id, extend}, offsets...)
+			}
+		default:
+			next = Earliest(next, l.extendAt)
 		}
 	}
 	return next
 }
 
+func (l *lease) extended() (offsets []int64) {
+	for offset, isExtended := range l.offsets {
+		if isExtended {
+			offsets = append(offsets, offset)
+		}
+	}
+	return offsets
+}
+
+// letRunOut extends the records of a job no more. Its verdict still counts if it comes in time.
+func (ls *leases) letRunOut(job *Job) {
+	for _, item := range job.Items {
+		item.lease.offsets[item.Record.GetOffset()] = false
+	}
+}
+
 func (ls *leases) finish(job *Job, verdict Verdict) {
 	// Protobuf refuses a string that is not UTF-8, such as one that is cut within a character.
 	verdict.Detail = strings.ToValidUTF8(verdict.Detail[:min(len(verdict.Detail), detailBytesMax)], "")
-	ls.settle(job.leaseID, job.Record.GetOffset(), verdict)
+	verdict.isOfBatch = len(job.Items) > 1 && verdict.Action == keldav1.SettleAction_SETTLE_ACTION_NACK
+	for _, item := range job.Items {
+		ls.settle(item.lease, item.Record.GetOffset(), verdict)
+	}
 }
 
 // confirm takes the broker's answer to a settlement.
@@ -107,14 +131,13 @@ func (ls *leases) confirm(settlement *keldav1.Settlement, isRefused bool, now ti
 	}
 }
 
-func (ls *leases) settle(id uint64, offset int64, verdict Verdict) {
+func (ls *leases) settle(l *lease, offset int64, verdict Verdict) {
 	// The lease is gone if the session was lost.
-	l := ls.held[id]
-	if l == nil || !l.offsets[offset] {
+	if ls.held[l.id] != l {
 		return
 	}
-	ls.settlements.push(decision{place: l.place, leaseID: id, Verdict: verdict}, offset)
+	ls.settlements.push(decision{place: l.place, leaseID: l.id, Verdict: verdict}, offset)
 	if delete(l.offsets, offset); len(l.offsets) == 0 {
-		delete(ls.held, id)
+		delete(ls.held, l.id)
 	}
 }

@@ -23,6 +23,8 @@ type partitions struct {
 	uncommitted, unchecked, revoking map[place]*owned
 	// repeatAt is when the unchecked commits are due.
 	repeatAt time.Time
+	// needsRewind is set if a partition that the member keeps is halted.
+	needsRewind bool
 }
 
 // owned is a partition in one epoch.
@@ -38,6 +40,10 @@ type owned struct {
 	gapFrom, gapTo int64
 	// running is the job of this epoch, or nil.
 	running *Job
+	// Both hold until the next stream. A halted partition takes no records, because an interrupted job has left some undone.
+	isRevoked, isHalted bool
+	// isPrepared is set between the callbacks for its gain and its loss.
+	isPrepared bool
 }
 
 func newPartitions() partitions {
@@ -50,8 +56,9 @@ func newPartitions() partitions {
 func (p *partitions) rewind(b *backlog) {
 	b.remove(func(c *chunk) bool { return p.owned[c.place] != nil })
 	clear(p.revoking)
+	p.needsRewind = false
 	for _, o := range p.owned {
-		o.received = o.started
+		o.received, o.isRevoked, o.isHalted = o.started, false, false
 	}
 }
 
@@ -68,7 +75,8 @@ func (p *partitions) assign(all []*keldav1.AssignedPartition, b *backlog) {
 		}
 	}
 	b.remove(func(c *chunk) bool { return lost[c.place] != nil })
-	for at := range lost {
+	for at, o := range lost {
+		o.running.signal(Lost)
 		delete(p.uncommitted, at)
 		delete(p.unchecked, at)
 		delete(p.revoking, at)
@@ -79,7 +87,8 @@ func (p *partitions) revoke(some []*keldav1.AssignedPartition, b *backlog) {
 	for _, revoked := range some {
 		at := place{revoked.GetTopic(), revoked.GetPartition()}
 		if o := p.owned[at]; o != nil && o.epoch == revoked.GetEpoch() {
-			p.revoking[at] = o
+			p.revoking[at], o.isRevoked = o, true
+			o.running.signal(Revoked)
 		}
 	}
 	b.remove(func(c *chunk) bool { return p.revoking[c.place] != nil })
@@ -89,7 +98,7 @@ func (p *partitions) revoke(some []*keldav1.AssignedPartition, b *backlog) {
 func (p *partitions) admit(c *chunk, epoch uint64) {
 	o := p.owned[c.place]
 	c.records = slices.DeleteFunc(c.records, func(r *keldav1.ConsumedRecord) bool {
-		return o == nil || o.epoch != epoch || r.GetOffset() < o.started
+		return o == nil || o.epoch != epoch || o.isHalted || r.GetOffset() < o.started
 	})
 	if len(c.records) > 0 {
 		o.received = c.records[len(c.records)-1].GetOffset() + 1
@@ -152,17 +161,23 @@ func (p *partitions) awaitAnswers() bool {
 }
 
 func (p *partitions) start(job *Job) {
-	if o := p.owned[job.place]; o != nil {
-		o.started, o.running = job.Record.GetOffset()+1, job
-	}
+	o := p.owned[job.Items[0].place]
+	o.started, o.running = job.nextOffset(), job
+	job.owned, job.Epoch = o, o.epoch
 }
 
-func (p *partitions) finish(job *Job, isDone bool) {
-	if o := p.owned[job.place]; o != nil && o.running == job {
-		o.running = nil
-		if isDone {
-			p.commit(job.place, o, job.Record.GetOffset()+1)
-		}
+func (p *partitions) finish(job *Job, isDone bool, b *backlog) {
+	o, first := job.owned, job.Items[0]
+	o.running = nil
+	switch {
+	case p.owned[first.place] != o:
+	case isDone:
+		p.commit(first.place, o, job.nextOffset())
+	default:
+		// The commit of a later record would pass these. The handler may have changed them, so the broker must send them again.
+		b.remove(func(c *chunk) bool { return c.place == first.place })
+		o.started, o.isHalted = first.Record.GetOffset(), true
+		p.needsRewind = p.needsRewind || !o.isRevoked
 	}
 }
 
@@ -188,11 +203,11 @@ func (p *partitions) takeCommits() (offsets []*keldav1.GroupOffset) {
 	return offsets
 }
 
-// revokeDone gives up the revoked partitions that have no running job, and no commit that may have to be repeated.
-func (p *partitions) revokeDone() *keldav1.SubscribeRevokeDone {
+// revokeDone gives up the revoked partitions that have no running job, no callback to come, and no commit that may have to be repeated.
+func (p *partitions) revokeDone(told map[place]*owned) *keldav1.SubscribeRevokeDone {
 	var done []*keldav1.AssignedPartition
 	for at, o := range p.revoking {
-		if o.running == nil && !o.awaitsAnswer() && len(done) < entriesMax {
+		if o.running == nil && told[at] != o && !o.awaitsAnswer() && len(done) < entriesMax {
 			done = append(done, &keldav1.AssignedPartition{Topic: at.topic, Partition: at.partition, Epoch: o.epoch, TopicId: o.topicID})
 			delete(p.revoking, at)
 		}

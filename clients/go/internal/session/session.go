@@ -11,8 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
@@ -23,24 +21,23 @@ const (
 	unconfirmedMax = 4
 	// entriesMax limits the partitions or settlements of a message, which keeps it below 1 MiB with the longest names.
 	entriesMax = 1000
+	// fillPause is how long a batch that is not full waits. The records of each partition come in a message of their own.
+	fillPause = 5 * time.Millisecond
 )
 
 // Limits says how much a member holds at a time.
 type Limits struct {
 	// Concurrency is the most jobs that run.
 	Concurrency int
-	// Prefetch is the most records beyond those.
-	Prefetch int
+	// BatchRecords is the most records of a job.
+	BatchRecords int
+	// Prefetch is the most records beyond those of the jobs. With IsAdaptive, the session sets it by their speed.
+	Prefetch   int
+	IsAdaptive bool
+	// Extension is how long the leases of a job are extended, or 0 for no limit.
+	Extension time.Duration
 	// BufferBytes is the size of all records at which the member asks for no more.
 	BufferBytes int
-}
-
-// Verdict is the decision about a job. In LOG mode, anything but an ack stops the session.
-type Verdict struct {
-	// Action is ACK, NACK or REJECT.
-	Action keldav1.SettleAction
-	// Detail says why, for the dead letter.
-	Detail string
 }
 
 // Session is all that a member knows, across its streams.
@@ -51,6 +48,10 @@ type Session struct {
 	partitions partitions
 	leases     leases
 	credits    credits
+	changes    changes
+	pace       pace
+	// now is the time of the last tick.
+	now time.Time
 	// unconfirmed has commits and settles, oldest first. The first sentCount of them were sent on this stream.
 	unconfirmed   []*keldav1.SubscribeRequest
 	sentCount     int
@@ -63,7 +64,7 @@ func New(hello *keldav1.SubscribeHello, limits Limits) *Session {
 	s := &Session{hello: proto.CloneOf(hello), limits: limits, partitions: newPartitions(), leases: newLeases()}
 	// Credit counts the compressed bytes of batches, and so would not bound the memory.
 	s.hello.Format = keldav1.RecordFormat_RECORD_FORMAT_RECORDS
-	s.backlog = backlog{mode: hello.GetMode(), busy: map[sequence]bool{}}
+	s.backlog = backlog{mode: hello.GetMode(), busy: map[sequence]*Job{}, running: map[*Job]bool{}}
 	return s
 }
 
@@ -79,8 +80,10 @@ func (s *Session) Take(message *keldav1.SubscribeResponse, now time.Time) error 
 		return s.records(event.Records, now)
 	case *keldav1.SubscribeResponse_Assign:
 		s.partitions.assign(event.Assign.GetPartitions(), &s.backlog)
+		s.changes.isDue = true
 	case *keldav1.SubscribeResponse_Revoke:
 		s.partitions.revoke(event.Revoke.GetPartitions(), &s.backlog)
+		s.changes.isDue = true
 	case *keldav1.SubscribeResponse_Confirm:
 		return s.confirm(event.Confirm, now)
 	case *keldav1.SubscribeResponse_Gap:
@@ -89,28 +92,35 @@ func (s *Session) Take(message *keldav1.SubscribeResponse, now time.Time) error 
 	return nil
 }
 
-// Tick repeats commits, extends leases, and releases records that will not start. It must come before Start. It returns when
-// it has something to do again, or zero.
-func (s *Session) Tick(now time.Time) time.Time {
-	if s.isLog() {
-		return s.partitions.repeatUnchecked(now)
+// Tick repeats commits, extends leases, signals jobs, and releases records that will not start. It must come before jobs start,
+// and again after them. It returns when it has something to do again, or zero.
+func (s *Session) Tick(now time.Time) (next time.Time) {
+	if s.now = now; s.isLog() {
+		next = s.partitions.repeatUnchecked(now)
+	} else {
+		next = s.tickQueue()
 	}
-	// Without running jobs the member is about to leave, which releases all. Before that, they could come back to it.
-	s.leases.release(now, s.isStopped && s.backlog.running > 0, &s.backlog)
-	if s.isStopped && s.backlog.running == 0 {
-		// It leaves after its last confirm, which each extension would put off.
-		return time.Time{}
+	return Earliest(next, s.fillsUntil())
+}
+
+// fillsUntil returns the end of the wait for a fuller batch, or zero if there is no such wait.
+func (s *Session) fillsUntil() (until time.Time) {
+	if b := &s.backlog; b.waiting > 0 && b.waiting < s.limits.BatchRecords {
+		s.hasCome(b.chunks[0].cameAt.Add(fillPause), &until)
 	}
-	return s.leases.extend(now)
+	return until
 }
 
 // Start returns the next job that may run now, or nil.
 func (s *Session) Start() *Job {
-	if s.isStopped || s.backlog.running >= s.limits.Concurrency {
+	if s.isStopped || s.backlog.waiting == 0 || len(s.backlog.running) >= s.limits.Concurrency || !s.fillsUntil().IsZero() {
 		return nil
 	}
-	job := s.backlog.start()
-	if job != nil {
+	job := s.backlog.start(s.limits.BatchRecords, s.isPrepared)
+	if job == nil {
+		return nil
+	}
+	if job.startedAt = s.now; s.isLog() {
 		s.partitions.start(job)
 	}
 	return job
@@ -119,13 +129,17 @@ func (s *Session) Start() *Job {
 // Finish takes the verdict of a job.
 func (s *Session) Finish(job *Job, verdict Verdict) {
 	s.backlog.finish(job)
+	isDone := verdict.Action == keldav1.SettleAction_SETTLE_ACTION_ACK
 	if !s.isLog() {
 		s.leases.finish(job, verdict)
+		s.pace.measure(job, isDone)
 		return
 	}
-	isDone := verdict.Action == keldav1.SettleAction_SETTLE_ACTION_ACK
-	s.partitions.finish(job, isDone)
-	s.isStopped = s.isStopped || !isDone
+	s.partitions.finish(job, isDone, &s.backlog)
+	s.changes.isDue = s.changes.isDue || len(job.signals) > 0
+	if !isDone && verdict.Action != keldav1.SettleAction_SETTLE_ACTION_RELEASE {
+		s.Stop()
+	}
 }
 
 // Message returns the next message for the stream, or nil.
@@ -145,29 +159,56 @@ func (s *Session) Message() *keldav1.SubscribeRequest {
 		s.sentCount++
 		return s.unconfirmed[s.sentCount-1]
 	}
-	if done := s.partitions.revokeDone(); done != nil {
+	if done := s.partitions.revokeDone(s.changes.told); done != nil {
 		return &keldav1.SubscribeRequest{Message: &keldav1.SubscribeRequest_RevokeDone{RevokeDone: done}}
 	}
 	return s.credit()
 }
 
-// Stop starts no more jobs.
-func (s *Session) Stop() { s.isStopped = true }
-
-// IsFinished reports whether the session has stopped, and the broker has confirmed the verdicts of all jobs.
-func (s *Session) IsFinished() bool {
-	return s.isStopped && s.backlog.running == 0 && !s.hasVerdicts() && len(s.unconfirmed) == 0 && !s.partitions.awaitAnswers()
+// Stop starts no more jobs, and signals the running ones.
+func (s *Session) Stop() {
+	if !s.isStopped {
+		s.isStopped, s.changes.isDue = true, true
+		s.backlog.signal(Stopping)
+	}
 }
 
-func (s *Session) isLog() bool { return s.hello.Mode == keldav1.GroupMode_GROUP_MODE_LOG }
+// Doubt signals the running jobs that the session may have ended. It may still resume.
+func (s *Session) Doubt() { s.backlog.signal(Lost) }
+
+// Lose forgets all partitions, leases and verdicts. The running jobs still block their records.
+func (s *Session) Lose() {
+	s.Doubt()
+	s.backlog.remove(func(*chunk) bool { return true })
+	s.partitions, s.leases, s.unconfirmed = newPartitions(), newLeases(), nil
+	s.hello.LastLeaseId, s.changes.isDue = 0, true
+}
+
+// NeedsRewind reports whether the session needs a new stream, to get the records of an interrupted job again.
+func (s *Session) NeedsRewind() bool { return s.partitions.needsRewind && !s.isStopped }
+
+// IsDrained reports whether the session has stopped, and all jobs and changes have ended.
+func (s *Session) IsDrained() bool {
+	return s.isStopped && len(s.backlog.running) == 0 && len(s.changes.told) == 0
+}
+
+// IsFinished reports whether the session is drained, and the broker has confirmed the verdicts of all jobs.
+func (s *Session) IsFinished() bool {
+	return s.IsDrained() && !s.hasVerdicts() && len(s.unconfirmed) == 0 && !s.partitions.awaitAnswers()
+}
+
+func (s *Session) isLog() bool { return s.backlog.isLog() }
 
 func (s *Session) hasVerdicts() bool {
 	return len(s.partitions.uncommitted) > 0 || len(s.leases.settlements) > 0
 }
 
 func (s *Session) credit() *keldav1.SubscribeRequest {
-	if s.isStopped {
+	if s.isStopped || s.isHung() {
 		return nil
+	}
+	if s.limits.IsAdaptive {
+		s.limits.Prefetch = s.pace.prefetch(s.limits)
 	}
 	if credit := s.credits.grant(s.limits, &s.backlog); credit != nil {
 		return &keldav1.SubscribeRequest{Message: &keldav1.SubscribeRequest_Credit{Credit: credit}}
@@ -175,35 +216,17 @@ func (s *Session) credit() *keldav1.SubscribeRequest {
 	return nil
 }
 
-// seal makes a message of the verdicts that have gathered.
-func (s *Session) seal() {
-	s.correlationID++
-	request := &keldav1.SubscribeRequest{}
-	if s.isLog() {
-		commit := &keldav1.SubscribeCommit{CorrelationId: s.correlationID, Offsets: s.partitions.takeCommits()}
-		request.Message = &keldav1.SubscribeRequest_Commit{Commit: commit}
-	} else {
-		settle := &keldav1.SubscribeSettle{CorrelationId: s.correlationID, Settlements: s.leases.settlements.take()}
-		request.Message = &keldav1.SubscribeRequest_Settle{Settle: settle}
-	}
-	s.unconfirmed = append(s.unconfirmed, request)
-}
-
 func (s *Session) welcome(welcome *keldav1.SubscribeWelcome) {
 	if !welcome.GetResumed() {
-		s.backlog.remove(func(*chunk) bool { return true })
-		s.partitions, s.leases, s.unconfirmed = newPartitions(), newLeases(), nil
-		s.hello.LastLeaseId = 0
+		s.Lose()
 	}
 	// A queue does not send its leases again.
 	if s.isLog() {
 		s.partitions.rewind(&s.backlog)
 	}
-	s.leases.leaseMs = int64(welcome.GetConfig().GetLeaseMs())
+	s.leases.length = time.Duration(welcome.GetConfig().GetLeaseMs()) * time.Millisecond
 	s.credits, s.sentCount = credits{}, 0
 	s.hello.ResumeToken = welcome.GetResumeToken()
-	// An operator may change them while this member runs.
-	s.hello.Topics = nil
 }
 
 func (s *Session) records(message *keldav1.GroupRecords, now time.Time) error {
@@ -212,51 +235,13 @@ func (s *Session) records(message *keldav1.GroupRecords, now time.Time) error {
 		return errors.New("an offset is out of range")
 	}
 	s.credits.spend(message.GetCredit())
-	c := &chunk{place: place{message.GetTopic(), message.GetPartition()}, leaseID: message.GetLeaseId(), records: records}
+	c := &chunk{place: place{message.GetTopic(), message.GetPartition()}, cameAt: now, records: records}
 	if s.isLog() {
 		s.partitions.admit(c, message.GetEpoch())
 	} else {
-		s.hello.LastLeaseId = max(s.hello.LastLeaseId, c.leaseID)
-		s.leases.admit(c, message.GetLeaseLeftMs(), now)
+		s.hello.LastLeaseId = max(s.hello.LastLeaseId, message.GetLeaseId())
+		s.leases.admit(c, message.GetLeaseId(), message.GetLeaseLeftMs(), now)
 	}
 	s.backlog.push(c)
 	return nil
-}
-
-func (s *Session) confirm(confirm *keldav1.SubscribeConfirm, now time.Time) error {
-	// The ids of the unconfirmed messages are consecutive, and end with the newest.
-	if s.sentCount == 0 || confirm.GetCorrelationId() != s.correlationID+1-uint64(len(s.unconfirmed)) {
-		return errors.New("a confirm is out of order")
-	}
-	request := s.unconfirmed[0]
-	s.unconfirmed = slices.Delete(s.unconfirmed, 0, 1)
-	s.sentCount--
-	refused := confirm.GetOutcome().GetRefusedIndexes()
-	for i, settlement := range request.GetSettle().GetSettlements() {
-		s.leases.confirm(settlement, slices.Contains(refused, int32(i)), now)
-	}
-	// The error is that of the first. The repeat tells that of the next.
-	if len(refused) > 0 && isFinal(codes.Code(confirm.GetOutcome().GetError().GetCode())) {
-		refused = refused[1:]
-	}
-	pause := retryDelay(confirm.GetOutcome())
-	for i, offset := range request.GetCommit().GetOffsets() {
-		s.partitions.confirm(offset, !slices.Contains(refused, int32(i)), pause, now)
-	}
-	return nil
-}
-
-func retryDelay(outcome *keldav1.GroupOutcome) time.Duration {
-	for _, detail := range outcome.GetError().GetDetails() {
-		var retry errdetails.RetryInfo
-		if detail.UnmarshalTo(&retry) == nil {
-			return retry.GetRetryDelay().AsDuration()
-		}
-	}
-	return 0
-}
-
-// isFinal goes by the code, since all reasons of one code are retryable, or none is.
-func isFinal(code codes.Code) bool {
-	return code != codes.Unavailable && code != codes.DeadlineExceeded && code != codes.ResourceExhausted
 }

@@ -26,7 +26,7 @@ type rig struct {
 }
 
 func newRig(t *testing.T, mode keldav1.GroupMode, concurrency int) *rig {
-	r := &rig{New(&keldav1.SubscribeHello{Mode: mode}, Limits{concurrency, 0, 1000}), t, time.Unix(1000, 0)}
+	r := &rig{New(&keldav1.SubscribeHello{Mode: mode}, Limits{Concurrency: concurrency, BatchRecords: 1, BufferBytes: 1000}), t, time.Unix(1000, 0)}
 	r.welcome(false)
 	return r
 }
@@ -89,7 +89,7 @@ func (r *rig) starts(offset int64) *Job {
 	r.t.Helper()
 	r.Tick(r.now)
 	job := r.Start()
-	if (job == nil) != (offset < 0) || job != nil && job.Record.Offset != offset {
+	if (job == nil) != (offset < 0) || job != nil && job.Items[0].Record.Offset != offset {
 		r.t.Fatalf("got the job %v, want offset %d", job, offset)
 	}
 	return job
@@ -339,7 +339,7 @@ func TestSettlesStayWithinTheLimitsAndLoseNoOffset(t *testing.T) {
 	for _, perLease := range []int64{10, 30_000} {
 		var waiting settlements
 		for i := range int64(30_000) {
-			largest := decision{place{topic: strings.Repeat("t", 249)}, uint64(i / perLease), Verdict{Detail: strings.Repeat("d", 256)}, 0}
+			largest := decision{place{topic: strings.Repeat("t", 249)}, uint64(i / perLease), Verdict{Detail: strings.Repeat("d", 256)}}
 			waiting.push(largest, 1<<62+2*i)
 		}
 		ranges := 0

@@ -3,6 +3,8 @@ package session
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -14,8 +16,6 @@ type decision struct {
 	place
 	leaseID uint64
 	Verdict
-	// extendMs is 0 unless this is an extension.
-	extendMs int64
 }
 
 // settlement has at least one offset, because none would mean the whole lease.
@@ -60,8 +60,11 @@ func (ss *settlements) take() (taken []*keldav1.Settlement) {
 // message joins ascending offsets into ranges.
 func (d decision) message(offsets []int64) *keldav1.Settlement {
 	message := &keldav1.Settlement{Topic: d.topic, Partition: d.partition, LeaseId: d.leaseID, Action: d.Action, Detail: d.Detail}
-	if d.extendMs > 0 {
-		message.DurationMs = &d.extendMs
+	if d.HasDuration {
+		message.DurationMs = proto.Int64(d.Duration.Milliseconds())
+	}
+	if d.Action == keldav1.SettleAction_SETTLE_ACTION_NACK {
+		message.BatchFailed = proto.Bool(d.isOfBatch)
 	}
 	var last *keldav1.OffsetRange
 	for _, offset := range offsets {

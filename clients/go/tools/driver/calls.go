@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	kelda "github.com/kelda-io/kelda/clients/go"
+	"github.com/kelda-io/kelda/clients/go/internal/defaults"
+	"github.com/kelda-io/kelda/clients/go/keldatest"
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
@@ -24,7 +25,7 @@ var compressions = map[string]kelda.Compression{
 }
 
 func (d *driver) connect(r *request) (err error) {
-	options := []kelda.ClientOption{kelda.WithTokenFile(r.TokenFile), kelda.WithLogger(slog.Default())}
+	options := []kelda.ClientOption{kelda.WithTokenFile(r.TokenFile)}
 	if r.CAFile != "" {
 		options = append(options, kelda.WithCAFile(r.CAFile))
 	}
@@ -40,10 +41,33 @@ func (d *driver) run(ctx context.Context, r *request) (object, error) {
 	switch r.Op {
 	case "partition", "pack", "unpack", "decode_error", "parse_position":
 		return vector(r)
+	case "defaults":
+		return object{
+			"timeout_ms":          defaults.Timeout.Milliseconds(),
+			"linger_ms":           nil,
+			"batch_bytes":         defaults.BatchBytes,
+			"buffer_bytes":        defaults.BufferBytes,
+			"delivery_timeout_ms": defaults.DeliveryTimeout.Milliseconds(),
+			"concurrency":         defaults.Concurrency,
+			"extension_limit_ms":  defaults.ExtensionLimit.Milliseconds(),
+		}, nil
+	case "start_broker":
+		broker, err := keldatest.Start(ctx, r.Binary)
+		if err != nil {
+			return nil, err
+		}
+		d.named.Store(r.Name, broker)
+		return object{"address": broker.Address}, nil
 	case "producer":
 		return nil, d.producer(ctx, r)
 	case "send":
 		return d.send(ctx, r, named.(*kelda.Producer)), nil
+	case "send_and_forget":
+		return nil, sendAndForget(ctx, r, named.(*kelda.Producer))
+	case "send_value":
+		return nil, sendValue(ctx, r, named.(*kelda.Producer))
+	case "wrong_calls":
+		return d.wrongCalls(ctx, r, named.(*kelda.Producer)), nil
 	case "flush":
 		// The answer to `send` tells of the records that have failed.
 		_ = named.(*kelda.Producer).Flush(ctx)
@@ -52,10 +76,14 @@ func (d *driver) run(ctx context.Context, r *request) (object, error) {
 		return nil, d.reader(ctx, r)
 	case "read":
 		return named.(*reader).read(ctx, r.Count), nil
+	case "read_value":
+		return named.(*reader).readValue(ctx, r.Format)
 	case "finish":
 		outcome, _ := d.named.LoadAndDelete(r.Job)
-		outcome.(chan string) <- r.Outcome
+		outcome.(chan *request) <- r
 		return nil, nil
+	case "close_client":
+		return nil, d.closeClient()
 	case "close":
 		return nil, closeNamed(ctx, r, named)
 	default:

@@ -34,23 +34,32 @@ type request struct {
 	Offset                         *int64
 	Count, Job                     int
 	Concurrency                    *int
-	Follow, Latest                 bool
-	SkipGaps                       bool   `json:"skip_gaps"`
-	CAFile                         string `json:"ca_file"`
-	CertFile                       string `json:"cert_file"`
-	KeyFile                        string `json:"key_file"`
-	TokenFile                      string `json:"token_file"`
-	ReplicationFactor              int32  `json:"replication_factor"`
-	PerSecond                      int64  `json:"per_second"`
-	BufferBytes                    *int   `json:"buffer_bytes"`
-	AttemptsMax                    *int32 `json:"attempts_max"`
-	TimestampMs                    *int64 `json:"timestamp_ms"`
-	TimeoutMs                      *int64 `json:"timeout_ms"`
-	LingerMs                       *int64 `json:"linger_ms"`
-	DeliveryTimeoutMs              *int64 `json:"delivery_timeout_ms"`
-	SessionTimeoutMs               *int64 `json:"session_timeout_ms"`
-	LeaseMs                        *int64 `json:"lease_ms"`
-	RetryDelayMs                   *int64 `json:"retry_delay_ms"`
+	Format, Text, Binary           string
+	Follow, Latest, Unwatched      bool
+	SkipGaps                       bool    `json:"skip_gaps"`
+	CAFile                         string  `json:"ca_file"`
+	CertFile                       string  `json:"cert_file"`
+	KeyFile                        string  `json:"key_file"`
+	TokenFile                      string  `json:"token_file"`
+	ReplicationFactor              int32   `json:"replication_factor"`
+	PerSecond                      int64   `json:"per_second"`
+	BufferBytes                    *int    `json:"buffer_bytes"`
+	AttemptsMax                    *int32  `json:"attempts_max"`
+	TimestampMs                    *int64  `json:"timestamp_ms"`
+	TimeoutMs                      *int64  `json:"timeout_ms"`
+	LingerMs                       *int64  `json:"linger_ms"`
+	DeliveryTimeoutMs              *int64  `json:"delivery_timeout_ms"`
+	SessionTimeoutMs               *int64  `json:"session_timeout_ms"`
+	LeaseMs                        *int64  `json:"lease_ms"`
+	RetryDelayMs                   *int64  `json:"retry_delay_ms"`
+	ProcessingTimeoutMs            *int64  `json:"processing_timeout_ms"`
+	RevokeTimeoutMs                *int64  `json:"revoke_timeout_ms"`
+	ExtensionLimitMs               *int64  `json:"extension_limit_ms"`
+	DelayMs                        *int64  `json:"delay_ms"`
+	InstanceID                     *string `json:"instance_id"`
+	PrefetchRecords                *int    `json:"prefetch_records"`
+	BatchRecords                   *int    `json:"batch_records"`
+	BatchBytes                     *int    `json:"batch_bytes"`
 }
 
 type record struct {
@@ -89,6 +98,10 @@ func main() {
 		switch r.Op {
 		case "connect":
 			d.answer(&r, nil, d.connect(&r))
+		case "exit":
+			// The library itself logs the records that this gives up.
+			defer d.client.Close()
+			d.answer(&r, nil, nil)
 		case "member":
 			// A close may follow at once, and must find it.
 			go d.member(&r)()

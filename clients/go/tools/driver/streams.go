@@ -9,12 +9,14 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 
 	kelda "github.com/kelda-io/kelda/clients/go"
+	"github.com/kelda-io/kelda/clients/go/keldatest"
 )
 
 func (d *driver) producer(ctx context.Context, r *request) error {
 	options := []kelda.ProducerOption{kelda.WithCompression(compressions[r.Compression])}
 	options = with(options, kelda.WithLinger, duration(r.LingerMs))
 	options = with(options, kelda.WithBufferBytes, r.BufferBytes)
+	options = with(options, kelda.WithBatchBytes, r.BatchBytes)
 	options = with(options, kelda.WithDeliveryTimeout, duration(r.DeliveryTimeoutMs))
 	producer, err := d.client.NewProducer(ctx, r.Topic, options...)
 	if err == nil {
@@ -45,6 +47,15 @@ func (d *driver) send(ctx context.Context, r *request, producer *kelda.Producer)
 		}
 	}
 	return object{"results": results}
+}
+
+func sendAndForget(ctx context.Context, r *request, producer *kelda.Producer) error {
+	for _, record := range r.Records {
+		if _, err := producer.Send(ctx, record.native()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 type reader struct {
@@ -100,47 +111,6 @@ func (r *reader) read(ctx context.Context, count int) object {
 	return answer
 }
 
-type member struct {
-	stop context.CancelFunc
-	done chan struct{}
-}
-
-// member registers a member, and returns the function that runs it.
-func (d *driver) member(r *request) func() {
-	modes := map[string]kelda.Mode{"log": kelda.ModeLog, "queue": kelda.ModeQueue, "queue_by_key": kelda.ModeQueueByKey}
-	options := with(nil, kelda.WithConcurrency, r.Concurrency)
-	options = with(options, kelda.WithSessionTimeout, duration(r.SessionTimeoutMs))
-	options = with(options, kelda.WithLease, duration(r.LeaseMs))
-	options = with(options, kelda.WithAttemptsMax, r.AttemptsMax)
-	options = with(options, kelda.WithRetryDelay, duration(r.RetryDelayMs))
-	ctx, stop := context.WithCancel(context.Background())
-	m := member{stop, make(chan struct{})}
-	d.named.Store(r.Name, m)
-	return func() {
-		defer close(m.done)
-		handler := func(_ context.Context, consumed kelda.ConsumedRecord) error { return d.handle(r, consumed) }
-		d.answer(r, nil, d.client.NewMember(r.Group, []string{r.Topic}, modes[r.Mode], options...).Run(ctx, handler))
-	}
-}
-
-func (d *driver) handle(r *request, consumed kelda.ConsumedRecord) error {
-	d.mu.Lock()
-	d.lastJob++
-	job := d.lastJob
-	d.mu.Unlock()
-	outcome := make(chan string)
-	d.named.Store(job, outcome)
-	d.write(object{"id": r.ID, "event": "job", "job": job, "record": fromConsumed(consumed), "attempt": consumed.Attempt})
-	switch <-outcome {
-	case "ack":
-		return nil
-	case "reject":
-		return kelda.Reject(errors.New("the runner has rejected the record"))
-	default:
-		return errors.New("the runner has failed the record")
-	}
-}
-
 func closeNamed(ctx context.Context, r *request, named any) error {
 	switch named := named.(type) {
 	case *kelda.Producer:
@@ -149,15 +119,14 @@ func closeNamed(ctx context.Context, r *request, named any) error {
 			ctx, cancel = context.WithTimeout(ctx, *timeout)
 			defer cancel()
 		}
-		// The answer to `send` tells of the records that have failed.
-		if err := named.Close(ctx); ctx.Err() != nil {
-			return err
-		}
+		return named.Close(ctx)
+	case *keldatest.Broker:
+		named.Close()
 	case *reader:
 		return named.Close()
 	case member:
 		named.stop()
-		<-named.done
+		return <-named.unseen
 	}
 	return nil
 }

@@ -1,0 +1,44 @@
+package session
+
+import "time"
+
+const (
+	// workAhead is how much work an adaptive prefetch holds. It covers round trips, and keeps little from idle members.
+	workAhead   = 100 * time.Millisecond
+	prefetchMax = 256
+)
+
+// pace measures the handlers of a queue, for an adaptive prefetch.
+type pace struct {
+	// mean is a moving average of the time of a job, or 0 before the first.
+	mean time.Duration
+	// earned rises with each ack, so that neither one lucky job nor a handler that fails fast draws many records.
+	earned int
+}
+
+func (p *pace) measure(job *Job, isAcked bool) {
+	took := max(job.Took, time.Microsecond)
+	if p.mean == 0 || took > workAhead {
+		// The cap lets the mean recover within a few jobs after a very long one.
+		p.mean = min(took, waitMax)
+	} else {
+		p.mean += (took - p.mean) / 4
+	}
+	if isAcked {
+		p.earned = min(p.earned+len(job.Items), prefetchMax)
+	} else {
+		p.earned /= 2
+	}
+}
+
+// stall notes that the handlers are slow before any of them has ended.
+func (p *pace) stall() { *p = pace{mean: waitMax} }
+
+func (p *pace) isSlow() bool { return p.mean > workAhead }
+
+func (p *pace) prefetch(limits Limits) int {
+	if p.mean == 0 {
+		return 0
+	}
+	return int(min(int64(workAhead/p.mean)*int64(limits.Concurrency)*int64(limits.BatchRecords), int64(p.earned)))
+}

@@ -1,0 +1,146 @@
+package kelda
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/kelda-io/kelda/clients/go/internal/session"
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+var errHandlerExited = errors.New("the handler ended its goroutine")
+
+// result is what a handler has made of a job. That of a callback has no job.
+type result struct {
+	job *session.Job
+	err error
+	// isWatched says whether the handler has asked for its StopContext.
+	isWatched bool
+}
+
+// startHandlers starts all jobs that may run, and reports whether there were any.
+func (r *memberRun) startHandlers() bool {
+	before := r.running
+	for job := r.session.Start(); job != nil; job = r.session.Start() {
+		signal := &stopSignal{}
+		signal.fired, signal.fire = context.WithCancelCause(context.Background())
+		job.OnSignal = func(why session.Signal) {
+			if why == session.Overdue {
+				r.logger.Warn("kelda: a handler has reached the extension limit, so its lease runs out", "record", describeJob(job))
+			}
+			signal.fire(why)
+		}
+		r.running++
+		r.handlers.Go(func() { r.handle(job, signal) })
+	}
+	return r.running > before
+}
+
+// handle runs the handler within its span.
+func (r *memberRun) handle(job *session.Job, signal *stopSignal) {
+	records := make([]ConsumedRecord, len(job.Items))
+	for i, item := range job.Items {
+		records[i] = ConsumedRecord{
+			Record:    recordFromProto(item.Record.GetRecord()),
+			Topic:     item.Topic(),
+			Partition: item.Partition(),
+			Offset:    item.Record.GetOffset(),
+			Attempt:   max(int(item.Record.GetDeliveryCount()), 1),
+			LastCause: item.Record.GetLastCause(),
+			Epoch:     job.Epoch,
+		}
+	}
+	ctx, span := r.startSpan(records)
+	start := time.Now()
+	guard(func() error { return r.handler(signal.attach(ctx), records) }, func(err error) {
+		job.Took = time.Since(start)
+		signal.fire(nil)
+		endSpan(span, err)
+		r.results <- result{job, err, signal.isWatched.Load()}
+	})
+}
+
+// startSpan starts a span below that of the first record, with links to those of the others.
+func (r *memberRun) startSpan(records []ConsumedRecord) (context.Context, trace.Span) {
+	first := &records[0]
+	options := spanOptions(trace.SpanKindConsumer, "process", first.Topic)
+	ctx, span := r.client.tracer.Start(first.TraceContext(r.life), "process "+first.Topic, options...)
+	if span.IsRecording() {
+		span.SetAttributes(placeAttributes(first.Partition, first.Offset)...)
+		span.SetAttributes(attribute.String("messaging.consumer.group.name", r.config.hello.Group))
+		for _, record := range records[1:] {
+			span.AddLink(trace.LinkFromContext(record.TraceContext(context.Background())))
+		}
+	}
+	return ctx, span
+}
+
+// guard runs code of the program, and reports a result however that ends.
+func guard(f func() error, report func(error)) {
+	err := errHandlerExited
+	defer func() {
+		if value := recover(); value != nil {
+			err = fmt.Errorf("the handler panicked: %v\n%s", value, debug.Stack())
+		}
+		report(err)
+	}()
+	err = f()
+}
+
+func (r *memberRun) finish(ended result) {
+	r.running--
+	if ended.job == nil {
+		r.finishCallback(ended.err)
+		return
+	}
+	// The handler may have seen the end of the context before the loop did.
+	r.noteStop()
+	verdict := ended.verdict(r.config.isLog())
+	r.session.Finish(ended.job, verdict)
+	isReleased := verdict.Action == keldav1.SettleAction_SETTLE_ACTION_RELEASE
+	if ended.err == nil || isReleased && isCancellation(ended.err) {
+		return
+	}
+	err := fmt.Errorf("kelda: %s: %w", describeJob(ended.job), ended.err)
+	r.logger.Warn("kelda: the handler has failed", "error", err)
+	if r.failure == nil && r.config.isLog() && !isReleased {
+		r.failure = err
+	}
+}
+
+func (r result) verdict(isLog bool) session.Verdict {
+	if r.err == nil {
+		return session.Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_ACK}
+	}
+	verdict := session.Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_NACK, Detail: r.err.Error()}
+	var later postponement
+	switch {
+	case errors.As(r.err, &rejection{}):
+		verdict.Action = keldav1.SettleAction_SETTLE_ACTION_REJECT
+	case errors.As(r.err, &later):
+		verdict.Duration, verdict.HasDuration = later.delay, true
+	case r.job.IsExcused() && (!isLog || r.isWatched || isCancellation(r.err)):
+		// In a queue the doubt costs one more delivery. In LOG mode it would hide the error from Run, so it needs a sign of the cause.
+		return session.Verdict{Action: keldav1.SettleAction_SETTLE_ACTION_RELEASE}
+	}
+	return verdict
+}
+
+func isCancellation(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) || errors.As(err, new(session.Signal))
+}
+
+func describeJob(job *session.Job) string {
+	first := job.Items[0]
+	text := fmt.Sprintf("offset %d of partition %d of %s", first.Record.GetOffset(), first.Partition(), first.Topic())
+	if len(job.Items) > 1 {
+		text += fmt.Sprintf(", in a batch of %d", len(job.Items))
+	}
+	return text
+}

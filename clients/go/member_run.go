@@ -1,0 +1,227 @@
+package kelda
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/kelda-io/kelda/clients/go/internal/defaults"
+	"github.com/kelda-io/kelda/clients/go/internal/session"
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// memberRun joins the session, which decides, with the link and the handlers. One goroutine owns it; the client uses only
+// stop, abort and done.
+type memberRun struct {
+	*Member
+	handler BatchHandler
+	logger  *slog.Logger
+	session *session.Session
+	link    link
+
+	// stopped ends when the member should stop; life is the context of the handlers.
+	stopped, life context.Context
+	stop, abort   context.CancelCauseFunc
+	done          chan struct{}
+	// drainedAt is when the last handler of a stopped member ended, or zero.
+	drainedAt time.Time
+
+	handlers sync.WaitGroup
+	// running counts handlers and callbacks.
+	running int
+	results chan result
+	// failure is that of the handler or callback that has ended a member in LOG mode.
+	failure error
+}
+
+func (m *Member) newRun(ctx context.Context, limits session.Limits, handler BatchHandler) *memberRun {
+	logger := m.client.logger.With("group", m.config.hello.Group)
+	r := &memberRun{
+		Member:  m,
+		handler: handler,
+		logger:  logger,
+		session: session.New(m.config.hello, limits),
+		link:    link{client: m.client, logger: logger, reconnectTimeout: m.config.reconnectTimeout, opened: make(chan opening, 1)},
+		done:    make(chan struct{}),
+		results: make(chan result, min(limits.Concurrency, 1024)),
+	}
+	r.stopped, r.stop = context.WithCancelCause(ctx)
+	r.life, r.abort = context.WithCancelCause(context.WithoutCancel(ctx))
+	if m.config.hasCallbacks() {
+		r.session.ReportChanges()
+	}
+	return r
+}
+
+func (r *memberRun) run() error {
+	defer r.stop(nil)
+	if !r.client.members.add(r) {
+		return closedError("client")
+	}
+	defer r.client.members.remove(r)
+	defer close(r.done)
+	// The streams outlive cancelled handlers, to release their records and leave.
+	streams, endStreams := context.WithCancel(context.WithoutCancel(r.life))
+	r.link.open(streams, r.session.Hello(), nil)
+	err := r.loop(streams)
+	r.abort(err.orNil())
+	endStreams()
+	r.link.close()
+	r.session.Lose()
+	r.session.Stop()
+	for r.startCallback(); r.running > 0; r.startCallback() {
+		r.finish(<-r.results)
+	}
+	r.handlers.Wait()
+	closed, _ := context.Cause(r.stopped).(ending)
+	if r.failure != nil {
+		return r.failure
+	}
+	return cmp.Or(err, closed.err).orNil()
+}
+
+func (r *memberRun) loop(streams context.Context) (err *Error) {
+	stop := r.stopped.Done()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for err == nil {
+		// Before any handler starts, whichever case the select has chosen.
+		if r.client.life.Err() != nil {
+			return contextError(r.client.life)
+		}
+		wakeAt := r.advance()
+		if r.session.IsDrained() {
+			giveUpAt, isOver, err := r.depart(streams)
+			if isOver {
+				return err
+			}
+			wakeAt = session.Earliest(wakeAt, giveUpAt)
+		} else if r.link.stream != nil && r.session.NeedsRewind() {
+			r.link.open(streams, r.session.Hello(), &Error{Code: codes.Aborted, Message: "a handler was interrupted", Retryable: true})
+		}
+		if timer.Stop(); !wakeAt.IsZero() {
+			timer.Reset(time.Until(wakeAt))
+		}
+		select {
+		case <-stop:
+			stop = nil
+		case <-r.client.life.Done():
+		case ended := <-r.results:
+			r.finish(ended)
+		case opened := <-r.link.opened:
+			if err = r.link.adopt(opened); err == nil {
+				err = r.take(opened.welcome)
+			}
+		case heard := <-r.link.incoming():
+			err = r.hear(streams, heard)
+		case <-timer.C:
+			err = r.hear(streams, received{})
+		}
+	}
+	if r.session.IsFinished() {
+		// Only the leave has failed, and the session timeout makes up for it.
+		return nil
+	}
+	return err
+}
+
+// advance does all that needs no waiting, and returns when it has something to do again, or zero.
+func (r *memberRun) advance() time.Time {
+	for len(r.results) > 0 {
+		r.finish(<-r.results)
+	}
+	r.noteStop()
+	r.startCallback()
+	now := time.Now()
+	wakeAt := r.session.Tick(now)
+	// Without a live stream, another member may own the records by now.
+	if r.link.isAlive(now) && r.startHandlers() {
+		wakeAt = r.session.Tick(now)
+	}
+	if r.link.stream == nil {
+		timeout := cmp.Or(milliseconds(r.config.hello.SessionTimeoutMs), defaults.SessionTimeout)
+		if endsAt := r.link.heardAt.Add(timeout); now.Before(endsAt) {
+			return session.Earliest(wakeAt, endsAt)
+		}
+		r.session.Doubt()
+	}
+	return session.Earliest(wakeAt, r.link.send(now, r.session.Message))
+}
+
+func (r *memberRun) noteStop() {
+	if r.stopped.Err() != nil {
+		r.session.Stop()
+	}
+}
+
+// depart lets a drained member leave once its results are confirmed. Without a stream, it waits for one until giveUpAt.
+func (r *memberRun) depart(streams context.Context) (giveUpAt time.Time, isOver bool, err *Error) {
+	if r.drainedAt.IsZero() {
+		r.drainedAt = time.Now()
+	}
+	if r.link.stream != nil {
+		if !r.session.IsFinished() {
+			return time.Time{}, false, nil
+		}
+		failure := r.link.leave()
+		if failure == nil || !failure.Retryable {
+			return time.Time{}, true, nil
+		}
+		r.link.open(streams, r.session.Hello(), failure)
+	}
+	patience := r.client.grace
+	if r.link.heardAt.IsZero() {
+		// Only a hello that is on its way can have made it a member.
+		patience /= 5
+	} else if !r.session.IsFinished() {
+		patience *= 2
+		err = newError(codes.Unavailable, "no node has confirmed the last results, so their records may come again")
+	}
+	giveUpAt = r.drainedAt.Add(patience)
+	return giveUpAt, !time.Now().Before(giveUpAt), err
+}
+
+// hear takes a message, the end of the stream, or only the passing of time.
+func (r *memberRun) hear(streams context.Context, heard received) *Error {
+	err := r.link.check(heard, time.Now())
+	switch {
+	case err == nil:
+		return r.take(heard.message)
+	case err.Retryable:
+		r.logger.Info("kelda: the member has lost its stream", "error", err)
+		r.link.open(streams, r.session.Hello(), err)
+		return nil
+	default:
+		return err
+	}
+}
+
+func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
+	switch event := message.GetEvent().(type) {
+	case *keldav1.SubscribeResponse_Welcome:
+		if !event.Welcome.GetResumed() && r.session.Hello().ResumeToken != "" {
+			r.logger.Warn("kelda: the member has lost its session and joined again, so records may come again")
+		}
+		r.logger.Info("kelda: the member has joined", "member", event.Welcome.GetMemberId(), "resumed", event.Welcome.GetResumed())
+	case *keldav1.SubscribeResponse_Throttled:
+		r.logger.Info("kelda: records are held back", "why", event.Throttled.GetMessage())
+	case *keldav1.SubscribeResponse_Confirm:
+		if err := ErrorFromStatus(event.Confirm.GetOutcome().GetError()); err != nil {
+			r.logger.Warn("kelda: records may be delivered again", "error", err)
+		}
+	case *keldav1.SubscribeResponse_Gap:
+		gap := Gap{event.Gap.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset()}
+		r.logger.Warn("kelda: records were deleted before they were processed", "gap", gap)
+		if r.config.onGap != nil {
+			r.config.onGap(gap)
+		}
+	}
+	if err := r.session.Take(message, time.Now()); err != nil {
+		return protocolError(err.Error())
+	}
+	return nil
+}
