@@ -161,6 +161,8 @@ def main():
     for release in RELEASES:
         with running(release) as program:
             expect(program, f"the program of {release} has passed")
+    with running("fixture") as fixture:
+        expect(fixture, "passed at ")
     with running("tasks") as tasks:
         for start in ("partition ", "resumed with ", "audited ", "no such topic"):
             expect(tasks, start)

@@ -1,7 +1,9 @@
 //! The client, and its calls.
 
 use kelda_client::v1::{CreateTopicRequest, Quota, QuotaKey, QuotaKind, QuotaScope};
-use kelda_client::{Client, Error, Identity, Options, Tls, Token};
+use kelda_client::{
+    Client, Error, Identity, Member, MemberOptions, Options, ProducerOptions, Tls, Token,
+};
 use serde_json::{Value, json};
 
 use crate::Answer;
@@ -28,6 +30,20 @@ pub(crate) async fn connect(request: Request) -> Result<Client, Error> {
     Client::connect(options).await
 }
 
+pub(crate) fn defaults() -> Value {
+    let producer = ProducerOptions::default();
+    let is_fixed = producer.linger != ProducerOptions::LINGER_AUTO;
+    json!({
+        "timeout_ms": Options::default().call_timeout.as_millis(),
+        "linger_ms": is_fixed.then_some(producer.linger.as_millis()),
+        "batch_bytes": producer.batch_bytes,
+        "buffer_bytes": producer.buffer_bytes,
+        "delivery_timeout_ms": producer.delivery_timeout.as_millis(),
+        "concurrency": MemberOptions::default().concurrency,
+        "extension_limit_ms": Member::EXTENSION_LIMIT.as_millis(),
+    })
+}
+
 pub(crate) async fn call(client: &Client, request: Request) -> Answer {
     let (topics, cluster) = (client.topics(), client.cluster());
     match request.op.as_str() {
@@ -47,6 +63,7 @@ pub(crate) async fn call(client: &Client, request: Request) -> Answer {
             let listed = topics.list(&request.prefix).await?.into_iter();
             return Ok(json!({"topics": listed.map(|it| it.name).collect::<Value>()}));
         }
+        "close_client" => client.close().await?,
         "delete_topic" => topics.delete(&request.topic).await?,
         "describe_group" => {
             let group = client.groups().describe(&request.group).await?;

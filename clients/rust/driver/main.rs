@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::io::Write as _;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use kelda_client::{Client, Error, Producer, Verdict};
+use kelda_client::{Client, Error, Producer, RunningMember, TestBroker, Verdict};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::oneshot;
@@ -31,7 +31,8 @@ struct Driver {
 enum Named {
     Producer(Arc<Producer>),
     Reader(Arc<reader::Reading>),
-    Member(member::Running),
+    Member(Arc<RunningMember>),
+    Broker(Arc<Mutex<Option<TestBroker>>>),
 }
 
 #[tokio::main]
@@ -77,7 +78,19 @@ impl Driver {
                 self.add(&request, Named::Reader(Arc::new(reading)));
             }
             "finish" => self.finish(&request),
-            "send" | "flush" | "read" | "close" => return self.answer_named(request).await,
+            "defaults" => return Ok(admin::defaults()),
+            // The end of stdin drops all.
+            "exit" => {}
+            "start_broker" => {
+                let broker =
+                    tokio::task::block_in_place(|| TestBroker::start_binary(&request.binary));
+                let broker = broker.expect("the binary is a broker");
+                let answer = json!({"address": broker.address()});
+                self.add(&request, Named::Broker(Arc::new(Some(broker).into())));
+                return Ok(answer);
+            }
+            "send" | "flush" | "read" | "close" | "send_and_forget" | "send_value"
+            | "wrong_calls" | "read_value" => return self.answer_named(request).await,
             _ => return admin::call(self.client(), request).await,
         }
         Ok(json!({}))
@@ -87,11 +100,20 @@ impl Driver {
         let named = self.named.lock().expect("no panic")[&request.name].clone();
         match (request.op.as_str(), named) {
             ("send", Named::Producer(it)) => return Ok(producer::send(&it, request).await),
+            ("send_and_forget", Named::Producer(it)) => {
+                for record in request.records {
+                    it.send(record.into()).await?;
+                }
+            }
+            ("send_value", Named::Producer(it)) => producer::send_value(&it, request).await?,
+            ("wrong_calls", Named::Producer(it)) => return Ok(producer::wrong_calls(&it).await),
+            ("read_value", Named::Reader(it)) => return it.read_value(&request.format).await,
+            ("close", Named::Broker(it)) => drop(it.lock().expect("no panic").take()),
             ("flush", Named::Producer(it)) => it.flush().await?,
             ("close", Named::Producer(it)) => producer::close(&it, &request).await?,
             ("read", Named::Reader(it)) => return Ok(it.read(request.count).await),
             ("close", Named::Reader(it)) => it.close().await,
-            ("close", Named::Member(it)) => it.close().await,
+            ("close", Named::Member(it)) => it.close().await?,
             (op, _) => panic!("`{op}` is not for {}", request.name),
         }
         Ok(json!({}))

@@ -1,25 +1,15 @@
 //! Members of consumer groups.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use kelda_client::v1::{GroupMode, GroupTopics, QueueConfig, SubscribeHello};
-use kelda_client::{Job, MemberOptions, Verdict};
+use kelda_client::v1::{AssignedPartition, GroupMode, GroupTopics, QueueConfig, SubscribeHello};
+use kelda_client::{Job, JobContext, MemberOptions, Verdict};
 use serde_json::json;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use crate::wire::{self, Request};
 use crate::{Answer, Driver, Named, say};
-
-/// Tells a member to shut down. The member holds the receiver until it has ended.
-#[derive(Clone)]
-pub(crate) struct Running(watch::Sender<()>);
-
-impl Running {
-    pub(crate) async fn close(&self) {
-        self.0.send_replace(());
-        self.0.closed().await;
-    }
-}
 
 impl Driver {
     /// Gives a member its name, and returns its run.
@@ -29,30 +19,64 @@ impl Driver {
     ) -> impl Future<Output = Answer> + use<> {
         let options = MemberOptions {
             concurrency: request.concurrency.unwrap_or(1),
+            job_records_max: request.batch_records.unwrap_or(1),
+            prefetch_records: request.prefetch_records,
             ..MemberOptions::default()
         };
-        let member = self.client().member(hello(request), options);
-        let (stop, mut stopped) = watch::channel(());
-        self.add(request, Named::Member(Running(stop)));
         let (driver, id) = (Arc::clone(self), request.id);
+        let tell = |event: &'static str| {
+            move |partitions: &[AssignedPartition]| {
+                let numbers = Vec::from_iter(partitions.iter().map(|it| it.partition));
+                say(&json!({"id": id, "event": event, "partitions": numbers}));
+            }
+        };
+        let member = self.client().member(hello(request), options);
+        let mut member = member
+            .on_assign(tell("assigned"))
+            .on_revoke(tell("revoked"));
+        if let Some(limit_ms) = request.extension_limit_ms {
+            member = member.extension_limit(Some(Duration::from_millis(limit_ms)));
+        }
+        let member = Arc::new(member.spawn(move |job, context| driver.handle(id, &job, context)));
+        self.add(request, Named::Member(Arc::clone(&member)));
+        let is_watched = request.unwatched != Some(true);
         async move {
-            let shutdown = async { stopped.changed().await.unwrap_or_default() };
-            let member = member.on_notice(|notice| eprintln!("{notice}"));
-            member.run(|job| driver.handle(id, &job), shutdown).await?;
+            if is_watched {
+                member.ended().await?;
+            }
             Ok(json!({}))
         }
     }
 
-    fn handle(&self, id: u64, job: &Job) -> impl Future<Output = Verdict> + use<> {
-        let (finish, finished) = oneshot::channel();
+    fn handle(
+        &self,
+        id: u64,
+        job: &Job,
+        context: JobContext,
+    ) -> impl Future<Output = Verdict> + use<> {
+        let (finish, mut finished) = oneshot::channel();
         let mut jobs = self.jobs.lock().expect("no panic");
-        let only = &job.records[0];
-        let record = wire::record_at(job.partition, only.offset, &only.record);
-        say(
-            &json!({"id": id, "event": "job", "job": jobs.len(), "record": record, "attempt": only.attempt}),
-        );
+        let (number, first) = (jobs.len(), &job.records[0]);
+        let records = job
+            .records
+            .iter()
+            .map(|it| wire::record_at(job.partition, it.offset, &it.record));
+        let records = Vec::from_iter(records);
+        let cause = context.last_cause(first.offset).map(|it| it.as_str_name());
+        let cause = cause.map(|it| it.trim_start_matches("REDELIVERY_CAUSE_").to_lowercase());
+        say(&json!({
+            "id": id, "event": "job", "job": number, "record": records[0], "records": records,
+            "attempt": first.attempt, "epoch": context.epoch(), "last_cause": cause,
+        }));
         jobs.push(Some(finish));
-        async { finished.await.unwrap_or(Verdict::Stop) }
+        async move {
+            tokio::select! {
+                // The verdict stays in its channel.
+                verdict = &mut finished => return verdict.unwrap_or(Verdict::Stop),
+                _ = context.stopped() => say(&json!({"id": id, "event": "stop", "job": number})),
+            }
+            finished.await.unwrap_or(Verdict::Stop)
+        }
     }
 
     pub(crate) fn finish(&self, request: &Request) {
@@ -60,7 +84,10 @@ impl Driver {
         let verdict = match request.outcome.as_str() {
             "ack" => Verdict::Ack,
             "reject" => Verdict::Reject { detail },
-            _ => Verdict::nack(detail),
+            _ => match request.delay_ms {
+                Some(delay_ms) => Verdict::nack_after(detail, Duration::from_millis(delay_ms)),
+                None => Verdict::nack(detail),
+            },
         };
         let finish = self.jobs.lock().expect("no panic")[request.job].take();
         // Its member may have ended.
@@ -85,6 +112,9 @@ fn hello(request: &Request) -> SubscribeHello {
         mode: mode.expect("a mode").into(),
         config: (config != QueueConfig::default()).then_some(config),
         session_timeout_ms: request.session_timeout_ms.unwrap_or_default(),
+        processing_timeout_ms: request.processing_timeout_ms.unwrap_or_default(),
+        revoke_timeout_ms: request.revoke_timeout_ms.unwrap_or_default(),
+        instance_id: request.instance_id.clone().unwrap_or_default(),
         ..SubscribeHello::default()
     }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use kelda_client::{Client, Error, Producer, ProducerOptions};
+use kelda_client::v1::{Header, LogRecord};
+use kelda_client::{Client, Error, Producer, ProducerOptions, RecordValue as _};
 use opentelemetry::trace::{FutureExt as _, SpanContext, TraceContextExt as _, TraceState};
 use opentelemetry::{Context, SpanId, TraceFlags, TraceId};
 use serde_json::{Value, json};
@@ -15,6 +16,7 @@ pub(crate) async fn open(client: &Client, request: &Request) -> Result<Producer,
     let options = ProducerOptions {
         compression: request.compression(),
         linger: wire::duration(request.linger_ms, defaults.linger),
+        batch_bytes: request.batch_bytes.unwrap_or(defaults.batch_bytes),
         buffer_bytes: request.buffer_bytes,
         delivery_timeout: wire::duration(request.delivery_timeout_ms, defaults.delivery_timeout),
         ..defaults
@@ -43,6 +45,36 @@ pub(crate) async fn send(producer: &Producer, request: Request) -> Value {
         });
     }
     json!({"results": results})
+}
+
+pub(crate) async fn send_value(producer: &Producer, request: Request) -> Result<(), Error> {
+    let record = match request.format.as_str() {
+        "text" => LogRecord::from_text(request.text),
+        "json" => LogRecord::from_json(&json!({"text": request.text}))?,
+        _ => LogRecord::from_protobuf(&Header {
+            key: request.text,
+            ..Header::default()
+        }),
+    };
+    producer.send(record).await?.await.map(drop)
+}
+
+/// Wrong shapes, types and names do not compile, which leaves values out of range.
+pub(crate) async fn wrong_calls(producer: &Producer) -> Value {
+    let expired = LogRecord {
+        ttl_ms: Some(-1),
+        ..LogRecord::default()
+    };
+    let calls = [
+        ("a negative time to live", producer.send(expired).await),
+        (
+            "a missing partition",
+            producer.send_to(u32::MAX, LogRecord::default()).await,
+        ),
+    ];
+    let calls = calls
+        .map(|(call, sent)| json!({"call": call, "error": sent.as_ref().err().map(wire::error)}));
+    json!({"calls": calls})
 }
 
 pub(crate) async fn close(producer: &Producer, request: &Request) -> Result<(), Error> {

@@ -3,11 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use futures::StreamExt as _;
-use kelda_client::v1::{ConsumeRequest, OutOfRangePolicy, StartPosition};
-use kelda_client::{Client, Error, Position, Reader};
+use kelda_client::v1::{ConsumeRequest, Header, OutOfRangePolicy, StartPosition};
+use kelda_client::{Client, Error, Position, Reader, RecordValue as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
+use crate::Answer;
 use crate::wire::{self, Request};
 
 pub(crate) struct Reading {
@@ -71,6 +72,17 @@ impl Reading {
         // The macro would copy them.
         answer["records"] = records.into();
         answer
+    }
+
+    pub(crate) async fn read_value(&self, format: &str) -> Answer {
+        let mut reader = self.reader.lock().await;
+        let next = reader.as_mut().expect("it is open").next().await;
+        let record = next.expect("a record is left")?.record;
+        Ok(match format {
+            "text" => json!({"text": record.text()?}),
+            "json" => record.json()?,
+            _ => json!({"text": record.protobuf::<Header>()?.key}),
+        })
     }
 
     pub(crate) async fn close(&self) {

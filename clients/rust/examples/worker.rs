@@ -29,11 +29,7 @@ async fn main() -> Result<(), Error> {
     let shutdown = async {
         let _ = tokio::signal::ctrl_c().await;
     };
-    client
-        .member(hello, options)
-        .on_notice(|notice| eprintln!("{notice}"))
-        .run(square, shutdown)
-        .await
+    client.member(hello, options).run(square, shutdown).await
 }
 
 async fn square(job: Job) -> Verdict {

@@ -13,6 +13,7 @@ use kelda_proto::v1::topic_service_client::TopicServiceClient;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Code, Request, Response, Status};
 
+use crate::close::Parts;
 use crate::cluster::Cluster;
 use crate::connection::{Connections, Pool};
 use crate::error::Error;
@@ -61,7 +62,8 @@ pub struct Options {
     /// Too short a time drops the connections to a busy server.
     pub keepalive_timeout: Duration,
     /// How long all attempts of a call or of [`Client::connect`] may take together, and the pauses between them. A producer
-    /// goes by its delivery timeout instead, and for a consumer it is how long it may get nowhere.
+    /// goes by its delivery timeout instead, and for a consumer it is how long it may get nowhere. A member uses it for its first join,
+    /// and for its last verdicts when it shuts down.
     pub call_timeout: Duration,
     /// Connections to each server in use, taken in turn. More than one helps only when a single connection's task
     /// is busy all the time. The client adds connections if it has more streams than these can carry.
@@ -92,6 +94,7 @@ impl Default for Options {
 pub struct Client {
     connections: Arc<Connections>,
     options: Arc<Options>,
+    pub(crate) parts: Arc<Parts>,
 }
 
 impl Client {
@@ -139,6 +142,7 @@ impl Client {
         Ok(Client {
             connections: Arc::new(connections),
             options: Arc::new(options),
+            parts: Arc::default(),
         })
     }
 

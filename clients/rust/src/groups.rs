@@ -54,6 +54,22 @@ impl Groups {
         call!(self.describe_group(request)).await.result
     }
 
+    /// Says what became of one record in a consumer group.
+    pub async fn describe_record(
+        &self,
+        request: v1::DescribeRecordRequest,
+    ) -> Result<v1::DescribeRecordResponse, Error> {
+        call!(self.describe_record(request)).await.result
+    }
+
+    /// Says what each consumer group would lose by [`crate::Topics::delete_records`]. It changes nothing.
+    pub async fn preview_trim(
+        &self,
+        request: v1::PreviewTrimRequest,
+    ) -> Result<Vec<v1::GroupLoss>, Error> {
+        Ok(call!(self.preview_trim(request)).await.result?.losses)
+    }
+
     /// Changes topics or configuration, pauses or resumes.
     pub async fn update(
         &self,
@@ -149,11 +165,43 @@ impl Groups {
         let request = v1::PeekDeadLetterRequest {
             group: group.to_owned(),
             offset,
+            topic_id: None,
         };
+        self.peek_dead_letter_with(request).await
+    }
+
+    /// As [`Groups::peek_dead_letter`], with the whole request, which can demand a topic id.
+    pub async fn peek_dead_letter_with(
+        &self,
+        request: v1::PeekDeadLetterRequest,
+    ) -> Result<v1::DeadLetter, Error> {
         let response = call!(self.peek_dead_letter(request)).await.result?;
         response.dead_letter.ok_or(Error::Protocol {
             detail: "an answer lacks its dead letter",
         })
+    }
+
+    /// Puts dead letters back into their queue, where no other reader sees them. It takes all steps, and returns their sum, which
+    /// lacks a step whose answer was lost.
+    pub async fn retry_dead_letters(
+        &self,
+        mut request: v1::RetryDeadLettersRequest,
+    ) -> Result<v1::RetryDeadLettersResponse, Error> {
+        let mut sum = v1::RetryDeadLettersResponse::default();
+        loop {
+            let step = call!(self.retry_dead_letters(request)).await.result?;
+            sum = v1::RetryDeadLettersResponse {
+                retried_count: sum.retried_count.saturating_add(step.retried_count),
+                skipped_count: sum.skipped_count.saturating_add(step.skipped_count),
+                ..step
+            };
+            let Some(next_offset) = step.next_offset else {
+                return Ok(sum);
+            };
+            request.start_offset = next_offset;
+            request.end_offset = Some(step.end_offset);
+            request.topic_id = Some(step.topic_id);
+        }
     }
 
     /// Takes all steps of a redrive, and returns their sum. A step is not repeated after an unknown outcome, since that may
@@ -169,11 +217,14 @@ impl Groups {
             sum.redriven_count = sum.redriven_count.saturating_add(step.redriven_count);
             sum.skipped_count = sum.skipped_count.saturating_add(step.skipped_count);
             sum.end_offset = step.end_offset;
+            sum.topic_id = step.topic_id;
             let Some(next_offset) = step.next_offset else {
                 return Ok(sum);
             };
             request.start_offset = next_offset;
             request.end_offset = Some(step.end_offset);
+            // An older broker tells no id.
+            request.topic_id = (step.topic_id != 0).then_some(step.topic_id);
         }
     }
 
@@ -186,7 +237,16 @@ impl Groups {
         let request = v1::PurgeDeadLettersRequest {
             group: group.to_owned(),
             end_offset,
+            topic_id: None,
         };
+        self.purge_dead_letters_with(request).await
+    }
+
+    /// As [`Groups::purge_dead_letters`], with the whole request, which can demand a topic id.
+    pub async fn purge_dead_letters_with(
+        &self,
+        request: v1::PurgeDeadLettersRequest,
+    ) -> Result<i64, Error> {
         let response = call!(self.purge_dead_letters(request)).await.result?;
         Ok(response.purged_count)
     }

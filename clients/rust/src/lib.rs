@@ -6,6 +6,7 @@
 //! records of a consumer group; `examples/worker.rs` shows it.
 //!
 //! The feature `tls` enables [`Tls`]. The feature `opentelemetry` adds spans, and `traceparent` to the headers of records.
+//! The feature `json` adds JSON to [`RecordValue`].
 //!
 //! ```no_run
 //! use kelda_client::{Client, Event, Options, ProducerOptions, v1};
@@ -39,29 +40,33 @@
 //!
 //! - The messages of [`v1`] may gain fields, and its enums and oneofs variants. Build a message with `..Default::default()`, end
 //!   a struct pattern with `..`, and give a `match` a `_` arm.
-//! - [`Error`] and [`Notice`] may gain variants. A variant gains no fields.
+//! - [`Error`], [`Notice`] and [`StopReason`] may gain variants. A variant gains no fields.
 //! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
 //! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
 mod choice;
 mod client;
+mod close;
 mod cluster;
 mod connection;
 mod consumer;
 mod error;
 mod groups;
+mod log;
 mod member;
 mod position;
 mod producer;
 mod random;
 mod reader;
 mod retry;
+mod test_broker;
 mod text;
 mod tls;
 mod token;
 mod topics;
 mod trace;
 mod transport;
+mod value;
 
 pub use client::{Client, Options};
 pub use cluster::Cluster;
@@ -69,13 +74,17 @@ pub use consumer::{ConsumedRecord, Consumer, Event, PartitionPosition};
 pub use error::Error;
 pub use groups::Groups;
 pub use kelda_proto::v1;
-pub use member::{Job, JobRecord, Member, MemberOptions, Notice, Verdict};
+pub use member::{
+    Job, JobContext, JobRecord, Member, MemberOptions, Notice, RunningMember, StopReason, Verdict,
+};
 pub use position::Position;
 pub use producer::{Delivery, Producer, ProducerOptions, ProducerService, RecordPosition, Summary};
 pub use reader::{Gap, Reader, Record};
 pub use retry::Retry;
+pub use test_broker::TestBroker;
 pub use tls::{Identity, Tls};
 pub use token::Token;
 pub use tonic::Code;
 pub use topics::Topics;
 pub use transport::Channel;
+pub use value::RecordValue;

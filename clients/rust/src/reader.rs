@@ -11,6 +11,7 @@ use kelda_proto::v1::{ConsumeRequest, LogRecord};
 use crate::client::Client;
 use crate::consumer::{ConsumedRecord, Event};
 use crate::error::Error;
+use crate::log::Limiter;
 use crate::position::Position;
 
 /// Unless the request has one. The broker's default would leave a dead stream unnoticed for half a minute.
@@ -59,19 +60,26 @@ impl Client {
         if request.heartbeat_interval_ms == 0 {
             request.heartbeat_interval_ms = HEARTBEAT_INTERVAL_MS;
         }
+        let (topic, mut log) = (request.topic.clone(), Limiter::default());
+        let on_gap = move |gap: Gap| {
+            log.warn(format!(
+                "gap: partition {} of {topic} continues at offset {} instead of {}",
+                gap.partition, gap.to_offset, gap.from_offset
+            ));
+        };
         let consumer = self.consume(request).await?;
         Ok(Reader {
             position: consumer.position(),
             events: consumer.into_stream().boxed(),
             records: Vec::new().into_iter(),
             partition: 0,
-            on_gap: Box::new(drop),
+            on_gap: Box::new(on_gap),
         })
     }
 }
 
 impl Reader {
-    /// Calls `listener` with each gap. There are gaps only if `on_out_of_range` of the request allows them.
+    /// Calls `listener` with each gap, instead of logging it. There are gaps only if `on_out_of_range` of the request allows them.
     #[must_use]
     pub fn on_gap(mut self, listener: impl FnMut(Gap) + Send + 'static) -> Self {
         self.on_gap = Box::new(listener);

@@ -13,7 +13,7 @@ use crate::random;
 pub struct Retry {
     /// Most attempts of a call, the first included: many, since a server that cannot help says so at once, and
     /// [`crate::Options::call_timeout`] ends them. A producer goes by its delivery timeout instead, and for a consumer only
-    /// attempts in a row without progress count.
+    /// attempts in a row without progress count. A member that has joined ignores it.
     pub attempts: u32,
     /// Longest pause after the first failure, which doubles with every further one. A pause is a random part of it.
     pub backoff: Duration,
@@ -98,6 +98,13 @@ impl Patience {
             stuck_since: Some(Instant::now()),
             said: None,
         }
+    }
+
+    /// From now on, it may get nowhere for so long, however many attempts that takes.
+    pub(crate) fn allow(&mut self, time: Duration) {
+        self.backoff.retry.attempts = u32::MAX;
+        self.call_timeout = time.min(FOREVER);
+        self.stuck_since = self.stuck_since.map(|_| Instant::now());
     }
 
     /// A stream has sent its first message.

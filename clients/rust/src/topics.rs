@@ -2,8 +2,9 @@
 
 use kelda_proto::v1::{
     AddPartitionsRequest, AddPartitionsResponse, CreateTopicRequest, DeleteRecordsRequest,
-    DeleteTopicRequest, ErrorReason, GetTopicRequest, ListOffsetsRequest, ListTopicsRequest,
-    PartitionOffset, PartitionTrim, StartPosition, Topic, TopicConfig, UpdateTopicRequest,
+    DeleteTopicRequest, ErrorReason, GetTopicRequest, ListOffsetsRequest, ListOffsetsResponse,
+    ListTopicsRequest, PartitionOffset, PartitionTrim, StartPosition, Topic, TopicConfig,
+    UpdateTopicRequest,
 };
 
 use crate::client::{Called, Client, topic_service};
@@ -145,11 +146,19 @@ impl Topics {
             position: Some(position),
             ..Default::default()
         };
+        Ok(self.list_offsets_with(request).await?.offsets)
+    }
+
+    /// As [`Topics::list_offsets`], with the whole messages, which have the id of the topic.
+    pub async fn list_offsets_with(
+        &self,
+        request: ListOffsetsRequest,
+    ) -> Result<ListOffsetsResponse, Error> {
         let called = self.client.call(|channel| {
             let request = self.client.request(request.clone());
             async move { topic_service(channel).list_offsets(request).await }
         });
-        Ok(called.await.result?.offsets)
+        called.await.result
     }
 
     /// Deletes the oldest records of partitions and returns where each now starts.
@@ -163,6 +172,14 @@ impl Topics {
             partitions,
             ..Default::default()
         };
+        self.delete_records_with(request).await
+    }
+
+    /// As [`Topics::delete_records`], with the whole request, which can demand a topic id.
+    pub async fn delete_records_with(
+        &self,
+        request: DeleteRecordsRequest,
+    ) -> Result<Vec<PartitionOffset>, Error> {
         let called = self.client.call(|channel| {
             let request = self.client.request(request.clone());
             async move { topic_service(channel).delete_records(request).await }
@@ -179,6 +196,7 @@ fn has(config: TopicConfig, asked: Option<TopicConfig>) -> bool {
         retention_bytes: asked.retention_bytes.or(config.retention_bytes),
         record_bytes_max: asked.record_bytes_max.or(config.record_bytes_max),
         batch_bytes_max: asked.batch_bytes_max.or(config.batch_bytes_max),
+        keep_until_settled: asked.keep_until_settled.or(config.keep_until_settled),
     };
     config == with_asked
 }

@@ -129,6 +129,26 @@ pub enum Error {
     /// The producer is closed, or was dropped or closed before this record had a result. The record may have been written.
     #[error("the producer is closed")]
     Closed,
+    /// The client is closed, and starts no producer and no member.
+    #[error("the client is closed")]
+    ClientClosed,
+    /// Records that a producer took have failed, and no delivery and no flush has returned their error. Code and reason are
+    /// those of the cause.
+    #[error("{records} of the records that were sent may be lost: {cause}")]
+    Lost {
+        /// How many.
+        records: u64,
+        /// Why the first of them failed.
+        cause: Box<Error>,
+    },
+    /// A value cannot be written or read in a format of [`crate::RecordValue`].
+    #[error("the value is not valid as {format}: {detail}")]
+    Value {
+        /// `text`, `JSON` or `protobuf`.
+        format: &'static str,
+        /// What is wrong with it.
+        detail: String,
+    },
 }
 
 impl Error {
@@ -156,6 +176,9 @@ impl Error {
             | Error::Protocol { .. }
             | Error::Abandoned { .. }
             | Error::Unprocessed { .. }
+            | Error::Lost { .. }
+            | Error::Value { .. }
+            | Error::ClientClosed
             | Error::Closed => false,
         }
     }
@@ -172,6 +195,7 @@ impl Error {
             | Error::Position
             | Error::Record { .. }
             | Error::UnknownPartition { .. }
+            | Error::Value { .. }
             | Error::Batch(
                 batch::Error::RecordTooLarge { .. }
                 | batch::Error::TooManyHeaders { .. }
@@ -180,7 +204,8 @@ impl Error {
             Error::Batch(_) => Code::DataLoss,
             Error::Protocol { .. } => Code::Internal,
             Error::Abandoned { .. } | Error::Unprocessed { .. } => Code::Aborted,
-            Error::Closed => Code::Cancelled,
+            Error::Closed | Error::ClientClosed => Code::Cancelled,
+            Error::Lost { cause, .. } => cause.code(),
         }
     }
 
@@ -212,6 +237,7 @@ impl Error {
     pub fn reason(&self) -> Option<ErrorReason> {
         match self {
             Error::Rpc { reason, .. } => *reason,
+            Error::Lost { cause, .. } => cause.reason(),
             _ => None,
         }
     }
@@ -220,6 +246,7 @@ impl Error {
     pub fn reason_name(&self) -> Option<&str> {
         match self {
             Error::Rpc { reason_name, .. } => reason_name.as_deref(),
+            Error::Lost { cause, .. } => cause.reason_name(),
             _ => None,
         }
     }

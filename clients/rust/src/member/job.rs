@@ -32,7 +32,8 @@ pub struct JobRecord {
 /// A handler's decision about all records of its job.
 ///
 /// LOG mode cannot pass a record. There, `Nack` and `Reject` end the member with [`Error::Unprocessed`], and the next
-/// owner of the partition gets the records again.
+/// owner of the partition gets the records again. After the stop signal, a `Nack` only returns the records: see
+/// [`crate::JobContext::stopped`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// They are done: ack or commit them.
@@ -53,7 +54,7 @@ pub enum Verdict {
     Stop,
 }
 
-/// An event that a program may want to log. The member deals with it by itself.
+/// An event of a member. It is logged, unless [`crate::Member::on_notice`] takes it.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Notice {
@@ -75,6 +76,28 @@ pub enum Notice {
     Gap(GroupGap),
     /// Records are held back. It is repeated while that lasts.
     Throttled(GroupThrottle),
+    /// A handler in a queue has nacked or rejected its job, or has panicked.
+    Failed {
+        /// Topic.
+        topic: String,
+        /// Partition.
+        partition: u32,
+        /// First offset of the job.
+        offset: u64,
+        /// The detail of the verdict.
+        detail: String,
+    },
+    /// A handler has run for the extension limit, so its lease runs out.
+    ExtensionLimit {
+        /// Topic.
+        topic: String,
+        /// Partition.
+        partition: u32,
+        /// First offset of the job.
+        offset: u64,
+    },
+    /// The member has ended with this error.
+    Ended(Error),
 }
 
 impl Verdict {
@@ -83,6 +106,14 @@ impl Verdict {
         Verdict::Nack {
             detail: detail.into(),
             delay: None,
+        }
+    }
+
+    /// A nack whose records come again after `delay`, at most 366 days.
+    pub fn nack_after(detail: impl Into<String>, delay: Duration) -> Self {
+        Verdict::Nack {
+            detail: detail.into(),
+            delay: Some(delay),
         }
     }
 }
@@ -101,10 +132,28 @@ impl fmt::Display for Notice {
             Notice::Refused(error) => write!(f, "records may be delivered again: {error}"),
             Notice::Gap(gap) => write!(
                 f,
-                "partition {} of {} continues at offset {} instead of {}",
+                "partition {} of {} continues at offset {} instead of {}: the records in this gap were deleted",
                 gap.partition, gap.topic, gap.to_offset, gap.from_offset
             ),
             Notice::Throttled(throttle) => f.write_str(&throttle.message),
+            Notice::Failed {
+                topic,
+                partition,
+                offset,
+                detail,
+            } => write!(
+                f,
+                "the handler failed at offset {offset} in partition {partition} of {topic}: {detail}"
+            ),
+            Notice::ExtensionLimit {
+                topic,
+                partition,
+                offset,
+            } => write!(
+                f,
+                "the handler of offset {offset} in partition {partition} of {topic} has reached the extension limit: its lease runs out"
+            ),
+            Notice::Ended(error) => write!(f, "the member has ended: {error}"),
         }
     }
 }

@@ -10,12 +10,12 @@ use kelda_proto::v1::{
     MemberHeartbeat, SubscribeHello, SubscribeRequest, SubscribeResponse, SubscribeWelcome,
 };
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::session::duration;
-use crate::client::{Client, consume_service};
+use crate::client::{Client, FOREVER, consume_service};
 use crate::error::Error;
 use crate::retry::{Patience, pause_for};
 use crate::token::TokenVersion;
@@ -25,6 +25,10 @@ use crate::transport::Channel;
 const OUTGOING_MAX: usize = 64;
 /// Pause before the next look whether the transport has taken some of them.
 const FULL_PAUSE: Duration = Duration::from_millis(10);
+/// How long a member without a stream tries to resume, only to leave.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
+/// Pause between those attempts.
+const LEAVE_PAUSE: Duration = Duration::from_millis(200);
 
 /// One stream after another.
 pub(super) struct Link {
@@ -35,6 +39,9 @@ pub(super) struct Link {
     /// The token as it was before that.
     token: TokenVersion,
     patience: Patience,
+    /// How long it may be without a stream after its first one.
+    pub(super) reconnect_timeout: Duration,
+    has_joined: bool,
     /// Keeps the last stream open until the session has moved: closing it would make the member leave.
     abandoned: Option<mpsc::Sender<SubscribeRequest>>,
 }
@@ -68,6 +75,8 @@ impl Link {
             client,
             generation: 0,
             patience,
+            reconnect_timeout: FOREVER,
+            has_joined: false,
             abandoned: None,
         }
     }
@@ -103,12 +112,17 @@ impl Link {
     pub(super) async fn next(&mut self, wake_at: Option<Instant>) -> Result<Option<Event>, Error> {
         match &mut self.state {
             State::Opening(opening) => {
-                let (generation, opened) = opening.await;
+                let wake_at = wake_at.unwrap_or_else(|| Instant::now() + FOREVER);
+                let Ok((generation, opened)) = timeout_at(wake_at, opening).await else {
+                    return Ok(None);
+                };
                 self.generation = generation;
                 let (stream, welcome) = opened?;
                 self.state = State::Open(stream);
                 self.abandoned = None;
                 self.patience.opened();
+                self.patience.allow(self.reconnect_timeout);
+                self.has_joined = true;
                 Ok(Some(Event::Welcome(welcome)))
             }
             State::Open(stream) => {
@@ -135,25 +149,77 @@ impl Link {
             State::Opening(_) => error.retry_after(),
         };
         let pause = self.patience.pause(error, asked)?;
+        self.open_after(pause, hello, failed);
+        Ok(())
+    }
+
+    /// Begins to open the next stream at once, though no server has failed.
+    pub(super) fn restart(&mut self, hello: SubscribeHello) {
+        self.open_after(Duration::ZERO, hello, None);
+    }
+
+    /// The member has stopped, and waits for a broker no longer than a call does.
+    pub(super) fn wind_down(&mut self) {
+        let limit = self.client.options().call_timeout;
+        if self.reconnect_timeout > limit {
+            self.reconnect_timeout = limit;
+            self.patience.allow(limit);
+        }
+    }
+
+    fn open_after(&mut self, pause: Duration, hello: SubscribeHello, failed: Option<u64>) {
         if let State::Open(stream) = &self.state {
             self.abandoned = Some(stream.outgoing.clone());
         }
         let left = self.patience.time_left();
         self.state = opening(self.client.clone(), hello, failed, pause, left);
-        Ok(())
     }
 
-    /// Closes this side, and waits for the broker to close its own. If that fails, the session timeout removes the member.
-    pub(super) async fn leave(self) {
-        if let State::Open(mut stream) = self.state {
-            drop(stream.outgoing);
-            let end = Instant::now() + stream.silence_max;
-            while let Ok(Ok(Some(_))) = timeout_at(end, stream.incoming.message()).await {}
+    /// Leaves the consumer group, on a new stream if need be. If that fails, the session timeout removes the member.
+    pub(super) async fn leave(self, hello: SubscribeHello) {
+        let is_gone = match self.state {
+            State::Open(stream) => stream.close().await,
+            State::Opening(opening) => {
+                // It may be in a long pause, or hold the lock that new connections need.
+                drop(opening);
+                !self.has_joined
+            }
+        };
+        if is_gone {
+            return;
+        }
+        let attempts = async {
+            let mut failed = self.generation;
+            loop {
+                let open = |channel| Stream::open(channel, hello.clone());
+                match self.client.open(Some(failed), LEAVE_TIME_MAX, open).await {
+                    (generation, Err(error)) if error.retryable() => failed = generation,
+                    (_, opened) => return opened,
+                }
+                sleep(LEAVE_PAUSE).await;
+            }
+        };
+        if let Ok(Ok((stream, _))) = timeout(LEAVE_TIME_MAX, attempts).await {
+            stream.close().await;
         }
     }
 }
 
 impl Stream {
+    /// Closes this side, and waits for the broker to close its own. False if another stream may do better.
+    async fn close(mut self) -> bool {
+        drop(self.outgoing);
+        let end = Instant::now() + self.silence_max;
+        loop {
+            match timeout_at(end, self.incoming.message()).await {
+                Ok(Ok(Some(_))) => {}
+                Ok(Ok(None)) => return true,
+                Ok(Err(status)) => return !Error::from(status).retryable(),
+                Err(_) => return false,
+            }
+        }
+    }
+
     async fn open(channel: Arc<Channel>, hello: SubscribeHello) -> Result<Opened, Error> {
         let (outgoing, requests) = mpsc::channel(OUTGOING_MAX);
         let message = Some(Message::Hello(hello));

@@ -1,12 +1,14 @@
 //! What became of a record.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures::FutureExt;
 use futures::future::Shared;
 use tokio::sync::oneshot;
 
+use super::losses::Loss;
 use crate::error::Error;
 
 /// Where a record is.
@@ -21,13 +23,29 @@ pub struct RecordPosition {
 /// Where a batch is, or why it is not.
 pub(super) type Outcome = Result<RecordPosition, Error>;
 
+/// The same, as deliveries get it.
+type Told = Result<RecordPosition, Arc<Loss>>;
+
 /// A promise to say what became of one record. Dropping it does not take the record back.
 ///
 /// An error that is not definite, such as [`Error::Timeout`], leaves open whether the record was written.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    batch: Shared<oneshot::Receiver<Outcome>>,
+    batch: Shared<oneshot::Receiver<Told>>,
     index: u64,
+    /// Whether its result reaches the program.
+    is_seen: bool,
+}
+
+#[cfg(feature = "opentelemetry")]
+impl Delivery {
+    /// A copy whose error does not count as seen.
+    pub(crate) fn for_trace(&self) -> Delivery {
+        Delivery {
+            is_seen: false,
+            ..self.clone()
+        }
+    }
 }
 
 impl Future for Delivery {
@@ -35,7 +53,8 @@ impl Future for Delivery {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let index = self.index;
-        let outcome = ready!(self.batch.poll_unpin(context)).unwrap_or(Err(Error::Closed));
+        let outcome = ready!(self.batch.poll_unpin(context)).map_err(|_| Error::Closed)?;
+        let outcome = outcome.map_err(|loss| loss.show(self.is_seen.then_some(index)));
         Poll::Ready(outcome.map(|first| RecordPosition {
             offset: first.offset.map(|offset| offset + index),
             ..first
@@ -46,8 +65,8 @@ impl Future for Delivery {
 /// The other end of all deliveries of a batch: one allocation, however many records ask.
 #[derive(Debug)]
 pub(super) struct Completion {
-    sender: oneshot::Sender<Outcome>,
-    receiver: Shared<oneshot::Receiver<Outcome>>,
+    sender: oneshot::Sender<Told>,
+    receiver: Shared<oneshot::Receiver<Told>>,
 }
 
 impl Completion {
@@ -64,10 +83,11 @@ impl Completion {
         Delivery {
             batch: self.receiver.clone(),
             index: index.into(),
+            is_seen: true,
         }
     }
 
-    pub(super) fn complete(self, outcome: Outcome) {
+    pub(super) fn complete(self, outcome: Told) {
         // Nobody may be waiting any more.
         let _ = self.sender.send(outcome);
     }

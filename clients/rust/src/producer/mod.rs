@@ -8,32 +8,33 @@ mod delivery;
 mod doubt;
 mod driver;
 mod limits;
+mod losses;
 mod options;
 mod outbox;
 mod service;
+mod shared;
 mod stream;
 mod target;
 mod wire;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
 use kelda_proto::v1::LogRecord;
-use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::trace::Sending;
-use accumulator::{Accumulator, Taken};
+use accumulator::Taken;
 pub use delivery::{Delivery, RecordPosition};
 use driver::Driver;
-use limits::Limits;
 pub use options::ProducerOptions;
 pub use service::ProducerService;
+pub(crate) use shared::Shared;
 use stream::Session;
 
 /// Brokers forget a session after 24 hours: a batch must be settled well before.
@@ -64,59 +65,19 @@ pub struct Summary {
 /// that may pass, batches are sent again, and the session keeps a repeat from being written twice. A batch that
 /// fails for good takes with it those sent behind it and not yet acknowledged, in all partitions
 /// ([`Error::Abandoned`]); then the producer goes on. It stops when its topic is gone, also if another one has its name, or a later producer takes its
-/// session over. Dropping it drops what is not yet acknowledged: [`Producer::close`] first.
+/// session over. Dropping it drops what is not yet acknowledged, and logs the loss: [`Producer::close`] first.
 pub struct Producer {
     shared: Arc<Shared>,
-    topic: String,
     driver: AbortHandle,
     /// Ready when the driver has ended.
     ended: future::Shared<BoxFuture<'static, ()>>,
-}
-
-/// What callers and driver share.
-struct Shared {
-    state: Mutex<State>,
-    /// Tells the driver that there is something to do.
-    work: Notify,
-    /// Tells callers that a batch has got its result.
-    results: Notify,
-}
-
-struct State {
-    accumulator: Accumulator,
-    /// Of the last welcome.
-    limits: Limits,
-    summary: Summary,
-    /// First failure since the last flush.
-    unflushed: Option<Error>,
-    /// The caller closed the producer: the driver ends when nothing is left.
-    closing: bool,
-    /// Why nothing can be sent any more.
-    stopped: Option<Error>,
-}
-
-impl State {
-    /// Whether records are taken.
-    fn check_open(&self) -> Result<(), Error> {
-        match &self.stopped {
-            Some(error) => Err(error.clone()),
-            None if self.closing => Err(Error::Closed),
-            None => Ok(()),
-        }
-    }
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Client {
     /// Makes a producer for `topic` and opens its stream.
     ///
     /// # Errors
-    /// Those of the first stream, such as an unknown topic; [`Error::UnknownPartition`].
+    /// Those of the first stream, such as an unknown topic; [`Error::UnknownPartition`]; [`Error::ClientClosed`].
     pub async fn producer(
         &self,
         topic: &str,
@@ -138,25 +99,17 @@ impl Client {
                 partition_count,
             });
         }
-        let limits = Limits::new(&welcome.limits, &options);
-        let bounds = limits.bounds(&options);
-        let shared = Arc::new(Shared {
-            state: Mutex::new(State {
-                accumulator: Accumulator::new(bounds, partition_count, options.partition),
-                limits,
-                summary: Summary::default(),
-                unflushed: None,
-                closing: false,
-                stopped: None,
-            }),
-            work: Notify::new(),
-            results: Notify::new(),
-        });
+        let shared = Arc::new(Shared::new(
+            Arc::clone(&self.parts),
+            topic,
+            &options,
+            &welcome,
+        ));
+        self.parts.add_producer(&shared)?;
         let driver = Driver::new(self, topic, options, Arc::clone(&shared), &stream);
         let driver = tokio::spawn(driver.run(stream));
         Ok(Producer {
             shared,
-            topic: topic.to_owned(),
             driver: driver.abort_handle(),
             ended: driver.map(drop).boxed().shared(),
         })
@@ -167,7 +120,7 @@ impl Producer {
     /// Sends a record: waits until there is room for it, and returns a handle to learn what became of it.
     ///
     /// # Errors
-    /// [`Error::Batch`] or [`Error::Record`] if the record breaks a limit of the topic, as of the producer's last stream;
+    /// [`Error::Batch`] or [`Error::Record`] if the record breaks a limit of the topic, as far as the broker has told;
     /// [`Error::Closed`]; what stopped the producer, if it is stopped.
     pub async fn send(&self, record: LogRecord) -> Result<Delivery, Error> {
         let delivery = self.trace(&record, None, true).await?;
@@ -193,21 +146,12 @@ impl Producer {
     /// # Errors
     /// The first failure since the last flush; what stopped the producer, if it is stopped.
     pub async fn flush(&self) -> Result<(), Error> {
-        let pressed = self.shared.lock().accumulator.press();
-        self.shared.work.notify_one();
-        loop {
-            let mut result = std::pin::pin!(self.shared.results.notified());
-            // Counts as waiting from here on, so no result is missed before it waits.
-            result.as_mut().enable();
-            {
-                let mut state = self.shared.lock();
-                if state.accumulator.resolved_below(pressed) {
-                    let failure = state.unflushed.take().or_else(|| state.stopped.clone());
-                    return failure.map_or(Ok(()), Err);
-                }
-            }
-            result.await;
-        }
+        self.shared.drain().await;
+        let mut state = self.shared.lock();
+        // The first failure stands for them all.
+        state.losses.take();
+        let failure = state.unflushed.take().or_else(|| state.stopped.clone());
+        failure.map_or(Ok(()), Err)
     }
 
     /// What was done so far.
@@ -218,19 +162,14 @@ impl Producer {
     /// Takes no more records, waits until all have a result, and ends the stream.
     ///
     /// # Errors
-    /// What stopped the producer, if it is stopped. Records that failed are counted in the summary.
+    /// What stopped the producer, if it is stopped. [`Error::Lost`] if records have failed, and neither their
+    /// [`Delivery`] nor a flush has returned an error. [`Producer::summary`] counts all failed records, also after the close.
     pub async fn close(&self) -> Result<Summary, Error> {
-        {
-            let mut state = self.shared.lock();
-            state.closing = true;
-            state.accumulator.press();
-        }
-        self.shared.work.notify_one();
-        self.shared.results.notify_waiters();
+        self.shared.close().await;
         self.ended.clone().await;
-        let state = self.shared.lock();
-        match &state.stopped {
-            Some(error) => Err(error.clone()),
+        let mut state = self.shared.lock();
+        match state.stopped.clone().or(state.losses.take()) {
+            Some(error) => Err(error),
             None if state.accumulator.is_empty() => Ok(state.summary.clone()),
             None => Err(Error::Closed),
         }
@@ -258,7 +197,7 @@ impl Producer {
         partition: Option<u32>,
         wants_delivery: bool,
     ) -> Result<Option<Delivery>, Error> {
-        let Some((span, traced)) = Sending::start(&self.topic, record) else {
+        let Some((span, traced)) = Sending::start(&self.shared.topic, record) else {
             return self.push(record, partition, wants_delivery).await;
         };
         // A trace must not make a record break a limit.
@@ -322,6 +261,7 @@ impl Producer {
 
 impl Drop for Producer {
     fn drop(&mut self) {
+        self.shared.abandon();
         self.driver.abort();
     }
 }

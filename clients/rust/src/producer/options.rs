@@ -18,7 +18,7 @@ pub struct ProducerOptions {
     /// Records of a full batch.
     pub batch_records: usize,
     /// How long a batch waits for more records. Zero: it is sent at once, and batches fill while `in_flight`
-    /// others are on their way.
+    /// others are on their way. The default is [`ProducerOptions::LINGER_AUTO`].
     pub linger: Duration,
     /// Most batches without an ack.
     pub in_flight: usize,
@@ -39,6 +39,12 @@ pub struct ProducerOptions {
     pub topic_id: Option<u64>,
 }
 
+impl ProducerOptions {
+    /// As `linger`: a batch is sent at once if none is on its way. Otherwise it fills until that is so, for 2 ms at most.
+    // The odd nanosecond tells it from a linger of 2 ms, since the struct can gain no field.
+    pub const LINGER_AUTO: Duration = Duration::from_nanos(2_000_001);
+}
+
 impl Default for ProducerOptions {
     fn default() -> Self {
         ProducerOptions {
@@ -47,7 +53,7 @@ impl Default for ProducerOptions {
             compression: Compression::None,
             batch_bytes: 256 << 10,
             batch_records: 10_000,
-            linger: Duration::from_millis(2),
+            linger: ProducerOptions::LINGER_AUTO,
             in_flight: 8,
             buffer_bytes: None,
             ack_timeout: Duration::from_secs(10),

@@ -1,7 +1,7 @@
 //! One produce stream: hello, welcome, appends and acks.
 
 use kelda_proto::v1::{Acks, Limits, ProduceStreamRequest, ProduceStreamResponse};
-use kelda_proto::v1::{ProduceAck, produce_stream_response::Message as Response};
+use kelda_proto::v1::{ProduceAck, ProduceUpdate, produce_stream_response::Message as Response};
 use kelda_proto::v1::{ProduceAppend, ProduceHello, produce_stream_request::Message as Request};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -67,6 +67,14 @@ pub(super) struct Welcome {
     known: bool,
 }
 
+/// A message after the welcome.
+pub(super) enum Answer {
+    Ack(ProduceAck),
+    /// A quota delays the next ack.
+    Throttled,
+    Update(ProduceUpdate),
+}
+
 /// An open stream.
 pub(super) struct Stream {
     appends: mpsc::Sender<ProduceStreamRequest>,
@@ -99,6 +107,7 @@ impl Stream {
             session_epoch: session.epoch,
             without_sequences: !session.may_be_known,
             topic_id: options.topic_id,
+            with_updates: true,
         };
         hand_over(&appends, Request::Hello(hello))?;
         let (after, token) = (options.ack_timeout, client.token_version());
@@ -141,13 +150,14 @@ impl Stream {
         hand_over(&self.appends, Request::Append(append))
     }
 
-    /// The next ack; `None` if the broker says that a quota delays it. Safe to cancel.
-    pub(super) async fn ack(&mut self) -> Result<Option<ProduceAck>, Error> {
+    /// The next message. Safe to cancel.
+    pub(super) async fn answer(&mut self) -> Result<Answer, Error> {
         loop {
             let answer = self.answers.message().await?.ok_or_else(Error::ended)?;
             return match answer.message {
-                Some(Response::Ack(ack)) => Ok(Some(ack)),
-                Some(Response::Throttled(_)) => Ok(None),
+                Some(Response::Ack(ack)) => Ok(Answer::Ack(ack)),
+                Some(Response::Throttled(_)) => Ok(Answer::Throttled),
+                Some(Response::Update(update)) => Ok(Answer::Update(update)),
                 Some(Response::Welcome(_)) => Err(Error::Protocol {
                     detail: "a produce stream has a second welcome",
                 }),

@@ -1,12 +1,14 @@
 //! The records that a member holds, and the order in which they may run.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kelda_proto::v1::{ConsumedRecord, GroupMode, GroupRecords};
+use kelda_proto::v1::{ConsumedRecord, GroupMode, GroupRecords, RedeliveryCause};
 use prost::Message as _;
+use tokio::time::Instant;
 
-use crate::member::{Job, JobRecord};
+use crate::member::{Job, JobContext, JobRecord};
 
 /// Topic and partition.
 pub(super) type Place = (String, i32);
@@ -14,13 +16,16 @@ pub(super) type Place = (String, i32);
 /// Records that run one job at a time: those of a partition, or of a key in it.
 type Sequence = (Place, Option<Bytes>);
 
-/// Records that wait, oldest first, and the sum of those that run.
+/// Records that wait, oldest first, and the jobs that run.
 #[derive(Default)]
 pub(super) struct Backlog {
     waiting: VecDeque<Chunk>,
     /// The broker keeps the order, too, but it may deliver a record again while a handler that lost it still runs.
     busy: HashSet<Sequence>,
-    job_count: usize,
+    /// In a queue, the same for single records.
+    busy_offsets: HashMap<Place, HashSet<i64>>,
+    /// Oldest first.
+    running: VecDeque<Ticket>,
     waiting_records: usize,
     running_records: usize,
     bytes: usize,
@@ -31,10 +36,16 @@ pub(super) struct Chunk {
     pub(super) place: Place,
     pub(super) lease_id: u64,
     pub(super) records: VecDeque<ConsumedRecord>,
+    epoch: u64,
+    received_at: Instant,
 }
 
 /// Stands for a job while it runs.
-pub(in crate::member) struct Ticket {
+pub(in crate::member) type Ticket = Arc<RunningJob>;
+
+pub(in crate::member) struct RunningJob {
+    pub(in crate::member) context: JobContext,
+    pub(super) started_at: Instant,
     pub(super) place: Place,
     pub(super) lease_id: u64,
     /// At least one.
@@ -44,8 +55,13 @@ pub(in crate::member) struct Ticket {
 }
 
 impl Backlog {
-    pub(super) fn job_count(&self) -> usize {
-        self.job_count
+    pub(super) fn running(&self) -> &VecDeque<Ticket> {
+        &self.running
+    }
+
+    /// When the oldest waiting record came.
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        self.waiting.front().map(|chunk| chunk.received_at)
     }
 
     pub(super) fn waiting_records(&self) -> usize {
@@ -62,7 +78,7 @@ impl Backlog {
         self.bytes
     }
 
-    pub(super) fn push(&mut self, message: GroupRecords) {
+    pub(super) fn push(&mut self, message: GroupRecords, now: Instant) {
         if message.records.is_empty() {
             return;
         }
@@ -72,6 +88,8 @@ impl Backlog {
             place: (message.topic, message.partition),
             lease_id: message.lease_id,
             records: message.records.into(),
+            epoch: message.epoch,
+            received_at: now,
         });
     }
 
@@ -87,8 +105,36 @@ impl Backlog {
         });
     }
 
+    /// Takes out up to `count` waiting records.
+    pub(super) fn take_newest(&mut self, mut count: usize) -> Vec<Chunk> {
+        let mut taken = Vec::new();
+        while count > 0
+            && let Some(chunk) = self.waiting.back_mut()
+        {
+            let kept = chunk.records.len().saturating_sub(count);
+            let records = chunk.records.split_off(kept);
+            count -= records.len();
+            self.waiting_records -= records.len();
+            self.bytes -= size(&records);
+            taken.push(Chunk {
+                place: chunk.place.clone(),
+                records,
+                ..*chunk
+            });
+            if kept == 0 {
+                self.waiting.pop_back();
+            }
+        }
+        taken
+    }
+
     /// Makes a job of the oldest records that may run.
-    pub(super) fn start(&mut self, mode: GroupMode, records_max: usize) -> Option<(Job, Ticket)> {
+    pub(super) fn start(
+        &mut self,
+        mode: GroupMode,
+        records_max: usize,
+        now: Instant,
+    ) -> Option<(Job, Ticket)> {
         let mut chunks = self.waiting.iter().enumerate();
         let (index, free) = chunks
             .find_map(|(index, chunk)| Some((index, self.free(chunk, mode, records_max)?)))?;
@@ -99,18 +145,29 @@ impl Backlog {
             GroupMode::QueueByKey => records.iter().filter_map(|it| chunk.key(it)).collect(),
             _ => Vec::new(),
         };
-        let ticket = Ticket {
+        let causes = records
+            .iter()
+            .map(|it| (it.offset.unsigned_abs(), it.last_cause()));
+        let causes = causes.filter(|it| it.1 != RedeliveryCause::Unspecified);
+        let epoch = (mode == GroupMode::Log).then_some(chunk.epoch);
+        let ticket = Arc::new(RunningJob {
+            context: JobContext::new(epoch, causes.collect()),
+            started_at: now,
             place: chunk.place.clone(),
             lease_id: chunk.lease_id,
             offsets: records.iter().map(|record| record.offset).collect(),
             sequences,
             bytes: size(&records),
-        };
+        });
         if chunk.records.is_empty() {
             self.waiting.remove(index);
         }
         self.busy.extend(ticket.sequences.iter().cloned());
-        self.job_count += 1;
+        if mode != GroupMode::Log {
+            let busy = self.busy_offsets.entry(ticket.place.clone()).or_default();
+            busy.extend(&ticket.offsets);
+        }
+        self.running.push_back(Arc::clone(&ticket));
         self.waiting_records -= records.len();
         self.running_records += records.len();
         let records = records.into_iter().map(|consumed| JobRecord {
@@ -130,7 +187,16 @@ impl Backlog {
         for sequence in &ticket.sequences {
             self.busy.remove(sequence);
         }
-        self.job_count -= 1;
+        if let Some(busy) = self.busy_offsets.get_mut(&ticket.place) {
+            for offset in &ticket.offsets {
+                busy.remove(offset);
+            }
+            if busy.is_empty() {
+                self.busy_offsets.remove(&ticket.place);
+            }
+        }
+        let index = self.running.iter().position(|it| Arc::ptr_eq(it, ticket));
+        self.running.remove(index.expect("a job ends once"));
         self.running_records -= ticket.offsets.len();
         self.bytes -= ticket.bytes;
     }
@@ -145,7 +211,11 @@ impl Backlog {
         if mode == GroupMode::Log && self.busy.contains(&(chunk.place.clone(), None)) {
             return None;
         }
+        let busy = self.busy_offsets.get(&chunk.place);
         let is_free = |record: &ConsumedRecord| {
+            if busy.is_some_and(|it| it.contains(&record.offset)) {
+                return false;
+            }
             mode != GroupMode::QueueByKey
                 || chunk
                     .key(record)
@@ -164,7 +234,17 @@ impl Chunk {
     }
 }
 
-impl Ticket {
+impl RunningJob {
+    /// Topic, partition and offset of its first record.
+    pub(super) fn first(&self) -> (String, u32, u64) {
+        let (topic, partition) = self.place.clone();
+        (
+            topic,
+            partition.unsigned_abs(),
+            self.offsets[0].unsigned_abs(),
+        )
+    }
+
     /// Offset after its last record.
     pub(super) fn end_offset(&self) -> i64 {
         self.offsets.last().expect("a job has records") + 1

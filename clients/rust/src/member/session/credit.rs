@@ -1,5 +1,7 @@
 //! How much the broker may send.
 
+use std::time::Duration;
+
 use kelda_proto::v1::{Credit, GroupMode};
 
 use super::backlog::Backlog;
@@ -10,15 +12,23 @@ use crate::member::MemberOptions;
 const LOG_PREFETCH_RECORDS: usize = 1000;
 /// Small records take much more memory than `buffer_bytes` counts.
 const LOG_PREFETCH_HANDLERS_MAX: usize = 32;
+/// A queue fetches so much work ahead: enough to hide round trips, and too little for idle members to miss it.
+const QUEUE_PREFETCH_TIME: Duration = Duration::from_millis(100);
+const QUEUE_PREFETCH_RECORDS_MAX: i64 = 256;
 
-/// The credit of one stream. Together with the backlog, it stays within the window.
+/// The credit of one stream. Together with the backlog, it stays within the window and the prefetch.
 #[derive(Default)]
 pub(super) struct Credits {
+    /// The records that the handlers have room for, and the bytes of all records.
     window: Credit,
     /// Granted and not spent; negative if overdrawn.
     open: Credit,
-    /// Smallest grant while records wait, so that the broker reads many at once.
-    step_records: i64,
+    prefetch_records: i64,
+    /// Whether the prefetch follows the speed of the handlers.
+    is_adaptive: bool,
+    concurrency: usize,
+    /// Moving average of the time that a handler takes for a record.
+    record_time: Option<Duration>,
 }
 
 impl Credits {
@@ -33,12 +43,48 @@ impl Credits {
         let running = bounded(options.concurrency.saturating_mul(options.job_records_max));
         Credits {
             window: Credit {
-                records: running + prefetch,
+                records: running,
                 bytes: bounded(options.buffer_bytes).max(1),
             },
             open: Credit::default(),
-            step_records: prefetch / 2,
+            prefetch_records: prefetch,
+            is_adaptive: options.prefetch_records.is_none() && mode != GroupMode::Log,
+            concurrency: options.concurrency,
+            record_time: None,
         }
+    }
+
+    /// Takes the time for a record of a job that is done; none if it failed, since a handler that fails fast must not draw more.
+    pub(super) fn measure(&mut self, record_time: Option<Duration>) {
+        if !self.is_adaptive {
+            return;
+        }
+        let Some(time) = record_time else {
+            self.prefetch_records /= 2;
+            return;
+        };
+        let mean = self.record_time.map_or(time, |mean| (mean * 3 + time) / 4);
+        self.record_time = Some(mean);
+        let per_handler = (QUEUE_PREFETCH_TIME.as_micros() / mean.as_micros().max(1)) as usize;
+        let wanted = bounded(per_handler.saturating_mul(self.concurrency));
+        // It grows in steps, because one quick job proves little.
+        let allowed = QUEUE_PREFETCH_RECORDS_MAX.min(2 * self.prefetch_records + 1);
+        self.prefetch_records = wanted.min(allowed);
+    }
+
+    /// The handlers are slower than their finished jobs have shown.
+    pub(super) fn slow_down(&mut self) {
+        if self.is_adaptive {
+            self.prefetch_records = 0;
+        }
+    }
+
+    /// How many records of the backlog were fetched only because the handlers seemed fast.
+    pub(super) fn adapted_records(&self, backlog: &Backlog) -> usize {
+        let beyond = backlog
+            .records()
+            .saturating_sub(self.window.records as usize);
+        if self.is_adaptive { beyond } else { 0 }
     }
 
     pub(super) fn spend(&mut self, used: Credit) {
@@ -49,7 +95,8 @@ impl Credits {
     /// Credit for the room that is free, if that is worth a message. Handlers will take `records_left` more at most.
     pub(super) fn grant(&mut self, backlog: &Backlog, records_left: usize) -> Option<Credit> {
         let wanted = bounded(records_left.saturating_sub(backlog.waiting_records()));
-        let free_records = wanted.min(self.window.records - bounded(backlog.records()));
+        let held_max = self.window.records + self.prefetch_records;
+        let free_records = wanted.min(held_max - bounded(backlog.records()));
         let free_bytes = self.window.bytes - bounded(backlog.bytes());
         if free_records <= 0 || free_bytes <= 0 {
             return None;
@@ -58,7 +105,8 @@ impl Credits {
         let bytes = free_bytes.saturating_sub(self.open.bytes).max(0);
         let is_starved =
             backlog.waiting_records() == 0 && self.open.records.min(self.open.bytes) <= 0;
-        if !is_starved && records <= self.step_records && bytes <= self.window.bytes / 2 {
+        // While records wait, grants are large, so that the broker reads many at once.
+        if !is_starved && records <= self.prefetch_records / 2 && bytes <= self.window.bytes / 2 {
             return None;
         }
         self.open.records += records;

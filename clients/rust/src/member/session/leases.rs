@@ -6,7 +6,7 @@ use kelda_proto::limits::DELAY_MS_MAX;
 use kelda_proto::v1::{GroupRecords, SettleAction, Settlement};
 use tokio::time::Instant;
 
-use super::backlog::{Backlog, Place, Ticket};
+use super::backlog::{Backlog, Chunk, Place, Ticket};
 use super::duration;
 use super::settlements::Settlements;
 use crate::member::Verdict;
@@ -28,8 +28,12 @@ struct Lease {
     place: Place,
     /// Records that wait or run, at least one.
     offsets: BTreeSet<i64>,
+    /// Those whose handler has reached the extension limit.
+    unextended: BTreeSet<i64>,
     /// From then on, another member may have the records.
     ends_at: Instant,
+    /// When its handlers are told that it is lost, which takes more than a doubt. None: they were told.
+    lost_at: Option<Instant>,
     extension: Extension,
 }
 
@@ -49,7 +53,9 @@ impl Leases {
         let lease = self.held.entry(message.lease_id).or_insert_with(|| Lease {
             place: (message.topic.clone(), message.partition),
             offsets: BTreeSet::new(),
+            unextended: BTreeSet::new(),
             ends_at: now + left,
+            lost_at: Some(now + left),
             extension: Extension::DueAt(now + left / EXTENSIONS_PER_LEASE),
         });
         message.records.retain(|it| lease.offsets.insert(it.offset));
@@ -61,12 +67,29 @@ impl Leases {
             let lease = self.held.get(&chunk.lease_id);
             let is_released = lease.is_some_and(|lease| all || lease.ends_at <= now);
             if is_released {
-                let offsets: Vec<_> = chunk.records.iter().map(|it| it.offset).collect();
-                let release = settlement(&chunk.place, chunk.lease_id, SettleAction::Release);
-                self.settle(&release, &offsets);
+                self.release_chunk(chunk);
             }
             is_released
         });
+    }
+
+    pub(super) fn release_chunk(&mut self, chunk: &Chunk) {
+        let offsets: Vec<_> = chunk.records.iter().map(|it| it.offset).collect();
+        let release = settlement(&chunk.place, chunk.lease_id, SettleAction::Release);
+        self.settle(&release, &offsets);
+    }
+
+    /// Extends the records of a job no more. Its verdict is still sent.
+    pub(super) fn let_run_out(&mut self, ticket: &Ticket) {
+        if let Some(lease) = self.held.get_mut(&ticket.lease_id) {
+            lease.unextended.extend(&ticket.offsets);
+        }
+    }
+
+    /// The ids of the leases that were lost since the last call.
+    pub(super) fn take_lost(&mut self, now: Instant) -> impl Iterator<Item = u64> {
+        let held = self.held.iter_mut();
+        held.filter_map(move |(id, lease)| lease.lost_at.take_if(|at| *at <= now).map(|_| *id))
     }
 
     /// Asks for the extensions that are due.
@@ -76,19 +99,24 @@ impl Leases {
                 lease.extension = Extension::AskedAt(now);
                 let mut extend = settlement(&lease.place, *lease_id, SettleAction::Extend);
                 extend.duration_ms = Some(self.lease_ms);
-                self.settlements
-                    .push(&extend, lease.offsets.iter().copied());
+                let offsets = lease.offsets.difference(&lease.unextended);
+                self.settlements.push(&extend, offsets.copied());
             }
         }
     }
 
     pub(super) fn wake_at(&self) -> Option<Instant> {
-        self.held.values().filter_map(Lease::due_at).min()
+        let leases = self.held.values();
+        leases.filter_map(|it| it.due_at().or(it.lost_at)).min()
     }
 
-    pub(super) fn finish(&mut self, ticket: &Ticket, verdict: Verdict) {
+    /// Settles a job. A nack that `is_excused` costs no attempt.
+    pub(super) fn finish(&mut self, ticket: &Ticket, verdict: Verdict, is_excused: bool) {
         let (action, detail, delay) = match verdict {
             Verdict::Ack => (SettleAction::Ack, String::new(), None),
+            Verdict::Nack { delay, .. } if is_excused => {
+                (SettleAction::Release, String::new(), delay)
+            }
             Verdict::Nack { detail, delay } => (SettleAction::Nack, detail, delay),
             Verdict::Reject { detail } => (SettleAction::Reject, detail, None),
             Verdict::Stop => (SettleAction::Release, String::new(), None),
@@ -99,6 +127,7 @@ impl Leases {
         let decided = Settlement {
             detail: kept.unwrap_or_default().to_owned(),
             duration_ms: delay.map(|delay| delay.min(duration(DELAY_MS_MAX)).as_millis() as i64),
+            batch_failed: (action == SettleAction::Nack).then_some(ticket.offsets.len() > 1),
             ..settlement(&ticket.place, ticket.lease_id, action)
         };
         self.settle(&decided, &ticket.offsets);
@@ -116,6 +145,13 @@ impl Leases {
             // A late answer proves nothing: the broker does not refuse records that another member has settled.
             let is_sure = !is_refused && now < lease.ends_at;
             lease.ends_at = if is_sure { asked_at + length } else { now };
+            // A repeat on a new stream is also refused for records that were nacked since. Then the next extension decides.
+            let mut asked = settlement
+                .ranges
+                .iter()
+                .flat_map(|it| it.start_offset..it.end_offset);
+            let is_lost = is_refused && asked.all(|it| lease.offsets.contains(&it));
+            lease.lost_at = Some(if is_lost { now } else { asked_at + length });
         }
     }
 

@@ -1,10 +1,11 @@
 //! The bookkeeping of a member: events and verdicts go in, jobs and messages come out. Time is an argument.
 //!
 //! Records wait in `backlog`. `partitions` decides about them in LOG mode, `leases` in a queue; the other of the two
-//! stays empty.
+//! stays empty. `jobs` follows the records that run.
 
 mod backlog;
 mod credit;
+mod jobs;
 mod leases;
 mod partitions;
 mod settlements;
@@ -16,17 +17,18 @@ use kelda_proto::limits::DELAY_MS_MAX;
 use kelda_proto::v1::subscribe_request::Message;
 use kelda_proto::v1::subscribe_response::Event;
 use kelda_proto::v1::{
-    GroupMode, GroupRecords, RecordFormat, SubscribeCommit, SubscribeConfirm, SubscribeHello,
-    SubscribeSettle, SubscribeWelcome,
+    GroupMode, GroupRecords, RecordFormat, SettleAction, SubscribeCommit, SubscribeConfirm,
+    SubscribeHello, SubscribeSettle, SubscribeWelcome,
 };
 use tokio::time::Instant;
 
-use super::{Job, MemberOptions, Notice, Verdict};
+use super::{Member, MemberOptions, Notice, StopReason};
 use crate::error::Error;
 use backlog::Backlog;
 pub(super) use backlog::Ticket;
 use credit::Credits;
 use leases::Leases;
+pub(super) use partitions::Change;
 use partitions::Partitions;
 
 /// Most commits and settles on their way. Further verdicts gather meanwhile, and go in one message.
@@ -35,6 +37,9 @@ const UNCONFIRMED_MAX: usize = 4;
 const ENTRIES_MAX: usize = 1000;
 /// How many times a stopped member repeats commits that the broker could not check: a partition may have no leader for long.
 const LAST_REPEATS_MAX: u32 = 3;
+/// The defaults of the contract.
+const SESSION_TIMEOUT_MS: i32 = 10_000;
+const PROCESSING_TIMEOUT_MS: i32 = 300_000;
 
 /// All that a member knows, across its streams.
 pub(super) struct Session {
@@ -54,6 +59,16 @@ pub(super) struct Session {
     records_left: usize,
     /// How many times it has repeated commits since it stopped and its last job ended.
     last_repeats: u32,
+    /// How long the lease of a running job is extended.
+    pub(super) extension_limit: Option<Duration>,
+    /// How many of the running jobs have reached it. They are the oldest.
+    hung_count: usize,
+    /// When the broker's last event came.
+    heard_at: Option<Instant>,
+    /// Without a stream: when the broker may end the session.
+    expires_at: Option<Instant>,
+    /// A handler gave up records of a partition that has stayed. Only a new stream brings them again.
+    needs_new_stream: bool,
     failure: Option<Error>,
     notices: Vec<Notice>,
 }
@@ -65,6 +80,18 @@ impl Session {
         if hello.client_version.is_empty() {
             hello.client_version = concat!("kelda-rust/", env!("CARGO_PKG_VERSION")).to_owned();
         }
+        if hello.revoke_timeout_ms == 0 {
+            // Older brokers take 0 for 30 seconds, and refuse more than an hour.
+            hello.revoke_timeout_ms = match hello.processing_timeout_ms {
+                0 => PROCESSING_TIMEOUT_MS,
+                timeout_ms @ 1000..=3_600_000 => timeout_ms,
+                _ => 0,
+            };
+        }
+        let extension_limit = match hello.processing_timeout_ms {
+            0 => Member::EXTENSION_LIMIT,
+            timeout_ms => duration(timeout_ms.into()),
+        };
         options.concurrency = options.concurrency.max(1);
         options.job_records_max = options.job_records_max.max(1);
         let records_max = options.records_max.and_then(|max| max.try_into().ok());
@@ -80,6 +107,11 @@ impl Session {
             correlation_id: 0,
             records_left: records_max.unwrap_or(usize::MAX),
             last_repeats: 0,
+            extension_limit: Some(extension_limit),
+            hung_count: 0,
+            heard_at: None,
+            expires_at: None,
+            needs_new_stream: false,
             failure: None,
             notices: Vec::new(),
         }
@@ -94,8 +126,27 @@ impl Session {
         &self.hello.group
     }
 
+    /// Names no topics in later hellos. False if that changes nothing, or if it has never joined.
+    pub(super) fn forget_topics(&mut self) -> bool {
+        self.heard_at.is_some() && self.hello.topics.take().is_some()
+    }
+
+    pub(super) fn needs_new_stream(&self) -> bool {
+        self.needs_new_stream
+    }
+
+    /// The stream has broken.
+    pub(super) fn disconnect(&mut self) {
+        let timeout_ms = match self.hello.session_timeout_ms {
+            0 => SESSION_TIMEOUT_MS,
+            timeout_ms => timeout_ms,
+        };
+        self.expires_at = self.heard_at.map(|at| at + duration(timeout_ms.into()));
+    }
+
     /// Takes an event of the broker.
     pub(super) fn take(&mut self, event: Event, now: Instant) -> Result<(), Error> {
+        self.heard_at = Some(now);
         match event {
             Event::Welcome(welcome) => self.welcome(welcome),
             Event::Records(records) => self.records(records, now)?,
@@ -109,8 +160,7 @@ impl Session {
             Event::Throttled(throttle) => self.notices.push(Notice::Throttled(throttle)),
             // Its interval is the pause before the repeat.
             Event::Heartbeat(_) if self.waits_to_repeat() => {
-                let is_idle = self.records_left == 0 && self.backlog.job_count() == 0;
-                self.last_repeats += u32::from(is_idle);
+                self.last_repeats += u32::from(self.is_idle());
                 self.partitions.repeat_unchecked();
             }
             Event::Heartbeat(_) | Event::Drain(_) => {}
@@ -118,52 +168,15 @@ impl Session {
         Ok(())
     }
 
-    /// Extends leases, and releases records that will not start. It MUST come before [`Session::start`].
+    /// Signals handlers, extends leases, and releases records that will not start. It MUST come before [`Session::start`].
     pub(super) fn tick(&mut self, now: Instant) {
         // Without running jobs the member is about to leave, which releases all. Before that, they could come back to it. So it
         // releases them only if it would have to extend them.
-        let is_due = || self.wake_at().is_some_and(|at| at <= now);
-        let release_all = self.records_left == 0 && (self.backlog.job_count() > 0 || is_due());
+        let is_due = || self.leases.wake_at().is_some_and(|at| at <= now);
+        let release_all = self.records_left == 0 && (!self.is_idle() || is_due());
         self.leases.release(now, release_all, &mut self.backlog);
+        self.watch_jobs(now);
         self.leases.extend(now);
-    }
-
-    /// When [`Session::tick`] has a lease to extend.
-    pub(super) fn wake_at(&self) -> Option<Instant> {
-        self.leases.wake_at()
-    }
-
-    /// The next job that may run now.
-    pub(super) fn start(&mut self) -> Option<(Job, Ticket)> {
-        if self.records_left == 0 || self.backlog.job_count() >= self.options.concurrency {
-            return None;
-        }
-        let records_max = self.options.job_records_max.min(self.records_left);
-        let (job, ticket) = self.backlog.start(self.hello.mode(), records_max)?;
-        self.records_left -= job.records.len();
-        self.partitions.start(&ticket);
-        Some((job, ticket))
-    }
-
-    /// Takes the verdict of a job.
-    pub(super) fn finish(&mut self, ticket: &Ticket, verdict: Verdict) {
-        self.backlog.finish(ticket);
-        if verdict == Verdict::Stop {
-            self.stop();
-        }
-        if self.hello.mode() != GroupMode::Log {
-            return self.leases.finish(ticket, verdict);
-        }
-        self.partitions.finish(ticket, verdict == Verdict::Ack);
-        if let Verdict::Nack { detail, .. } | Verdict::Reject { detail } = verdict {
-            self.stop();
-            self.failure.get_or_insert(Error::Unprocessed {
-                topic: ticket.place.0.clone(),
-                partition: ticket.place.1.unsigned_abs(),
-                offset: ticket.offsets[0].unsigned_abs(),
-                detail,
-            });
-        }
     }
 
     /// The next message for the stream.
@@ -187,7 +200,15 @@ impl Session {
     }
 
     fn credit(&mut self) -> Option<Message> {
-        let credit = self.credits.grant(&self.backlog, self.records_left);
+        let free_handlers = self.options.concurrency - self.backlog.running().len();
+        let wanted = match self.hung_count {
+            0 => usize::MAX,
+            // No record should wait behind a handler that hangs.
+            _ => free_handlers.saturating_mul(self.options.job_records_max),
+        };
+        let credit = self
+            .credits
+            .grant(&self.backlog, wanted.min(self.records_left));
         credit.map(Message::Credit)
     }
 
@@ -195,22 +216,54 @@ impl Session {
         self.notices.drain(..)
     }
 
-    /// Starts no more jobs.
+    pub(super) fn changes(&mut self) -> Vec<Change> {
+        self.partitions.changes()
+    }
+
+    /// Starts no more jobs, and signals those that run.
     pub(super) fn stop(&mut self) {
         self.records_left = 0;
+        self.signal_all(StopReason::Shutdown);
+    }
+
+    /// The session is over, with its partitions and leases.
+    pub(super) fn lose_all(&mut self) {
+        self.signal_all(StopReason::Lost);
+        self.backlog.remove(|_| true);
+        self.partitions.assign(Vec::new(), &mut self.backlog);
+        self.leases = Leases::default();
+        self.unconfirmed.clear();
+    }
+
+    /// Whether it has stopped, and its last job has ended.
+    pub(super) fn is_idle(&self) -> bool {
+        self.records_left == 0 && self.backlog.running().is_empty()
+    }
+
+    /// Whether the broker has yet to confirm a commit, an ack, a nack or a reject.
+    pub(super) fn owes_results(&self) -> bool {
+        let sent = self
+            .unconfirmed
+            .iter()
+            .flat_map(|(_, message)| match message {
+                Message::Settle(settle) => settle.settlements.as_slice(),
+                _ => &[],
+            });
+        let mut settlements = sent.chain(self.leases.settlements.iter());
+        settlements.any(|it| !matches!(it.action(), SettleAction::Extend | SettleAction::Release))
+            || self.partitions.is_committing()
     }
 
     /// Whether it has stopped, and the broker has confirmed the verdicts of all jobs.
     pub(super) fn is_finished(&self) -> bool {
-        self.records_left == 0
-            && self.backlog.job_count() == 0
+        self.is_idle()
             && !self.has_verdicts()
             && self.unconfirmed.is_empty()
             && !self.waits_to_repeat()
     }
 
-    pub(super) fn result(self) -> Result<(), Error> {
-        self.failure.map_or(Ok(()), Err)
+    pub(super) fn result(&self) -> Result<(), Error> {
+        self.failure.clone().map_or(Ok(()), Err)
     }
 
     fn waits_to_repeat(&self) -> bool {
@@ -241,10 +294,7 @@ impl Session {
 
     fn welcome(&mut self, welcome: SubscribeWelcome) {
         if !welcome.resumed && !self.hello.resume_token.is_empty() {
-            self.backlog.remove(|_| true);
-            self.partitions = Partitions::default();
-            self.leases = Leases::default();
-            self.unconfirmed.clear();
+            self.lose_all();
             self.hello.last_lease_id = 0;
             self.notices.push(Notice::SessionLost);
         }
@@ -254,8 +304,8 @@ impl Session {
         self.sent_count = 0;
         self.hello.mode = welcome.mode;
         self.hello.resume_token = welcome.resume_token;
-        // An operator may change them while this member runs.
-        self.hello.topics = None;
+        self.expires_at = None;
+        self.needs_new_stream = false;
         self.notices.push(Notice::Joined {
             member_id: welcome.member_id,
             resumed: welcome.resumed,
@@ -276,7 +326,7 @@ impl Session {
             self.hello.last_lease_id = self.hello.last_lease_id.max(message.lease_id);
             self.leases.admit(&mut message, now);
         }
-        self.backlog.push(message);
+        self.backlog.push(message, now);
         Ok(())
     }
 

@@ -10,6 +10,13 @@ use kelda_proto::v1::{
 
 use super::ENTRIES_MAX;
 use super::backlog::{Backlog, Place, Ticket};
+use crate::member::StopReason;
+
+/// A call that the program's listeners are owed, with at least one partition.
+pub(in crate::member) enum Change {
+    Assigned(Vec<AssignedPartition>),
+    Revoked(Vec<AssignedPartition>),
+}
 
 #[derive(Default)]
 pub(super) struct Partitions {
@@ -20,6 +27,7 @@ pub(super) struct Partitions {
     unchecked: BTreeSet<Place>,
     /// Those of `owned` whose revoke is still to be answered.
     revoking: BTreeSet<Place>,
+    changes: Vec<Change>,
 }
 
 /// A partition in one epoch.
@@ -39,6 +47,8 @@ struct Owned {
     is_running: bool,
     /// Whether the broker has yet to check the commit of `done_offset`.
     is_committing: bool,
+    /// The assignment, until the program is told of its end.
+    announced: Option<AssignedPartition>,
 }
 
 impl Partitions {
@@ -53,14 +63,17 @@ impl Partitions {
 
     pub(super) fn assign(&mut self, partitions: Vec<AssignedPartition>, backlog: &mut Backlog) {
         let mut lost = mem::take(&mut self.owned);
+        let mut gained = Vec::new();
         for assigned in partitions {
             let (epoch, topic_id) = (assigned.epoch, assigned.topic_id);
-            let place = (assigned.topic, assigned.partition);
+            let place = (assigned.topic.clone(), assigned.partition);
             let kept = match lost.get(&place) {
                 Some(old) if (old.epoch, old.topic_id) == (epoch, topic_id) => lost.remove(&place),
                 _ => None,
             };
+            gained.extend(kept.is_none().then(|| assigned.clone()));
             let new = Owned {
+                announced: Some(assigned),
                 epoch,
                 topic_id,
                 ..Owned::default()
@@ -71,6 +84,16 @@ impl Partitions {
         self.uncommitted.retain(|place| !lost.contains_key(place));
         self.unchecked.retain(|place| !lost.contains_key(place));
         self.revoking.retain(|place| !lost.contains_key(place));
+        for ticket in backlog
+            .running()
+            .iter()
+            .filter(|it| lost.contains_key(&it.place))
+        {
+            ticket.context.stop(StopReason::Lost);
+        }
+        let lost = lost.into_values().filter_map(|it| it.announced);
+        self.announce(Change::Revoked, lost.collect());
+        self.announce(Change::Assigned, gained);
     }
 
     pub(super) fn revoke(&mut self, partitions: Vec<AssignedPartition>, backlog: &mut Backlog) {
@@ -81,6 +104,34 @@ impl Partitions {
             }
         }
         backlog.remove(|chunk| self.revoking.contains(&chunk.place));
+        for ticket in backlog
+            .running()
+            .iter()
+            .filter(|it| self.revoking.contains(&it.place))
+        {
+            ticket.context.stop(StopReason::Revoked);
+        }
+    }
+
+    /// The changes since the last call. A revoke counts when its job has ended.
+    pub(super) fn changes(&mut self) -> Vec<Change> {
+        let idle = self.revoking.iter().filter_map(|place| {
+            let owned = self.owned.get_mut(place).filter(|it| !it.is_running)?;
+            owned.announced.take()
+        });
+        let idle = idle.collect();
+        self.announce(Change::Revoked, idle);
+        mem::take(&mut self.changes)
+    }
+
+    fn announce(
+        &mut self,
+        change: fn(Vec<AssignedPartition>) -> Change,
+        partitions: Vec<AssignedPartition>,
+    ) {
+        if !partitions.is_empty() {
+            self.changes.push(change(partitions));
+        }
     }
 
     /// Leaves only the records that are this member's, and that no handler has had in this epoch.
@@ -139,11 +190,23 @@ impl Partitions {
         }
     }
 
-    pub(super) fn finish(&mut self, ticket: &Ticket, is_done: bool) {
-        let owned = self.owned.get_mut(&ticket.place);
-        if owned.is_some_and(|owned| mem::take(&mut owned.is_running)) && is_done {
+    /// True if this member must read the job's records again before any later one.
+    pub(super) fn finish(&mut self, ticket: &Ticket, is_done: bool) -> bool {
+        let Some(owned) = self.owned.get_mut(&ticket.place).filter(|it| it.is_running) else {
+            return false;
+        };
+        owned.is_running = false;
+        if is_done {
             self.commit(ticket.place.clone(), ticket.end_offset());
+            return false;
         }
+        owned.started_offset = ticket.offsets[0];
+        !self.revoking.contains(&ticket.place)
+    }
+
+    /// Whether the broker has yet to check a commit.
+    pub(super) fn is_committing(&self) -> bool {
+        self.owned.values().any(|it| it.is_committing)
     }
 
     pub(super) fn has_commits(&self) -> bool {
@@ -158,7 +221,7 @@ impl Partitions {
             epoch: self.owned[&place].epoch,
             topic: place.0,
             partition: place.1,
-            metadata: String::new(),
+            ..GroupOffset::default()
         });
         offsets.collect()
     }

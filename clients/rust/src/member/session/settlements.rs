@@ -21,6 +21,10 @@ impl Settlements {
         self.0.is_empty()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Settlement> {
+        self.0.iter().map(|it| &it.0)
+    }
+
     pub(super) fn push(&mut self, settlement: &Settlement, offsets: impl Iterator<Item = i64>) {
         // Only acks may pass others: an extension after a nack of its record would be refused.
         let reach = match settlement.action() {

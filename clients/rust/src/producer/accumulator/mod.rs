@@ -11,6 +11,7 @@ use kelda_proto::v1::LogRecord;
 use kelda_proto::{batch, partitioner};
 use tokio::time::Instant;
 
+use super::ProducerOptions;
 use super::delivery::{Completion, Delivery};
 
 /// When a batch is full or due, and how much may be held.
@@ -158,6 +159,9 @@ impl Accumulator {
 
     /// Seals the batches that are due, as far as there is room for them.
     pub(super) fn seal_due(&mut self, now: Instant) {
+        if self.bounds.linger == ProducerOptions::LINGER_AUTO && self.sealed_count == 0 {
+            self.press();
+        }
         while let Some((id, partition)) = self.oldest_open() {
             if self.due_at(id, partition).is_none_or(|due| due > now) || !self.seal(partition) {
                 return;
@@ -216,7 +220,8 @@ impl Accumulator {
     /// The topic has these bounds and this many partitions now.
     pub(super) fn adapt(&mut self, bounds: Bounds, partition_count: u32) {
         self.bounds = bounds;
-        self.partition_count = partition_count;
+        // A node that is behind may tell of fewer, but a topic never shrinks.
+        self.partition_count = self.partition_count.max(partition_count);
     }
 
     /// Stops waiting for the results of batches that were taken: a panic has lost them.

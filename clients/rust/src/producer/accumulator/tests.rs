@@ -238,3 +238,19 @@ proptest! {
         prop_assert_eq!(accumulator.buffered_bytes, 0);
     }
 }
+
+#[test]
+fn by_default_a_batch_waits_only_while_another_is_on_its_way() {
+    let (now, linger) = (Instant::now(), ProducerOptions::default().linger);
+    let mut accumulator = Accumulator::new(Bounds { linger, ..bounds() }, 1, Some(0));
+    let mut sealed = Vec::from_iter((0..3).filter_map(|_| {
+        push(&mut accumulator, &record(None, 1), now);
+        accumulator.seal_due(now);
+        accumulator.take_sealed()
+    }));
+    let first = sealed.remove(0);
+    assert_eq!((first.record_count, sealed.len()), (1, 0));
+    accumulator.resolve(first.id, first.records.len());
+    accumulator.seal_due(now);
+    assert_eq!(take_all(&mut accumulator), [(0, 2)]);
+}

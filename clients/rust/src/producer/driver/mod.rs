@@ -1,6 +1,7 @@
 //! The task behind a producer: owns outbox and stream, sends what is due, takes acks, and opens a new stream when
 //! the old one breaks.
 
+mod reopen;
 mod results;
 
 use std::panic::AssertUnwindSafe;
@@ -14,9 +15,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::accumulator::Sealed;
 use super::doubt::Doubt;
-use super::limits::Limits;
 use super::outbox::Outbox;
-use super::stream::{Session, Stream};
+use super::stream::{Answer, Stream};
 use super::target::Target;
 use super::wire::{pack, position};
 use super::{ProducerOptions, Shared};
@@ -133,14 +133,9 @@ impl Driver {
             }
             // All are safe to cancel: an ack stays in the stream, a notice in the Notify, a check in the doubt.
             tokio::select! {
-                ack = stream.ack() => {
-                    self.outbox.heard(Instant::now());
-                    let leave = match ack {
-                        Ok(Some(ack)) => self.take_ack(ack),
-                        Ok(None) => {
-                            self.throttled(Duration::ZERO);
-                            None
-                        }
+                answer = stream.answer() => {
+                    let leave = match answer {
+                        Ok(answer) => self.take_answer(answer),
                         Err(error) => Some(broken(self.target.client.renew(error, stream.token))),
                     };
                     if let Some(leave) = leave {
@@ -151,66 +146,6 @@ impl Driver {
                 () = self.idle(ack_due) => {}
             }
         }
-    }
-
-    /// Opens a stream as soon as there is something to send, however often it takes. Nothing: the producer was
-    /// closed with nothing left to send.
-    async fn reopen(&mut self) -> Result<Option<Stream>, Error> {
-        loop {
-            let now = Instant::now();
-            self.expire(now);
-            self.gather(now);
-            if self.is_finished() {
-                return Ok(None);
-            }
-            if self.outbox.is_empty() {
-                self.idle(None).await;
-                continue;
-            }
-            match self.open().await {
-                // An epoch given up meanwhile.
-                Ok(stream) if stream.session.epoch != self.outbox.epoch() => {}
-                Ok(stream) => return Ok(Some(stream)),
-                Err(error) if error.retryable() => {
-                    self.pool_failed |= error.blames_server();
-                    self.pause(&error).await;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Opens a stream; deadlines go on meanwhile.
-    async fn open(&mut self) -> Result<Stream, Error> {
-        let session = Session {
-            id: self.session_id.clone(),
-            epoch: self.outbox.epoch(),
-            // By this producer: what has no ack is sent again, whatever became of it.
-            may_be_known: false,
-        };
-        let target = Arc::clone(&self.target);
-        let failed = self.pool_failed.then_some(self.pool.generation);
-        let mut opening = std::pin::pin!(target.open(failed, session));
-        let (pool, opened) = loop {
-            // The opening is not dropped, so it gets on however often deadlines pass.
-            tokio::select! {
-                done = &mut opening => break done?,
-                () = self.idle(None) => {
-                    let now = Instant::now();
-                    self.expire(now);
-                    self.gather(now);
-                }
-            }
-        };
-        // If it fails on these connections, the next attempt replaces them and not those before.
-        self.pool = pool;
-        self.pool_failed = false;
-        let (stream, welcome) = opened?;
-        let mut state = self.shared.lock();
-        state.limits = Limits::new(&welcome.limits, &target.options);
-        let bounds = state.limits.bounds(&target.options);
-        state.accumulator.adapt(bounds, welcome.partition_count);
-        Ok(stream)
     }
 
     /// Seals what is due and sends what the window allows.
@@ -274,6 +209,19 @@ impl Driver {
         self.outbox.renew(Instant::now());
         let throttled = &mut self.shared.lock().summary.throttled;
         *throttled = Some(throttled.unwrap_or_default().saturating_add(told));
+    }
+
+    fn take_answer(&mut self, answer: Answer) -> Option<Leave> {
+        self.outbox.heard(Instant::now());
+        match answer {
+            Answer::Ack(ack) => return self.take_ack(ack),
+            Answer::Throttled => self.throttled(Duration::ZERO),
+            Answer::Update(update) => {
+                let partition_count = update.partition_count.try_into().unwrap_or_default();
+                self.adapt(&update.limits.unwrap_or_default(), partition_count);
+            }
+        }
+        None
     }
 
     fn take_ack(&mut self, ack: ProduceAck) -> Option<Leave> {
@@ -380,6 +328,10 @@ impl Drop for Driver {
     fn drop(&mut self) {
         let is_stopped = self.shared.lock().stopped.is_some();
         if !is_stopped && !self.is_finished() {
+            // A producer in a static is never dropped, but its runtime is.
+            if !self.shared.lock().closing {
+                self.shared.abandon();
+            }
             self.stop(&Error::Closed);
         }
     }

@@ -97,7 +97,7 @@ impl Driver {
     /// Gives a batch its result.
     pub(super) fn resolve(&self, sealed: Sealed, bytes: usize, outcome: Outcome, duplicate: bool) {
         let count = u64::from(sealed.record_count);
-        {
+        let outcome = {
             let mut state = self.shared.lock();
             state.accumulator.resolve(sealed.id, bytes);
             match &outcome {
@@ -114,7 +114,8 @@ impl Driver {
                     state.unflushed.get_or_insert_with(|| error.clone());
                 }
             }
-        }
+            outcome.map_err(|error| state.losses.add(count, error))
+        };
         if let Some(completion) = sealed.completion {
             completion.complete(outcome);
         }

@@ -45,7 +45,7 @@ impl Sending {
         if !span.is_recording() {
             return;
         }
-        let taken = taken.cloned().map_err(Error::clone);
+        let taken = taken.map(Delivery::for_trace).map_err(Error::clone);
         tokio::spawn(async move {
             match async { taken?.await }.await {
                 Ok(at) => span.set_attribute(KeyValue::new(PARTITION, at.partition.to_string())),

@@ -8,11 +8,11 @@ use futures::FutureExt as _;
 use kelda_client::v1::subscribe_request::Message;
 use kelda_client::v1::subscribe_response::Event;
 use kelda_client::v1::*;
-use kelda_client::{MemberOptions, Verdict};
+use kelda_client::{Error, MemberOptions, Verdict};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{Node, Shared, Subscription, client, status};
+use crate::support::{Node, Shared, Subscription, before_any_timeout, client, status};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const NEVER_MS: i32 = 600_000;
@@ -26,6 +26,13 @@ impl Subscription {
             }
         };
         timeout(PATIENCE, called).await.expect("the member calls");
+    }
+
+    /// Ends the next stream without a welcome.
+    async fn refuse(shared: &Shared, reason: ErrorReason) {
+        Self::called(shared).await;
+        let stream = shared.lock().subscriptions.pop_front();
+        stream.expect("a stream").end(reason);
     }
 
     /// Welcomes the next stream.
@@ -186,4 +193,81 @@ async fn a_panic_is_a_nack_and_no_handler_starts_without_a_stream() {
     };
     assert_eq!(settle.settlements[0].action(), SettleAction::Nack);
     started.wait_for(|count| *count == 2).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_member_outlasts_the_attempts_of_a_call_and_keeps_its_topics_unless_they_are_refused() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let topics = Some(GroupTopics {
+        prefix: "own".to_owned(),
+        ..Default::default()
+    });
+    let hello = SubscribeHello {
+        topics: topics.clone(),
+        ..Default::default()
+    };
+    client
+        .member(hello, MemberOptions::default())
+        .spawn(|_, _| pending());
+    drop(Subscription::accept(&shared, NEVER_MS).await);
+    for _ in 0..client.options().retry.attempts {
+        Subscription::refuse(&shared, ErrorReason::NoLeader).await;
+    }
+    assert_eq!(
+        Subscription::accept(&shared, NEVER_MS).await.1.topics,
+        topics
+    );
+    Subscription::refuse(&shared, ErrorReason::GroupMismatch).await;
+    assert_eq!(Subscription::accept(&shared, NEVER_MS).await.1.topics, None);
+}
+
+#[tokio::test]
+async fn a_member_whose_client_is_closed_while_it_reconnects_resumes_to_leave() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let member = || client.member(SubscribeHello::default(), MemberOptions::default());
+    member().spawn(|_, _| pending());
+    drop(Subscription::accept(&shared, NEVER_MS).await);
+    Subscription::called(&shared).await;
+    let _unanswered = shared.lock().subscriptions.pop_front();
+    let broker = async {
+        let (mut last, hello) = Subscription::accept(&shared, NEVER_MS).await;
+        assert_eq!(hello.resume_token, "+");
+        assert_eq!(last.find(|_| true).await, None);
+    };
+    assert_eq!(tokio::join!(client.close(), broker).0, Ok(()));
+    assert_eq!(
+        member().run(|_| pending(), pending()).await,
+        Err(Error::ClientClosed)
+    );
+}
+
+#[tokio::test]
+async fn a_client_raises_the_error_of_a_member_unless_its_close_has() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    for is_seen in [false, true] {
+        let client = client(&[&node]).await;
+        let (tell, mut told) = watch::channel(String::new());
+        let member = client.member(SubscribeHello::default(), MemberOptions::default());
+        let member = member.on_notice(move |it| drop(tell.send_replace(it.to_string())));
+        let member = member.spawn(|_, _| pending());
+        Subscription::refuse(&shared, ErrorReason::MemberFenced).await;
+        before_any_timeout(told.wait_for(|it| it.contains("has ended")))
+            .await
+            .unwrap();
+        let closed = if is_seen {
+            member.close().await
+        } else {
+            client.close().await
+        };
+        assert_eq!(
+            closed.unwrap_err().reason(),
+            Some(ErrorReason::MemberFenced)
+        );
+        assert_eq!(client.close().await, Ok(()));
+    }
 }

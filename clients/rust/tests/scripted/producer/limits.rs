@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
+use kelda_client::v1::{Limits, ProduceUpdate};
+
 use super::*;
 
 #[tokio::test]
@@ -125,4 +127,44 @@ async fn a_panic_of_the_driver_leaves_nobody_waiting() {
     let flushed = before_any_timeout(producer.flush()).await;
     assert_eq!(flushed, Err(Error::Closed));
     assert_eq!(deliveries.remove(1).await, Err(Error::Closed));
+}
+
+#[tokio::test]
+async fn an_update_sets_partitions_and_limits() {
+    let shared = Shared::new(1);
+    shared.lock().update = Some(ProduceUpdate {
+        partition_count: 2,
+        limits: Some(Limits {
+            record_bytes_max: 4,
+            ..Limits::default()
+        }),
+    });
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let producer = client.producer(TOPIC, single()).await.unwrap();
+    offsets(send(&producer, 0..1).await).await;
+    assert!(matches!(
+        producer.post(&record(1)).await,
+        Err(Error::Batch(_))
+    ));
+    let delivery = producer.send_to(1, LogRecord::default()).await.unwrap();
+    assert_eq!(delivery.await.unwrap().partition, 1);
+}
+
+#[tokio::test]
+async fn an_idle_producer_whose_stream_broke_learns_of_new_partitions() {
+    let shared = Shared::new(1);
+    let (one, other) = (Node::start(&shared), Node::start(&shared));
+    let frozen = other.freeze();
+    let client = client(&[&one, &other]).await;
+    let producer = client.producer(TOPIC, single()).await.unwrap();
+    shared.lock().partition_count = 2;
+    drop((one, frozen));
+    before_any_timeout(async {
+        while producer.send_to(1, record(0)).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    assert_eq!(producer.close().await.unwrap().acknowledged, 1);
 }

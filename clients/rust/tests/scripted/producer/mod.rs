@@ -1,6 +1,7 @@
 //! Producers against a broker with scripted faults.
 
 mod limits;
+mod losses;
 mod servers;
 
 use std::time::Duration;

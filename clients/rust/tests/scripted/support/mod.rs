@@ -44,6 +44,8 @@ pub(crate) struct Cluster {
     pub(crate) append_time: Duration,
     /// Send a message of a later version before each ack.
     pub(crate) is_newer: bool,
+    /// Sent before the next ack, if the hello asks for it.
+    pub(crate) update: Option<ProduceUpdate>,
     /// The first messages of all produce streams.
     pub(crate) hellos: Vec<ProduceHello>,
     /// What happens to the consume streams to come.
@@ -75,6 +77,7 @@ impl Shared {
             retry_after: None,
             append_time: Duration::ZERO,
             is_newer: false,
+            update: None,
             hellos: Vec::new(),
             scripts: VecDeque::new(),
             consumes: Vec::new(),

@@ -74,6 +74,10 @@ impl ProduceService for Shared {
                 if shared.lock().is_newer {
                     let _ = answers.send(Ok(ProduceStreamResponse::default())).await;
                 }
+                let update = shared.lock().update.take_if(|_| hello.with_updates);
+                if let Some(update) = update {
+                    let _ = answers.send(said(Said::Update(update))).await;
+                }
                 let answer = shared.lock().append(&hello, &append);
                 let (answer, broken) = match answer {
                     Ok(None) => continue,

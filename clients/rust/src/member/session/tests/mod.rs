@@ -1,8 +1,11 @@
+mod signals;
+
 use std::ops::Range;
 
 use kelda_proto::v1::{self, AssignedPartition, SubscribeAssign, SubscribeRevoke};
 
 use super::*;
+use crate::member::Verdict;
 
 const LEASE_MS: i32 = 3000;
 
@@ -23,6 +26,15 @@ impl Stage {
                 ..Default::default()
             },
         )
+    }
+
+    fn prefetching(concurrency: usize, records: usize) -> Self {
+        let options = MemberOptions {
+            concurrency,
+            prefetch_records: Some(records),
+            ..Default::default()
+        };
+        Self::with(GroupMode::Queue, options)
     }
 
     fn with(mode: GroupMode, options: MemberOptions) -> Self {
@@ -68,7 +80,7 @@ impl Stage {
                 key: Some(format!("{}", offset % 10).into()),
                 ..Default::default()
             }),
-            delivery_count: 0,
+            ..Default::default()
         };
         let records = offsets.end - offsets.start;
         self.take(Event::Records(GroupRecords {
@@ -115,7 +127,7 @@ impl Stage {
     fn start(&mut self) -> Vec<u64> {
         self.session.tick(self.now);
         let mut offsets = Vec::new();
-        while let Some((job, ticket)) = self.session.start() {
+        while let Some((job, ticket)) = self.session.start(self.now) {
             offsets.extend(job.records.iter().map(|record| record.offset));
             self.running.push(ticket);
         }
@@ -125,7 +137,7 @@ impl Stage {
     fn finish(&mut self, offset: i64, verdict: Verdict) {
         let index = self.running.iter().position(|it| it.offsets[0] == offset);
         let ticket = self.running.remove(index.unwrap());
-        self.session.finish(&ticket, verdict);
+        self.session.finish(&ticket, verdict, self.now);
     }
 
     /// All messages but credits, in short.
@@ -180,7 +192,7 @@ fn log() -> Stage {
 
 /// Lease 5 with three records, of which the first runs.
 fn queue() -> Stage {
-    let mut stage = Stage::new(GroupMode::Queue, 1);
+    let mut stage = Stage::prefetching(1, 2);
     stage.deliver(5, 0..3);
     assert_eq!(stage.start(), [0]);
     stage
@@ -412,7 +424,7 @@ fn a_shutdown_releases_waiting_records_and_waits_for_jobs_and_confirms() {
 
 #[test]
 fn credit_covers_only_the_free_room_also_on_a_new_stream() {
-    let mut stage = Stage::new(GroupMode::Queue, 3);
+    let mut stage = Stage::prefetching(3, 0);
     assert_eq!(stage.credit(), Some((3, 16 << 20)));
     stage.deliver(1, 0..3);
     stage.start();

@@ -1,0 +1,52 @@
+//! The callbacks of a member, and its default log.
+
+use std::collections::HashMap;
+use std::mem;
+
+use kelda_proto::v1::AssignedPartition;
+
+use super::Notice;
+use super::session::{Change, Session};
+use crate::log::Limiter;
+
+type PartitionListener = Box<dyn FnMut(&[AssignedPartition]) + Send>;
+
+pub(super) struct Listeners {
+    pub(super) notice: Box<dyn FnMut(Notice) + Send>,
+    pub(super) assign: PartitionListener,
+    pub(super) revoke: PartitionListener,
+}
+
+impl Listeners {
+    pub(super) fn new(group: &str) -> Self {
+        Listeners {
+            notice: Box::new(logger(group.to_owned())),
+            assign: Box::new(|_| {}),
+            revoke: Box::new(|_| {}),
+        }
+    }
+
+    /// Passes on all that has happened since the last call.
+    pub(super) fn tell(&mut self, session: &mut Session) {
+        session.notices().for_each(&mut self.notice);
+        for change in session.changes() {
+            match change {
+                Change::Assigned(partitions) => (self.assign)(&partitions),
+                Change::Revoked(partitions) => (self.revoke)(&partitions),
+            }
+        }
+    }
+}
+
+fn logger(group: String) -> impl FnMut(Notice) + Send {
+    // One for each kind, so that failing handlers cannot hide a gap.
+    let mut limiters = HashMap::<_, Limiter>::new();
+    let mut is_disconnected = false;
+    move |notice| {
+        is_disconnected |= matches!(notice, Notice::Disconnected(_));
+        if !matches!(notice, Notice::Joined { .. }) || mem::take(&mut is_disconnected) {
+            let limiter = limiters.entry(mem::discriminant(&notice)).or_default();
+            limiter.warn(format!("consumer group {group}: {notice}"));
+        }
+    }
+}

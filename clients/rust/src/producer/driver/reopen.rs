@@ -1,0 +1,97 @@
+//! The next stream of a producer, and the changes of its topic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kelda_proto::v1;
+use tokio::time::Instant;
+
+use super::Driver;
+use crate::client::FOREVER;
+use crate::error::Error;
+use crate::producer::limits::Limits;
+use crate::producer::stream::{Session, Stream};
+use crate::random;
+
+impl Driver {
+    /// Opens a stream, however many attempts it takes. Nothing: the producer was closed with nothing left to send.
+    pub(super) async fn reopen(&mut self) -> Result<Option<Stream>, Error> {
+        let mut idle_until = Instant::now() + idle_pause();
+        loop {
+            let now = Instant::now();
+            self.expire(now);
+            self.gather(now);
+            if self.is_finished() {
+                return Ok(None);
+            }
+            let is_idle = self.outbox.is_empty();
+            if is_idle && now < idle_until {
+                self.idle(Some(idle_until)).await;
+                continue;
+            }
+            let error = match self.open().await {
+                // An epoch given up meanwhile.
+                Ok(Some(stream)) if stream.session.epoch != self.outbox.epoch() => continue,
+                Ok(stream) => return Ok(stream),
+                Err(error) => error,
+            };
+            self.pool_failed |= error.blames_server();
+            match (is_idle, error.retryable()) {
+                (false, true) => self.pause(&error).await,
+                (false, false) => return Err(error),
+                (true, true) => {
+                    let asked = error.retry_after().unwrap_or_default();
+                    idle_until = Instant::now() + asked.clamp(idle_pause(), FOREVER);
+                }
+                // No record has failed. The next one finds out whether the error lasts.
+                (true, false) => idle_until = now + FOREVER,
+            }
+        }
+    }
+
+    /// Takes the limits and partitions of a welcome or an update.
+    pub(super) fn adapt(&self, limits: &v1::Limits, partition_count: u32) {
+        let mut state = self.shared.lock();
+        state.limits = Limits::new(limits, &self.target.options);
+        let bounds = state.limits.bounds(&self.target.options);
+        state.accumulator.adapt(bounds, partition_count);
+    }
+
+    /// Opens a stream, unless the producer finishes first; deadlines go on meanwhile.
+    async fn open(&mut self) -> Result<Option<Stream>, Error> {
+        let session = Session {
+            id: self.session_id.clone(),
+            epoch: self.outbox.epoch(),
+            // By this producer: what has no ack is sent again, whatever became of it.
+            may_be_known: false,
+        };
+        let target = Arc::clone(&self.target);
+        let failed = self.pool_failed.then_some(self.pool.generation);
+        let mut opening = std::pin::pin!(target.open(failed, session));
+        let (pool, opened) = loop {
+            // The opening is not dropped, so it gets on however often deadlines pass.
+            tokio::select! {
+                done = &mut opening => break done?,
+                () = self.idle(None) => {
+                    let now = Instant::now();
+                    self.expire(now);
+                    self.gather(now);
+                }
+            }
+            if self.is_finished() {
+                return Ok(None);
+            }
+        };
+        // If it fails on these connections, the next attempt replaces them and not those before.
+        self.pool = pool;
+        self.pool_failed = false;
+        let (stream, welcome) = opened?;
+        self.adapt(&welcome.limits, welcome.partition_count);
+        Ok(Some(stream))
+    }
+}
+
+/// A producer without records needs a stream only to learn of changes, so it is in no hurry.
+fn idle_pause() -> Duration {
+    Duration::from_millis(1000 + random::number() % 1000)
+}
