@@ -55,7 +55,7 @@ enum Command {
     /// `kelda consume TOPIC --group NAME` creates one.
     #[command(subcommand)]
     Group(Group),
-    /// Show, redrive and delete the dead letters of a consumer group
+    /// Show, retry and delete the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DeadLetters),
     /// Show and manage the cluster: nodes, health, balance

@@ -10,6 +10,7 @@ mod groups;
 mod health;
 mod json;
 mod kills;
+mod library;
 mod pipes;
 mod produce;
 mod proxy;

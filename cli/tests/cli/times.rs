@@ -107,7 +107,7 @@ fn a_reset_a_purge_and_a_trim_say_what_they_are_about_to_do() {
         ),
         (
             "topic trim t --before latest",
-            "delete 2 of 2 records in 1 partition of topic t",
+            "delete 2 of 2 records in 1 partition of topic t\nnote: consumer group g loses 1 unprocessed record",
         ),
     ] {
         let (output, notes) = said(&broker, line);

@@ -1,14 +1,13 @@
 //! Says which attempt has failed, and whether it was the last.
 
 use std::{
-    process::ExitStatus,
     sync::Mutex,
     time::{Duration, Instant},
 };
 
-use kelda_client::{Groups, Job};
+use kelda_client::{Groups, Job, JobContext, StopReason, Verdict};
 
-use crate::output::counted;
+use crate::output::write_stderr;
 
 /// Operators can change the limit, but asking at each failure would cost a call to the leaders of all partitions.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
@@ -29,21 +28,36 @@ impl Attempts {
         }
     }
 
-    /// The note about a job whose command has failed.
-    pub(super) async fn note(&self, job: &Job, status: ExitStatus) -> String {
-        let (first, max) = (&job.records[0], self.max().await);
-        let of_max = max.map(|max| format!(" of {max}")).unwrap_or_default();
-        let note = format!(
-            "note: attempt {}{of_max} at offset {} in partition {} of {} failed with {status}",
-            first.attempt, first.offset, job.partition, job.topic
-        );
-        let is_last = |attempt: u32| max.is_some_and(|max| attempt >= max);
-        let letters = match job.records.iter().filter(|it| is_last(it.attempt)).count() {
-            0 => return note,
-            1 if job.records.len() == 1 => "a dead letter".to_owned(),
-            dead => format!("{} from this batch", counted(dead, "dead letter")),
+    /// Writes a note if the command of a job has failed.
+    pub(super) async fn note(&self, job: &Job, context: &JobContext, verdict: &Verdict) {
+        let (Verdict::Nack { detail, .. } | Verdict::Reject { detail }) = verdict else {
+            return;
         };
-        format!("{note}; now {letters}: kelda dlq list {}", self.group)
+        let (first, group) = (&job.records[0], &self.group);
+        // A member that stops, or has lost its broker, should not wait for a call.
+        let max = if context.stop_reason().is_none() {
+            self.max().await
+        } else {
+            None
+        };
+        let is_queue = context.epoch().is_none();
+        let dead = format!("; now a dead letter: kelda dlq list {group}, kelda dlq retry {group}");
+        let outcome = match context.stop_reason() {
+            Some(StopReason::Lost) => "",
+            _ if is_queue && matches!(verdict, Verdict::Reject { .. }) => &dead,
+            Some(_) => "; this attempt does not count",
+            None if is_queue && job.records.len() > 1 => {
+                "; the records of this batch come again one by one"
+            }
+            None if max.is_some_and(|max| first.attempt >= max) => &dead,
+            None => "",
+        };
+        let max = max.filter(|max| first.attempt <= *max);
+        let of_max = max.map(|max| format!(" of {max}")).unwrap_or_default();
+        write_stderr(&format!(
+            "note: attempt {}{of_max} at offset {} in partition {} of {} failed with {detail}{outcome}",
+            first.attempt, first.offset, job.partition, job.topic
+        ));
     }
 
     /// None in mode log, or if the broker does not answer.

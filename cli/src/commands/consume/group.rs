@@ -1,10 +1,15 @@
 //! The options of `kelda consume --group`.
 
+use std::time::Duration;
+
 use clap::{Args, ValueEnum};
-use kelda_client::MemberOptions;
+use kelda_client::{Member, MemberOptions};
 use kelda_proto::v1::{GroupMode, GroupTopics, StartPosition, SubscribeHello};
 
-use crate::commands::{group::QueueOptions, options::milliseconds};
+use crate::{
+    commands::{group::QueueOptions, options::milliseconds},
+    parse::duration::duration_or_forever,
+};
 
 /// Most records that are written to standard output, and then acknowledged, at once.
 const PRINTED_RECORDS_MAX: u16 = 1000;
@@ -13,7 +18,7 @@ const PRINTED_RECORDS_MAX: u16 = 1000;
 #[command(next_help_heading = "Consumer group")]
 #[group(requires = "group", conflicts_with_all = ["partitions", "on_out_of_range", "topic_id"])]
 pub(super) struct GroupOptions {
-    /// Join this consumer group, and create it if there is none; --from applies only to a new one
+    /// Join this consumer group, and create it if there is none; --from applies only to topics that are new to it
     #[arg(long, short, value_name = "NAME")]
     pub(super) group: Option<String>,
     /// How members share the records [default: as the consumer group does; log for a new one]
@@ -23,9 +28,16 @@ pub(super) struct GroupOptions {
     #[arg(long, value_name = "PREFIX")]
     topic_prefix: Option<String>,
     /// Run this shell command for each record, with the formatted record as its input. Its environment has RECORD_TOPIC,
-    /// RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT and RECORD_KEY of the first record, and RECORD_COUNT
+    /// RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT, RECORD_LAST_CAUSE and RECORD_KEY of the first record, RECORD_COUNT, and
+    /// RECORD_EPOCH in mode log
     #[arg(long, value_name = "COMMAND")]
     pub(super) exec: Option<String>,
+    /// Kill a command after this time, as a failed attempt; or forever [default: --processing-timeout if given, otherwise 1h]
+    #[arg(long, value_name = "DURATION", requires = "exec", value_parser = time_limit)]
+    exec_timeout: Option<Duration>,
+    /// Make a record a dead letter at once if its command exits with this status, such as 65
+    #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(i32).range(1..=255))]
+    pub(super) reject_status: Option<i32>,
     /// When a record is done [default: after-command with --exec, otherwise auto]
     #[arg(
         long,
@@ -34,13 +46,13 @@ pub(super) struct GroupOptions {
         requires_if("after-command", "exec")
     )]
     pub(super) ack: Option<Ack>,
-    /// Give a command up to this many records of one partition; they succeed or fail together [default: 1]
+    /// Give a command up to this many records of one partition; after a failure, a queue retries them one by one [default: 1]
     #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     batch: Option<u16>,
     /// Run up to this many commands at a time; the order of the mode still holds [default: 1]
     #[arg(long, value_name = "N", requires = "exec", value_parser = clap::value_parser!(u16).range(1..=256))]
     concurrency: Option<u16>,
-    /// Fetch this many records ahead [default: 0 in a queue; in mode log 1000 times --concurrency, up to 32000]
+    /// Fetch this many records ahead [default: 100ms of work in a queue, up to 256; in mode log 1000 times --concurrency, up to 32000]
     #[arg(long, value_name = "N")]
     prefetch: Option<usize>,
     /// Prefix of this member's id in `kelda group describe`
@@ -55,14 +67,14 @@ pub(super) struct GroupOptions {
     /// How long this member may ask for no records while some wait, before it is removed [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
     processing_timeout: Option<i32>,
-    /// How long a running command may delay the move of its partition to another member [default: 30s]
+    /// How long a running command may delay the move of its partition to another member [default: the processing timeout]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
     revoke_timeout: Option<i32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Ack {
-    /// After it is printed, or its command has ended, even with a failure. Status 126 or 127 (cannot run) stops the member
+    /// After it is printed, or its command has ended, even with a failure; but not with status 126 or 127 (cannot run)
     Auto,
     /// After its command has exited with 0; otherwise a queue retries it, and a member in mode log fails
     AfterCommand,
@@ -114,6 +126,14 @@ impl GroupOptions {
         }
     }
 
+    pub(super) fn exec_time_limit(&self) -> Duration {
+        let processing = self.processing_timeout.filter(|ms| *ms > 0);
+        let processing = processing.map(|ms| Duration::from_millis(ms.unsigned_abs().into()));
+        self.exec_timeout
+            .or(processing)
+            .unwrap_or(Member::EXTENSION_LIMIT)
+    }
+
     pub(super) fn member_options(&self, records_max: Option<u64>) -> MemberOptions {
         let job_records_max = match self.exec {
             Some(_) => self.batch.unwrap_or(1),
@@ -126,5 +146,12 @@ impl GroupOptions {
             records_max,
             ..Default::default()
         }
+    }
+}
+
+fn time_limit(text: &str) -> Result<Duration, String> {
+    match duration_or_forever(text)? {
+        0 => Err("give a duration above 0, or forever".to_owned()),
+        ms => Ok(u64::try_from(ms).map_or(Duration::MAX, Duration::from_millis)),
     }
 }

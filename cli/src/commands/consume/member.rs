@@ -9,15 +9,16 @@ use std::{
 };
 
 use kelda_client::{Client, Notice};
-use kelda_proto::v1::GroupPartition;
+use kelda_proto::v1::{GroupPartition, GroupTopics};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::Notify,
     time::sleep,
 };
 
-use super::{Consume, Form, attempts::Attempts, handler::Handler, terms};
+use super::{Consume, Form, attempts::Attempts, exec::Exec, handler::Handler, terms};
 use crate::{
+    commands::group::selects,
     failure::{Exit, Failure},
     interrupt,
     output::{closed_stdout, write_stderr},
@@ -29,6 +30,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(250);
 const NOTE_PAUSE: Duration = Duration::from_secs(60);
 /// Most notes that are remembered for that.
 const NOTES_MAX: usize = 100;
+/// How long the member may take to return the records of killed commands, and to leave.
+const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Consume {
     pub(super) async fn run_member(
@@ -47,6 +50,7 @@ impl Consume {
             .member
             .hello(self.topic.as_deref(), self.from, &self.queue);
         let at_join = terms::check(&client.groups(), &hello, &self.queue).await?;
+        let topics = hello.topics.clone();
         let prints = self.member.exec.is_none();
         // Ctrl-C waits for commands, but not for a reader that stands still.
         let _deadline = prints.then(interrupt::listen).transpose()?;
@@ -57,19 +61,43 @@ impl Consume {
                 // They only wait and look.
                 () = signalled.notified() => {}
                 () = closed_stdout() => {}
-                () = caught_up(client, group, &joined), if !self.follow => {}
+                () = caught_up(client, group, topics.as_ref(), &joined), if !self.follow => {}
             }
         };
         let attempts = Attempts::new(client.groups(), group);
-        let handler = Arc::new(Handler::new(form, &self.member, attempts));
-        let member = client
+        let exec = self
+            .member
+            .exec
+            .as_deref()
+            .map(|command| Exec::new(command, &self.member, attempts));
+        let exec = exec
+            .transpose()
+            .map_err(|error| Failure::from(error).context("cannot run the command"))?;
+        let handler = Arc::new(Handler::new(form, exec));
+        let mut member = client
             .member(hello, self.member.member_options(self.max))
-            .on_notice(notes(Arc::clone(&joined), at_join))
-            .run(|job| Arc::clone(&handler).handle(job), shutdown);
+            // Commands have their own limit, and a reader may stand still for as long as it likes.
+            .extension_limit(None)
+            .on_notice(notes(Arc::clone(&joined), at_join));
+        if !self.follow {
+            member = member.reconnect_timeout(client.options().call_timeout);
+        }
+        let member = member.run_with(
+            |job, context| Arc::clone(&handler).handle(job, context),
+            shutdown,
+        );
+        let killed = async {
+            two_signals(&signalled, &is_interrupted, prints).await?;
+            if let Some(exec) = &handler.exec {
+                exec.kill_all();
+                sleep(LEAVE_TIME_MAX).await;
+            }
+            io::Result::Ok(())
+        };
         tokio::select! {
-            // Cancelling it kills the commands; their records are delivered again.
+            // If it is cancelled, its records come again after the session timeout.
             ended = Box::pin(member) => ended?,
-            heard = two_signals(&signalled, &is_interrupted, prints) => heard?,
+            killed = killed => killed?,
         }
         handler.result()?;
         if is_interrupted.get() {
@@ -108,12 +136,15 @@ async fn two_signals(
     Ok(())
 }
 
-/// Waits until no record is left for any member of the consumer group.
-async fn caught_up(client: &Client, group: &str, joined: &Notify) {
+/// Waits until no record of `topics` is left for any member of the consumer group. None: all its topics.
+async fn caught_up(client: &Client, group: &str, topics: Option<&GroupTopics>, joined: &Notify) {
     let is_done = |partition: &GroupPartition| {
         // Without lag_ms, the lag may be too low.
         let position = partition.position.as_ref();
-        position.is_some_and(|it| it.lag_records == 0 && it.lag_ms.is_some())
+        position.is_some_and(|it| {
+            let is_foreign = topics.is_some_and(|topics| !selects(topics, &it.topic));
+            is_foreign || (it.lag_records == 0 && it.lag_ms.is_some())
+        })
     };
     joined.notified().await;
     loop {
@@ -135,6 +166,10 @@ fn notes(joined: Arc<Notify>, mut at_join: Vec<String>) -> impl FnMut(Notice) + 
                 write_stderr(&note);
             }
             return joined.notify_one();
+        }
+        // The handler and the final error say more about these.
+        if matches!(notice, Notice::Failed { .. } | Notice::Ended(_)) {
+            return;
         }
         let note = format!("note: {notice}");
         written.retain(|_, at| at.elapsed() < NOTE_PAUSE);

@@ -1,11 +1,14 @@
 //! `kelda consume`: records of a topic to standard output, alone or as a member of a consumer group.
 
 mod attempts;
+mod exec;
 mod group;
 mod handler;
 mod member;
+mod startable;
 mod terms;
 pub(super) mod view;
+mod watchdog;
 mod writer;
 
 use std::{
@@ -38,10 +41,11 @@ use crate::{
 ///
 /// With -o json each record is one object per line: topic, partition, offset, timestamp_ms, key, value, headers
 /// [{key, value}]. A key or value that is not valid UTF-8 is null, and key_base64 or value_base64 has its bytes.
-/// deliver_at_ms and ttl_ms are there if the record has them.
+/// deliver_at_ms and ttl_ms are there if the record has them. With --group, it also has attempt, and last_cause: null, nacked,
+/// lease_expired, member_lost, released or redriven.
 ///
 /// With --group, members share the records, and the broker remembers which are done. Without --follow, a member ends when
-/// the consumer group has no lag. After Ctrl-C or SIGTERM, it finishes its running commands and leaves.
+/// the consumer group has no lag in its topics. After Ctrl-C or SIGTERM, it finishes its running commands and leaves.
 #[derive(Debug, Args)]
 pub(crate) struct Consume {
     /// Name of the topic; a consumer group that exists knows its topics
@@ -185,7 +189,7 @@ impl Consume {
                             offset: consumed.offset,
                             record: &consumed.record,
                         };
-                        form.write(&located, writer.buffer());
+                        form.write(&located, None, writer.buffer());
                         writer.step().await?;
                     }
                     left = left.saturating_sub(records.len() as u64);
@@ -207,12 +211,12 @@ impl Consume {
 }
 
 impl Form {
-    fn write(&self, located: &Located<'_>, out: &mut Vec<u8>) {
+    fn write(&self, located: &Located<'_>, delivery: Option<view::Delivery>, out: &mut Vec<u8>) {
         match self {
             Self::Text(format) => format.write(located, out),
             Self::Json { for_terminal } => {
                 let start = out.len();
-                view::write(located, out);
+                view::write(located, delivery, out);
                 if *for_terminal {
                     make_printable(out, start, printable_json);
                 }

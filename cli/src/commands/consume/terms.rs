@@ -4,7 +4,7 @@ use kelda_client::Groups;
 use kelda_proto::v1::{ErrorReason, GroupMode, SubscribeHello};
 
 use crate::{
-    commands::group::QueueOptions,
+    commands::group::{QueueOptions, selects},
     failure::{Exit, Failure},
 };
 
@@ -32,8 +32,15 @@ pub(super) async fn check(
         }
         Err(error) => return Err(error.into()),
     };
-    // One that has only committed offsets still takes a start for its other partitions.
-    if hello.start.is_some() && group.topics.is_some() {
+    // One that has only committed offsets still takes a start for its other partitions, and any does for new topics.
+    let named = hello.topics.clone().unwrap_or_default();
+    let has_all = group.topics.as_ref().is_some_and(|had| {
+        let has_prefix = named.prefix.is_empty()
+            || named.prefix == had.prefix
+            || group.added_prefixes.contains(&named.prefix);
+        has_prefix && named.names.iter().all(|it| selects(had, it))
+    });
+    if hello.start.is_some() && has_all {
         notes.push(format!("note: --from is ignored, since consumer group {name} exists; to move it: kelda group reset {name} --to POSITION"));
     }
     let changes = queue.changes(group.config.unwrap_or_default()).join(", ");

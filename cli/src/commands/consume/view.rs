@@ -14,6 +14,15 @@ struct Record<'a> {
     offset: u64,
     #[serde(flatten)]
     content: Content<'a>,
+    #[serde(flatten)]
+    delivery: Option<Delivery>,
+}
+
+/// How a consumer group has delivered a record.
+#[derive(Debug, Serialize)]
+pub(super) struct Delivery {
+    pub(super) attempt: u32,
+    pub(super) last_cause: Option<String>,
 }
 
 /// The record itself. Bytes that are no UTF-8 text stand in the field of the same name with `_base64`.
@@ -42,13 +51,20 @@ struct Header<'a> {
     value_base64: Option<String>,
 }
 
+/// A cause as JSON and the environment spell it, if it is known.
+pub(crate) fn cause_name(cause: v1::RedeliveryCause) -> Option<String> {
+    let name = cause.as_str_name().trim_start_matches("REDELIVERY_CAUSE_");
+    (cause != v1::RedeliveryCause::Unspecified).then(|| name.to_lowercase())
+}
+
 /// Appends the record as one line of JSON.
-pub(super) fn write(located: &Located<'_>, out: &mut Vec<u8>) {
+pub(super) fn write(located: &Located<'_>, delivery: Option<Delivery>, out: &mut Vec<u8>) {
     let record = Record {
         topic: located.topic,
         partition: located.partition,
         offset: located.offset,
         content: located.record.into(),
+        delivery,
     };
     serde_json::to_writer(&mut *out, &record).expect("a Vec takes all bytes and every key is text");
     out.push(b'\n');
@@ -106,6 +122,7 @@ mod tests {
                 offset: 7,
                 record,
             },
+            None,
             &mut out,
         );
         assert_eq!(

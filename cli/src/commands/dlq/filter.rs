@@ -1,4 +1,4 @@
-//! The options that select dead letters, for `list` and `redrive`.
+//! The options that select dead letters.
 
 use clap::{Args, ValueEnum};
 use kelda_proto::v1::{DeadLetterFilter, DeadLetterReason};
@@ -21,6 +21,13 @@ pub(super) struct Filter {
     until: Option<i64>,
 }
 
+#[derive(Debug, Args)]
+pub(super) struct TopicId {
+    /// Fail if the dead-letter topic has another id: it was deleted and created again
+    #[arg(long, value_name = "ID")]
+    pub(super) topic_id: Option<u64>,
+}
+
 #[derive(Clone, Copy, Debug, ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum Reason {
@@ -28,6 +35,7 @@ enum Reason {
     LeaseExpired,
     MemberLost,
     Rejected,
+    Retention,
 }
 
 impl From<Filter> for DeadLetterFilter {
@@ -38,6 +46,7 @@ impl From<Filter> for DeadLetterFilter {
             Some(Reason::LeaseExpired) => DeadLetterReason::LeaseExpired,
             Some(Reason::MemberLost) => DeadLetterReason::MemberLost,
             Some(Reason::Rejected) => DeadLetterReason::Rejected,
+            Some(Reason::Retention) => DeadLetterReason::Retention,
         };
         Self {
             reason: reason.into(),

@@ -4,13 +4,16 @@ use clap::Args;
 use kelda_client::Groups;
 use kelda_proto::v1::ListDeadLettersRequest;
 
-use super::{filter::Filter, view};
+use super::{
+    filter::{Filter, TopicId},
+    view,
+};
 use crate::{
     failure::Failure,
     output::{OutputOption, write_stderr},
 };
 
-/// List the dead letters that are neither redriven nor purged, oldest first
+/// List the dead letters that are not yet retried, redriven or purged, oldest first
 ///
 /// JSON: an array of objects as in `kelda dlq peek`, whose records have no value and no headers.
 #[derive(Debug, Args)]
@@ -26,6 +29,8 @@ pub(crate) struct List {
     #[arg(long, short = 'n', value_name = "N", default_value_t = 1000)]
     max: usize,
     #[command(flatten)]
+    expected: TopicId,
+    #[command(flatten)]
     output: OutputOption,
 }
 
@@ -36,6 +41,7 @@ impl List {
             filter: Some(self.filter.into()),
             start_offset: self.from,
             page_size: 0,
+            topic_id: self.expected.topic_id,
         };
         let mut letters = Vec::new();
         while letters.len() <= self.max {
@@ -45,6 +51,8 @@ impl List {
                 break;
             };
             request.start_offset = next_offset;
+            // An older broker tells no id.
+            request.topic_id = (page.topic_id != 0).then_some(page.topic_id);
         }
         let more = letters.get(self.max).map(|letter| letter.offset);
         letters.truncate(self.max);

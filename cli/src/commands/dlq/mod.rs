@@ -1,11 +1,12 @@
-//! `kelda dlq`: shows, redrives and deletes the dead letters of a consumer group.
+//! `kelda dlq`: shows, retries, redrives and deletes the dead letters of a consumer group.
 
 mod filter;
 mod list;
 mod peek;
 mod purge;
 mod redrive;
-mod view;
+mod retry;
+pub(super) mod view;
 
 use clap::Subcommand;
 
@@ -16,6 +17,7 @@ use crate::{client::ClientOptions, failure::Failure};
 pub(crate) enum DeadLetters {
     List(list::List),
     Peek(peek::Peek),
+    Retry(retry::Retry),
     Redrive(redrive::Redrive),
     Purge(purge::Purge),
 }
@@ -28,6 +30,7 @@ impl DeadLetters {
         match self {
             Self::List(command) => command.run(&groups).await,
             Self::Peek(command) => command.run(&groups).await,
+            Self::Retry(command) => command.run(&groups).await,
             Self::Redrive(command) => command.run(&groups).await,
             Self::Purge(command) => command.run(&client).await,
         }

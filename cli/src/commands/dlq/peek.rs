@@ -2,8 +2,9 @@
 
 use clap::Args;
 use kelda_client::Groups;
+use kelda_proto::v1::PeekDeadLetterRequest;
 
-use super::view;
+use super::{filter::TopicId, view};
 use crate::{failure::Failure, output::OutputOption};
 
 /// Show one dead letter with its record
@@ -17,12 +18,19 @@ pub(crate) struct Peek {
     /// Offset of the dead letter, from `kelda dlq list`
     offset: i64,
     #[command(flatten)]
+    expected: TopicId,
+    #[command(flatten)]
     output: OutputOption,
 }
 
 impl Peek {
     pub(super) async fn run(self, groups: &Groups) -> Result<(), Failure> {
-        let letter = groups.peek_dead_letter(&self.group, self.offset).await?;
+        let request = PeekDeadLetterRequest {
+            group: self.group,
+            offset: self.offset,
+            topic_id: self.expected.topic_id,
+        };
+        let letter = groups.peek_dead_letter_with(request).await?;
         self.output
             .output
             .print(&view::json(&letter), |_| view::description(&letter))

@@ -4,10 +4,11 @@ use clap::Args;
 use kelda_client::Client;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
-    v1::{Boundary, StartPosition, start_position::Position},
+    v1::{Boundary, PurgeDeadLettersRequest, StartPosition, start_position::Position},
 };
 use serde_json::json;
 
+use super::filter::TopicId;
 use crate::{
     commands::confirm::confirmed,
     failure::Failure,
@@ -28,6 +29,8 @@ pub(crate) struct Purge {
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]
+    expected: TopicId,
+    #[command(flatten)]
     output: OutputOption,
 }
 
@@ -39,10 +42,12 @@ impl Purge {
         if !self.yes && !confirmed(&format!("Delete all dead letters of {group}{below}?"))? {
             return Err(Failure::failed("no dead letters were deleted"));
         }
-        let count = client
-            .groups()
-            .purge_dead_letters(group, self.before)
-            .await?;
+        let request = PurgeDeadLettersRequest {
+            group: group.clone(),
+            end_offset: self.before,
+            topic_id: self.expected.topic_id,
+        };
+        let count = client.groups().purge_dead_letters_with(request).await?;
         let text = format!("purged {}", counted(count, "dead letter"));
         self.output
             .output

@@ -5,13 +5,13 @@ use kelda_client::Groups;
 use kelda_proto::v1::RedriveDeadLettersRequest;
 use serde_json::json;
 
-use super::filter::Filter;
+use super::filter::{Filter, TopicId};
 use crate::{
     failure::Failure,
-    output::{OutputOption, counted},
+    output::{OutputOption, counted, write_stderr},
 };
 
-/// Produce dead letters again; all readers of the topic see them
+/// Produce dead letters again; all readers of the topic see them, which `kelda dlq retry` avoids
 ///
 /// After an interruption, run it again: it leaves out those that are redriven. JSON: redriven_count, skipped_count (left
 /// out by the filter).
@@ -31,6 +31,8 @@ pub(crate) struct Redrive {
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(i32).range(1..))]
     rate: i32,
     #[command(flatten)]
+    expected: TopicId,
+    #[command(flatten)]
     output: OutputOption,
 }
 
@@ -39,10 +41,11 @@ impl Redrive {
         let request = RedriveDeadLettersRequest {
             group: self.group.clone(),
             filter: Some(self.filter.into()),
-            topic: self.to.unwrap_or_default(),
+            topic: self.to.clone().unwrap_or_default(),
             records_per_second: self.rate,
             start_offset: self.offset.unwrap_or(0),
             end_offset: self.offset.map(|offset| offset + 1),
+            topic_id: self.expected.topic_id,
         };
         let sum = groups.redrive_dead_letters(request).await?;
         let (redriven, skipped) = (sum.redriven_count, sum.skipped_count);
@@ -51,6 +54,12 @@ impl Redrive {
                 "offset {offset} has no dead letter, or it is redriven already: see kelda dlq list {}",
                 self.group
             )));
+        }
+        if self.to.is_none() && redriven > 0 {
+            write_stderr(&format!(
+                "note: all readers of the topic get these records again; for this queue alone, use: kelda dlq retry {}",
+                self.group
+            ));
         }
         let view = json!({ "redriven_count": redriven, "skipped_count": skipped });
         let letters = counted(redriven, "dead letter");

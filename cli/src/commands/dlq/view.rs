@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// A dead letter as JSON, with its record as `consume` writes it.
-pub(super) fn json(letter: &DeadLetter) -> Value {
+pub(crate) fn json(letter: &DeadLetter) -> Value {
     json!({
         "offset": letter.offset,
         "reason": letter.reason().to_string(),
@@ -76,7 +76,8 @@ fn text(bytes: Option<&[u8]>) -> String {
     String::from_utf8_lossy(bytes.unwrap_or(b"-")).into_owned()
 }
 
-fn time(time_ms: i64) -> String {
+/// A time as in RFC 3339, in whole seconds.
+pub(crate) fn time(time_ms: i64) -> String {
     let seconds = time_ms.div_euclid(1000);
     Timestamp { seconds, nanos: 0 }.to_string()
 }

@@ -92,7 +92,8 @@ async fn check_topics(client: &Client, group: &str, topics: &GroupTopics) -> Res
     Err(Failure::new(exit, message))
 }
 
-fn selects(topics: &GroupTopics, name: &str) -> bool {
+/// Whether `topics` has this topic, by name or by prefix.
+pub(crate) fn selects(topics: &GroupTopics, name: &str) -> bool {
     let has_prefix = !topics.prefix.is_empty() && name.starts_with(&topics.prefix);
     topics.names.iter().any(|it| it == name) || (has_prefix && !name.ends_with(DEAD_LETTER_SUFFIX))
 }

@@ -22,6 +22,9 @@ pub(crate) struct Cancel {
     partition: i32,
     /// Its offset
     offset: i64,
+    /// Fail if the topic has another id: it was deleted and created again
+    #[arg(long, value_name = "ID")]
+    topic_id: Option<u64>,
     #[command(flatten)]
     output: OutputOption,
 }
@@ -33,6 +36,7 @@ impl Cancel {
             topic,
             partition,
             offset,
+            topic_id,
             output,
         } = self;
         let view =
@@ -44,6 +48,7 @@ impl Cancel {
                 topic,
                 partition,
                 offset,
+                topic_id,
             })
             .await?;
         output.output.print(&view, |_| text)

@@ -9,10 +9,12 @@ use crate::{failure::Failure, output::OutputOption};
 /// Show a consumer group's settings, members, and lag in each partition
 ///
 /// JSON: group (as in `kelda group list`), epoch, members [{member_id, is_static, state, client_address, client_version,
-/// rack, node_id, partition_count, leased_records}], partitions [{position {topic, partition, offset, end_offset,
-/// lag_records, lag_ms}, member_id, epoch, revoking, leased_records, delayed_records, scheduled_records, blocked_records}],
-/// counts {rebalances, acked, redeliveries, dead_letters, expired, skipped}, throttles [{reason, message}],
-/// coordinator_partition, coordinator_id. The state is active, disconnected or stalled.
+/// rack, node_id, partition_count, leased_records, topics}], partitions [{position {topic, partition, offset, end_offset,
+/// lag_records, lag_ms}, member_id, epoch, revoking, leased_records, delayed_records, scheduled_records, blocked_records,
+/// lost_records, log_start_offset, topic_id}], counts {rebalances, acked, redeliveries, dead_letters, expired, skipped (lost),
+/// dropped, redeliveries_nacked, redeliveries_lease_expired, redeliveries_member_lost, redeliveries_released,
+/// redeliveries_redriven}, throttles [{reason, message}], coordinator_partition, coordinator_id. The state is active,
+/// disconnected or stalled.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// Name of the consumer group

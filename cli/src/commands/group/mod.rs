@@ -7,6 +7,7 @@ mod describe;
 mod list;
 mod pause;
 mod queue;
+mod record;
 mod reset;
 mod view;
 mod watch;
@@ -15,7 +16,7 @@ use clap::Subcommand;
 use kelda_client::Client;
 use kelda_proto::v1::ErrorReason;
 
-pub(super) use self::queue::QueueOptions;
+pub(super) use self::{alter::selects, queue::QueueOptions};
 use crate::{client::ClientOptions, failure::Failure};
 
 /// Commands about consumer groups.
@@ -23,6 +24,7 @@ use crate::{client::ClientOptions, failure::Failure};
 pub(crate) enum Group {
     List(list::List),
     Describe(describe::Describe),
+    Record(record::Record),
     Watch(watch::Watch),
     Reset(reset::Reset),
     Alter(alter::Alter),
@@ -46,6 +48,7 @@ impl Group {
         match self {
             Self::List(command) => command.run(&groups).await,
             Self::Describe(command) => command.run(&client).await,
+            Self::Record(command) => command.run(&client).await,
             Self::Watch(command) => command.run(&groups).await,
             Self::Reset(command) => command.run(&groups).await,
             Self::Alter(command) => command.run(&client).await,

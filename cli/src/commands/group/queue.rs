@@ -22,7 +22,7 @@ pub(crate) struct QueueOptions {
     /// Longest such delay [new queue: 5m]
     #[arg(long, value_name = "DURATION", value_parser = milliseconds::<i32>)]
     retry_delay_max: Option<i32>,
-    /// Most unsettled records of a partition [new queue: 10000]
+    /// Most unsettled records of a partition, without those that wait for a time or a key [new queue: 10000]
     #[arg(long, value_name = "N")]
     window_records: Option<i32>,
     /// Pause the queue when more than this many of the last 100 records became dead letters [new queue: 100, which never pauses]

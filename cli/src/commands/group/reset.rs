@@ -15,7 +15,9 @@ use crate::{
 
 /// Move a consumer group to another position; try it with --dry-run first
 ///
-/// JSON: an array of objects with topic, partition, from_offset (null if it had none), to_offset.
+/// JSON: an array of objects with topic, partition, from_offset (null if it had none), to_offset, dropped_records (not
+/// processed), dropped_waiting_records (those of them that are scheduled or wait for a retry), kept_records (before to_offset,
+/// but still in the queue).
 #[derive(Debug, Args)]
 pub(crate) struct Reset {
     /// Name of the consumer group
@@ -38,6 +40,9 @@ pub(crate) struct Reset {
     /// End the sessions of active members instead of failing; they may join again at once
     #[arg(long)]
     force: bool,
+    /// Fail if the topic has another id: it was deleted and created again
+    #[arg(long, value_name = "ID", requires = "topic")]
+    topic_id: Option<u64>,
     #[command(flatten)]
     output: OutputOption,
 }
@@ -54,6 +59,7 @@ impl Reset {
                 .or(self.ago.map(Target::AgoMs)),
             dry_run: self.dry_run,
             force: self.force,
+            topic_id: self.topic_id,
         };
         if !self.dry_run {
             let trial = ResetOffsetsRequest {
@@ -88,15 +94,34 @@ fn announcement(group: &str, resets: &[OffsetReset]) -> String {
             counted(count, "partition")
         ),
     };
+    let waiting = match resets
+        .iter()
+        .map(|it| it.dropped_waiting_records)
+        .sum::<i64>()
+    {
+        0 => String::new(),
+        count => format!(
+            "; it drops {}",
+            counted(count, "scheduled or delayed record")
+        ),
+    };
     format!(
-        "note: about to move consumer group {group}: it skips {} and reads {} again{unread}",
+        "note: about to move consumer group {group}: it skips {} and reads {} again{unread}{waiting}",
         counted::<i64>(skipped, "record"),
         counted::<i64>(repeated, "record")
     )
 }
 
 fn table(resets: &[OffsetReset]) -> String {
-    let mut table = Table::new(["TOPIC", "PARTITION", "FROM", "TO"]);
+    let mut table = Table::new([
+        "TOPIC",
+        "PARTITION",
+        "FROM",
+        "TO",
+        "DROPPED",
+        "DROPPED-WAITING",
+        "KEPT",
+    ]);
     for reset in resets {
         let from = reset.from_offset.map(|offset| offset.to_string());
         table.row([
@@ -104,6 +129,9 @@ fn table(resets: &[OffsetReset]) -> String {
             reset.partition.to_string(),
             from.unwrap_or_else(|| "-".to_owned()),
             reset.to_offset.to_string(),
+            reset.dropped_records.to_string(),
+            reset.dropped_waiting_records.to_string(),
+            reset.kept_records.to_string(),
         ]);
     }
     table.render()

@@ -1,11 +1,12 @@
 //! How consumer groups are shown.
 
 use kelda_proto::v1::{
-    ConsumerGroup, DescribeGroupResponse, GroupMember, GroupMode, GroupPartition,
+    ConsumerGroup, DescribeGroupResponse, GroupCounts, GroupMember, GroupMode, GroupPartition,
+    GroupTopics,
 };
 
 use crate::{
-    output::{Table, pairs},
+    output::{Table, counted, pairs},
     parse::duration::human,
 };
 
@@ -54,10 +55,18 @@ pub(super) fn description(described: &DescribeGroupResponse, missing: &[&str]) -
             ("total redeliveries", counts.redeliveries.to_string()),
             ("total dead letters", counts.dead_letters.to_string()),
             ("total expired", counts.expired.to_string()),
-            ("total skipped", counts.skipped.to_string()),
         ]);
         queue_partitions(&described.partitions)
     };
+    facts.push(("total skipped", counts.skipped.to_string()));
+    facts.push(("total dropped", counts.dropped.to_string()));
+    if group.mode() != GroupMode::Log {
+        facts.push(("redelivered after", causes(&counts)));
+    }
+    if counts.skipped > 0 {
+        let lost = counted(counts.skipped, "unprocessed record");
+        facts.push(("lost", format!("retention or a trim deleted {lost}")));
+    }
     let throttles = described.throttles.iter();
     facts.extend(throttles.map(|it| ("held back", it.message.clone())));
     [pairs(&facts), members(&described.members), partitions].join("\n")
@@ -66,6 +75,17 @@ pub(super) fn description(described: &DescribeGroupResponse, missing: &[&str]) -
 /// How long the oldest record has waited, in seconds.
 pub(super) fn age(lag_ms: Option<i64>) -> String {
     lag_ms.map_or_else(|| "unknown".to_owned(), |ms| human(ms.max(0) / 1000 * 1000))
+}
+
+fn causes(counts: &GroupCounts) -> String {
+    format!(
+        "nacked {}, lease_expired {}, member_lost {}, released {}, redriven {}",
+        counts.redeliveries_nacked,
+        counts.redeliveries_lease_expired,
+        counts.redeliveries_member_lost,
+        counts.redeliveries_released,
+        counts.redeliveries_redriven
+    )
 }
 
 fn members(members: &[GroupMember]) -> String {
@@ -80,6 +100,7 @@ fn members(members: &[GroupMember]) -> String {
         "NODE",
         "PARTITIONS",
         "LEASED",
+        "TOPICS",
     ]);
     for member in members {
         let kind = if member.is_static { " (static)" } else { "" };
@@ -91,6 +112,10 @@ fn members(members: &[GroupMember]) -> String {
             member.node_id.to_string(),
             member.partition_count.to_string(),
             member.leased_records.to_string(),
+            member
+                .topics
+                .clone()
+                .map_or_else(|| "*".to_owned(), |it| selection(it, &[])),
         ]);
     }
     table.render()
@@ -105,11 +130,21 @@ fn log_partitions(partitions: &[GroupPartition]) -> String {
         "LAG",
         "AGE",
         "MEMBER",
+        "LOST",
     ]);
     for it in partitions {
         let [topic, partition, offset, end, lag, age] = position(it);
         let owner = or_dash(&it.member_id) + if it.revoking { " (revoking)" } else { "" };
-        table.row([topic, partition, offset, end, lag, age, owner]);
+        table.row([
+            topic,
+            partition,
+            offset,
+            end,
+            lag,
+            age,
+            owner,
+            it.lost_records.to_string(),
+        ]);
     }
     table.render()
 }
@@ -126,6 +161,7 @@ fn queue_partitions(partitions: &[GroupPartition]) -> String {
         "DELAYED",
         "SCHEDULED",
         "BLOCKED",
+        "LOST",
     ]);
     for it in partitions {
         let [topic, partition, offset, end, lag, age] = position(it);
@@ -140,6 +176,7 @@ fn queue_partitions(partitions: &[GroupPartition]) -> String {
             it.delayed_records.to_string(),
             it.scheduled_records.to_string(),
             it.blocked_records.to_string(),
+            it.lost_records.to_string(),
         ]);
     }
     table.render()
@@ -178,9 +215,16 @@ fn topics(group: &ConsumerGroup, missing: &[&str]) -> String {
             name.push_str(" (does not exist)");
         }
     }
-    if !topics.prefix.is_empty() {
-        topics.names.push(topics.prefix + "*");
-    }
+    selection(topics, &group.added_prefixes)
+}
+
+fn selection(mut topics: GroupTopics, added_prefixes: &[String]) -> String {
+    let prefixes = [&topics.prefix].into_iter().chain(added_prefixes);
+    topics.names.extend(
+        prefixes
+            .filter(|it| !it.is_empty())
+            .map(|it| format!("{it}*")),
+    );
     or_dash(&topics.names.join(","))
 }
 

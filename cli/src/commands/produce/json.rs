@@ -42,6 +42,10 @@ struct Line {
     _topic: Option<IgnoredAny>,
     #[serde(rename = "offset")]
     _offset: Option<IgnoredAny>,
+    #[serde(rename = "attempt")]
+    _attempt: Option<IgnoredAny>,
+    #[serde(rename = "last_cause")]
+    _last_cause: Option<IgnoredAny>,
     partition: Option<u32>,
     timestamp_ms: Option<i64>,
     deliver_at_ms: Option<i64>,

@@ -150,8 +150,11 @@ impl Produce {
             }
         };
         progress.finish();
+        let summary = producer.summary();
+        // The summary reports the records without an ack, so the producer need not log them.
+        let _ = producer.close_within(Duration::ZERO).await;
         counts
-            .end(&self.topic, producer.summary(), settled)
+            .end(&self.topic, summary, settled)
             .finish(self.output.output)
     }
 

@@ -1,6 +1,6 @@
 //! Options for a topic's configuration, shared by `create` and `alter`.
 
-use clap::{Args, ValueEnum};
+use clap::{Args, ValueEnum, builder::BoolishValueParser};
 use kelda_proto::v1::TopicConfig;
 
 use crate::parse::{duration::duration_or_forever, size};
@@ -20,6 +20,11 @@ pub(crate) struct ConfigOptions {
     /// Largest batch that the topic takes, packed or not, at most 8MiB; new topics have 1MiB plus 64KiB for framing
     #[arg(long, value_name = "SIZE", value_parser = message_size)]
     batch_bytes_max: Option<i32>,
+    /// Keep each record until all consumer groups have passed it, and no longer; --retention then does not apply, and a
+    /// partition refuses records at --retention-bytes
+    #[arg(long, value_name = "true|false", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    keep_until_settled: Option<bool>,
 }
 
 /// A field of a topic's configuration.
@@ -29,6 +34,7 @@ pub(crate) enum Field {
     RetentionBytes,
     RecordBytesMax,
     BatchBytesMax,
+    KeepUntilSettled,
 }
 
 impl Field {
@@ -39,6 +45,7 @@ impl Field {
             Self::RetentionBytes => "retention_bytes",
             Self::RecordBytesMax => "record_bytes_max",
             Self::BatchBytesMax => "batch_bytes_max",
+            Self::KeepUntilSettled => "keep_until_settled",
         }
     }
 }
@@ -51,6 +58,7 @@ impl ConfigOptions {
             retention_bytes: self.retention_bytes,
             record_bytes_max: self.record_bytes_max,
             batch_bytes_max: self.batch_bytes_max,
+            keep_until_settled: self.keep_until_settled,
         }
     }
 
@@ -61,6 +69,7 @@ impl ConfigOptions {
             (Field::RetentionBytes, self.retention_bytes.is_some()),
             (Field::RecordBytesMax, self.record_bytes_max.is_some()),
             (Field::BatchBytesMax, self.batch_bytes_max.is_some()),
+            (Field::KeepUntilSettled, self.keep_until_settled.is_some()),
         ];
         given
             .into_iter()

@@ -7,8 +7,8 @@ use crate::{client::ClientOptions, failure::Failure, output::OutputOption};
 
 /// Show a topic's configuration and partitions
 ///
-/// JSON: name, id, partition_count, replication_factor, config {retention_ms, retention_bytes,
-/// record_bytes_max, batch_bytes_max} with -1 for no limit, create_time, partitions [{partition, leader_id, replicas
+/// JSON: name, id, partition_count, replication_factor, config {retention_ms, retention_bytes, record_bytes_max,
+/// batch_bytes_max, keep_until_settled} with -1 for no limit, create_time, partitions [{partition, leader_id, replicas
 /// [{node_id, state, behind_bytes, behind_ms}], log_start_offset, end_offset, size_bytes}]. Unknown values are null. The
 /// state is in_sync, behind, closed, damaged, silent or unspecified.
 #[derive(Debug, Args)]

@@ -3,21 +3,24 @@
 use clap::Args;
 use kelda_client::Client;
 use kelda_proto::v1::{
-    Boundary, PartitionOffset, PartitionTrim, StartPosition, partition_trim::Records,
-    start_position::Position,
+    Boundary, DeleteRecordsRequest, GroupLoss, ListOffsetsRequest, PartitionOffset, PartitionTrim,
+    PreviewTrimRequest, StartPosition, partition_trim::Records, start_position::Position,
 };
 use serde::Serialize;
+use serde_json::json;
 
 use crate::{
     client::ClientOptions,
+    commands::options::partition,
     failure::Failure,
     output::{OutputOption, Table, counted, write_stderr},
     parse::start::cut,
 };
 
-/// Delete a topic's oldest records
+/// Delete a topic's oldest records, also those that a consumer group has not processed; try it with --dry-run first
 ///
-/// JSON: an array of objects with partition, log_start_offset, end_offset.
+/// JSON: an array of objects with partition, log_start_offset, end_offset. With --dry-run: an object with that array as
+/// partitions, and losses [{group, records, waiting_records}].
 #[derive(Debug, Args)]
 pub(crate) struct Trim {
     /// Name of the topic
@@ -26,8 +29,14 @@ pub(crate) struct Trim {
     #[arg(long, value_name = "POSITION", value_parser = cut)]
     before: StartPosition,
     /// Trim only this partition; may be repeated
-    #[arg(long = "partition", short, value_name = "N", value_parser = clap::value_parser!(u32).range(..=i64::from(i32::MAX)))]
-    partitions: Vec<u32>,
+    #[arg(long = "partition", short, value_name = "N", value_parser = partition())]
+    partitions: Vec<i32>,
+    /// Show the result, and the records that each consumer group would lose, without deleting any
+    #[arg(long)]
+    dry_run: bool,
+    /// Fail if the topic has another id: it was deleted and created again
+    #[arg(long, value_name = "ID")]
+    topic_id: Option<u64>,
     #[command(flatten)]
     output: OutputOption,
 }
@@ -43,19 +52,38 @@ struct Trimmed {
 impl Trim {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let client = options.connect().await?;
-        let found = self.find(&client).await?;
+        let (found, topic_id) = self.find(&client).await?;
         let partitions = Vec::from_iter(found.iter().map(|found| PartitionTrim {
             partition: found.partition,
             records: Some(Records::BeforeOffset(found.offset)),
         }));
+        let preview = PreviewTrimRequest {
+            topic: self.name.clone(),
+            partitions: partitions.clone(),
+            topic_id,
+        };
+        if self.dry_run {
+            return self.show_trial(&found, &client.groups().preview_trim(preview).await?);
+        }
         // The broker refuses an offset beyond the end.
         if found.iter().all(|it| it.offset <= it.end_offset) {
-            write_stderr(&announcement(&self.name, &found));
+            write_stderr(&format!("note: about to {}", deletion(&self.name, &found)));
+            match client.groups().preview_trim(preview).await {
+                Ok(losses) => losses
+                    .iter()
+                    .for_each(|it| write_stderr(&format!("note: {}", loss(it, "loses")))),
+                // A trim is the way out of a full disk, where coordinators may not answer.
+                Err(error) => write_stderr(&format!(
+                    "note: cannot tell which consumer groups lose records: {error}"
+                )),
+            }
         }
-        let offsets = client
-            .topics()
-            .delete_records(&self.name, partitions)
-            .await?;
+        let request = DeleteRecordsRequest {
+            topic: self.name.clone(),
+            partitions,
+            topic_id,
+        };
+        let offsets = client.topics().delete_records_with(request).await?;
         let trimmed: Vec<Trimmed> = offsets
             .into_iter()
             .map(|found| Trimmed {
@@ -67,8 +95,38 @@ impl Trim {
         self.output.output.print(&trimmed, |trimmed| table(trimmed))
     }
 
-    /// The offset before which to delete in each partition: a time is a different one in each.
-    async fn find(&self, client: &Client) -> Result<Vec<PartitionOffset>, Failure> {
+    fn show_trial(&self, found: &[PartitionOffset], losses: &[GroupLoss]) -> Result<(), Failure> {
+        if let Some(it) = found.iter().find(|it| it.offset > it.end_offset) {
+            return Err(Failure::failed(format!(
+                "partition {} ends at offset {}: give a lower --before",
+                it.partition, it.end_offset
+            )));
+        }
+        let trimmed = Vec::from_iter(found.iter().map(|it| Trimmed {
+            partition: it.partition,
+            log_start_offset: it.offset.max(it.log_start_offset),
+            end_offset: it.end_offset,
+        }));
+        let mut lines = vec![
+            table(&trimmed),
+            format!("would {}", deletion(&self.name, found)),
+        ];
+        lines.extend(losses.iter().map(|it| loss(it, "would lose")));
+        if losses.is_empty() {
+            lines.push("no consumer group would lose a record".to_owned());
+        }
+        let losses = losses.iter().map(|it| {
+json!({ "group": it.group, "records": it.records, "waiting_records": it.waiting_records })
+});
+        let view = json!({ "partitions": trimmed, "losses": Vec::from_iter(losses) });
+        self.output.output.print(&view, |_| lines.join("\n"))?;
+        write_stderr("note: this was a dry run, so nothing has changed");
+        Ok(())
+    }
+
+    /// The offset before which to delete in each partition: a time is a different one in each. Also the id of the topic that
+    /// they belong to, unless the broker is too old to tell it.
+    async fn find(&self, client: &Client) -> Result<(Vec<PartitionOffset>, Option<u64>), Failure> {
         let position = match self.before.position {
             Some(Position::TimestampMs(_)) => self.before,
             // The partitions are wanted, wherever they end.
@@ -76,11 +134,14 @@ impl Trim {
                 position: Some(Position::Boundary(Boundary::Latest.into())),
             },
         };
-        let found = client
-            .topics()
-            .list_offsets(&self.name, &self.partitions, position)
-            .await?;
-        let trim = found.into_iter().map(|found| PartitionOffset {
+        let request = ListOffsetsRequest {
+            topic: self.name.clone(),
+            partitions: self.partitions.clone(),
+            position: Some(position),
+            topic_id: self.topic_id,
+        };
+        let found = client.topics().list_offsets_with(request).await?;
+        let trim = found.offsets.into_iter().map(|found| PartitionOffset {
             offset: match self.before.position {
                 Some(Position::Offset(offset)) => offset,
                 Some(Position::Boundary(boundary)) if boundary == i32::from(Boundary::Earliest) => {
@@ -90,11 +151,23 @@ impl Trim {
             },
             ..found
         });
-        Ok(trim.collect())
+        Ok((
+            trim.collect(),
+            (found.topic_id != 0).then_some(found.topic_id),
+        ))
     }
 }
 
-fn announcement(topic: &str, found: &[PartitionOffset]) -> String {
+fn loss(loss: &GroupLoss, verb: &str) -> String {
+    let records = counted(loss.records, "unprocessed record");
+    let waiting = match loss.waiting_records {
+        0 => String::new(),
+        count => format!(", {count} of them scheduled or delayed"),
+    };
+    format!("consumer group {} {verb} {records}{waiting}", loss.group)
+}
+
+fn deletion(topic: &str, found: &[PartitionOffset]) -> String {
     let (mut deleted, mut held) = (0, 0);
     for partition in found {
         let start = partition.log_start_offset;
@@ -102,7 +175,7 @@ fn announcement(topic: &str, found: &[PartitionOffset]) -> String {
         held += partition.end_offset - start;
     }
     format!(
-        "note: about to delete {deleted} of {} in {} of topic {topic}",
+        "delete {deleted} of {} in {} of topic {topic}",
         counted(held, "record"),
         counted(found.len(), "partition")
     )

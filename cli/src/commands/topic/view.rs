@@ -44,6 +44,10 @@ pub(super) fn description(topic: &Topic) -> String {
             bytes_or_unlimited(config.batch_bytes_max.map(i64::from)),
         ),
         ("created", created(topic)),
+        (
+            "keep until settled",
+            config.keep_until_settled().to_string(),
+        ),
     ]);
     let mut table = Table::new([
         "PARTITION",
@@ -70,6 +74,9 @@ fn retention(topic: &Topic) -> String {
     // It holds no records, so its setting has no effect.
     if topic.name == GROUPS_TOPIC {
         return "none".to_owned();
+    }
+    if config(topic).keep_until_settled() {
+        return "until-settled".to_owned();
     }
     let retention_ms = config(topic).retention_ms;
     retention_ms.map(duration::human).unwrap_or_default()

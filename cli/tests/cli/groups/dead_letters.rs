@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use serde_json::json;
 
-use super::{asked, assert_shows, fails, notes, ok, with_jobs};
+use super::{asked, assert_shows, fails, letters, notes, ok, with_jobs};
 use crate::support::{Broker, KELDA, PATIENCE};
 
 #[test]
@@ -36,7 +36,7 @@ fn the_walk_through_of_the_readme_works_word_for_word() {
     assert_eq!(numbers, Vec::from_iter(1..=99));
     assert_shows(
         &stdout,
-        "2 nacked exit status: 1 1 dead letter redriven, 0 skipped poison",
+        "2 nacked exit status: 1 1 dead letter retried, 0 skipped poison",
     );
     assert_eq!(asked(&broker, "dlq list workers"), json!([]));
 }
@@ -84,12 +84,43 @@ fn dead_letters_are_filtered_shown_redriven_and_purged() {
 fn one_dead_letter_is_redriven_and_the_others_outlast_their_consumer_group() {
     let broker = with_jobs("a\nb\nc\n");
     let consume = "consume jobs -g g --mode queue --attempts-max 1 --batch 3 --exec false";
-    assert_shows(&notes(&broker, consume), "now 3 dead letters");
-    ok(&broker, "dlq redrive g 1");
+    assert_eq!(
+        notes(&broker, consume).matches("now a dead letter").count(),
+        3
+    );
+    assert_shows(&notes(&broker, "dlq redrive g 1"), "kelda dlq retry g");
     fails(&broker, "dlq redrive g 1", 1);
     fails(&broker, "dlq redrive g 9", 1);
     assert_eq!(ok(&broker, "consume -g g"), "b\n");
     let described = ok(&broker, "group describe g");
     assert_shows(&described, "100 (never) total acked: 1");
     assert_shows(&notes(&broker, "group delete g"), "g.dlq remains");
+}
+
+#[test]
+fn a_retry_goes_to_its_own_queue_alone() {
+    let broker = with_jobs("a:1\nb:2\na:3\nc:4\n");
+    ok(&broker, "consume jobs -g other --mode queue");
+    ok(
+        &broker,
+        "consume jobs -g g --mode queue --attempts-max 1 --window-records 1 --exec false",
+    );
+    letters(&broker, 4);
+    assert_eq!(
+        ok(&broker, "dlq retry g 1"),
+        "1 dead letter retried, 0 skipped\n"
+    );
+    fails(&broker, "dlq retry g 1", 1);
+    let printed = ok(
+        &broker,
+        "consume -g g --exec echo $(cat) $RECORD_OFFSET $RECORD_ATTEMPT $RECORD_LAST_CAUSE",
+    );
+    assert_eq!(printed, "2 1 1 redriven\n");
+    // At this rate it takes several steps.
+    assert_eq!(
+        asked(&broker, "dlq retry g --key a --rate 1"),
+        json!({ "retried_count": 2, "skipped_count": 1 })
+    );
+    assert_eq!(ok(&broker, "consume -g g"), "1\n3\n");
+    assert_eq!(ok(&broker, "consume -g other"), "");
 }

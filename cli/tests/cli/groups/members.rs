@@ -129,6 +129,10 @@ fn a_second_signal_kills_the_command_and_acks_nothing() {
     let ended = wait(member);
     assert_eq!((ended.code, ended.stdout.as_str()), (130, ""));
     assert_eq!(asked(&broker, "group describe g")["counts"]["acked"], 0);
+    assert_eq!(
+        ok(&broker, "consume -g g --exec echo $RECORD_ATTEMPT"),
+        "1\n"
+    );
 }
 
 #[test]
@@ -141,6 +145,9 @@ fn options_without_effect_are_refused() {
         "consume jobs -p 0 --exec cat",
         "consume jobs -g g -p 0",
         "consume jobs -g g --batch 2",
+        "consume jobs -g g --exec-timeout 1s",
+        "consume jobs -g g --exec-timeout 0 --exec cat",
+        "consume jobs -g g --reject-status 0 --exec cat",
         "consume jobs -g g --ack after-command",
         "produce jobs --delay 1s --deliver-at 0",
         "group reset g",
@@ -148,4 +155,28 @@ fn options_without_effect_are_refused() {
     ] {
         assert_eq!(run("127.0.0.1:1", &words(line), b"").code, 2, "{line}");
     }
+}
+
+#[test]
+fn a_member_ends_when_its_own_topics_are_drained() {
+    let broker = with_jobs("a\n");
+    ok(&broker, "topic create more");
+    broker.produce(&["more"], "x\ny\n");
+    for mode in ["log", "queue"] {
+        assert_eq!(
+            ok(
+                &broker,
+                &format!("consume --topic-prefix mo -g {mode} --mode {mode} -n 1")
+            ),
+            "x\n"
+        );
+        let line =
+            format!("consume jobs -g {mode} --from 0 --instance-id one --session-timeout 1h");
+        let ended = broker.kelda(&words(&line));
+        assert_eq!((ended.code, ended.stdout.as_str()), (0, "a\n"));
+        assert!(!ended.stderr.contains("ignored"), "{ended:?}");
+    }
+    let described = ok(&broker, "group describe log");
+    assert_shows(&described, "topics: jobs,mo*");
+    assert_shows(&described, " 0 jobs TOPIC");
 }

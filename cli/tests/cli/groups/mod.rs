@@ -1,12 +1,14 @@
 //! Consumer groups: `consume --group`, `group` and `dlq`.
 
+mod commands;
 mod dead_letters;
+mod losses;
 mod members;
 mod operators;
 
 use serde_json::Value;
 
-use crate::support::{Broker, json};
+use crate::support::{Broker, eventually, json};
 
 /// A broker whose topic `jobs` has one partition with these lines; a colon ends a key.
 fn with_jobs(lines: &str) -> Broker {
@@ -42,6 +44,13 @@ fn fails(broker: &Broker, line: &str, code: i32) -> String {
 
 fn asked(broker: &Broker, line: &str) -> Value {
     json(&ok(broker, &format!("{line} -o json")))
+}
+
+/// The table of the dead letters of `g`, once there are so many.
+fn letters(broker: &Broker, count: usize) -> String {
+    let list = || ok(broker, "dlq list g");
+    eventually("the dead letters", || list().lines().count() == 1 + count);
+    list()
 }
 
 /// Asserts that the text has this, whatever the width of its columns.

@@ -15,7 +15,8 @@ fn a_consumer_group_is_listed_described_reset_and_deleted() {
     assert_eq!(asked(&broker, "group list --prefix x"), json!([]));
     assert_eq!(
         asked(&broker, "group reset g --to latest --dry-run"),
-        json!([{ "topic": "jobs", "partition": 0, "from_offset": 2, "to_offset": 3 }])
+        json!([{ "topic": "jobs", "partition": 0, "from_offset": 2, "to_offset": 3,
+            "dropped_records": 1, "dropped_waiting_records": 0, "kept_records": 0 }])
     );
     assert_shows(&ok(&broker, "group describe g"), "jobs 0 2 3 1 ");
     assert_shows(&ok(&broker, "group reset g --ago 1h"), "jobs 0 2 0");

@@ -121,7 +121,9 @@ fn queue(session: &mut Session<'_>) {
         "consume jobs -g q --mode queue --attempts-max 1 --exec false
         dlq list q -o json
         dlq peek q 0 -o json
+        group record q jobs 0 -o json
         dlq redrive q -o json
+        dlq retry q -o json
         dlq purge q -o json
         consume -g q -o json
         group alter q --lease 1m -o json",
