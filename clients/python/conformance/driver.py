@@ -1,11 +1,13 @@
 """The driver for clients/conformance. Each public method of `Driver` is one op."""
 
 import asyncio
+import inspect
 import itertools
 import json
 import sys
 from base64 import b64decode, b64encode
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from typing import Any
 
 from google.rpc.status_pb2 import Status
@@ -13,6 +15,7 @@ from opentelemetry import context
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 import kelda
+from kelda._member.work import EXTENSION_LIMIT
 from kelda.v1.quota_pb2 import QUOTA_SCOPE_TOPIC, QuotaKey
 from kelda.v1.record_pb2 import Header, LogRecord, RecordBatch, RecordSet
 
@@ -86,7 +89,8 @@ class Driver:
         self._producers: dict[str, kelda.Producer] = {}
         self._readers: dict[str, tuple[kelda.Reader, list[kelda.Gap]]] = {}
         self._members: dict[str, asyncio.Future[kelda.Member]] = {}
-        self._jobs: dict[int, asyncio.Future[str]] = {}
+        self._jobs: dict[int, asyncio.Future[Json]] = {}
+        self._brokers: dict[str, kelda.testing.Broker] = {}
         self._job_numbers = itertools.count(1)
 
     async def partition(self, request: Json) -> Json:
@@ -120,6 +124,25 @@ class Driver:
             "offsets": [*position.offsets.items()],
             "position": str(position),
         }
+
+    async def defaults(self, request: Json) -> Json:
+        producer = inspect.signature(kelda.Client.producer).parameters
+        seconds = {
+            "timeout_ms": inspect.signature(kelda.Client).parameters["timeout"].default,
+            "linger_ms": producer["linger"].default or 0,
+            "delivery_timeout_ms": producer["delivery_timeout"].default,
+            "extension_limit_ms": EXTENSION_LIMIT,
+        }
+        return {name: round(it * 1000) for name, it in seconds.items()} | {
+            "batch_bytes": producer["batch_bytes"].default,
+            "buffer_bytes": producer["buffer_bytes"].default,
+            "concurrency": inspect.signature(kelda.Client.member).parameters["concurrency"].default,
+        }
+
+    async def start_broker(self, request: Json) -> Json:
+        broker = await asyncio.to_thread(kelda.testing.Broker, request["binary"])
+        self._brokers[request["name"]] = broker
+        return {"address": broker.address}
 
     async def connect(self, request: Json) -> None:
         files = options(request, "ca_file", "cert_file", "key_file")
@@ -158,7 +181,9 @@ class Driver:
         return {"nodes": [node.name for node in await self._client.admin.list_nodes()]}
 
     async def producer(self, request: Json) -> None:
-        given = options(request, "compression", "linger_ms", "buffer_bytes", "delivery_timeout_ms")
+        given = options(
+            request, "compression", "linger_ms", "batch_bytes", "buffer_bytes", "delivery_timeout_ms"
+        )
         self._producers[request["name"]] = await self._client.producer(request["topic"], **given)
 
     async def send(self, request: Json) -> Json:
@@ -179,6 +204,36 @@ class Driver:
                 deliveries.append(error)
         write({"id": request["id"], "event": "accepted"})
         return {"results": [await self._result(delivery) for delivery in deliveries]}
+
+    async def send_and_forget(self, request: Json) -> None:
+        for record in request["records"]:
+            await self._producers[request["name"]].send(
+                decode(record.get("value")), key=decode(record.get("key")), headers=headers_of(record)
+            )
+
+    async def send_value(self, request: Json) -> None:
+        text = request["text"]
+        values = {"text": text, "json": kelda.json_value({"text": text}), "protobuf": Header(key=text)}
+        await (await self._producers[request["name"]].send(values[request["format"]]))
+
+    async def wrong_calls(self, request: Json) -> Json:
+        producer: Any = self._producers[request["name"]]
+        client: Any = self._client
+        topic = request["topic"]
+        mistakes: Json = {
+            "a dict as value": lambda: producer.send({"value": b"order"}),
+            "a fraction as partition": lambda: producer.send(b"order", partition=0.5),
+            "an unknown option": lambda: client.producer(topic, linger_ms=5),
+            "a plain handler": lambda: client.member(lambda _: None, group=topic, topics=topic),
+        }
+        calls: list[Json] = []
+        for name, mistake in mistakes.items():
+            calls.append({"call": name})
+            try:
+                await mistake()
+            except Exception as error:
+                calls[-1]["error"] = show_error(error)
+        return {"calls": calls}
 
     async def flush(self, request: Json) -> None:
         await self._producers[request["name"]].flush()
@@ -211,40 +266,73 @@ class Driver:
         gaps.clear()
         return {"records": records, "gaps": shown, "position": str(reader.position), "error": failure}
 
-    async def member(self, request: Json) -> None:
-        async def handle(record: kelda.Record) -> None:
-            job = next(self._job_numbers)
-            finished = self._jobs[job] = asyncio.Future()
-            event = {"event": "job", "job": job, "record": show_record(record), "attempt": record.attempt}
-            write({"id": request["id"], **event})
-            outcome = await finished
-            if outcome != "ack":
-                raise (kelda.RejectError if outcome == "reject" else RuntimeError)(outcome)
+    async def read_value(self, request: Json) -> Json:
+        record = await anext(self._readers[request["name"]][0])
+        if request["format"] == "protobuf":
+            return {"text": record.protobuf(Header).key}
+        return {"text": record.json()["text"] if request["format"] == "json" else record.text()}
 
-        names = (
-            "group",
-            "mode",
-            "concurrency",
-            "session_timeout_ms",
-            "lease_ms",
-            "attempts_max",
-            "retry_delay_ms",
+    async def member(self, request: Json) -> None:
+        def tell(event: str, partitions: list[kelda.Partition]) -> None:
+            write({"id": request["id"], "event": event, "partitions": [it.partition for it in partitions]})
+
+        given = options(request, "group", "mode", "concurrency", "instance_id", "extension_limit_ms")
+        given |= options(request, "session_timeout_ms", "processing_timeout_ms", "revoke_timeout_ms")
+        given |= options(request, "lease_ms", "attempts_max", "retry_delay_ms")
+        if request["mode"] == "log":
+            given |= {"on_assign": partial(tell, "assigned"), "on_revoke": partial(tell, "revoked")}
+        handle, count = partial(self._handle, request), request.get("batch_records")
+        member = self._client.member(
+            kelda.BatchHandler(handle, count) if count else lambda record: handle([record]),
+            topics=request["topic"],
+            prefetch=request.get("prefetch_records"),
+            **given,
         )
-        member = self._client.member(handle, topics=request["topic"], **options(request, *names))
         opening = self._members[request["name"]] = asyncio.ensure_future(member)
-        await (await opening).wait()
+        await opening
+        if not request.get("unwatched"):
+            await member.wait()
 
     async def finish(self, request: Json) -> None:
-        self._jobs.pop(request["job"]).set_result(request["outcome"])
+        self._jobs.pop(request["job"]).set_result(request)
+
+    async def close_client(self, request: Json) -> None:
+        await self._client.close()
+
+    async def exit(self, request: Json) -> None:
+        """The driver never closes anything by itself."""
 
     async def close(self, request: Json) -> None:
         name = request["name"]
         if name in self._producers:
             await self._producers[name].close(**options(request, "timeout_ms"))
+        elif name in self._brokers:
+            await asyncio.to_thread(self._brokers[name].close)
         elif name in self._readers:
             await self._readers[name][0].close()
         else:
             await (await self._members[name]).close()
+
+    async def _handle(self, member: Json, records: list[kelda.Record]) -> None:
+        async def watch() -> None:
+            await kelda.stop_signal().wait()
+            write({"id": member["id"], "event": "stop", "job": job})
+
+        job, first = next(self._job_numbers), records[0]
+        finished = self._jobs[job] = asyncio.Future()
+        event: Json = {"event": "job", "job": job, "record": show_record(first), "attempt": first.attempt}
+        if member.get("batch_records"):
+            event["records"] = [show_record(record) for record in records]
+        write({"id": member["id"], "epoch": first.epoch, "last_cause": first.last_cause, **event})
+        watching = asyncio.create_task(watch())
+        try:
+            finish = await finished
+        finally:
+            watching.cancel()
+        if delay := options(finish, "delay_ms"):
+            raise kelda.NackError("fail", **delay)
+        if (outcome := finish["outcome"]) != "ack":
+            raise (kelda.RejectError if outcome == "reject" else RuntimeError)(outcome)
 
     async def _result(self, delivery: kelda.Delivery | kelda.KeldaError) -> Json:
         if isinstance(delivery, kelda.KeldaError):

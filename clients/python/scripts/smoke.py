@@ -5,6 +5,7 @@ The arguments are the programs of the releases. If there are any, it also runs t
 
 import json
 import os
+import queue
 import re
 import signal
 import socket
@@ -13,9 +14,12 @@ import sys
 import time
 import uuid
 from pathlib import Path
+from typing import Any
 from urllib.request import ProxyHandler, Request, build_opener
 
 import kelda
+from kelda.v1.group_service_pb2 import RECORD_STATE_DONE
+from kelda.v1.topic_service_pb2 import DeleteRecordsRequest, PartitionTrim
 
 TIMEOUT = 120
 PYTHON = (sys.executable, "-I", "-X", "dev")
@@ -79,6 +83,26 @@ def run_fastapi() -> None:
         assert (len(group.members), group.counts.acked) == (0, 1), group
 
 
+def run_test_broker() -> None:
+    """Uses a throw-away broker for sync batches and callbacks, and for the calls that explain records."""
+    events: queue.Queue[list[Any]] = queue.Queue()
+    with kelda.testing.Broker() as broker, kelda.sync.Client(broker.address) as client:
+        topic = client.admin.create_topic("t")
+        producer = client.producer("t")
+        producer.send("first").result()
+        with client.member(
+            kelda.BatchHandler(events.put), group="g", topics="t", on_assign=events.put, on_revoke=events.put
+        ):
+            (partition,), (record,) = events.get(timeout=TIMEOUT), events.get(timeout=TIMEOUT)
+        assert (record.text(), record.epoch, events.get_nowait()) == ("first", partition.epoch, [partition])
+        assert client.admin.describe_record("g", "t", 0, 0, topic_id=topic.id).state == RECORD_STATE_DONE
+        producer.send("second").result()
+        trim = DeleteRecordsRequest(topic="t", partitions=[PartitionTrim(before_offset=2)])
+        assert [(it.group, it.records) for it in client.admin.preview_trim(trim)] == [("g", 1)]
+    with socket.socket() as probe:
+        assert probe.connect_ex(("127.0.0.1", int(broker.address.split(":")[1]))), "the broker still runs"
+
+
 if __name__ == "__main__":
     assert Path(kelda.__file__).is_relative_to(Path(sys.prefix).resolve()), (
         "kelda is not the installed package"
@@ -90,6 +114,7 @@ if __name__ == "__main__":
         tasks = ["offset 0", "order 99", "resumed at", "audited", "shipped", "exists already"]
         run("examples/tasks.py", expected=tasks)
         run_fastapi()
+        run_test_broker()
         for program in releases:
             run(program, expected=["has passed"])
         print("python: the quick starts, the tasks, the FastAPI service and the programs of releases work")

@@ -1,5 +1,6 @@
 """A broker in this process, with just enough of the contract, and with faults on request."""
 
+import asyncio
 import threading
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
@@ -35,6 +36,11 @@ def status(kind: type[errors.KeldaError], retry_after: int | None = None) -> Sta
     return made
 
 
+async def until(condition: Callable[[], object]) -> None:
+    while not condition():  # noqa: ASYNC110
+        await asyncio.sleep(0.005)
+
+
 def records_message(partition: int, base_offset: int, *values: bytes) -> consume.ConsumeResponse:
     encoded = RecordSet(records=[LogRecord(value=value) for value in values]).SerializeToString()
     message = consume.ConsumeResponse()
@@ -60,7 +66,8 @@ class Broker:
         self.calls: list[Message] = []
         # For the next unary calls, but probes.
         self.failures: deque[Status] = deque()
-        # For the next appends: a refusal, "drop" (write it, then break the stream) or "mute" (no answer).
+        # For the next appends: a refusal, "drop" (write it, then break the stream), "mute" (no answer)
+        # or "end" (ack it, then end the stream).
         self.faults: deque[Status | str | None] = deque()
         self.logs: dict[int, list[LogRecord]] = defaultdict(list)
         self.sessions: dict[tuple[int, int], list[int]] = defaultdict(list)
@@ -72,6 +79,9 @@ class Broker:
         self.heartbeat_ms = 4000
         self.has_heartbeat = threading.Event()
         self.has_left = False
+        self.partition_count = 2
+        # Each comes before the next ack.
+        self.updates: deque[produce.ProduceUpdate] = deque()
         self._lock = threading.Lock()
         self._threads = ThreadPoolExecutor(16)
         options = [("grpc.so_reuseport", 0), ("grpc.max_concurrent_streams", streams_max)]
@@ -90,6 +100,7 @@ class Broker:
         self._add("ClusterService/WatchCluster", stream, self._play, cluster.WatchClusterRequest)
         self._add("GroupService/ListGroups", unary, self._list_groups, groups.ListGroupsRequest)
         self._add("GroupService/ListDeadLetters", unary, self._list_letters, letters.ListDeadLettersRequest)
+        self._add("GroupService/RetryDeadLetters", unary, self._retry, letters.RetryDeadLettersRequest)
         self.address = f"127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}"
 
     def __enter__(self) -> "Broker":
@@ -147,6 +158,13 @@ class Broker:
         page.dead_letters.add(offset=request.start_offset)
         return page
 
+    def _retry(self, request: letters.RetryDeadLettersRequest, context: grpc.ServicerContext) -> Message:
+        self._admit(request, context)
+        following = None if request.start_offset else 5
+        return letters.RetryDeadLettersResponse(
+            retried_count=2, next_offset=following, end_offset=9, topic_id=TOPIC_ID
+        )
+
     def _delete(self, request: Message, context: grpc.ServicerContext) -> Message:
         self._admit(request, context)
         return topics.DeleteTopicResponse()
@@ -156,7 +174,9 @@ class Broker:
     ) -> Iterator[Message]:
         hello = next(requests).hello
         self._admit(hello, context)
-        welcome = produce.ProduceWelcome(window=8, limits=LIMITS, partition_count=2, topic_id=TOPIC_ID)
+        welcome = produce.ProduceWelcome(
+            window=8, limits=LIMITS, partition_count=self.partition_count, topic_id=TOPIC_ID
+        )
         yield produce.ProduceStreamResponse(welcome=welcome)
         for request in requests:
             # The thread of a cancelled stream may still run.
@@ -170,8 +190,12 @@ class Broker:
                     ack = self._append(hello, request.append)
             if fault == "drop":
                 context.abort(grpc.StatusCode.UNAVAILABLE, "dropped")
+            if self.updates and hello.with_updates:
+                yield produce.ProduceStreamResponse(update=self.updates.popleft())
             ack.correlation_id = request.append.correlation_id
             yield produce.ProduceStreamResponse(ack=ack)
+            if fault == "end":
+                return
 
     def _append(self, hello: produce.ProduceHello, append: produce.ProduceAppend) -> produce.ProduceAck:
         offsets, log = self.sessions[hello.session_epoch, append.partition], self.logs[append.partition]

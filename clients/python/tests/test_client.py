@@ -6,12 +6,13 @@ from time import monotonic
 from types import SimpleNamespace
 
 import pytest
-from broker import Broker, started, status
+from broker import TOPIC_ID, Broker, started, status
 from grpc import StatusCode
 
 import kelda
 from kelda import errors
 from kelda.v1.cluster_service_pb2 import ClusterHeartbeat, ClusterUpdate, WatchClusterResponse
+from kelda.v1.dead_letter_pb2 import RetryDeadLettersRequest
 from kelda.v1.record_pb2 import LogRecord
 
 
@@ -192,3 +193,12 @@ async def test_an_answer_that_cannot_be_decoded_is_an_error(monkeypatch: pytest.
             with pytest.raises(kelda.KeldaError, match="protocol"):
                 await client.admin.list_topics()
             await (await client._transport.nodes.pick(monotonic() + 60)).start_probe()
+
+
+async def test_a_retry_of_dead_letters_keeps_its_end_and_its_topic(
+    broker: Broker, client: kelda.Client
+) -> None:
+    assert await client.admin.retry_dead_letters("g") == 4
+    assert broker.calls[-1] == RetryDeadLettersRequest(
+        group="g", records_per_second=1000, start_offset=5, end_offset=9, topic_id=TOPIC_ID
+    )

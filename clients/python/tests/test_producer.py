@@ -3,19 +3,25 @@ import random
 from time import monotonic, time_ns
 
 import pytest
-from broker import LIMITS, TOPIC_ID, Broker, status
+from broker import LIMITS, TOPIC_ID, Broker, status, until
 
 import kelda
 from kelda import errors
 from kelda._producer.accumulator import Accumulator
 from kelda._producer.delivery import Batch
 from kelda._producer.outbox import Outbox
-from kelda.v1.produce_service_pb2 import ProduceHello, ProduceStreamResponse, ProduceThrottled, ProduceWelcome
+from kelda.v1.produce_service_pb2 import (
+    ProduceHello,
+    ProduceStreamResponse,
+    ProduceThrottled,
+    ProduceUpdate,
+    ProduceWelcome,
+)
 
 VALUES = [b"%d" % number for number in range(40)]
 
 
-@pytest.mark.parametrize("fault", ["drop", status(errors.NoLeaderError)])
+@pytest.mark.parametrize("fault", ["drop", status(errors.NoLeaderError), status(errors.BacklogFullError)])
 async def test_a_retry_keeps_the_order_and_doubles_nothing(
     broker: Broker, client: kelda.Client, fault: str
 ) -> None:
@@ -186,7 +192,7 @@ async def test_a_retry_delay_that_has_passed_holds_up_no_record(
 async def test_errors_that_were_seen_do_not_hide_an_unseen_one(
     broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kelda._producer.sender._FAILED_BATCHES_KEPT", 2)
+    monkeypatch.setattr("kelda._producer.losses._ERRORS_KEPT", 2)
     broker.faults.extend([status(errors.UnknownPartitionError), *[status(errors.InvalidFieldError)] * 2])
     async with client.producer("t", batch_bytes=1) as producer:
         await producer.send(b"unseen", partition=0)
@@ -214,3 +220,58 @@ async def test_a_quota_restarts_the_timeout_unless_the_batch_is_refused(
                 sender._refused(batch, errors.NoLeaderError("scripted"))
     sender._take(ProduceStreamResponse(throttled=ProduceThrottled()), now=100)
     assert sender._expire(now=100) == deadline
+
+
+async def test_a_close_raises_a_loss_beyond_the_errors_that_are_kept(
+    broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kelda._producer.losses._ERRORS_KEPT", 1)
+    broker.faults.extend([status(errors.InvalidFieldError)] * 2)
+    producer = await client.producer("t")
+    seen, unseen = [await producer.send(b"", partition=partition) for partition in range(2)]
+    await until(unseen.done)
+    with pytest.raises(errors.InvalidFieldError):
+        await seen
+    with pytest.raises(errors.InvalidFieldError):
+        await client.close()
+
+
+async def test_a_record_waits_only_while_another_is_in_flight(
+    broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kelda._producer.accumulator._BUSY_LINGER", 3600)
+    async with client.producer("t") as producer:
+        with broker._lock:
+            await producer.send(b"alone", partition=0)
+            await until(lambda: producer._sender.outbox.is_flying)
+            for value in VALUES:
+                last = await producer.send(value, partition=0)
+                await asyncio.sleep(0)
+        await last
+    assert broker.sessions[0, 0] == [0, 1]
+
+
+async def test_a_producer_obeys_updates(broker: Broker, client: kelda.Client) -> None:
+    lower = ProduceUpdate(limits=LIMITS, partition_count=2)
+    lower.limits.batch_bytes_max = 100
+    broker.updates.extend([lower, ProduceUpdate(limits=LIMITS, partition_count=3)])
+    async with client.producer("t", linger=100) as producer:
+        await producer.send(b"")
+        await producer.flush()
+        with pytest.raises(errors.InvalidArgumentError):
+            await producer.send(bytes(200))
+        await producer.send(b"")
+        await producer.flush()
+        for _ in range(2):
+            await producer.send(bytes(200), key=b"otto")
+    assert (len(broker.logs[2]), broker.sessions[0, 2]) == (2, [0])
+
+
+async def test_an_idle_producer_reconnects_to_learn_of_partitions(
+    broker: Broker, client: kelda.Client
+) -> None:
+    async with client.producer("t") as producer:
+        broker.partition_count = 3
+        broker.faults.append("end")
+        await producer.send(b"")
+        await until(lambda: producer._accumulator.partition_count == 3)

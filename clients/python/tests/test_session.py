@@ -5,9 +5,10 @@ from typing import Any
 import pytest
 from broker import status
 
-from kelda import RejectError, errors
-from kelda._member.backlog import Job
+from kelda import NackError, RejectError, errors
+from kelda._member.call import Call
 from kelda._member.session import Session
+from kelda._member.work import Settings
 from kelda.v1 import group_pb2 as group
 from kelda.v1.subscribe_pb2 import SubscribeHello, SubscribeRequest, SubscribeResponse
 
@@ -23,8 +24,14 @@ def welcome(session: Session, *, resumed: bool) -> None:
     take(session, welcome={"resume_token": "token", "resumed": resumed, "config": {"lease_ms": 3000}})
 
 
-def joined(mode: group.GroupMode.ValueType, concurrency: int = 4, buffer_bytes: int = 1000) -> Session:
-    session = Session(SubscribeHello(mode=mode), concurrency, 0, buffer_bytes)
+def joined(
+    mode: group.GroupMode.ValueType,
+    concurrency: int = 4,
+    buffer_bytes: int = 1000,
+    prefetch: int | None = 0,
+    **more: Any,
+) -> Session:
+    session = Session(SubscribeHello(mode=mode), Settings(concurrency, prefetch, buffer_bytes, **more))
     welcome(session, resumed=False)
     if mode == group.GROUP_MODE_LOG:
         take(session, assign={"partitions": [PARTITION]})
@@ -38,8 +45,12 @@ def deliver(session: Session, offsets: Iterable[int], key: bytes | None = None, 
     take(session, records={**PARTITION, **lease, "records": records, **fields})
 
 
-def started(session: Session) -> list[Job]:
-    return list(iter(session.start, None))
+def started(session: Session) -> list[Call]:
+    return list(iter(lambda: session.work.start(0), None))
+
+
+def finish(session: Session, call: Call, error: Exception | None, now: float = 0) -> None:
+    session.work.finish(call, error, now)
 
 
 def sent(session: Session) -> list[SubscribeRequest]:
@@ -58,10 +69,10 @@ def committed(session: Session) -> list[int]:
 def test_a_partition_is_given_up_after_its_running_job_and_the_commit() -> None:
     session = joined(group.GROUP_MODE_LOG)
     deliver(session, range(3))
-    (job,) = started(session)
+    (call,) = started(session)
     take(session, revoke={"partitions": [PARTITION]})
     assert not any(message.HasField("revoke_done") for message in sent(session))
-    session.finish(job, None)
+    finish(session, call, None)
     assert committed(session) == [1]
     take(session, confirm={"correlation_id": 1, "outcome": UNCHECKED})
     assert not any(message.HasField("revoke_done") for message in sent(session))
@@ -75,15 +86,15 @@ def test_a_partition_is_given_up_after_its_running_job_and_the_commit() -> None:
 def test_a_resumed_member_repeats_its_commit_but_no_record() -> None:
     session = joined(group.GROUP_MODE_LOG)
     deliver(session, range(3))
-    session.finish(started(session)[0], None)
+    finish(session, started(session)[0], None)
     assert committed(session) == [1]
     welcome(session, resumed=True)
     take(session, assign={"partitions": [PARTITION]})
     deliver(session, range(2))
     assert committed(session) == [1]
-    (job,) = started(session)
-    session.finish(job, None)
-    assert (job.offset, started(session)) == (1, [])
+    (call,) = started(session)
+    finish(session, call, None)
+    assert (call.jobs[0].offset, started(session)) == (1, [])
 
 
 def test_a_resumed_queue_keeps_its_waiting_records_despite_an_assignment() -> None:
@@ -91,7 +102,7 @@ def test_a_resumed_queue_keeps_its_waiting_records_despite_an_assignment() -> No
     take(session, assign={"partitions": [PARTITION]})
     deliver(session, [0])
     welcome(session, resumed=True)
-    assert [job.offset for job in started(session)] == [0]
+    assert [call.jobs[0].offset for call in started(session)] == [0]
 
 
 def test_a_job_of_a_lost_epoch_commits_nothing_but_holds_its_partition() -> None:
@@ -102,15 +113,20 @@ def test_a_job_of_a_lost_epoch_commits_nothing_but_holds_its_partition() -> None
     deliver(session, [7])
     deliver(session, [5], epoch=2)
     assert started(session) == []
-    session.finish(old, None)
-    assert (committed(session), [job.offset for job in started(session)]) == ([], [5])
+    finish(session, old, None)
+    assert (committed(session), [call.jobs[0].offset for call in started(session)]) == ([], [5])
 
 
 def test_a_failed_handler_ends_a_log_member_without_a_commit() -> None:
     session, error = joined(group.GROUP_MODE_LOG), ValueError()
     deliver(session, range(2))
-    session.finish(started(session)[0], error)
-    assert (sent(session), started(session), session.is_finished, session.failure) == ([], [], True, error)
+    finish(session, started(session)[0], error)
+    assert (sent(session), started(session), session.is_finished, session.work.failure) == (
+        [],
+        [],
+        True,
+        error,
+    )
 
 
 def test_a_gap_is_committed_after_the_records_before_it() -> None:
@@ -118,15 +134,15 @@ def test_a_gap_is_committed_after_the_records_before_it() -> None:
     deliver(session, [0])
     take(session, gap={"topic": "t", "from_offset": 1, "to_offset": 9})
     assert committed(session) == []
-    session.finish(started(session)[0], None)
+    finish(session, started(session)[0], None)
     assert committed(session) == [9]
 
 
 def test_a_stopped_member_repeats_an_unchecked_commit_for_ten_seconds() -> None:
     session = joined(group.GROUP_MODE_LOG)
     deliver(session, [0])
-    session.finish(started(session)[0], None)
-    session.stop()
+    finish(session, started(session)[0], None)
+    session.work.stop()
     for attempt in range(21):
         assert not session.is_finished
         session.tick(now := attempt / 2)
@@ -140,8 +156,8 @@ def test_a_stopped_member_repeats_an_unchecked_commit_for_ten_seconds() -> None:
 def test_a_stopped_member_extends_no_lease_of_a_waiting_record() -> None:
     session = joined(group.GROUP_MODE_QUEUE, concurrency=1)
     deliver(session, range(2))
-    session.finish(started(session)[0], None)
-    session.stop()
+    finish(session, started(session)[0], None)
+    session.work.stop()
     session.tick(1)
     assert settled(session) == [(group.SETTLE_ACTION_ACK, 0, 1)]
 
@@ -153,23 +169,23 @@ def test_an_exception_without_a_text_still_nacks() -> None:
 
     session = joined(group.GROUP_MODE_QUEUE)
     deliver(session, [0])
-    session.finish(started(session)[0], BrokenError())
+    finish(session, started(session)[0], BrokenError())
     assert settled(session) == [(group.SETTLE_ACTION_NACK, 0, 1)]
 
 
 def test_the_largest_options_give_a_credit_that_the_broker_takes() -> None:
-    (message,) = sent(Session(SubscribeHello(), sys.maxsize, sys.maxsize, sys.maxsize))
+    (message,) = sent(Session(SubscribeHello(), Settings(sys.maxsize, sys.maxsize, sys.maxsize)))
     assert max(message.credit.records, message.credit.bytes) < 2**62
 
 
 def test_verdicts_become_settlements_and_a_close_waits_for_their_confirm() -> None:
     session = joined(group.GROUP_MODE_QUEUE)
     deliver(session, range(5))
-    jobs = started(session)
-    session.stop()
+    calls = started(session)
+    session.work.stop()
     session.tick(0)
-    for job, error in zip(jobs, [None, None, ValueError(), RejectError()], strict=True):
-        session.finish(job, error)
+    for call, error in zip(calls, [None, None, NackError(), RejectError()], strict=True):
+        finish(session, call, error)
     assert settled(session) == [
         (group.SETTLE_ACTION_RELEASE, 4, 5),
         (group.SETTLE_ACTION_ACK, 0, 2),
@@ -200,15 +216,15 @@ def test_a_key_has_one_handler_also_across_a_lost_session() -> None:
     deliver(session, [0, 1], key=b"a")
     deliver(session, [2, 3])
     old, *others = started(session)
-    assert [job.offset for job in others] == [2, 3]
-    session.finish(others[0], None)
+    assert [call.jobs[0].offset for call in others] == [2, 3]
+    finish(session, others[0], None)
     sent(session)
     welcome(session, resumed=False)
     assert session.hello.last_lease_id == 0
     deliver(session, [0], key=b"a", lease_id=2)
     assert started(session) == []
-    session.finish(old, None)
-    assert (settled(session), [job.lease_id for job in started(session)]) == ([], [2])
+    finish(session, old, None)
+    assert (settled(session), [call.jobs[0].lease_id for call in started(session)]) == ([], [2])
 
 
 def test_a_lease_that_is_sent_again_starts_no_second_job() -> None:
@@ -224,17 +240,17 @@ def test_credit_comes_only_for_free_room() -> None:
     deliver(session, [1])
     large, small = started(session)
     assert sent(session) == []
-    session.finish(small, None)
+    finish(session, small, None)
     assert sum(message.credit.records for message in sent(session)) == 0
-    session.finish(large, None)
+    finish(session, large, None)
     assert sum(message.credit.records for message in sent(session)) == 2
 
 
 def test_settlements_stay_within_the_limits_of_a_message() -> None:
     session = joined(group.GROUP_MODE_QUEUE, concurrency=30_000)
     deliver(session, range(0, 60_000, 2))
-    for job in started(session):
-        session.finish(job, RejectError("é" * 200))
+    for call in started(session):
+        finish(session, call, RejectError("é" * 200))
     messages = [message.settle for message in sent(session)]
     counts = [sum(len(settlement.ranges) for settlement in message.settlements) for message in messages]
     assert sum(counts) == 30_000

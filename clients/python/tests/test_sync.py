@@ -10,7 +10,7 @@ from broker import Broker, records_message, started
 import kelda
 from kelda import errors, sync
 from kelda.v1.consume_service_pb2 import ConsumeGap, ConsumeResponse
-from kelda.v1.group_pb2 import SETTLE_ACTION_ACK, SETTLE_ACTION_NACK
+from kelda.v1.group_pb2 import SETTLE_ACTION_ACK, SETTLE_ACTION_RELEASE
 from kelda.v1.record_pb2 import LogRecord
 
 
@@ -103,17 +103,10 @@ def test_a_close_in_on_gap_is_refused_and_leaves_the_client_whole(broker: Broker
 
 
 def test_a_coroutine_that_never_ran_is_not_acked(broker: Broker) -> None:
-    called = threading.Event()
-
-    def handle(_: kelda.Record) -> object:
-        called.set()
-        return asyncio.sleep(0)
-
     broker.queue.append(LogRecord())
-    with sync.Client(broker.address) as client:
-        client.member(handle, group="g", topics="t", mode="queue")
-        called.wait()
-    assert broker.actions() == [SETTLE_ACTION_NACK]
+    with sync.Client(broker.address) as client, pytest.raises(errors.WrongTypeError):
+        client.member(lambda _: asyncio.sleep(0), group="g", topics="t", mode="queue").wait()
+    assert broker.actions() == [SETTLE_ACTION_RELEASE]
 
 
 def test_a_member_without_threads_leaves_instead_of_nacking_all(broker: Broker) -> None:
@@ -124,4 +117,4 @@ def test_a_member_without_threads_leaves_instead_of_nacking_all(broker: Broker) 
         client.member(print, group="g", topics="t", mode="queue")
         while broker.queue and not broker.has_left:
             time.sleep(0.01)
-    assert len(broker.queue) == 2
+    assert (len(broker.queue), broker.actions()) == (2, [SETTLE_ACTION_RELEASE])

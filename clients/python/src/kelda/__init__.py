@@ -2,18 +2,19 @@
 
 Start with `Client`. Open its producers, readers and members with `async with`, or with `await` and a later
 `close`. `kelda.sync` has the same API for programs without an event loop. Durations are seconds, unless
-their name ends in `_ms`. The logger `kelda` tells of reconnects and failed handlers.
+their name ends in `_ms`. The logger `kelda` warns of outages, gaps, failed records and failed handlers.
 
-A later version may add fields to `Record`, `Gap`, `Position`, `Tls` and the messages of `kelda.v1`, values to
-enums and literal types, and classes to `kelda.errors`. Use attributes by name, give a `match` a `case _`, and
-catch `KeldaError` last. `Receipt` is a tuple, and gains nothing.
+A later version may add fields to `Record`, `Gap`, `Partition`, `Position`, `Tls` and the messages of
+`kelda.v1`, values to enums and literal types, and classes to `kelda.errors`. Use attributes by name, give a
+`match` a `case _`, and catch `KeldaError` last. `Receipt` is a tuple, and gains nothing.
 """
 
-from kelda import batch, errors, sync
+from kelda import batch, errors, sync, testing
 from kelda._admin import Admin
 from kelda._client import Client, Mode
+from kelda._member.call import Partition
+from kelda._member.handler import BatchHandler, NackError, RejectError, stop_signal
 from kelda._member.member import Member
-from kelda._member.session import RejectError
 from kelda._net.credentials import Tls
 from kelda._position import Position, Start
 from kelda._producer.delivery import Delivery, Receipt
@@ -21,17 +22,21 @@ from kelda._producer.producer import Producer
 from kelda._reader.progress import Gap
 from kelda._reader.reader import Reader
 from kelda._record import Record
+from kelda._values import json_value
 from kelda._version import __version__ as __version__
 from kelda.errors import KeldaError
 
 __all__ = [
     "Admin",
+    "BatchHandler",
     "Client",
     "Delivery",
     "Gap",
     "KeldaError",
     "Member",
     "Mode",
+    "NackError",
+    "Partition",
     "Position",
     "Producer",
     "Reader",
@@ -42,5 +47,8 @@ __all__ = [
     "Tls",
     "batch",
     "errors",
+    "json_value",
+    "stop_signal",
     "sync",
+    "testing",
 ]

@@ -3,6 +3,7 @@ from collections.abc import AsyncIterator, Iterable
 from kelda._net.transport import Transport
 from kelda._position import Start, start_position
 from kelda._watch import watch
+from kelda.errors._base import require_type
 from kelda.v1 import cluster_service_pb2 as cluster
 from kelda.v1 import dead_letter_pb2 as letters
 from kelda.v1 import group_service_pb2 as groups
@@ -18,6 +19,9 @@ class Admin:
     It takes and returns the messages of `kelda.v1`, whose comments name the errors of each call. All methods
     raise `kelda.errors.KeldaError`. A method that is *not idempotent* is not repeated after an unknown
     outcome: after UNAVAILABLE or DEADLINE_EXCEEDED, look whether it has taken effect.
+
+    With `topic_id`, a call raises `kelda.errors.TopicReplacedError` if the topic has another id. For dead
+    letters, that is the id of the dead-letter topic.
     """
 
     def __init__(self, transport: Transport) -> None:
@@ -56,6 +60,7 @@ class Admin:
 
     async def update_topic(self, request: topics.UpdateTopicRequest) -> Topic:
         """Changes the configuration, the replication factor or the number of partitions."""
+        require_type(request, topics.UpdateTopicRequest, "request")
         return (await self._call(lambda node: node.topics.UpdateTopic, request)).topic
 
     async def delete_topic(self, name: str) -> None:
@@ -70,8 +75,18 @@ class Admin:
 
     async def delete_records(self, request: topics.DeleteRecordsRequest) -> list[topics.PartitionOffset]:
         """Deletes the oldest records of partitions, and returns their new starts. Not idempotent."""
+        require_type(request, topics.DeleteRecordsRequest, "request")
         response = await self._call(lambda node: node.topics.DeleteRecords, request, idempotent=False)
         return list(response.offsets)
+
+    async def preview_trim(self, request: topics.DeleteRecordsRequest) -> list[groups.GroupLoss]:
+        """Returns the records that each consumer group would lose by `delete_records`. It changes nothing."""
+        require_type(request, topics.DeleteRecordsRequest, "request")
+        topic_id = request.topic_id if request.HasField("topic_id") else None
+        preview = groups.PreviewTrimRequest(
+            topic=request.topic, partitions=request.partitions, topic_id=topic_id
+        )
+        return list((await self._call(lambda node: node.groups.PreviewTrim, preview)).losses)
 
     async def list_groups(self, prefix: str = "") -> list[groups.ConsumerGroup]:
         """Returns the consumer groups of all pages."""
@@ -90,8 +105,18 @@ class Admin:
             lambda node: node.groups.DescribeGroup, groups.DescribeGroupRequest(group=group)
         )
 
+    async def describe_record(
+        self, group: str, topic: str, partition: int, offset: int, *, topic_id: int | None = None
+    ) -> groups.DescribeRecordResponse:
+        """Returns the state of one record in a consumer group."""
+        request = groups.DescribeRecordRequest(
+            group=group, topic=topic, partition=partition, offset=offset, topic_id=topic_id
+        )
+        return await self._call(lambda node: node.groups.DescribeRecord, request)
+
     async def update_group(self, request: groups.UpdateGroupRequest) -> groups.ConsumerGroup:
         """Changes the topics or the configuration of a consumer group, or pauses or resumes it."""
+        require_type(request, groups.UpdateGroupRequest, "request")
         return (await self._call(lambda node: node.groups.UpdateGroup, request)).group
 
     async def delete_group(self, group: str) -> None:
@@ -111,21 +136,26 @@ class Admin:
 
     async def reset_offsets(self, request: groups.ResetOffsetsRequest) -> list[groups.OffsetReset]:
         """Moves a consumer group to another position. Not idempotent."""
+        require_type(request, groups.ResetOffsetsRequest, "request")
         response = await self._call(
             lambda node: node.groups.ResetOffsets, request, idempotent=request.dry_run
         )
         return list(response.resets)
 
-    async def cancel_scheduled(self, group: str, topic: str, partition: int, offset: int) -> None:
+    async def cancel_scheduled(
+        self, group: str, topic: str, partition: int, offset: int, *, topic_id: int | None = None
+    ) -> None:
         """Keeps a scheduled record from being delivered to a consumer group."""
-        request = groups.CancelScheduledRequest(group=group, topic=topic, partition=partition, offset=offset)
+        request = groups.CancelScheduledRequest(
+            group=group, topic=topic, partition=partition, offset=offset, topic_id=topic_id
+        )
         await self._call(lambda node: node.groups.CancelScheduled, request)
 
     async def list_dead_letters(
-        self, group: str, matching: letters.DeadLetterFilter | None = None
+        self, group: str, matching: letters.DeadLetterFilter | None = None, *, topic_id: int | None = None
     ) -> AsyncIterator[letters.DeadLetter]:
         """Iterates over dead letters, oldest first, without their values and headers."""
-        request = letters.ListDeadLettersRequest(group=group, filter=matching)
+        request = letters.ListDeadLettersRequest(group=group, filter=matching, topic_id=topic_id)
         while True:
             page = await self._call(lambda node: node.groups.ListDeadLetters, request)
             for letter in page.dead_letters:
@@ -133,10 +163,14 @@ class Admin:
             if not page.HasField("next_offset"):
                 return
             request.start_offset = page.next_offset
+            if page.topic_id:
+                request.topic_id = page.topic_id
 
-    async def peek_dead_letter(self, group: str, offset: int) -> letters.DeadLetter:
+    async def peek_dead_letter(
+        self, group: str, offset: int, *, topic_id: int | None = None
+    ) -> letters.DeadLetter:
         """Returns a dead letter with its whole record."""
-        request = letters.PeekDeadLetterRequest(group=group, offset=offset)
+        request = letters.PeekDeadLetterRequest(group=group, offset=offset, topic_id=topic_id)
         return (await self._call(lambda node: node.groups.PeekDeadLetter, request)).dead_letter
 
     async def redrive_dead_letters(
@@ -146,10 +180,18 @@ class Admin:
         *,
         topic: str = "",
         records_per_second: int = 1000,
+        topic_id: int | None = None,
     ) -> int:
-        """Produces dead letters again, by default where they came from. Returns how many. Not idempotent."""
+        """Produces dead letters again, by default where they came from. Returns how many. Not idempotent.
+
+        All readers of the topic see them again; `retry_dead_letters` avoids that.
+        """
         request = letters.RedriveDeadLettersRequest(
-            group=group, filter=matching, topic=topic, records_per_second=records_per_second
+            group=group,
+            filter=matching,
+            topic=topic,
+            records_per_second=records_per_second,
+            topic_id=topic_id,
         )
         count = 0
         while True:
@@ -158,10 +200,35 @@ class Admin:
             if not step.HasField("next_offset"):
                 return count
             request.start_offset, request.end_offset = step.next_offset, step.end_offset
+            if step.topic_id:
+                request.topic_id = step.topic_id
 
-    async def purge_dead_letters(self, group: str, end_offset: int | None = None) -> int:
+    async def retry_dead_letters(
+        self,
+        group: str,
+        matching: letters.DeadLetterFilter | None = None,
+        *,
+        records_per_second: int = 1000,
+        topic_id: int | None = None,
+    ) -> int:
+        """Puts dead letters back into the queue of this consumer group alone. Returns how many."""
+        request = letters.RetryDeadLettersRequest(
+            group=group, filter=matching, records_per_second=records_per_second, topic_id=topic_id
+        )
+        count = 0
+        while True:
+            step = await self._call(lambda node: node.groups.RetryDeadLetters, request)
+            count += step.retried_count
+            if not step.HasField("next_offset"):
+                return count
+            request.start_offset, request.end_offset = step.next_offset, step.end_offset
+            request.topic_id = step.topic_id
+
+    async def purge_dead_letters(
+        self, group: str, end_offset: int | None = None, *, topic_id: int | None = None
+    ) -> int:
         """Deletes the dead letters below an offset, or all. Returns how many. Not idempotent."""
-        request = letters.PurgeDeadLettersRequest(group=group, end_offset=end_offset)
+        request = letters.PurgeDeadLettersRequest(group=group, end_offset=end_offset, topic_id=topic_id)
         response = await self._call(lambda node: node.groups.PurgeDeadLetters, request, idempotent=False)
         return response.purged_count
 

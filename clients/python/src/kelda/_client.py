@@ -1,4 +1,5 @@
 import asyncio
+import math
 import re
 import socket
 from collections.abc import Callable, Iterable, Sequence
@@ -6,10 +7,14 @@ from contextvars import Context
 from typing import Literal, get_args
 
 from kelda._admin import Admin
-from kelda._member.member import Handler, Member
+from kelda._member.handler import Callback, Handler
+from kelda._member.member import Member
+from kelda._member.program import Program
 from kelda._member.session import Session
+from kelda._member.work import EXTENSION_LIMIT, Settings
 from kelda._net.credentials import File, Tls, Token
 from kelda._net.nodes import CLIENT_VERSION
+from kelda._net.process import PROCESS
 from kelda._net.transport import Transport
 from kelda._position import Position, Start, start_position
 from kelda._producer.producer import Producer
@@ -18,7 +23,7 @@ from kelda._reader.reader import Reader
 from kelda._resource import Resource, cancel, logger
 from kelda._text import entries
 from kelda.batch import Compression
-from kelda.errors._base import require
+from kelda.errors._base import WrongTypeError, require, require_type
 from kelda.v1.group_pb2 import GroupMode, GroupTopics, QueueConfig
 from kelda.v1.record_pb2 import RECORD_FORMAT_RECORDS
 from kelda.v1.subscribe_pb2 import SubscribeHello
@@ -30,6 +35,9 @@ Mode = Literal["log", "queue", "queue_by_key"]
 # memory than buffer_bytes counts, so the prefetch grows only up to a number of handlers.
 _LOG_PREFETCH = 1000
 _LOG_PREFETCH_HANDLERS_MAX = 32
+_PROCESSING_TIMEOUT_MS = 300_000
+# Older brokers refuse more. Newer ones take the processing timeout for 0.
+_REVOKE_TIMEOUT_MS_MAX = 3_600_000
 
 
 class Client:
@@ -43,10 +51,12 @@ class Client:
         token: A bearer token for every call.
         token_file: A file with that token. The client reads it again after a second, and after
             UNAUTHENTICATED. If the token has changed, the client repeats the call.
-        timeout: Seconds for all attempts of one call. A reader or a member tries so long to open a stream.
+        timeout: Seconds for all attempts of one call. A reader tries so long to open a stream, and a member
+            to join.
 
     Raises:
         kelda.errors.InvalidArgumentError: An argument is not valid.
+        kelda.errors.UnsupportedRuntimeError: gRPC cannot work in this process.
         OSError: A file cannot be read.
     """
 
@@ -59,6 +69,9 @@ class Client:
         token_file: File | None = None,
         timeout: float = 60.0,
     ) -> None:
+        PROCESS.check()
+        require_type(tls, Tls | None, "tls")
+        require_type(token, str | None, "token")
         addresses = entries(servers)
         require(bool(addresses), "give at least one server")
         for address in addresses:
@@ -83,7 +96,11 @@ class Client:
 
         It raises their error, and logs further ones. In a handler, it only begins the close, because that
         waits for the handler. Call it again outside, as `with` does, to wait for the end.
+
+        Producers have their delivery timeout to store their records.
         """
+        if PROCESS.is_forked:
+            return
         for member in self._members():
             member.stop()
         if self._closing is None:
@@ -104,7 +121,7 @@ class Client:
         topic: str,
         *,
         compression: Compression = "none",
-        linger: float = 0.002,
+        linger: float | None = None,
         batch_bytes: int = 512 << 10,
         buffer_bytes: int = 32 << 20,
         delivery_timeout: float = 120.0,
@@ -114,7 +131,8 @@ class Client:
         Args:
             topic: The topic.
             compression: How to compress batches. A batch that would grow is sent as it is.
-            linger: Seconds that a batch waits for more records.
+            linger: Seconds that a batch waits for more records. None: it waits only while another one is
+                in flight, and at most 5 ms.
             batch_bytes: Size of a full batch before compression, at most the limit of the topic.
             buffer_bytes: `send` waits while the records without a result have this size.
             delivery_timeout: Seconds until a record without an ack fails, at most 12 hours. They start again
@@ -179,22 +197,28 @@ class Client:
         lease: float | None = None,
         attempts_max: int | None = None,
         retry_delay: float | None = None,
+        extension_limit: float | None = None,
+        revoke_timeout: float | None = None,
+        reconnect_timeout: float | None = None,
+        on_assign: Callback | None = None,
+        on_revoke: Callback | None = None,
     ) -> Member:
         """Returns a member of a consumer group. The opening joins the consumer group, or creates it.
 
-        The last three arguments are for queues. They change the whole consumer group; None keeps its value.
+        `lease`, `attempts_max` and `retry_delay` change the whole queue; None keeps its value.
 
         Args:
-            handler: The member calls it with each record.
+            handler: The member calls it with each record, or a `BatchHandler` with lists of them.
             group: Name of the consumer group.
-            topics: Its topic or topics. Other topics or another mode than it has raise
-                `kelda.errors.GroupMismatchError`.
+            topics: The topic or topics of this member. The consumer group gains those that it lacks.
             mode: `"log"`: each partition has one owner, which reads it in order. `"queue"`: any member gets
-                any record. `"queue_by_key"`: a queue that keeps the order of each key.
+                any record. `"queue_by_key"`: a queue that keeps the order of each key. Another mode than the
+                consumer group has raises `kelda.errors.GroupMismatchError`.
             start: Where a new consumer group starts.
             concurrency: Most handlers at a time. A partition in LOG mode has at most one, and so has a key
                 in `"queue_by_key"`.
-            prefetch: Records to fetch ahead. None: 0 in a queue, and 1,000 for each handler in LOG mode.
+            prefetch: Records to fetch ahead. None: 1,000 for each handler in LOG mode; in a queue, about
+                100 ms of the handlers' work, and at most 256.
             buffer_bytes: The member asks for no records while those that wait or run have this size.
             instance_id: Makes the member static: a restart with this id moves no partition.
             session_timeout: Seconds that a silent member keeps its partitions and leases. None: 10.
@@ -202,13 +226,33 @@ class Client:
             lease: Seconds of a lease.
             attempts_max: A record becomes a dead letter after so many failed deliveries.
             retry_delay: Seconds after the first failed delivery. It doubles with each further one.
+            extension_limit: Queues: after a handler has run for so many seconds, it gets its stop signal,
+                and its lease runs out. None: `processing_timeout` if that is given, otherwise an hour.
+                `math.inf`: no limit.
+            revoke_timeout: LOG: seconds that a rebalance waits for a handler. None: the processing timeout.
+            reconnect_timeout: The member ends after so many seconds without a stream. None: never.
+            on_assign: LOG: gets the partitions that the member has gained, before their first handler. It
+                may be async. No handler starts during a callback, and its exception ends the member.
+            on_revoke: The same for partitions that the member gives up or has lost, after their last
+                handler. A rebalance and a close wait for it.
         """
         require(mode in get_args(Mode), "mode must be log, queue or queue_by_key")
-        if prefetch is None:
-            prefetch = _LOG_PREFETCH * min(concurrency, _LOG_PREFETCH_HANDLERS_MAX) if mode == "log" else 0
+        require_type(group, str, "group")
         require(concurrency > 0 and buffer_bytes > 0, "concurrency and buffer_bytes must be above 0")
-        require(prefetch >= 0, "prefetch must not be negative")
-        config = QueueConfig(lease_ms=_ms(lease), attempts_max=attempts_max, retry_delay_ms=_ms(retry_delay))
+        require(prefetch is None or prefetch >= 0, "prefetch must not be negative")
+        require(extension_limit is None or extension_limit > 0, "extension_limit must be above 0")
+        require(reconnect_timeout is None or reconnect_timeout > 0, "reconnect_timeout must be above 0")
+        program = Program(group, handler, on_assign, on_revoke)
+        require(mode == "log" or not program.has_callbacks, "a queue has no on_assign and no on_revoke")
+        if prefetch is None and mode == "log":
+            prefetch = _LOG_PREFETCH * min(concurrency, _LOG_PREFETCH_HANDLERS_MAX)
+        processing_ms = _ms(processing_timeout, "processing_timeout") or 0
+        revoke_ms = 0 if processing_ms > _REVOKE_TIMEOUT_MS_MAX else processing_ms or _PROCESSING_TIMEOUT_MS
+        config = QueueConfig(
+            lease_ms=_ms(lease, "lease"),
+            attempts_max=attempts_max,
+            retry_delay_ms=_ms(retry_delay, "retry_delay"),
+        )
         hello = SubscribeHello(
             group=group,
             topics=GroupTopics(names=[topics] if isinstance(topics, str) else topics),
@@ -217,14 +261,19 @@ class Client:
             config=config if config.ListFields() else None,
             member_id=re.sub("[^a-zA-Z0-9._-]", "-", socket.gethostname())[:100],
             instance_id=instance_id or "",
-            session_timeout_ms=_ms(session_timeout) or 0,
-            processing_timeout_ms=_ms(processing_timeout) or 0,
+            session_timeout_ms=_ms(session_timeout, "session_timeout") or 0,
+            processing_timeout_ms=processing_ms,
+            revoke_timeout_ms=_ms(revoke_timeout, "revoke_timeout") or revoke_ms,
             # Credit counts the compressed bytes of batches, and so would not bound the memory.
             format=RECORD_FORMAT_RECORDS,
             client_version=CLIENT_VERSION,
         )
+        limit = extension_limit or processing_ms / 1000 or EXTENSION_LIMIT
+        settings = Settings(
+            concurrency, prefetch, buffer_bytes, program.batch_records or 1, limit, program.has_callbacks
+        )
         return Member(
-            self._transport, self._open, Session(hello, concurrency, prefetch, buffer_bytes), handler
+            self._transport, self._open, Session(hello, settings), program, reconnect_timeout or math.inf
         )
 
     def _members(self) -> list[Member]:
@@ -240,7 +289,10 @@ class Client:
             return
         try:
             # Members go first, because their handlers may still send, or open a producer.
-            closes = [resource.close() for resource in self._members() or self._open]
+            closes = [
+                it.close(None) if isinstance(it, Producer) else it.close()
+                for it in self._members() or self._open
+            ]
             if failures := [it for it in await asyncio.gather(*closes, return_exceptions=True) if it]:
                 for further in failures[1:]:
                     logger.error("a further close has failed: %r", further)
@@ -249,5 +301,10 @@ class Client:
             await self._close()
 
 
-def _ms(seconds: float | None) -> int | None:
-    return None if seconds is None else round(seconds * 1000)
+def _ms(seconds: float | None, name: str) -> int | None:
+    if seconds is None:
+        return None
+    if not hasattr(seconds, "__float__"):
+        raise WrongTypeError(f"{name} must be a number of seconds, not {type(seconds).__name__}")
+    require(0 <= seconds * 1000 < 2**31, f"{name} is out of range")
+    return round(seconds * 1000)

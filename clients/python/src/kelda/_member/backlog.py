@@ -12,15 +12,17 @@ Place = tuple[str, int]
 
 @dataclass(slots=True, eq=False)
 class Job:
-    """A record for one call of the handler. The handler may change `record`, so the rest are copies."""
+    """A record for the handler. The handler may change `record`, so the rest are copies."""
 
     record: Record
     place: Place
     offset: int
     size: int
     lease_id: int
-    lane: Hashable | None
-    """Jobs of one lane run one at a time: those of a partition, or of a key in it."""
+    lane: Hashable
+    """Jobs of one lane run one at a time: those of a partition, of a key in it, or of one record."""
+    epoch: int
+    received_at: float
 
 
 class Backlog:
@@ -31,7 +33,7 @@ class Backlog:
     """
 
     def __init__(self) -> None:
-        self.running: set[Job] = set()
+        self._running: set[Job] = set()
         self.waiting = 0
         self.bytes = 0
         self._ready: deque[Job] = deque()
@@ -45,37 +47,44 @@ class Backlog:
         if job.lane in self._lanes:
             self._lanes[job.lane].append(job)
             return
-        if job.lane is not None:
-            self._lanes[job.lane] = deque()
+        self._lanes[job.lane] = deque()
         self._ready.append(job)
 
-    def start(self) -> Job | None:
-        """Returns the next job that may run."""
-        if not self._ready:
-            return None
-        job = self._ready.popleft()
-        self.waiting -= 1
-        self.running.add(job)
-        return job
+    @property
+    def next(self) -> Job | None:
+        """The next job that may run."""
+        return self._ready[0] if self._ready else None
 
-    def finish(self, job: Job) -> None:
-        """Lets the next job of its lane run."""
-        self.running.remove(job)
-        self.bytes -= job.size
-        if job.lane is None:
-            return
-        if behind := self._lanes[job.lane]:
-            self._ready.append(behind.popleft())
-        else:
-            del self._lanes[job.lane]
+    def start(self, count: int, *, in_lane: bool) -> list[Job]:
+        """Starts the next job, and further ones of its lane or of other lanes."""
+        jobs = [self._ready.popleft()]
+        further = self._lanes[jobs[0].lane] if in_lane else self._ready
+        while further and len(jobs) < count:
+            jobs.append(further.popleft())
+        self.waiting -= len(jobs)
+        self._running.update(jobs)
+        return jobs
+
+    def finish(self, jobs: list[Job]) -> None:
+        """Lets the next jobs of their lanes run."""
+        lanes: dict[Hashable, None] = {}
+        for job in jobs:
+            self._running.remove(job)
+            self.bytes -= job.size
+            lanes[job.lane] = None
+        for lane in lanes:
+            if behind := self._lanes[lane]:
+                self._ready.append(behind.popleft())
+            else:
+                del self._lanes[lane]
 
     def remove(self, is_removed: Callable[[Job], bool]) -> list[Job]:
         """Takes waiting jobs out."""
         jobs = [*self._ready, *(job for behind in self._lanes.values() for job in behind)]
         self._ready.clear()
-        self._lanes = {job.lane: deque() for job in self.running if job.lane is not None}
+        self._lanes = {job.lane: deque() for job in self._running}
         self.waiting = 0
-        self.bytes = sum(job.size for job in self.running)
+        self.bytes = sum(job.size for job in self._running)
         removed = []
         for job in jobs:
             if is_removed(job):

@@ -10,11 +10,8 @@ _WINDOW_MAX = 2**60
 class Credits:
     """The credit of one stream. Together with the backlog, it stays within the window."""
 
-    def __init__(self, concurrency: int, prefetch: int, buffer_bytes: int) -> None:
-        self._window_records = int(min(concurrency + prefetch, _WINDOW_MAX))
+    def __init__(self, buffer_bytes: int) -> None:
         self._window_bytes = int(min(buffer_bytes, _WINDOW_MAX))
-        # Smallest grant while records wait, so that the broker reads many at once.
-        self._step = prefetch // 2
         # Granted and not spent; negative if overdrawn.
         self._records = self._bytes = 0
 
@@ -27,15 +24,16 @@ class Credits:
         self._records -= used.records
         self._bytes -= used.bytes
 
-    def grant(self, backlog: Backlog) -> Credit | None:
-        """Returns credit for the room that is free, if that is worth a message."""
-        free_records = self._window_records - backlog.waiting - len(backlog.running)
+    def grant(self, backlog: Backlog, idle: int, prefetch: int) -> Credit | None:
+        """Returns credit for the free room, if that is worth a message. Handlers could take `idle` now."""
+        free_records = int(min(idle + prefetch, _WINDOW_MAX)) - backlog.waiting
         free_bytes = self._window_bytes - backlog.bytes
         if free_records <= 0 or free_bytes <= 0:
             return None
         records, size = max(free_records - self._records, 0), max(free_bytes - self._bytes, 0)
         is_starved = backlog.waiting == 0 and min(self._records, self._bytes) <= 0
-        if not is_starved and records <= self._step and size <= self._window_bytes // 2:
+        # Large grants while records wait, so that the broker reads many at once.
+        if not is_starved and records <= prefetch // 2 and size <= self._window_bytes // 2:
             return None
         self._records += records
         self._bytes += size

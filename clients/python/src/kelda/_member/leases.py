@@ -2,15 +2,15 @@
 
 import math
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from kelda._member.backlog import Backlog, Job, Place
-from kelda.v1.group_pb2 import SETTLE_ACTION_EXTEND, SETTLE_ACTION_RELEASE, SettleAction, Settlement
+from kelda._member.verdicts import RELEASE, Verdict
+from kelda.v1.group_pb2 import SETTLE_ACTION_EXTEND, Settlement
 
 # A lease is extended after a third of its time; the rest is for a slow broker or a new stream.
 _EXTENSIONS_PER_LEASE = 3
-# The broker keeps no more of a detail.
-_DETAIL_BYTES_MAX = 256
 # These keep a message below the broker's limits of 1 MiB and 20,000 items.
 _SETTLEMENTS_MAX = 1000
 _RANGES_MAX = 16
@@ -26,6 +26,8 @@ class _Lease:
     asked_at: float = 0.0
     # Records that wait or run.
     offsets: set[int] = field(default_factory=set)
+    # Those of them that are no longer extended.
+    overdue: set[int] = field(default_factory=set)
 
 
 class Leases:
@@ -36,6 +38,7 @@ class Leases:
         self.settlements: deque[Settlement] = deque()
         self._backlog = backlog
         self._held: dict[int, _Lease] = {}
+        self._last: tuple[int, Verdict] | None = None
 
     def admit(self, job: Job, lease_left_ms: int, now: float) -> bool:
         """Notes the lease of a record. Returns False for a record that it holds already."""
@@ -49,27 +52,35 @@ class Leases:
         lease.offsets.add(job.offset)
         return is_new
 
-    def release(self, now: float) -> None:
-        """Returns the waiting records whose lease may have ended by then."""
-        if not self._backlog.waiting:
-            return
-        if ended := {lease_id for lease_id, lease in self._held.items() if lease.ends_at <= now}:
-            for job in self._backlog.remove(lambda job: job.lease_id in ended):
-                self.settle(job, SETTLE_ACTION_RELEASE)
+    def ended(self, now: float) -> set[int]:
+        """Returns the leases that may have ended."""
+        return {lease_id for lease_id, lease in self._held.items() if lease.ends_at <= now}
 
-    def extend(self, now: float) -> None:
-        """Asks for the extensions that are due."""
+    def release(self, is_released: Callable[[Job], bool], verdict: Verdict = RELEASE) -> None:
+        """Gives waiting records back."""
+        if self._backlog.waiting:
+            for job in self._backlog.remove(is_released):
+                self.settle(job, verdict)
+
+    def abandon(self, job: Job) -> None:
+        """Lets the lease of a running record run out."""
+        if lease := self._held.get(job.lease_id):
+            lease.overdue.add(job.offset)
+
+    def extend(self, now: float) -> float:
+        """Asks for the extensions that are due. Returns when the next is due, or a lease ends."""
+        wake_at = math.inf
         for lease_id, lease in self._held.items():
             if lease.extend_at <= now:
                 lease.extend_at, lease.asked_at = math.inf, now
-                for offset in sorted(lease.offsets):
-                    self._push(lease.place, lease_id, offset, SETTLE_ACTION_EXTEND, "")
+                for offset in sorted(lease.offsets - lease.overdue):
+                    self._push(
+                        lease.place, lease_id, offset, Verdict(SETTLE_ACTION_EXTEND, "", self.lease_ms)
+                    )
+            wake_at = min(wake_at, lease.extend_at, lease.ends_at if lease.ends_at > now else math.inf)
+        return wake_at
 
-    def wake_at(self) -> float:
-        """Returns when the next extension is due."""
-        return min((lease.extend_at for lease in self._held.values()), default=math.inf)
-
-    def settle(self, job: Job, action: SettleAction.ValueType, detail: str = "") -> None:
+    def settle(self, job: Job, verdict: Verdict) -> None:
         """Queues the last word on a record."""
         lease = self._held.get(job.lease_id)
         # It is gone if the session was lost.
@@ -78,8 +89,7 @@ class Leases:
         lease.offsets.remove(job.offset)
         if not lease.offsets:
             del self._held[job.lease_id]
-        kept = detail.encode(errors="replace")[:_DETAIL_BYTES_MAX].decode(errors="ignore")
-        self._push(job.place, job.lease_id, job.offset, action, kept)
+        self._push(job.place, job.lease_id, job.offset, verdict)
 
     def take(self) -> list[Settlement]:
         """Returns the settlements for one message."""
@@ -99,17 +109,11 @@ class Leases:
         # Also after a refusal, which may concern only some of the records.
         lease.extend_at = lease.asked_at + length / _EXTENSIONS_PER_LEASE
 
-    def _push(
-        self, place: Place, lease_id: int, offset: int, action: SettleAction.ValueType, detail: str
-    ) -> None:
+    def _push(self, place: Place, lease_id: int, offset: int, verdict: Verdict) -> None:
         last = self.settlements[-1] if self.settlements else None
-        is_same = last is not None and (last.lease_id, last.action, last.detail) == (lease_id, action, detail)
-        if last is None or not is_same or len(last.ranges) >= _RANGES_MAX:
-            last = Settlement(
-                topic=place[0], partition=place[1], lease_id=lease_id, action=action, detail=detail
-            )
-            if action == SETTLE_ACTION_EXTEND:
-                last.duration_ms = self.lease_ms
+        if last is None or self._last != (lease_id, verdict) or len(last.ranges) >= _RANGES_MAX:
+            last = Settlement(topic=place[0], partition=place[1], lease_id=lease_id, **verdict._asdict())
+            self._last = (lease_id, verdict)
             self.settlements.append(last)
         if last.ranges and last.ranges[-1].end_offset == offset:
             last.ranges[-1].end_offset += 1

@@ -1,28 +1,28 @@
 import asyncio
-from collections.abc import Awaitable, Callable
-from contextvars import ContextVar
+import math
+from contextlib import suppress
 from functools import partial
 from time import monotonic
 
 from kelda import _tracing
-from kelda._member.backlog import Job
+from kelda._member.call import CALL, Call
+from kelda._member.link import Link, SubscribeStream
+from kelda._member.program import Program
 from kelda._member.session import Session
-from kelda._net.backoff import Backoff
-from kelda._net.nodes import Node
-from kelda._net.stream import Stream
+from kelda._net.process import PROCESS
 from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
-from kelda._record import Record
 from kelda._resource import Resource, cancel, logger
-from kelda.errors import ClosedError, KeldaError, TimedOutError
-from kelda.errors._base import protocol_error
-from kelda.v1.subscribe_pb2 import MemberHeartbeat, SubscribeRequest, SubscribeResponse
+from kelda.errors import ClosedError, KeldaError, TimedOutError, UnavailableError
+from kelda.v1.subscribe_pb2 import MemberHeartbeat, SubscribeRequest
 
-Handler = Callable[[Record], Awaitable[object]]
-SubscribeStream = Stream[SubscribeRequest, SubscribeResponse]
-
-# The job of the caller's handler. It passes on to the tasks of the handler, and to the sync face's threads.
-_JOB: ContextVar[Job | None] = ContextVar("kelda_job", default=None)
+# Seconds to get a stream and leave: after a stop during an outage, and after a cancellation.
+_LEAVE_TIMEOUT = 5.0
+_ABORT_TIMEOUT = 2.0
+# Seconds between the checks of deadlines while there is no stream.
+_OUTAGE_TICK = 0.25
+# The broker's default.
+_SESSION_TIMEOUT_MS = 10_000
 
 
 class Member(Resource):
@@ -32,29 +32,38 @@ class Member(Resource):
     nacks the record, and `RejectError` makes a dead letter of it at once. LOG mode cannot pass a record:
     there an exception ends the member, and the next owner of the partition gets the record again.
 
-    The member sends heartbeats, extends leases for as long as a handler runs, and resumes its session at
-    another node. All of that needs the event loop, so a handler must not block it.
+    The member sends heartbeats, extends leases, and reconnects until it is closed. All of that needs the
+    event loop, so a handler must not block it. A long handler should watch `kelda.stop_signal`.
     """
 
     def __init__(
-        self, transport: Transport, registry: dict[Resource, None], session: Session, handler: Handler
+        self,
+        transport: Transport,
+        registry: dict[Resource, None],
+        session: Session,
+        program: Program,
+        reconnect_timeout: float,
     ) -> None:
         """@private"""  # noqa: D415
         super().__init__(transport, registry)
         self._session = session
-        self._handler = handler
+        self._work = session.work
+        self._program = program
+        self._reconnect_timeout = reconnect_timeout
+        self._link = Link(transport, session)
         self._wakeup = Wakeup()
-        self._backoff = Backoff()
         self._handlers: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
-        self._stream: SubscribeStream | None = None
-        self._heartbeat_interval = self._silence_max = self._heard_at = self._drain = 0.0
-        self._has_sdk = False
         self._is_reported = False
 
     def stop(self) -> None:
         """Begins a graceful close, and returns at once. A handler or a signal handler may call this."""
-        self._session.stop()
+        if self._work.is_stopped or PROCESS.is_forked:
+            return
+        if (call := CALL.get()) is not None and call in self._work.running:
+            call.is_stopper = True
+        self._work.stop()
+        self._link.hurry.set()
         self._wakeup.set()
 
     async def wait(self) -> None:
@@ -62,10 +71,11 @@ class Member(Resource):
 
         Raises:
             kelda.errors.KeldaError: The error is final, such as `MemberFencedError`, or no stream opened
-                within the client's timeout.
+                within `reconnect_timeout`.
             RuntimeError: The caller is a handler of this member, and would wait for itself.
-            Exception: In LOG mode, the exception of a handler.
+            Exception: In LOG mode, the exception of a handler or a callback.
         """
+        self._transport.check()
         if self._task is None:
             raise ClosedError("the member is not open: use `async with` or `await`")
         if self._is_in_handler():
@@ -82,8 +92,8 @@ class Member(Resource):
         In a handler of this member, it is the same as `stop`.
 
         Args:
-            timeout: Seconds until the handlers are cancelled. Their records come again after the session
-                timeout. None: no limit.
+            timeout: Seconds until the handlers are cancelled. The member then takes up to 2 s more to
+                release their records and leave. None: no limit.
 
         Raises:
             kelda.errors.TimedOutError: The timeout has passed.
@@ -91,7 +101,7 @@ class Member(Resource):
         """
         self._is_closed = True
         self.stop()
-        if self._task is None or self._is_in_handler():
+        if self._task is None or self._is_in_handler() or PROCESS.is_forked:
             return
         try:
             _, late = await asyncio.wait([self._task], timeout=timeout)
@@ -104,124 +114,118 @@ class Member(Resource):
             await self.wait()
 
     def _is_in_handler(self) -> bool:
-        return _JOB.get() in self._session.running
+        return CALL.get() in self._work.running
 
     async def _open(self) -> None:
-        await self._connect()
+        await self._link.join()
         self._task = asyncio.create_task(self._run())
-        self._task.add_done_callback(self._disconnect)
-
-    async def _connect(self, pause: float = 0.0) -> None:
-        await asyncio.sleep(pause)
-        await self._transport.repeat(self._attempt, self._backoff)
-
-    async def _attempt(self, node: Node, deadline: float) -> None:
-        hello = SubscribeRequest(hello=self._session.hello)
-        stream, first = await self._transport.open(
-            node, deadline, lambda metadata: node.consume.Subscribe(metadata=metadata), hello
-        )
-        if first.welcome.heartbeat_interval_ms <= 0 or first.welcome.silence_ms_max <= 0:
-            stream.cancel()
-            raise protocol_error("a subscribe stream did not begin with a welcome")
-        self._stream = stream
-        self._heartbeat_interval = first.welcome.heartbeat_interval_ms / 1000
-        self._silence_max = first.welcome.silence_ms_max / 1000
-        self._heard_at, self._drain = monotonic(), 0.0
-        self._session.take(first, self._heard_at)
-
-    def _disconnect(self, _cause: object = None) -> None:
-        if self._stream is not None:
-            self._stream.cancel()
-            self._stream = None
+        self._task.add_done_callback(self._link.disconnect)
 
     async def _run(self) -> None:
+        group = self._session.hello.group
         try:
-            while self._stream is not None:
-                try:
-                    await self._serve(self._stream)
-                    break
-                except KeldaError as error:
-                    await self._reconnect(error)
+            await self._live()
         except KeldaError as error:
-            logger.error("a member of consumer group %s has ended: %s", self._session.hello.group, error)
-            if self._handlers:
-                await asyncio.wait(self._handlers)
+            logger.error("a member of consumer group %s has ended: %s", group, error)
+            self._link.disconnect()
+            self._work.stop()
+            self._work.lose()
+            while self._start_calls(monotonic()):
+                await self._wakeup.wait()
+            raise
+        except asyncio.CancelledError:
+            # By a late close, or at the end of asyncio.run. A member that vanished would cost attempts.
+            self.stop()
+            await cancel(*self._handlers)
+            with suppress(KeldaError, asyncio.TimeoutError):
+                await asyncio.wait_for(self._live(UnavailableError("it was cancelled")), _ABORT_TIMEOUT)
             raise
         finally:
             await cancel(*self._handlers)
-        if (failure := self._session.failure) is not None:
-            logger.error(
-                "a handler has ended its member of consumer group %s: %r", self._session.hello.group, failure
-            )
+            if (failure := self._work.failure) is not None:
+                logger.error("a handler has ended its member of consumer group %s: %r", group, failure)
+        if failure is not None:
             raise failure
+
+    async def _live(self, broken: KeldaError | None = None) -> None:
+        """Uses one stream after another until the member has finished."""
+        if broken is not None:
+            await self._reconnect(broken)
+        while (stream := self._link.stream) is not None:
+            try:
+                await self._serve(stream)
+                return
+            except KeldaError as error:
+                if not error.retryable:
+                    raise
+                await self._reconnect(error)
 
     async def _serve(self, stream: SubscribeStream) -> None:
         """Uses a stream until the member has left."""
         stream.notify(self._wakeup)
-        session, heartbeat_at = self._session, 0.0
+        session, link, heartbeat_at = self._session, self._link, 0.0
         while True:
             now = monotonic()
             # Before the poll: if this process was frozen, a message is stale, and another member may own the
             # records by now.
-            if now >= self._heard_at + self._silence_max:
+            if now >= link.heard_at + link.silence_max:
                 raise stream.silent()
+            if self._work.needs_rewind:
+                raise UnavailableError("a handler has stopped, and its record must be read again")
             if (message := stream.poll()) is not None:
-                self._take(message, now)
+                self._program.has_sdk = self._program.has_sdk or _tracing.has_sdk()
+                link.take(message, now)
             tick_at = session.tick(now)
-            while (job := session.start()) is not None:
-                task = asyncio.create_task(self._handle(job))
-                self._handlers.add(task)
-                task.add_done_callback(partial(self._finish, job))
+            self._start_calls(now)
             while (request := session.message()) is not None:
                 stream.send(request)
             if session.is_finished:
-                await stream.finish(self._silence_max)
+                await stream.finish(link.silence_max)
                 return
             if now >= heartbeat_at:
                 # Early, because timers fire late.
-                heartbeat_at = now + self._heartbeat_interval * 3 / 4
+                heartbeat_at = now + link.heartbeat_interval * 3 / 4
                 if stream.is_drained:
                     stream.send(SubscribeRequest(heartbeat=MemberHeartbeat()))
-            await self._wakeup.wait(min(tick_at, heartbeat_at, self._heard_at + self._silence_max))
-
-    def _take(self, message: SubscribeResponse, now: float) -> None:
-        self._heard_at = now
-        if message.HasField("drain"):
-            self._drain = message.drain.retry_after_ms / 1000
-        elif not message.HasField("assign"):
-            self._backoff.reset()
-        self._has_sdk = self._has_sdk or _tracing.has_sdk()
-        self._session.take(message, now)
+            await self._wakeup.wait(min(tick_at, heartbeat_at, link.heard_at + link.silence_max))
 
     async def _reconnect(self, error: KeldaError) -> None:
-        """Opens the next stream, unless the member finishes meanwhile."""
-        assert self._stream is not None
-        goes_elsewhere = len(self._transport.addresses) > 1 and not self._stream.node.is_ready
-        self._disconnect()
-        pause = self._backoff.pause(error, self._transport.timeout)
-        if pause is None:
-            raise error
-        logger.info("a member of consumer group %s reconnects: %s", self._session.hello.group, error)
-        # The session runs out meanwhile, and the next node has not asked for a pause.
-        pause = self._backoff.jitter() if goes_elsewhere else max(pause, self._drain)
-        opening = asyncio.create_task(self._connect(pause))
+        """Opens the next stream. A member that has finished may return without one."""
+        session, work = self._session, self._work
+        lost_at = self._link.heard_at + (session.hello.session_timeout_ms or _SESSION_TIMEOUT_MS) / 1000
+        deadline, idle_at = monotonic() + self._reconnect_timeout, math.inf
+        opening = asyncio.create_task(self._link.resume(error))
         opening.add_done_callback(self._wakeup.set)
         try:
             while not opening.done():
-                if self._session.is_finished:
+                session.tick(now := monotonic())
+                if now >= lost_at:
+                    work.signal()
+                if work.is_stopped and not self._start_calls(now):
+                    idle_at = min(idle_at, now)
+                if session.is_finished and now >= min(deadline, idle_at + _LEAVE_TIMEOUT):
+                    logger.warning("a member could not leave consumer group %s", session.hello.group)
+                    self._link.disconnect()
                     return
-                await self._wakeup.wait()
+                # Acks and commits are worth a longer wait: without them, finished work is repeated.
+                if not session.is_finished and now >= min(deadline, idle_at + self._transport.timeout):
+                    raise self._link.error or error
+                await self._wakeup.wait(now + _OUTAGE_TICK)
             opening.result()
         finally:
             await cancel(opening)
 
-    async def _handle(self, job: Job) -> None:
-        _JOB.set(job)
-        with _tracing.process(self._session.hello.group, job.record, with_sdk=self._has_sdk):
-            await self._handler(job.record)
+    def _start_calls(self, now: float) -> bool:
+        """Starts the handlers and callbacks that may run. Returns whether any run."""
+        while (call := self._work.start(now)) is not None:
+            task = asyncio.create_task(self._program.run(call))
+            self._handlers.add(task)
+            task.add_done_callback(partial(self._finish, call))
+        return bool(self._handlers)
 
-    def _finish(self, job: Job, task: asyncio.Task[None]) -> None:
+    def _finish(self, call: Call, task: asyncio.Task[None]) -> None:
         self._handlers.remove(task)
+        call.is_cancelled |= task.cancelled() and self._work.is_stopped
         error = ClosedError("the handler was cancelled") if task.cancelled() else task.exception()
-        self._session.finish(job, error)
+        self._work.finish(call, error, monotonic())
         self._wakeup.set()

@@ -1,7 +1,7 @@
 """LOG mode: the partitions that a member owns, their commits, and giving them up."""
 
 import math
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from dataclasses import dataclass
 from itertools import islice
 
@@ -28,6 +28,7 @@ class _Owned:
     # The newest gap, from the `received` of its time on.
     gap: range = range(0)
     is_running: bool = False
+    is_revoked: bool = False
 
     @property
     def is_idle(self) -> bool:
@@ -45,6 +46,12 @@ class Partitions:
         # Those whose commit the broker could not check, with the time of its repeat.
         self.unchecked: dict[Place, float] = {}
         self._revoking: set[Place] = set()
+        # `epochs` may have changed since the callbacks last reset this.
+        self.has_changed = True
+
+    def epochs(self) -> dict[Place, int]:
+        """Returns the partitions that the member may go on with."""
+        return {place: owned.epoch for place, owned in self._owned.items() if not owned.is_revoked}
 
     def rewind(self) -> None:
         """A new stream repeats the assignment, the revokes, and the records from the committed offsets on."""
@@ -56,6 +63,7 @@ class Partitions:
     def assign(self, partitions: Iterable[AssignedPartition]) -> None:
         """Takes the whole assignment. A partition that is missing, or has another epoch, is lost."""
         lost, self._owned = self._owned, {}
+        self.has_changed = True
         for assigned in partitions:
             place = (assigned.topic, assigned.partition)
             old = lost.get(place)
@@ -69,15 +77,20 @@ class Partitions:
     def revoke(self, partitions: Iterable[AssignedPartition]) -> None:
         """Drops the waiting records of partitions that should move."""
         for revoked in partitions:
-            if self._owns(place := (revoked.topic, revoked.partition), revoked.epoch):
+            if self.owns(place := (revoked.topic, revoked.partition), revoked.epoch):
                 self._revoking.add(place)
+                self._owned[place].is_revoked = self.has_changed = True
         self._backlog.remove(lambda job: job.place in self._revoking)
 
-    def admit(self, job: Job, epoch: int) -> bool:
+    def admit(self, job: Job) -> bool:
         """Whether the record is this member's, and no handler has had it in this epoch."""
-        if not self._owns(job.place, epoch) or job.offset < self._owned[job.place].started:
+        if not self.owns(job.place, job.epoch) or job.offset < self._owned[job.place].started:
             return False
-        self._owned[job.place].received = job.offset + 1
+        owned = self._owned[job.place]
+        owned.received = job.offset + 1
+        if owned.is_revoked:
+            # The broker has not repeated the revoke on a new stream.
+            owned.is_revoked, self.has_changed = False, True
         return True
 
     def skip(self, gap: GroupGap) -> None:
@@ -103,9 +116,16 @@ class Partitions:
             if is_done:
                 self._commit(job.place, job.offset + 1)
 
+    def give_back(self, job: Job) -> bool:
+        """Notes that a handler has stopped at this record. Returns whether this member must read it again."""
+        if not self.owns(job.place, job.epoch):
+            return False
+        self._owned[job.place].started = job.offset
+        return job.place not in self._revoking
+
     def confirm(self, offset: GroupOffset, repeat_at: float | None) -> None:
         """Takes the broker's answer to a commit. With `repeat_at`, the broker could not check it."""
-        if not self._owns(place := (offset.topic, offset.partition), offset.epoch):
+        if not self.owns(place := (offset.topic, offset.partition), offset.epoch):
             return
         if repeat_at is None:
             self._owned[place].answered = offset.offset
@@ -133,12 +153,12 @@ class Partitions:
             )
         return offsets
 
-    def take_revoked(self) -> list[AssignedPartition]:
+    def take_revoked(self, kept: Container[Place]) -> list[AssignedPartition]:
         """Gives up the revoked partitions that have no running job, and an answer to their last commit.
 
-        The broker ends this wait: it moves a partition anyway after the timeout of its revoke.
+        Those in `kept` wait, too. The broker moves a partition anyway after the timeout of its revoke.
         """
-        idle = [place for place in self._revoking if self._owned[place].is_idle][:_ENTRIES_MAX]
+        idle = [it for it in self._revoking if self._owned[it].is_idle and it not in kept][:_ENTRIES_MAX]
         self._revoking.difference_update(idle)
         owners = ((place, self._owned[place]) for place in idle)
         return [
@@ -146,7 +166,8 @@ class Partitions:
             for (topic, partition), owned in owners
         ]
 
-    def _owns(self, place: Place, epoch: int) -> bool:
+    def owns(self, place: Place, epoch: int) -> bool:
+        """Whether the partition is this member's in that epoch."""
         return place in self._owned and self._owned[place].epoch == epoch
 
     def _commit(self, place: Place, offset: int) -> None:

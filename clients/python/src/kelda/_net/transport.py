@@ -9,6 +9,7 @@ from kelda import errors
 from kelda._net.backoff import Backoff
 from kelda._net.credentials import Metadata, Tls, Token, channel_credentials
 from kelda._net.nodes import Node, Nodes
+from kelda._net.process import PROCESS
 from kelda._net.stream import Call, Request, Response, Stream
 from kelda.errors import KeldaError
 from kelda.errors._base import protocol_error
@@ -33,6 +34,7 @@ class Transport:
         self._credentials = None if tls is None else channel_credentials(tls)
         self._token = token
         self._nodes: Nodes | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
 
     @property
@@ -40,15 +42,30 @@ class Transport:
         """The nodes. A channel belongs to the event loop that makes it, so they are made at the first use."""
         if self._is_closed:
             raise errors.ClosedError("the client is closed")
+        self.check()
         if self._nodes is None:
-            self._nodes = Nodes([Node(address, self._credentials, self._token) for address in self.addresses])
+            self._loop = asyncio.get_running_loop()
+            with PROCESS.connecting(id(self)):
+                self._nodes = Nodes([Node(it, self._credentials, self._token) for it in self.addresses])
         return self._nodes
 
+    def check(self) -> None:
+        """Refuses a caller whom no answer would reach."""
+        PROCESS.check_fork()
+        if self._nodes is not None and self._loop is not asyncio.get_running_loop():
+            raise errors.UnsupportedRuntimeError(
+                "the client belongs to another event loop: make one for each loop, or use kelda.sync"
+            )
+
     async def close(self) -> None:
-        """Ends all calls and streams."""
+        """Ends all calls and streams. It drops the channels, because gRPC runs while there is one."""
         self._is_closed = True
-        if self._nodes is not None:
-            await self._nodes.close()
+        nodes, self._nodes = self._nodes, None
+        if nodes is not None:
+            try:
+                await nodes.close()
+            finally:
+                PROCESS.users.discard(id(self))
 
     async def repeat(
         self,

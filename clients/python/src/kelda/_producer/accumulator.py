@@ -13,13 +13,15 @@ from typing import TYPE_CHECKING
 from kelda._producer.delivery import Batch, Delivery
 from kelda.errors import ClosedError, InvalidArgumentError, KeldaError
 from kelda.v1.limits_pb2 import Limits
-from kelda.v1.produce_service_pb2 import ProduceWelcome
+from kelda.v1.produce_service_pb2 import ProduceUpdate, ProduceWelcome
 from kelda.v1.record_pb2 import LogRecord
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Span
 
 _HEADER_KEY_BYTES_MAX = 255
+# Without a linger, a batch waits so long at most for those in flight: they may be for a slow partition.
+_BUSY_LINGER = 0.005
 
 
 @lru_cache(maxsize=4096)
@@ -40,13 +42,14 @@ class Accumulator:
     each record would cost more than all other work.
     """
 
-    def __init__(self, batch_bytes: int, buffer_bytes: int, linger: float) -> None:
+    def __init__(self, batch_bytes: int, buffer_bytes: int, linger: float | None) -> None:
         self.partition_count = 1
         # A batch was opened or filled since the owner last reset this.
         self.has_news = False
-        self._batch_bytes = batch_bytes
+        self._batch_bytes = self._batch_bytes_wanted = batch_bytes
         self._buffer_bytes = buffer_bytes
-        self._linger = linger
+        self._is_eager = linger is None
+        self._linger = _BUSY_LINGER if linger is None else linger
         self._limits = Limits()
         self._record_bytes_max = self._batch_records_max = 0
         self._lock = threading.Lock()
@@ -59,12 +62,13 @@ class Accumulator:
         self._due_until = -math.inf
         self._refusal: KeldaError | None = ClosedError("the producer is not open")
 
-    def welcome(self, welcome: ProduceWelcome, *, first: bool) -> None:
+    def welcome(self, welcome: ProduceWelcome | ProduceUpdate, *, first: bool) -> None:
         """Takes the limits of a stream. The first one lets records in."""
         with self._lock:
             self._limits = limits = welcome.limits
-            self.partition_count = welcome.partition_count
-            self._batch_bytes = min(self._batch_bytes, limits.batch_bytes_max)
+            # A node that lags may not know of the newest partitions.
+            self.partition_count = max(self.partition_count, welcome.partition_count)
+            self._batch_bytes = min(self._batch_bytes_wanted, limits.batch_bytes_max)
             self._batch_records_max = limits.batch_records_max
             fitting = limits.batch_bytes_max - len(_frame(limits.batch_bytes_max))
             self._record_bytes_max = min(limits.record_bytes_max, fitting)
@@ -135,6 +139,17 @@ class Accumulator:
         with self._lock:
             self._due_until = max(self._due_until, now)
             return list(self._pending)
+
+    def idle(self, now: float) -> None:
+        """Notes that nothing is in flight. Without a linger, that makes all batches due."""
+        if self._is_eager:
+            with self._lock:
+                self._due_until = max(self._due_until, now)
+
+    def pending_records(self) -> int:
+        """Returns how many records have no result."""
+        with self._lock:
+            return sum(batch.count for batch in self._pending)
 
     def oldest_born(self) -> float:
         """Returns when the oldest batch without a result got its first record."""

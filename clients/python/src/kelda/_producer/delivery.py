@@ -5,6 +5,8 @@ from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kelda import _tracing
+from kelda._net.process import PROCESS
+from kelda._producer.losses import Losses
 from kelda.errors import KeldaError
 from kelda.v1.record_pb2 import RecordBatch
 
@@ -39,7 +41,8 @@ class Batch:
         self.done = asyncio.Event()
         self.base_offset = 0
         self.error: KeldaError | None = None
-        self.is_reported = False
+        # They count the batch until a caller has seen its error.
+        self.losses: Losses | None = None
 
     def resolve(self, result: int | KeldaError) -> None:
         """Takes the offset of the first record, or the error of all."""
@@ -55,7 +58,9 @@ class Batch:
     def check(self) -> None:
         """Raises the error, if there is one."""
         if self.error is not None:
-            self.is_reported = True
+            losses, self.losses = self.losses, None
+            if losses is not None:
+                losses.forget(self, self.count)
             # Many records share the error, and each raise would make its traceback longer.
             raise self.error.with_traceback(None)
 
@@ -79,6 +84,7 @@ class Delivery:
 
     def __await__(self) -> Generator[Any, None, Receipt]:
         if not self.done():
+            PROCESS.check_fork()
             yield from self._batch.done.wait().__await__()
         return self._receipt()
 

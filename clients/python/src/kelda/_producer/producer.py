@@ -1,19 +1,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+import operator
 from time import monotonic, time
 from typing import TYPE_CHECKING, get_args
 
 from kelda import _tracing
+from kelda._net.process import PROCESS
 from kelda._net.transport import Transport
 from kelda._producer.accumulator import Accumulator
 from kelda._producer.delivery import Delivery
+from kelda._producer.ending import ENDING
+from kelda._producer.losses import Losses
 from kelda._producer.sender import Sender
 from kelda._resource import Resource, cancel
+from kelda._values import Headers, Value, header_pairs, to_bytes
 from kelda.batch import Compression, partition_for
 from kelda.errors import ClosedError, TimedOutError
-from kelda.errors._base import require
+from kelda.errors._base import require, require_type
 from kelda.v1.record_pb2 import LogRecord
 
 if TYPE_CHECKING:
@@ -21,8 +25,6 @@ if TYPE_CHECKING:
 
     # An encoded record, its partition if it has one, and its span.
     Prepared = tuple[bytes, int | None, Span | None]
-
-Headers = Mapping[str, bytes] | Iterable[tuple[str, bytes]]
 
 # The broker forgets a session after 24 hours; a batch must have its result well before.
 _DELIVERY_TIMEOUT_MAX = 12 * 3600
@@ -45,16 +47,17 @@ class Producer(Resource):
         topic: str,
         *,
         compression: Compression,
-        linger: float,
+        linger: float | None,
         batch_bytes: int,
         buffer_bytes: int,
         delivery_timeout: float,
     ) -> None:
         """@private"""  # noqa: D415
+        require_type(topic, str, "topic")
         require(compression in get_args(Compression), "compression must be none, lz4, zstd or gzip")
         require(batch_bytes > 0 and buffer_bytes > 0, "batch_bytes and buffer_bytes must be above 0")
         require(
-            0 <= linger < delivery_timeout <= _DELIVERY_TIMEOUT_MAX,
+            0 <= (0 if linger is None else linger) < delivery_timeout <= _DELIVERY_TIMEOUT_MAX,
             "delivery_timeout must be longer than linger, and at most 12 hours",
         )
         super().__init__(transport, registry)
@@ -69,9 +72,9 @@ class Producer(Resource):
 
     async def send(
         self,
-        value: bytes | None,
+        value: Value,
         *,
-        key: bytes | None = None,
+        key: bytes | str | None = None,
         headers: Headers | None = None,
         partition: int | None = None,
         timestamp_ms: int | None = None,
@@ -81,7 +84,7 @@ class Producer(Resource):
         """Puts a record into the buffer, and waits only while that is full. A cancelled call sends nothing.
 
         Args:
-            value: The value. None is a tombstone.
+            value: Bytes, text (as UTF-8), a protobuf message, or a `kelda.json_value`. None is a tombstone.
             key: Records with equal keys go to one partition. The others fill one batch at a time.
             headers: Names and values, at most 64.
             partition: The partition, whatever the key is.
@@ -97,6 +100,7 @@ class Producer(Resource):
             kelda.errors.InvalidArgumentError: The topic cannot take the record, such as a too large one.
             kelda.errors.KeldaError: The producer is closed, or has stopped.
         """
+        self._transport.check()
         prepared = self._prepare(value, key, headers, partition, timestamp_ms, deliver_at_ms, ttl_ms)
         delivery = None if self._must_yield else self._offer(prepared)
         if delivery is None:
@@ -113,9 +117,8 @@ class Producer(Resource):
         Raises:
             kelda.errors.KeldaError: A record has failed, and no delivery or flush has raised its error yet.
         """
-        batches = self._accumulator.press(monotonic())
-        self._sender.wakeup.set()
-        for batch in batches:
+        self._transport.check()
+        for batch in self._sender.press():
             await batch.done.wait()
         self._report()
 
@@ -131,7 +134,7 @@ class Producer(Resource):
             kelda.errors.KeldaError: As `flush`.
         """
         self._is_closed = True
-        if self._task is None:
+        if self._task is None or PROCESS.is_forked:
             return
         self._accumulator.refuse(ClosedError("the producer is closed"))
         self._sender.wakeup.set()
@@ -140,10 +143,13 @@ class Producer(Resource):
             await asyncio.wait([self._task], timeout=timeout)
             is_late = not self._accumulator.is_finished()
         finally:
+            self._sender.is_closing = True
             self._registry.pop(self, None)
             await cancel(self._task)
+        # A cancelled close does not get here, so the end of the program reports its loss.
+        ENDING.senders.pop(self._sender, None)
         if is_late:
-            self._sender.failed.clear()
+            self._sender.losses = Losses()
             raise TimedOutError("the producer was closed before all records had their acks")
         if not self._task.cancelled():
             self._task.result()
@@ -152,11 +158,17 @@ class Producer(Resource):
     async def _open(self) -> None:
         stream = await self._transport.repeat(self._sender.open)
         self._task = asyncio.create_task(self._sender.run(stream))
+        self._task.add_done_callback(self._forget)
+        ENDING.watch(self._sender)
+
+    def _forget(self, _task: object) -> None:
+        if not (self._sender.losses.records or self._sender.pending_records()):
+            ENDING.senders.pop(self._sender, None)
 
     def _prepare(
         self,
-        value: bytes | None,
-        key: bytes | None,
+        value: Value,
+        key: bytes | str | None,
         headers: Headers | None,
         partition: int | None,
         timestamp_ms: int | None,
@@ -165,7 +177,8 @@ class Producer(Resource):
     ) -> Prepared:
         """Does the work that needs no event loop. The sync face calls this and `_offer` on its thread."""
         self._accumulator.check_open()
-        record = LogRecord(key=key, value=value)
+        key = to_bytes(key, "key")
+        record = LogRecord(key=key, value=to_bytes(value, "value"))
         if timestamp_ms is not None:
             record.timestamp_ms = timestamp_ms
         if deliver_at_ms is not None:
@@ -175,9 +188,11 @@ class Producer(Resource):
             require(ttl_ms > 0, "ttl_ms must be above 0")
             record.ttl_ms = ttl_ms
         if headers is not None:
-            for name, content in headers.items() if isinstance(headers, Mapping) else headers:
+            for name, content in header_pairs(headers):
                 record.headers.add(key=name, value=content)
         if partition is not None:
+            # Another type would fail later, in the task that serves all records.
+            partition = int(operator.index(partition))
             require(0 <= partition < 2**31, "partition is out of range")
         elif key is not None:
             partition = partition_for(key, self._accumulator.partition_count)
@@ -223,10 +238,9 @@ class Producer(Resource):
         self._sender.wakeup.set()
 
     def _report(self) -> None:
-        unseen = next((batch for batch in self._sender.failed if not batch.is_reported), None)
-        self._sender.failed.clear()
-        if unseen is not None:
-            unseen.check()
+        losses, self._sender.losses = self._sender.losses, Losses()
+        if (error := losses.error()) is not None:
+            raise error.with_traceback(None)
 
 
 def _abandon(prepared: Prepared, error: BaseException) -> None:

@@ -2,9 +2,11 @@ import asyncio
 import math
 import uuid
 from collections.abc import Callable
+from contextlib import suppress
 from time import monotonic
 
 from kelda import _tracing
+from kelda._log import Warnings
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
 from kelda._net.stream import Stream
@@ -12,6 +14,7 @@ from kelda._net.transport import DOUBT_INTERVAL, Transport
 from kelda._net.wakeup import Wakeup
 from kelda._producer.accumulator import Accumulator
 from kelda._producer.delivery import Batch
+from kelda._producer.losses import Losses
 from kelda._producer.outbox import Outbox
 from kelda._resource import cancel, logger
 from kelda.batch import Compression, pack
@@ -28,7 +31,10 @@ _FINISH_TIMEOUT = 1.0
 _RENEWAL_MAX = 6 * 3600
 # After so many refusals a batch is not late for a quota, though its repeats may use one up for ever.
 _REFUSALS_MAX = 3
-_FAILED_BATCHES_KEPT = 100
+# Longest pause before a stream that no record needs yet; the next record would wait for it.
+_IDLE_PAUSE = 1.0
+# Seconds for the records of a producer that is still open when its program or its event loop ends.
+EXIT_TIMEOUT = 30.0
 
 
 class Sender:
@@ -45,13 +51,18 @@ class Sender:
         self.wakeup = Wakeup()
         self.room = asyncio.Event()
         self.outbox = Outbox()
-        self.failed: list[Batch] = []
+        self.topic = topic
+        self.losses = Losses()
+        self.is_closing = False
+        self._warnings = Warnings()
         self.has_sdk = _tracing.has_sdk()
         self._transport = transport
         self._accumulator = accumulator
         self._compression = compression
         self._delivery_timeout = delivery_timeout
-        self._hello = ProduceHello(topic=topic, session_id=uuid.uuid4().hex, without_sequences=True)
+        self._hello = ProduceHello(
+            topic=topic, session_id=uuid.uuid4().hex, without_sequences=True, with_updates=True
+        )
         self._backoff = Backoff()
         self._failure: KeldaError | None = None
         self._retry_at = self._throttled_at = -math.inf
@@ -75,25 +86,44 @@ class Sender:
         self._window = welcome.window
         return stream
 
+    def press(self) -> list[Batch]:
+        """Sends all batches now, and returns those without a result."""
+        self.wakeup.set()
+        return self._accumulator.press(monotonic())
+
+    def pending_records(self) -> int:
+        """Returns how many records have no result. Any thread may ask."""
+        return self._accumulator.pending_records()
+
     async def run(self, first: ProduceStream) -> None:
         """Runs until the producer is closed and empty, or cannot go on. Then no record lacks a result."""
-        stream: ProduceStream | None = first
         end: KeldaError = ClosedError("the producer was closed before the record had its ack")
         try:
-            while stream is not None:
-                try:
-                    await self._serve(stream)
-                except KeldaError as error:
-                    self._note(error)
-                finally:
-                    stream.cancel()
-                    self.outbox.disconnect()
-                stream = await self._reopen()
+            try:
+                await self._send(first)
+            except asyncio.CancelledError:
+                # At its end, asyncio.run cancels all tasks, also those of the stream, and waits for them.
+                if not self.is_closing:
+                    self._accumulator.refuse(ClosedError("the producer has ended with its event loop"))
+                    with suppress(asyncio.TimeoutError):
+                        await asyncio.wait_for(self._send(None), EXIT_TIMEOUT)
+                raise
         except KeldaError as error:
             end = error
         finally:
             self._accumulator.refuse(end)
             self._fail(lambda _: True, end)
+
+    async def _send(self, stream: ProduceStream | None) -> None:
+        while (stream := stream or await self._reopen()) is not None:
+            try:
+                await self._serve(stream)
+            except KeldaError as error:
+                self._note(error)
+            finally:
+                stream.cancel()
+                self.outbox.disconnect()
+            stream = None
 
     async def _serve(self, stream: ProduceStream) -> None:
         """Uses a stream until the producer is finished or needs a new epoch."""
@@ -124,7 +154,8 @@ class Sender:
             await self.wakeup.wait(wake_at)
 
     async def _reopen(self) -> ProduceStream | None:
-        """Opens a stream as soon as there is something to send. Returns None if the producer is finished."""
+        """Opens a stream, also an idle one for its updates. Returns None if the producer is finished."""
+        is_refused = False
         opening: asyncio.Task[ProduceStream] | None = None
         try:
             while True:
@@ -136,21 +167,25 @@ class Sender:
                     try:
                         return done.result()
                     except KeldaError as error:
-                        self._note(error)
+                        # A refusal, such as of a token, may be over when the next record comes.
+                        is_refused = expires_at == math.inf and not error.retryable
+                        if not is_refused:
+                            self._note(error)
                         continue
-                if opening is None and expires_at < math.inf:
+                is_idle, is_early = expires_at == math.inf, monotonic() < self._retry_at
+                if opening is None and not (is_idle and (is_refused or is_early)):
                     self.outbox.renew()
-                    opening = asyncio.create_task(self._open_later())
+                    opening = asyncio.create_task(self._open_later(_IDLE_PAUSE if is_idle else math.inf))
                     opening.add_done_callback(self.wakeup.set)
-                await self.wakeup.wait(expires_at)
+                await self.wakeup.wait(self._retry_at if is_idle and is_early else expires_at)
         finally:
             if opening is not None:
                 await cancel(opening)
                 if not opening.cancelled() and opening.exception() is None:
                     opening.result().cancel()
 
-    async def _open_later(self) -> ProduceStream:
-        await asyncio.sleep(max(self._backoff.jitter(), self._retry_at - monotonic()))
+    async def _open_later(self, pause_max: float) -> ProduceStream:
+        await asyncio.sleep(max(self._backoff.jitter(pause_max), self._retry_at - monotonic()))
         return await self.open(await self._transport.nodes.pick(monotonic() + _SILENCE_MAX), math.inf)
 
     def _note(self, error: KeldaError) -> None:
@@ -163,6 +198,8 @@ class Sender:
             self._retry_at = monotonic() + error.retry_after
 
     def _feed(self, stream: ProduceStream, now: float) -> None:
+        if not self.outbox.batches:
+            self._accumulator.idle(now)
         while self.outbox.has_room and (due := self._accumulator.take(now)) is not None:
             self.outbox.batches.append(due)
             self._pack(due)
@@ -189,6 +226,8 @@ class Sender:
         is_throttled = message.HasField("throttled") or message.ack.throttled_ms > 0
         if is_throttled and all(batch.refusals < _REFUSALS_MAX for batch in self.outbox.batches):
             self._throttled_at = now
+        if message.HasField("update"):
+            self._accumulator.welcome(message.update, first=False)
         if not message.HasField("ack"):
             return
         batch = self.outbox.answered(message.ack.correlation_id)
@@ -239,9 +278,11 @@ class Sender:
     def _fail(self, is_failed: Callable[[Batch], bool], error: KeldaError) -> None:
         self.outbox.fail(is_failed)
         failed = self._accumulator.remove(is_failed)
-        unseen = [batch for batch in self.failed if not batch.is_reported]
-        self.failed = (unseen + failed)[:_FAILED_BATCHES_KEPT]
+        if count := sum(batch.count for batch in failed):
+            self._warnings.log("%d records for %s have failed: %s", count, self.topic, error)
         for batch in failed:
+            batch.losses = self.losses
+            self.losses.add(batch, batch.count, error)
             self._resolve(batch, error)
 
     def _resolve(self, batch: Batch, result: int | KeldaError) -> None:

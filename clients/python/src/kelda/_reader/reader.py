@@ -1,10 +1,11 @@
 import asyncio
-import inspect
 from collections.abc import Callable, Iterable
 from time import monotonic
 
+from kelda._functions import check_function, is_async
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
+from kelda._net.process import PROCESS
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
 from kelda._position import Position, Start, start_position
@@ -12,7 +13,7 @@ from kelda._reader.progress import Gap, Progress
 from kelda._record import Record
 from kelda._resource import Resource, cancel, logger
 from kelda.errors import ClosedError, KeldaError
-from kelda.errors._base import protocol_error, require
+from kelda.errors._base import protocol_error, require, require_type
 from kelda.v1.consume_service_pb2 import OUT_OF_RANGE_POLICY_EARLIEST, ConsumeRequest, ConsumeResponse
 from kelda.v1.record_pb2 import RECORD_FORMAT_BATCHES
 
@@ -40,7 +41,10 @@ class Reader(Resource):
         on_gap: Callable[[Gap], object] | None,
     ) -> None:
         """@private"""  # noqa: D415
-        require(not inspect.iscoroutinefunction(on_gap), "on_gap must not be async")
+        require_type(topic, str, "topic")
+        if on_gap is not None:
+            check_function(on_gap, "on_gap")
+            require(not is_async(on_gap), "on_gap must not be async")
         super().__init__(transport, registry)
         request = _request(topic, start, partitions)
         request.follow = follow
@@ -69,6 +73,8 @@ class Reader(Resource):
 
     async def close(self) -> None:
         """Ends the stream. An iteration that waits ends without an error."""
+        if PROCESS.is_forked:
+            return
         self._is_closed = True
         self._end()
         self._progress.records.clear()
@@ -80,6 +86,7 @@ class Reader(Resource):
 
     async def _wait(self) -> bool:
         """Waits until there are records, or returns False at the end."""
+        self._transport.check()
         if not self._was_opened:
             raise ClosedError("the reader is not open: use `async with` or `await`")
         while not self._progress.records:
@@ -151,6 +158,7 @@ class Reader(Resource):
         self._registry.pop(self, None)
         if self._stream is not None:
             self._stream.cancel()
+            self._stream = None
 
 
 def _request(topic: str, start: Start | Position, partitions: Iterable[int] | None) -> ConsumeRequest:

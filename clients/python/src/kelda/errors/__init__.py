@@ -1,4 +1,4 @@
-"""Errors: a class for each reason of the broker, and five for errors without a reason.
+"""Errors: a class for each reason of the broker, and some for errors without a reason.
 
 All derive from `KeldaError`. Catch them by class, never by message.
 """
@@ -11,6 +11,8 @@ from kelda.errors._base import (
     KeldaError,
     TimedOutError,
     UnavailableError,
+    UnsupportedRuntimeError,
+    WrongTypeError,
 )
 from kelda.errors._reasons import *  # noqa: F403
 
@@ -21,5 +23,7 @@ __all__ = [
     "KeldaError",
     "TimedOutError",
     "UnavailableError",
+    "UnsupportedRuntimeError",
+    "WrongTypeError",
 ]
 __all__ += _reasons.__all__

@@ -1,5 +1,6 @@
 from collections.abc import Mapping
 from contextlib import suppress
+from types import UnionType
 
 from google.protobuf.message import DecodeError
 from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
@@ -86,6 +87,16 @@ class InvalidArgumentError(KeldaError, ValueError):
     code = StatusCode.INVALID_ARGUMENT
 
 
+class WrongTypeError(InvalidArgumentError, TypeError):
+    """An argument has a wrong type or shape."""
+
+
+class UnsupportedRuntimeError(KeldaError, RuntimeError):
+    """gRPC cannot work here: after a fork, under gevent, or on another event loop than that of the client."""
+
+    code = StatusCode.FAILED_PRECONDITION
+
+
 _WITHOUT_REASON: dict[StatusCode, type[KeldaError]] = {
     kind.code: kind for kind in (TimedOutError, UnavailableError)
 }
@@ -95,6 +106,12 @@ def require(condition: bool, message: str) -> None:
     """Refuses an argument unless the condition holds."""
     if not condition:
         raise InvalidArgumentError(message)
+
+
+def require_type(value: object, kind: type | UnionType, name: str) -> None:
+    """Refuses an argument of another type."""
+    if not isinstance(value, kind):
+        raise WrongTypeError(f"{name} must be {getattr(kind, '__name__', kind)}, not {type(value).__name__}")
 
 
 def protocol_error(detail: str) -> KeldaError:

@@ -2,12 +2,13 @@
 
 It has the API of `kelda`, with blocking calls, `with` and `for`. The methods `producer`, `reader` and
 `member` return their object open. All sync clients share one background thread, which ends when the last of
-them closes. Threads may share a client or a producer, but not a reader. Make clients after a fork, not
-before it.
+them closes. Threads may share a client or a producer, but not a reader. A client may be made before a
+fork, but only used after it.
 """
 
 from kelda.sync._admin import Admin
 from kelda.sync._client import Client
+from kelda.sync._handlers import stop_signal
 from kelda.sync._streams import Delivery, Member, Producer, Reader
 
-__all__ = ["Admin", "Client", "Delivery", "Member", "Producer", "Reader"]
+__all__ = ["Admin", "Client", "Delivery", "Member", "Producer", "Reader", "stop_signal"]

@@ -1,23 +1,29 @@
-import asyncio
-import contextvars
-import inspect
+import atexit
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Concatenate, TypeVar
+from contextlib import suppress
+from typing import Any, Concatenate, TypeVar
 
 from kelda._client import Client as AsyncClient
-from kelda._member.member import Handler
+from kelda._member.handler import BatchHandler, Handler
 from kelda._member.member import Member as AsyncMember
 from kelda._net.credentials import File, Tls
+from kelda._net.process import PROCESS
 from kelda._record import Record
-from kelda.errors._base import require
 from kelda.sync._admin import Admin
+from kelda.sync._handlers import threaded
 from kelda.sync._portal import Face, Inner, P, Portal, described, like
 from kelda.sync._streams import Member, Producer, Reader
 
 T = TypeVar("T")
+PlainHandler = Callable[[Record], object] | BatchHandler[object]
+
+# The open clients that have had a member.
+_JOINED: set["Client"] = set()
+# Seconds that the end of the program waits for a member to leave, after its handlers have ended.
+_EXIT_TIMEOUT = 5.0
 
 
 def _opening(
@@ -31,39 +37,47 @@ def _opening(
 
 def _joining(
     method: Callable[Concatenate[AsyncClient, Handler, P], AsyncMember],
-) -> Callable[Concatenate["Client", Callable[[Record], object], P], Member]:
-    def call(
-        self: "Client", handler: Callable[[Record], object], /, *args: P.args, **kwargs: P.kwargs
-    ) -> Member:
-        require(not inspect.iscoroutinefunction(handler), "the handler of a sync member must not be async")
+) -> Callable[Concatenate["Client", PlainHandler, P], Member]:
+    def call(self: "Client", handler: PlainHandler, /, *args: P.args, **kwargs: P.kwargs) -> Member:
+        def adapt(function: Any, name: str) -> Callable[[Any], Awaitable[object]]:
+            return threaded(function, name, self._threads, lambda: member.stop())
 
-        def handle(record: Record) -> Awaitable[object]:
-            # The context carries the span of the record.
-            context = contextvars.copy_context()
-            try:
-                running = self._threads.submit(context.run, _guarded, handler, record)
-            except RuntimeError:
-                # The pool ends with the main thread. To go on would nack every record into a dead letter.
-                member.stop()
-                raise
-            return asyncio.wrap_future(running)
+        for name in "on_assign", "on_revoke":
+            if kwargs.get(name) is not None:
+                kwargs[name] = adapt(kwargs[name], name)
+        handle: Handler
+        if isinstance(handler, BatchHandler):
+            handle = BatchHandler(adapt(handler.handler, "the handler"), handler.records_max)
+        else:
+            handle = adapt(handler, "the handler")
+        member: AsyncMember = method(self._inner, handle, *args, **kwargs)
+        self._portal.run(lambda: member)
+        _JOINED.add(self)
+        return Member(self._portal, member)
 
-        member = method(self._inner, handle, *args, **kwargs)
-        return Member(self._portal, self._portal.run(lambda: member))
-
-    return described(call, method, {"return": Member, "handler": Callable[[Record], object]})
+    return described(call, method, {"return": Member, "handler": PlainHandler})
 
 
-def _guarded(handler: Callable[[Record], object], record: Record) -> None:
-    try:
-        result = handler(record)
-    except (StopIteration, SystemExit, KeyboardInterrupt) as error:
-        # A future refuses the first, and the others would end the event loop of all clients.
-        raise RuntimeError(f"the handler raised {error!r}") from error
-    # Such as from a lambda around an async function. Its work is not done, so the record must not be acked.
-    if inspect.iscoroutine(result):
-        result.close()
-        raise TypeError("the handler of a sync member must not return a coroutine")
+def _open_members() -> list[Member]:
+    return [Member(client._portal, it) for client in list(_JOINED) for it in client._inner._members()]
+
+
+def _stop_members() -> None:
+    for member in _open_members():
+        member.stop()
+
+
+@atexit.register
+def _close_members() -> None:
+    for member in _open_members():
+        # The member has logged its error.
+        with suppress(Exception):
+            member.close(_EXIT_TIMEOUT)
+
+
+# Python waits for the threads of handlers before atexit, so their stop signal needs this earlier hook.
+with suppress(AttributeError, RuntimeError):
+    threading._register_atexit(_stop_members)  # type: ignore[attr-defined]
 
 
 class Client(Face[AsyncClient]):
@@ -96,6 +110,8 @@ class Client(Face[AsyncClient]):
 
     @like(AsyncClient.close)
     def close(self) -> None:
+        if PROCESS.is_forked:
+            return
         self._portal.check_thread()
         if self._inner._is_in_handler():
             self._portal.run(self._inner.close)
@@ -107,6 +123,7 @@ class Client(Face[AsyncClient]):
             try:
                 self._portal.run(self._inner.close)
             finally:
+                _JOINED.discard(self)
                 self._threads.shutdown(wait=False)
                 self._portal.release()
 

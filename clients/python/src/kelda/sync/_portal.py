@@ -1,12 +1,14 @@
 import asyncio
 import concurrent.futures
 import inspect
+import os
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from types import GenericAlias
 from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, get_args
 
+from kelda._net.process import PROCESS
 from kelda._resource import cancel
 from kelda.errors import ClosedError
 
@@ -23,9 +25,19 @@ class Portal:
 
     def __init__(self) -> None:
         self._users = 0
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever, name="kelda", daemon=True)
-        self._thread.start()
+        # They start with the first call, so that an unused client survives a fork.
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread: threading.Thread | None = None
+        self._inherited: list[object] = []
+
+    @classmethod
+    def after_fork(cls) -> None:
+        """Forgets the thread, which a child does not have."""
+        cls._lock = threading.Lock()
+        if (portal := cls._shared) is not None:
+            # The loop must never be closed here: the parent shares its selector.
+            portal._inherited.append(portal._loop)
+            portal._loop = portal._thread = None
 
     @classmethod
     def acquire(cls) -> "Portal":
@@ -42,6 +54,8 @@ class Portal:
             if self._users:
                 return
             Portal._shared = None
+        if self._loop is None or self._thread is None:
+            return
         asyncio.run_coroutine_threadsafe(self._end_tasks(), self._loop).result()
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
@@ -54,6 +68,7 @@ class Portal:
 
     def run(self, start: Callable[[], Awaitable[T]]) -> T:
         """Awaits something on the loop. An interrupt of the caller, such as Ctrl-C, cancels it."""
+        PROCESS.check()
         self.check_thread()
 
         async def call() -> T:
@@ -62,6 +77,11 @@ class Portal:
         with self._lock:
             if not self._users:
                 raise ClosedError("the client is closed")
+            if self._loop is None:
+                loop = asyncio.new_event_loop()
+                self._thread = threading.Thread(target=loop.run_forever, name="kelda", daemon=True)
+                self._thread.start()
+                self._loop = loop
             future = asyncio.run_coroutine_threadsafe(call(), self._loop)
         try:
             return future.result()
@@ -72,11 +92,16 @@ class Portal:
 
     def soon(self, callback: Callable[[], object]) -> None:
         """Calls a function on the loop, if that still runs. It takes no lock, so a signal handler may too."""
-        with suppress(RuntimeError):
-            self._loop.call_soon_threadsafe(callback)
+        if self._loop is not None:
+            with suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(callback)
 
     async def _end_tasks(self) -> None:
         await cancel(*(task for task in asyncio.all_tasks() if task is not asyncio.current_task()))
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=Portal.after_fork)
 
 
 class Face(Generic[Inner]):

@@ -2,14 +2,17 @@ import asyncio
 from typing import TypeVar
 
 from kelda._member.member import Member as AsyncMember
+from kelda._net.process import PROCESS
 from kelda._position import Position
 from kelda._producer.delivery import Delivery as AsyncDelivery
 from kelda._producer.delivery import Receipt
-from kelda._producer.producer import Headers
+from kelda._producer.ending import ENDING
 from kelda._producer.producer import Producer as AsyncProducer
+from kelda._producer.sender import EXIT_TIMEOUT
 from kelda._reader.reader import Reader as AsyncReader
 from kelda._record import Record
 from kelda._resource import Resource
+from kelda._values import Headers, Value
 from kelda.errors import TimedOutError
 from kelda.sync._portal import Face, blocking, like
 
@@ -26,8 +29,8 @@ class _Closing(Face[Opened]):
             self._portal.run(self._inner.close)
 
     def _is_open(self) -> bool:
-        # After the client has closed it, the loop may be gone.
-        return self._inner in self._inner._registry
+        # After the client has closed it, the loop may be gone. After a fork, it is the parent's.
+        return self._inner in self._inner._registry and not PROCESS.is_forked
 
 
 class Delivery(Face[AsyncDelivery]):
@@ -57,9 +60,9 @@ class Producer(_Closing[AsyncProducer]):
 
     def send(
         self,
-        value: bytes | None,
+        value: Value,
         *,
-        key: bytes | None = None,
+        key: bytes | str | None = None,
         headers: Headers | None = None,
         partition: int | None = None,
         timestamp_ms: int | None = None,
@@ -67,13 +70,19 @@ class Producer(_Closing[AsyncProducer]):
         ttl_ms: int | None = None,
     ) -> Delivery:
         """Puts a record into the buffer, and blocks only while that is full. See `kelda.Producer.send`."""
+        PROCESS.check_fork()
         inner = self._inner
         prepared = inner._prepare(value, key, headers, partition, timestamp_ms, deliver_at_ms, ttl_ms)
         delivery = inner._offer(prepared) or self._portal.run(lambda: inner._admit(prepared))
         if inner._accumulator.has_news:
             inner._accumulator.has_news = False
             self._portal.soon(inner._sender.wakeup.set)
-        return Delivery(self._portal, delivery)
+        result = Delivery(self._portal, delivery)
+        if ENDING.has_begun:
+            # No later flush will come.
+            self._portal.soon(inner._sender.press)
+            result.result(EXIT_TIMEOUT)
+        return result
 
     flush = blocking(AsyncProducer.flush)
 
@@ -95,6 +104,7 @@ class Reader(_Closing[AsyncReader]):
         return self
 
     def __next__(self) -> Record:
+        PROCESS.check_fork()
         progress = self._inner._progress
         if progress.records or (self._is_open() and self._portal.run(self._inner._wait)):
             try:

@@ -1,0 +1,99 @@
+"""The stream of a member, and the attempts to get the next one."""
+
+import math
+from time import monotonic
+
+from kelda._log import Warnings
+from kelda._member.session import Session
+from kelda._net.backoff import Backoff
+from kelda._net.nodes import Node
+from kelda._net.stream import Stream
+from kelda._net.transport import Transport
+from kelda._net.wakeup import Wakeup
+from kelda._resource import logger
+from kelda.errors import GroupMismatchError, KeldaError, UnknownTopicError
+from kelda.errors._base import protocol_error
+from kelda.v1.subscribe_pb2 import SubscribeRequest, SubscribeResponse
+
+SubscribeStream = Stream[SubscribeRequest, SubscribeResponse]
+
+_PICK_TIMEOUT = 10.0
+# Longest pause of a member that only wants to leave.
+_HURRIED_PAUSE = 0.2
+
+
+class Link:
+    """Opens streams, and gives their messages to the session."""
+
+    def __init__(self, transport: Transport, session: Session) -> None:
+        self.stream: SubscribeStream | None = None
+        self.heartbeat_interval = self.silence_max = self.heard_at = 0.0
+        self.error: KeldaError | None = None
+        # Ends a pause.
+        self.hurry = Wakeup()
+        self._transport = transport
+        self._session = session
+        self._backoff = Backoff()
+        self._drain = 0.0
+        self._outages, self._recoveries = Warnings(2), Warnings(2)
+
+    async def join(self) -> None:
+        """Opens the first stream within the client's timeout."""
+        await self._transport.repeat(self._attempt, self._backoff)
+
+    async def resume(self, error: KeldaError) -> None:
+        """Replaces a stream that has failed. Only a final error ends the attempts."""
+        is_blamed = self.stream is not None and not self.stream.node.is_ready
+        self.disconnect()
+        self.error, hello = error, self._session.hello
+        logger.info("a member of consumer group %s reconnects: %s", hello.group, error)
+        # The session runs out meanwhile, and the next node has not asked for a pause.
+        goes_elsewhere = is_blamed and len(self._transport.addresses) > 1
+        asked = 0 if goes_elsewhere else max(error.retry_after or 0, self._drain)
+        while self.stream is None:
+            pause = self._backoff.jitter(_HURRIED_PAUSE if self._session.work.is_stopped else math.inf)
+            await self.hurry.wait(monotonic() + max(asked, pause))
+            try:
+                await self._attempt(await self._transport.nodes.pick(monotonic() + _PICK_TIMEOUT), math.inf)
+            except KeldaError as failure:
+                if isinstance(failure, GroupMismatchError | UnknownTopicError) and hello.HasField("topics"):
+                    # An operator has changed the topics, and this broker refuses the former ones.
+                    hello.ClearField("topics")
+                    continue
+                if not failure.retryable:
+                    raise
+                self.error, asked = failure, failure.retry_after or 0
+                self._outages.log(
+                    "a member of consumer group %s keeps reconnecting: %s", hello.group, failure
+                )
+        if self.error is not error:
+            self._recoveries.log("a member of consumer group %s is connected again", hello.group)
+
+    def take(self, message: SubscribeResponse, now: float) -> None:
+        """Takes a message of the stream."""
+        self.heard_at = now
+        if message.HasField("drain"):
+            self._drain = message.drain.retry_after_ms / 1000
+        elif not message.HasField("assign"):
+            self._backoff.reset()
+        self._session.take(message, now)
+
+    def disconnect(self, _cause: object = None) -> None:
+        """Gives the stream up, without leaving the consumer group."""
+        if self.stream is not None:
+            self.stream.cancel()
+            self.stream = None
+
+    async def _attempt(self, node: Node, deadline: float) -> None:
+        hello = SubscribeRequest(hello=self._session.hello)
+        stream, first = await self._transport.open(
+            node, deadline, lambda metadata: node.consume.Subscribe(metadata=metadata), hello
+        )
+        if first.welcome.heartbeat_interval_ms <= 0 or first.welcome.silence_ms_max <= 0:
+            stream.cancel()
+            raise protocol_error("a subscribe stream did not begin with a welcome")
+        self.stream = stream
+        self.heartbeat_interval = first.welcome.heartbeat_interval_ms / 1000
+        self.silence_max = first.welcome.silence_ms_max / 1000
+        self.heard_at, self._drain = monotonic(), 0.0
+        self._session.take(first, self.heard_at)
