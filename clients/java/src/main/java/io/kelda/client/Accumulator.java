@@ -3,15 +3,13 @@ package io.kelda.client;
 import io.kelda.v1.Header;
 import io.kelda.v1.Limits;
 import io.kelda.v1.LogRecord;
-import io.kelda.v1.ProduceWelcome;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.Map;
-import java.util.NavigableSet;
+import java.util.NavigableMap;
 import java.util.OptionalInt;
 import java.util.Set;
-import java.util.TreeSet;
-import java.util.concurrent.CompletableFuture;
+import java.util.TreeMap;
 import java.util.concurrent.ThreadLocalRandom;
 
 /**
@@ -19,11 +17,17 @@ import java.util.concurrent.ThreadLocalRandom;
  * no result yet. Pure bookkeeping: time is an argument.
  */
 final class Accumulator {
+  /** As a linger: a batch waits only while an earlier one of its partition is in flight. */
+  static final long ADAPTIVE = -1;
+
   private static final int HEADER_KEY_BYTES_MAX = 255;
 
   private final int batchBytes;
   private final long bufferBytes;
   private final long linger;
+
+  /** Batches in flight by partition, so that a slow partition makes no other linger. */
+  private final Map<Integer, Integer> inFlight = new HashMap<>();
 
   /** Oldest first. */
   private final Set<Batch> waiting = new LinkedHashSet<>();
@@ -31,7 +35,7 @@ final class Accumulator {
   /** Those of {@code waiting} that take more records, by partition. */
   private final Map<Integer, Batch> open = new HashMap<>();
 
-  private final NavigableSet<Long> unresolved = new TreeSet<>();
+  private final NavigableMap<Long, Batch> unresolved = new TreeMap<>();
   private long nextId;
   private long weight;
   private Limits limits;
@@ -46,9 +50,10 @@ final class Accumulator {
     this.linger = linger;
   }
 
-  void welcome(ProduceWelcome welcome) {
-    limits = welcome.getLimits();
-    partitionCount = welcome.getPartitionCount();
+  void update(Limits limits, int partitionCount) {
+    this.limits = limits;
+    // A node may lag behind the one before it, and a topic never loses partitions.
+    this.partitionCount = Math.max(this.partitionCount, partitionCount);
   }
 
   /** Throws for a record with which the broker would refuse a whole batch. */
@@ -87,7 +92,7 @@ final class Accumulator {
   }
 
   /** Adds a record, and returns whether it has begun a batch, or has made one due. */
-  boolean add(LogRecord record, OptionalInt chosen, CompletableFuture<Receipt> result, long now) {
+  boolean add(LogRecord record, OptionalInt chosen, Result<Receipt> result, long now) {
     int size = Batch.sizeOf(record);
     int openCount = open.size();
     boolean isSticky = chosen.isEmpty() && !record.hasKey();
@@ -105,7 +110,7 @@ final class Accumulator {
       batch = new Batch(nextId++, partition, now);
       open.put(partition, batch);
       waiting.add(batch);
-      unresolved.add(batch.id);
+      unresolved.put(batch.id, batch);
     }
     if (isSticky) {
       sticky = batch;
@@ -128,10 +133,14 @@ final class Accumulator {
   /** The oldest batch that is full or has lingered enough; null if there is none. */
   Batch due(long now) {
     for (Batch batch : waiting) {
-      if (open.get(batch.partition) != batch || batch.bornAt + linger <= now) {
+      boolean isRipe =
+          linger == ADAPTIVE
+              ? !inFlight.containsKey(batch.partition)
+              : batch.bornAt + linger <= now;
+      if (isRipe || open.get(batch.partition) != batch) {
         return batch;
       }
-      if (waiting.size() == open.size()) {
+      if (linger != ADAPTIVE && waiting.size() == open.size()) {
         break;
       }
     }
@@ -140,8 +149,8 @@ final class Accumulator {
 
   /** When {@link #due} has a batch at the latest. */
   long dueAt() {
-    if (waiting.isEmpty()) {
-      return Clock.NEVER;
+    if (waiting.isEmpty() || linger == ADAPTIVE) {
+      return due(0) == null ? Clock.NEVER : 0;
     }
     return waiting.size() > open.size() ? 0 : oldest().bornAt + linger;
   }
@@ -154,6 +163,7 @@ final class Accumulator {
   /** The batch waits no more, but keeps its share of the buffer until it is resolved. */
   Batch take(Batch batch) {
     waiting.remove(batch);
+    inFlight.merge(batch.partition, 1, Integer::sum);
     open.remove(batch.partition, batch);
     return batch;
   }
@@ -165,6 +175,7 @@ final class Accumulator {
 
   void resolve(Batch batch) {
     unresolved.remove(batch.id);
+    inFlight.compute(batch.partition, (partition, count) -> count == 1 ? null : count - 1);
     weight -= batch.weight();
   }
 
@@ -174,7 +185,12 @@ final class Accumulator {
   }
 
   boolean isResolved(long mark) {
-    return unresolved.isEmpty() || unresolved.first() >= mark;
+    return unresolved.isEmpty() || unresolved.firstKey() >= mark;
+  }
+
+  /** Records before a mark that have no result. */
+  long pendingCount(long mark) {
+    return unresolved.headMap(mark).values().stream().mapToLong(Batch::pendingCount).sum();
   }
 
   private int stickyPartition(int size) {

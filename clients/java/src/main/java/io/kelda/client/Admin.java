@@ -11,10 +11,13 @@ import io.kelda.v1.DeleteQuotaRequest;
 import io.kelda.v1.DeleteTopicRequest;
 import io.kelda.v1.DescribeGroupRequest;
 import io.kelda.v1.DescribeGroupResponse;
+import io.kelda.v1.DescribeRecordRequest;
+import io.kelda.v1.DescribeRecordResponse;
 import io.kelda.v1.ErrorReason;
 import io.kelda.v1.GetStatusRequest;
 import io.kelda.v1.GetStatusResponse;
 import io.kelda.v1.GetTopicRequest;
+import io.kelda.v1.GroupLoss;
 import io.kelda.v1.GroupServiceGrpc;
 import io.kelda.v1.ListDeadLettersRequest;
 import io.kelda.v1.ListDeadLettersResponse;
@@ -23,6 +26,7 @@ import io.kelda.v1.ListNodesRequest;
 import io.kelda.v1.ListQuotasRequest;
 import io.kelda.v1.ListTopicsRequest;
 import io.kelda.v1.PeekDeadLetterRequest;
+import io.kelda.v1.PreviewTrimRequest;
 import io.kelda.v1.ProduceRequest;
 import io.kelda.v1.PurgeDeadLettersRequest;
 import io.kelda.v1.Quota;
@@ -30,6 +34,8 @@ import io.kelda.v1.QuotaInfo;
 import io.kelda.v1.QuotaKey;
 import io.kelda.v1.RedriveDeadLettersRequest;
 import io.kelda.v1.RedriveDeadLettersResponse;
+import io.kelda.v1.RetryDeadLettersRequest;
+import io.kelda.v1.RetryDeadLettersResponse;
 import io.kelda.v1.SetQuotaRequest;
 import io.kelda.v1.Topic;
 import io.kelda.v1.TopicServiceGrpc;
@@ -154,6 +160,24 @@ public final class Admin {
   }
 
   /**
+   * {@return the state of one record in a consumer group}
+   *
+   * @param request the consumer group and the record
+   */
+  public DescribeRecordResponse describeRecord(DescribeRecordRequest request) {
+    return repeat(GroupServiceGrpc.getDescribeRecordMethod(), request);
+  }
+
+  /**
+   * {@return the records that each consumer group would lose by a trim} It changes nothing.
+   *
+   * @param request the topic and the trim of each partition
+   */
+  public List<GroupLoss> previewTrim(PreviewTrimRequest request) {
+    return repeat(GroupServiceGrpc.getPreviewTrimMethod(), request).getLossesList();
+  }
+
+  /**
    * Changes, pauses or resumes a consumer group.
    *
    * @param request the consumer group and its changes
@@ -187,6 +211,10 @@ public final class Admin {
       page = repeat(GroupServiceGrpc.getListDeadLettersMethod(), next.build());
       page.getDeadLettersList().forEach(visitor);
       next.setStartOffset(page.getNextOffset());
+      // An offset means nothing in a topic that was made again. An older broker tells no id.
+      if (page.getTopicId() != 0) {
+        next.setTopicId(page.getTopicId());
+      }
     } while (page.hasNextOffset());
   }
 
@@ -197,12 +225,43 @@ public final class Admin {
    * @param offset offset of the dead letter
    */
   public DeadLetter peekDeadLetter(String group, long offset) {
-    var request = PeekDeadLetterRequest.newBuilder().setGroup(group).setOffset(offset).build();
+    return peekDeadLetter(
+        PeekDeadLetterRequest.newBuilder().setGroup(group).setOffset(offset).build());
+  }
+
+  /**
+   * {@return one dead letter with its whole record}
+   *
+   * @param request the consumer group, the offset, and the id that the dead-letter topic must have
+   */
+  public DeadLetter peekDeadLetter(PeekDeadLetterRequest request) {
     return repeat(GroupServiceGrpc.getPeekDeadLetterMethod(), request).getDeadLetter();
   }
 
   /**
-   * Produces dead letters again, in as many steps as it takes.
+   * Puts dead letters back into their own queue, in as many steps as it takes. No other reader of
+   * the topic sees them again.
+   *
+   * @param request the consumer group, a filter and a rate
+   * @return how many were put back, without those of a step whose answer was lost
+   */
+  public long retryDeadLetters(RetryDeadLettersRequest request) {
+    var next = request.toBuilder();
+    long count = 0;
+    RetryDeadLettersResponse step;
+    do {
+      step = repeat(GroupServiceGrpc.getRetryDeadLettersMethod(), next.build());
+      count += step.getRetriedCount();
+      next.setStartOffset(step.getNextOffset())
+          .setEndOffset(step.getEndOffset())
+          .setTopicId(step.getTopicId());
+    } while (step.hasNextOffset());
+    return count;
+  }
+
+  /**
+   * Produces dead letters again, in as many steps as it takes. All readers of the topic see them;
+   * {@link #retryDeadLetters} avoids that.
    *
    * @param request the consumer group, a filter and a rate
    * @return how many were produced
@@ -215,6 +274,9 @@ public final class Admin {
       step = call(GroupServiceGrpc.getRedriveDeadLettersMethod(), next.build());
       count += step.getRedrivenCount();
       next.setStartOffset(step.getNextOffset()).setEndOffset(step.getEndOffset());
+      if (step.getTopicId() != 0) {
+        next.setTopicId(step.getTopicId());
+      }
     } while (step.hasNextOffset());
     return count;
   }
@@ -226,7 +288,16 @@ public final class Admin {
    * @return how many were deleted
    */
   public long purgeDeadLetters(String group) {
-    var request = PurgeDeadLettersRequest.newBuilder().setGroup(group).build();
+    return purgeDeadLetters(PurgeDeadLettersRequest.newBuilder().setGroup(group).build());
+  }
+
+  /**
+   * Deletes some or all dead letters of a consumer group.
+   *
+   * @param request the consumer group, an end, and the id that the dead-letter topic must have
+   * @return how many were deleted
+   */
+  public long purgeDeadLetters(PurgeDeadLettersRequest request) {
     return call(GroupServiceGrpc.getPurgeDeadLettersMethod(), request).getPurgedCount();
   }
 

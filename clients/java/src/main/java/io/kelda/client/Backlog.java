@@ -1,24 +1,37 @@
 package io.kelda.client;
 
-import com.google.protobuf.ByteString;
+import io.kelda.v1.RedeliveryCause;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Queue;
+import java.util.Set;
 import java.util.function.Predicate;
+import java.util.stream.Stream;
 
 /** The records that a member holds, and the order in which they may run. */
 final class Backlog {
   /** A partition of a topic. */
   record Place(String topic, int partition) {}
 
-  /** Records that run one at a time: those of a partition, or of a key in it. */
-  record Lane(Place place, ByteString key) {}
+  /**
+   * Records that run one at a time: those of a partition, of a key in it, or the deliveries of one
+   * offset.
+   */
+  record Lane(Place place, Object key) {}
 
-  /** One record for a handler. Without a lane, it has no order. */
-  record Job(Place place, long leaseId, Lane lane, StoredRecord record) {
+  /** One record for a handler. */
+  record Job(
+      Place place,
+      long leaseId,
+      long epoch,
+      RedeliveryCause cause,
+      long arrivedAt,
+      Lane lane,
+      StoredRecord record) {
     long offset() {
       return record.offset();
     }
@@ -36,8 +49,8 @@ final class Backlog {
    */
   private final Map<Lane, Queue<Job>> behind = new HashMap<>();
 
+  private final Set<Run> runs = new LinkedHashSet<>();
   private int waiting;
-  private int running;
   private long bytes;
 
   int waiting() {
@@ -45,7 +58,30 @@ final class Backlog {
   }
 
   int running() {
-    return running;
+    return runs.size();
+  }
+
+  /** Oldest first. */
+  Set<Run> runs() {
+    return runs;
+  }
+
+  /** The job that starts next; null if there is none. */
+  Job next() {
+    return ready.peek();
+  }
+
+  /** The jobs that wait for their lane. */
+  Stream<Job> blocked() {
+    return waiting == ready.size()
+        ? Stream.empty()
+        : behind.values().stream().flatMap(Queue::stream);
+  }
+
+  void requestStop(Predicate<Place> isMeant) {
+    runs.stream()
+        .filter(run -> isMeant.test(run.place()))
+        .forEach(run -> run.context.requestStop());
   }
 
   /** Size of the records that wait or run. */
@@ -61,26 +97,36 @@ final class Backlog {
       queue.add(job);
       return;
     }
-    if (job.lane() != null) {
-      behind.put(job.lane(), new ArrayDeque<>());
-    }
+    behind.put(job.lane(), new ArrayDeque<>(0));
     ready.add(job);
   }
 
-  /** The next job that may run; null if there is none. */
-  Job start() {
-    Job job = ready.poll();
-    if (job != null) {
-      waiting--;
-      running++;
+  /** Up to so many jobs that may run, of one lane or each of another; null if there is none. */
+  Run start(int count, boolean isOneLane, long now) {
+    if (ready.isEmpty()) {
+      return null;
     }
-    return job;
+    var jobs = new ArrayList<>(List.of(ready.poll()));
+    Queue<Job> more = isOneLane ? behind.get(jobs.get(0).lane()) : ready;
+    while (jobs.size() < count && !more.isEmpty()) {
+      jobs.add(more.poll());
+    }
+    waiting -= jobs.size();
+    var run = new Run(jobs, now);
+    runs.add(run);
+    return run;
   }
 
-  void finish(Job job) {
-    running--;
-    bytes -= job.size();
-    pass(job.lane());
+  void finish(Run run) {
+    runs.remove(run);
+    Lane passed = null;
+    for (Job job : run.jobs) {
+      bytes -= job.size();
+      if (!job.lane().equals(passed)) {
+        passed = job.lane();
+        pass(passed);
+      }
+    }
   }
 
   /** Drops waiting jobs, and returns them. */
@@ -98,7 +144,7 @@ final class Backlog {
 
   /** Gives the turn to the next job of a lane. */
   private void pass(Lane lane) {
-    Job next = lane == null ? null : behind.get(lane).poll();
+    Job next = behind.get(lane).poll();
     if (next == null) {
       behind.remove(lane);
     } else {

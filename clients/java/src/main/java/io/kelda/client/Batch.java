@@ -10,7 +10,6 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 
 /** Records for one partition, encoded as they come, and their results. */
 final class Batch {
@@ -24,7 +23,7 @@ final class Batch {
   /** Since when its delivery timeout runs. */
   long waitsSince;
 
-  private final List<CompletableFuture<Receipt>> results = new ArrayList<>();
+  private final List<Result<Receipt>> results = new ArrayList<>();
   private byte[] buffer = new byte[0];
   private int size;
 
@@ -40,7 +39,7 @@ final class Batch {
     return CodedOutputStream.computeMessageSize(RecordSet.RECORDS_FIELD_NUMBER, record);
   }
 
-  void add(LogRecord record, CompletableFuture<Receipt> result) {
+  void add(LogRecord record, Result<Receipt> result) {
     int length = sizeOf(record);
     if (size + length > buffer.length) {
       buffer = Arrays.copyOf(buffer, Math.max(size + length, 2 * buffer.length));
@@ -63,6 +62,10 @@ final class Batch {
     return results.size();
   }
 
+  long pendingCount() {
+    return results.stream().filter(result -> !result.isDone()).count();
+  }
+
   /** Its share of the producer's buffer. */
   long weight() {
     return size + (long) RECORD_OVERHEAD_BYTES * count();
@@ -82,6 +85,6 @@ final class Batch {
   }
 
   void fail(KeldaException error) {
-    results.forEach(result -> result.completeExceptionally(error));
+    results.forEach(result -> result.fail(error));
   }
 }

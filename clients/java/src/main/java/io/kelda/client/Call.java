@@ -32,6 +32,7 @@ final class Call<Q, R> implements AutoCloseable {
   private final Signal signal;
   private final Queue<R> inbox = new ConcurrentLinkedQueue<>();
   private volatile KeldaException end;
+  private volatile boolean hasEndedWell;
 
   private final long startAt;
   private long deadline;
@@ -149,8 +150,11 @@ final class Call<Q, R> implements AutoCloseable {
     return call.isReady();
   }
 
-  /** Closes this side, and waits a while for the broker to close its own. */
-  void finish(long timeout) {
+  /**
+   * Closes this side, and waits a while for the broker to close its own. Returns whether that has
+   * settled the matter, with OK or a final error.
+   */
+  boolean finish(long timeout) {
     call.halfClose();
     long until = Clock.now() + timeout;
     while (end == null && Clock.now() < until) {
@@ -160,6 +164,7 @@ final class Call<Q, R> implements AutoCloseable {
         call.request(1);
       }
     }
+    return end != null && (hasEndedWell || !end.isRetryable());
   }
 
   /** Whether a node may have got the first message. */
@@ -249,6 +254,7 @@ final class Call<Q, R> implements AutoCloseable {
 
     @Override
     public void onClose(Status status, Metadata trailers) {
+      hasEndedWell = status.isOk();
       end = KeldaException.of(status, trailers);
       signal.raise();
     }

@@ -28,7 +28,8 @@ public final class Client implements AutoCloseable {
 
   private final Nodes nodes;
   private final Set<Member> members = ConcurrentHashMap.newKeySet();
-  private final Set<Producer> producers = ConcurrentHashMap.newKeySet();
+  private final Unseen unseen = new Unseen();
+  private final Producers producers = new Producers(unseen);
   private final AtomicBoolean isClosing = new AtomicBoolean();
 
   private Client(Nodes nodes) {
@@ -62,7 +63,7 @@ public final class Client implements AutoCloseable {
    * @param topic the topic that it writes to
    */
   public Producer.Builder producer(String topic) {
-    return new Producer.Builder(nodes, producers, topic);
+    return new Producer.Builder(nodes, producers, unseen, topic);
   }
 
   /**
@@ -78,19 +79,22 @@ public final class Client implements AutoCloseable {
    * {@return a builder of a member of a consumer group}
    *
    * @param group name of the consumer group; the first member creates it
-   * @param topics its topics; none: those that it has
+   * @param topics the topics of this member, which the consumer group gains; none: all that it has
+   * @throws IllegalArgumentException if a name is malformed
    */
   public Member.Builder member(String group, String... topics) {
-    return new Member.Builder(nodes, members, group, List.of(topics));
+    return new Member.Builder(nodes, members, unseen, group, List.of(topics));
   }
 
   /**
    * Closes the members, then the producers, then the connections. Readers and calls that still wait
-   * fail with CANCELLED. All producers together have 30 s for their records.
+   * fail with CANCELLED. Each producer has as long as in {@link Producer#close()}, all at the same
+   * time.
    *
    * <p>In one of its handlers or callbacks it returns at once, and another thread does all this.
    *
-   * @throws KeldaException as {@link Producer#close()}; everything is closed all the same
+   * @throws KeldaException as {@link Producer#close()} and {@link Member#close}, with further
+   *     errors as suppressed ones; everything is closed all the same
    */
   @Override
   public void close() {
@@ -98,11 +102,10 @@ public final class Client implements AutoCloseable {
     boolean isFirst = !isClosing.getAndSet(true);
     if (!Worker.isCurrentOf(nodes)) {
       List<RuntimeException> failures = closeAll();
-      if (!failures.isEmpty()) {
-        throw failures.get(0);
-      }
+      failures.addAll(unseen.take());
+      Unseen.raise(failures);
     } else if (isFirst) {
-      // Nobody can catch these failures. The futures of the records have them, too.
+      // Nobody can catch these failures. The log has them, and a later close raises the unseen.
       Worker.closeLater(this::closeAll);
     }
   }
@@ -111,9 +114,7 @@ public final class Client implements AutoCloseable {
     var failures = new ArrayList<RuntimeException>();
     // Members first: their handlers may still produce, and open producers.
     members.forEach(member -> attempt(member::stopAndAwait, failures));
-    producers.forEach(Producer::hurry);
-    long deadline = Clock.now() + Producer.CLOSE_MS;
-    producers.forEach(producer -> attempt(() -> producer.closeBy(deadline), failures));
+    failures.addAll(producers.close());
     nodes.close();
     return failures;
   }
@@ -149,8 +150,8 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Limits all attempts of one call together, how long a reader or a member tries to resume, and
-     * how long a member that stops waits for its last confirms.
+     * Limits all attempts of one call together, how long a reader tries to resume, how long a
+     * member tries to join at first, and how long a member that stops waits for its last confirms.
      *
      * @param timeout at least 1 ms; by default 60 s
      * @return this builder

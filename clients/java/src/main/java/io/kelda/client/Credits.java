@@ -6,23 +6,15 @@ import io.kelda.v1.Credit;
 final class Credits {
   private static final long WINDOW_BYTES = 16 << 20;
 
-  /** A partition has no other reader, so reading ahead takes nothing from anybody. */
-  private static final int LOG_PREFETCH_RECORDS = 1_000;
-
-  /** Small records take much more memory than their bytes. */
-  private static final int LOG_PREFETCH_HANDLERS_MAX = 32;
-
-  private final long prefetch;
-  private final long windowRecords;
+  private final Capacity capacity;
 
   /** Granted and not spent; negative if overdrawn. */
   private long openRecords;
 
   private long openBytes;
 
-  Credits(int concurrency, boolean isLog) {
-    prefetch = isLog ? LOG_PREFETCH_RECORDS * Math.min(concurrency, LOG_PREFETCH_HANDLERS_MAX) : 0;
-    windowRecords = concurrency + prefetch;
+  Credits(Capacity capacity) {
+    this.capacity = capacity;
   }
 
   void spend(Credit used) {
@@ -31,8 +23,9 @@ final class Credits {
   }
 
   /** Credit for the room that is free; null if that is not worth a message. */
-  Credit grant(Backlog backlog) {
-    long freeRecords = windowRecords - backlog.waiting() - backlog.running();
+  Credit grant(Backlog backlog, long prefetch) {
+    long freeHandlers = capacity.concurrency() - backlog.running();
+    long freeRecords = freeHandlers * capacity.batchRecords() + prefetch - backlog.waiting();
     long freeBytes = WINDOW_BYTES - backlog.bytes();
     if (freeRecords <= 0 || freeBytes <= 0) {
       return null;

@@ -5,6 +5,7 @@ import io.kelda.v1.GetTopicResponse;
 import io.kelda.v1.LogRecord;
 import io.kelda.v1.TopicServiceGrpc;
 import java.time.Duration;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -21,6 +22,7 @@ final class Horizon {
   private final GetTopicRequest request;
   private long limit = DELAY_MS_MAX;
   private long staleAt;
+  private final AtomicBoolean hasChanged = new AtomicBoolean();
 
   Horizon(Nodes nodes, String topic) {
     this.nodes = nodes;
@@ -36,10 +38,16 @@ final class Horizon {
     }
   }
 
+  /** The topic may have changed. */
+  void expire() {
+    hasChanged.set(true);
+  }
+
   private synchronized long limit() {
-    if (Clock.now() >= staleAt) {
+    if (hasChanged.getAndSet(false) || Clock.now() >= staleAt) {
       try {
-        long retention = ask().getTopic().getConfig().getRetentionMs();
+        var config = ask().getTopic().getConfig();
+        long retention = config.getKeepUntilSettled() ? 0 : config.getRetentionMs();
         limit = retention > 0 ? Math.min(retention, DELAY_MS_MAX) : DELAY_MS_MAX;
       } catch (KeldaException e) {
         LOG.debug("the retention of {} is not known: {}", request.getName(), e.toString());

@@ -21,7 +21,8 @@ import java.util.Set;
  * <p>Match on {@link #reason()} or {@link #code()}, never on the message. Errors of the client have
  * no reason. Their codes are DEADLINE_EXCEEDED for a timeout, UNAVAILABLE without a connection,
  * CANCELLED after a close or an interrupt, DATA_LOSS for a damaged batch, INVALID_ARGUMENT for a
- * record or a position that it refuses, and FAILED_PRECONDITION for a missing codec.
+ * record, a value or a position that it refuses, FAILED_PRECONDITION for a missing codec, and
+ * UNKNOWN if a close raises the exception of a handler or a listener, which is then the cause.
  */
 public final class KeldaException extends RuntimeException {
   private static final long serialVersionUID = 1;
@@ -101,6 +102,13 @@ public final class KeldaException extends RuntimeException {
     Throwable cause = status.getCause();
     return new KeldaException(
         code, cause == null ? message : message + ": " + cause.getMessage(), cause);
+  }
+
+  /** Tells an error again on another thread, with its code and its details. */
+  static KeldaException wrap(String summary, Throwable cause) {
+    return cause instanceof KeldaException it
+        ? new KeldaException(it.code, summary + ": " + it.getMessage(), it.info, it.retryDelay, it)
+        : new KeldaException(Status.Code.UNKNOWN, summary + ": " + cause, cause);
   }
 
   static KeldaException timeout(String message) {

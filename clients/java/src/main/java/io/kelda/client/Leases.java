@@ -9,8 +9,11 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.TreeSet;
 
@@ -31,12 +34,15 @@ final class Leases {
     final Place place;
 
     /** Records that wait or run, at least one. */
-    final Set<Long> offsets = new TreeSet<>();
+    final Set<Long> offsets = new HashSet<>();
+
+    /** Those of them that are extended. */
+    final Set<Long> extended = new TreeSet<>();
 
     /** From then on, another member may have the records. */
     long endsAt;
 
-    /** NEVER while an extension is on its way. */
+    /** NEVER while an extension is on its way, or if there is nothing to extend. */
     long extendAt;
 
     long askedAt;
@@ -49,30 +55,54 @@ final class Leases {
   }
 
   private final Backlog backlog;
+  private final long extensionLimit;
   private final Map<Long, Lease> held = new HashMap<>();
 
   /** Each has a range: none would mean the whole lease. */
   private final Deque<Settlement> settlements = new ArrayDeque<>();
 
-  Leases(Backlog backlog) {
+  Leases(Backlog backlog, long extensionLimit) {
     this.backlog = backlog;
+    this.extensionLimit = extensionLimit;
   }
 
   /** Notes the lease of a record, and returns whether it did not hold the record already. */
   boolean admit(Job job, long left, long now) {
-    return held.computeIfAbsent(job.leaseId(), id -> new Lease(job.place(), left, now))
-        .offsets
-        .add(job.offset());
+    Lease lease = held.computeIfAbsent(job.leaseId(), id -> new Lease(job.place(), left, now));
+    boolean isNew = lease.offsets.add(job.offset());
+    if (isNew && extensionLimit > 0) {
+      lease.extended.add(job.offset());
+    }
+    return isNew;
   }
 
   /** Releases the waiting records whose lease may have ended, or all. */
   void release(boolean all, long now) {
-    if (backlog.waiting() == 0 || held.isEmpty()) {
-      return;
+    if (held.values().stream().anyMatch(lease -> all || lease.endsAt <= now)) {
+      release(backlog.remove(it -> all || held.get(it.leaseId()).endsAt <= now));
     }
-    for (Job job : backlog.remove(it -> all || held.get(it.leaseId()).endsAt <= now)) {
-      settle(job, SettleAction.SETTLE_ACTION_RELEASE, "");
+  }
+
+  void release(List<Job> jobs) {
+    settle(jobs, verdict(SettleAction.SETTLE_ACTION_RELEASE, ""));
+  }
+
+  /** Tells the handlers to stop whose time is up. Returns those that have just become overdue. */
+  List<Run> watch(long now) {
+    var overdue = new ArrayList<Run>();
+    for (Run run : backlog.runs()) {
+      if (overdueAt(run) <= now) {
+        run.isOverdue = true;
+        overdue.add(run);
+        run.jobs.stream()
+            .filter(job -> held.containsKey(job.leaseId()))
+            .forEach(job -> held.get(job.leaseId()).extended.remove(job.offset()));
+      }
+      if (run.isOverdue || endsAt(run) <= now) {
+        run.context.requestStop();
+      }
     }
+    return overdue;
   }
 
   /** Forgets the leases and their records, of which none may run. */
@@ -88,31 +118,42 @@ final class Leases {
           if (lease.extendAt <= now) {
             lease.extendAt = Clock.NEVER;
             lease.askedAt = now;
+            if (lease.extended.isEmpty()) {
+              return;
+            }
             var extend =
-                settlement(lease.place, id, SettleAction.SETTLE_ACTION_EXTEND)
+                address(verdict(SettleAction.SETTLE_ACTION_EXTEND, ""), lease.place, id)
                     .setDurationMs(length);
-            lease.offsets.forEach(offset -> addOffset(extend, offset));
+            lease.extended.forEach(offset -> addOffset(extend, offset));
             settlements.add(extend.build());
           }
         });
   }
 
   long wakeAt() {
-    return held.values().stream().mapToLong(lease -> lease.extendAt).min().orElse(Clock.NEVER);
+    long at = held.values().stream().mapToLong(lease -> lease.extendAt).min().orElse(Clock.NEVER);
+    for (Run run : backlog.runs()) {
+      at = Math.min(at, overdueAt(run));
+      at = run.context.isStopRequested() ? at : Math.min(at, endsAt(run));
+    }
+    return at;
   }
 
-  void settle(Job job, SettleAction action, String detail) {
-    Lease lease = held.get(job.leaseId());
-    // It is gone if the session was lost.
-    if (lease == null || !lease.offsets.remove(job.offset())) {
-      return;
+  /** Settles the records of a handler that has returned, or has thrown {@code error}. */
+  void finish(Run run, Throwable error) {
+    if (error == null) {
+      settle(run.jobs, verdict(SettleAction.SETTLE_ACTION_ACK, ""));
+    } else if (error instanceof RejectException) {
+      settle(
+          run.jobs,
+          verdict(SettleAction.SETTLE_ACTION_REJECT, Objects.toString(error.getMessage(), "")));
+    } else if (error instanceof NackException asked) {
+      settle(run.jobs, nack(run, error).setDurationMs(asked.delay().toMillis()));
+    } else if (run.hasYielded && !run.isOverdue) {
+      release(run.jobs);
+    } else {
+      settle(run.jobs, nack(run, error));
     }
-    if (lease.offsets.isEmpty()) {
-      held.remove(job.leaseId());
-    }
-    var settlement = settlement(job.place(), job.leaseId(), action);
-    settlement.setDetail(detail.substring(0, Math.min(detail.length(), DETAIL_CHARS_MAX)));
-    settlements.add(addOffset(settlement, job.offset()).build());
   }
 
   /** Takes the broker's answer to a settlement. */
@@ -144,12 +185,55 @@ final class Leases {
     return taken;
   }
 
-  private static Settlement.Builder settlement(Place place, long leaseId, SettleAction action) {
+  private long overdueAt(Run run) {
+    if (run.isOverdue) {
+      return Clock.NEVER;
+    }
+    return extensionLimit == 0 ? endsAt(run) : run.startedAt + extensionLimit;
+  }
+
+  private long endsAt(Run run) {
+    long at = Clock.NEVER;
+    for (Job job : run.jobs) {
+      Lease lease = held.get(job.leaseId());
+      at = Math.min(at, lease == null ? 0 : lease.endsAt);
+    }
+    return at;
+  }
+
+  /** One settlement for each lease. */
+  private void settle(List<Job> jobs, Settlement.Builder verdict) {
+    var byLease = new LinkedHashMap<Long, Settlement.Builder>();
+    for (Job job : jobs) {
+      Lease lease = held.get(job.leaseId());
+      // It is gone if the session was lost.
+      if (lease == null || !lease.offsets.remove(job.offset())) {
+        continue;
+      }
+      lease.extended.remove(job.offset());
+      if (lease.offsets.isEmpty()) {
+        held.remove(job.leaseId());
+      }
+      addOffset(
+          byLease.computeIfAbsent(job.leaseId(), id -> address(verdict.clone(), job.place(), id)),
+          job.offset());
+    }
+    byLease.values().forEach(settlement -> settlements.add(settlement.build()));
+  }
+
+  private static Settlement.Builder nack(Run run, Throwable error) {
+    return verdict(SettleAction.SETTLE_ACTION_NACK, error.toString())
+        .setBatchFailed(run.jobs.size() > 1);
+  }
+
+  private static Settlement.Builder verdict(SettleAction action, String detail) {
     return Settlement.newBuilder()
-        .setTopic(place.topic())
-        .setPartition(place.partition())
-        .setLeaseId(leaseId)
-        .setAction(action);
+        .setAction(action)
+        .setDetail(detail.substring(0, Math.min(detail.length(), DETAIL_CHARS_MAX)));
+  }
+
+  private static Settlement.Builder address(Settlement.Builder verdict, Place place, long leaseId) {
+    return verdict.setTopic(place.topic()).setPartition(place.partition()).setLeaseId(leaseId);
   }
 
   private static Settlement.Builder addOffset(Settlement.Builder settlement, long offset) {

@@ -19,7 +19,12 @@ final class Link<Q, R> implements AutoCloseable {
 
   /** For a method that is idempotent. */
   Link(Nodes nodes, MethodDescriptor<Q, R> method, Q first, Signal signal) {
-    this(nodes, method, first, signal, null);
+    this(nodes, method, first, signal, nodes.patience());
+  }
+
+  /** The same with another patience than the client's. */
+  Link(Nodes nodes, MethodDescriptor<Q, R> method, Q first, Signal signal, Patience patience) {
+    this(nodes, method, first, signal, patience, null);
   }
 
   /** For a method that is repeated only after errors that are safe. */
@@ -29,11 +34,21 @@ final class Link<Q, R> implements AutoCloseable {
       Q first,
       Signal signal,
       Predicate<KeldaException> isSafe) {
+    this(nodes, method, first, signal, nodes.patience(), isSafe);
+  }
+
+  private Link(
+      Nodes nodes,
+      MethodDescriptor<Q, R> method,
+      Q first,
+      Signal signal,
+      Patience patience,
+      Predicate<KeldaException> isSafe) {
     this.isSafe = isSafe;
     this.nodes = nodes;
     this.method = method;
     this.signal = signal;
-    this.patience = nodes.patience();
+    this.patience = patience;
     prepare(first, 0);
   }
 

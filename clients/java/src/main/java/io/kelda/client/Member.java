@@ -6,29 +6,29 @@ import io.kelda.v1.SubscribeHello;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
+import java.util.OptionalInt;
+import java.util.OptionalLong;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.Executors;
 import java.util.function.Consumer;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /**
  * A member of a consumer group, which gives records to a {@link Handler}.
  *
- * <p>It sends heartbeats, extends the leases of its records for as long as their handlers run, and
- * gives up a revoked partition after its running handler. When its stream breaks or falls silent,
- * it resumes at another node, for as long as the client's timeout allows. Delivery is at least
- * once. Its threads keep the JVM alive until it has ended.
+ * <p>It sends heartbeats, extends the leases of its records up to the extension limit, and gives up
+ * a revoked partition after its running handler. When its stream breaks or falls silent, it resumes
+ * at another node, however long that takes. Delivery is at least once. Its threads keep the JVM
+ * alive until it has ended.
  */
 public final class Member implements AutoCloseable {
-  private static final Logger LOG = LoggerFactory.getLogger(Member.class);
+  private static final Log LOG = new Log(Member.class);
 
   private final String group;
   private final MemberLoop loop;
   private final CountDownLatch hasEnded = new CountDownLatch(1);
-  private final CompletableFuture<Void> ended = new CompletableFuture<>();
+  private final Unseen.Source unseen;
+  private final Result<Void> ended;
 
   /** Its error, or null. Set before {@code hasEnded}. */
   private Throwable failure;
@@ -49,20 +49,25 @@ public final class Member implements AutoCloseable {
     }
   }
 
-  private Member(Builder settings, Handler handler) {
+  private Member(Builder settings, int batchRecords, Callbacks.Code code) {
     group = settings.hello.getGroup();
-    var session = new Session(settings.hello.build(), settings.concurrency);
-    // The session limits the threads.
-    var handlers =
-        Executors.newCachedThreadPool(
-            task -> new Worker(settings.nodes, "handler-" + group, false, task));
-    loop = new MemberLoop(settings.nodes, session, handler, settings.onGap, handlers);
+    unseen = settings.unseen.source(count -> "a member of " + group + " has ended");
+    ended = new Result<>(unseen);
+    var capacity =
+        new Capacity(
+            settings.concurrency, batchRecords, settings.prefetch, settings.extensionMillis());
+    loop =
+        new MemberLoop(
+            settings.nodes,
+            new Session(settings.hello(), capacity),
+            code,
+            settings.reconnectTimeout);
   }
 
   /**
    * {@return a future that completes when the member has ended and no handler runs} It fails with a
-   * {@link KeldaException} such as GROUP_MISMATCH, with the exception of the listener for gaps, or
-   * in LOG mode with that of a handler.
+   * {@link KeldaException} such as GROUP_MISMATCH, with the exception of a listener, or in LOG mode
+   * with that of a handler.
    */
   public CompletableFuture<Void> ended() {
     return ended;
@@ -74,10 +79,12 @@ public final class Member implements AutoCloseable {
   }
 
   /**
-   * Starts no more handlers, waits for those that run and for the broker to confirm their outcomes,
-   * and leaves the consumer group. In a handler or a callback it only stops, since the member may
-   * be waiting for that thread. Errors go to {@link #ended}; DEADLINE_EXCEEDED if the confirms did
-   * not come within the client's timeout.
+   * Starts no more handlers, signals those that run, waits for them and for the broker to confirm
+   * their outcomes, and leaves the consumer group. In a handler or a callback it only stops, since
+   * the member may be waiting for that thread. Errors go to {@link #ended}; DEADLINE_EXCEEDED if
+   * the confirms did not come within the client's timeout.
+   *
+   * @throws KeldaException the member's error, once, unless a caller has seen it in {@link #ended}
    */
   @Override
   public void close() {
@@ -85,6 +92,7 @@ public final class Member implements AutoCloseable {
       stop();
     } else {
       stopAndAwait();
+      Unseen.raise(unseen.take());
     }
   }
 
@@ -100,10 +108,11 @@ public final class Member implements AutoCloseable {
 
   private void run(Set<Member> siblings) {
     failure = loop.run();
-    siblings.remove(this);
     if (failure != null) {
+      ended.expect(failure);
       LOG.error("a member of {} has ended: {}", group, failure.toString());
     }
+    siblings.remove(this);
     // First, because a callback may wait for a close: System.exit does, through a shutdown hook.
     hasEnded.countDown();
     announceEnd();
@@ -117,15 +126,33 @@ public final class Member implements AutoCloseable {
     }
   }
 
-  /** Settings of a member. Those of a queue change the consumer group, for all its members. */
+  /**
+   * Settings of a member. Those of a queue change the consumer group, for all its members. A value
+   * out of range throws an {@link IllegalArgumentException}.
+   */
   public static final class Builder {
+    private static final int HOUR_MS = 3_600_000;
+    private static final int DAY_MS = 24 * HOUR_MS;
+    private static final int DEFAULT_PROCESSING_MS = 300_000;
+    private static final int RECORDS_MAX = 10_000;
+    private static final Consumer<List<Assignment>> NO_LISTENER = partitions -> {};
+
     private final Nodes nodes;
+    private final Unseen unseen;
     private final Set<Member> siblings;
     private final SubscribeHello.Builder hello = SubscribeHello.newBuilder();
     private int concurrency = 1;
-    private Consumer<Gap> onGap = gap -> LOG.warn("records were deleted unprocessed: {}", gap);
+    private OptionalInt prefetch = OptionalInt.empty();
+    private OptionalLong extensionLimit = OptionalLong.empty();
+    private long reconnectTimeout = Clock.NEVER;
+    private Consumer<Gap> onGap;
+    private Consumer<List<Assignment>> onAssign = NO_LISTENER;
+    private Consumer<List<Assignment>> onRevoke = NO_LISTENER;
 
-    Builder(Nodes nodes, Set<Member> siblings, String group, List<String> topics) {
+    Builder(Nodes nodes, Set<Member> siblings, Unseen unseen, String group, List<String> topics) {
+      Check.name("a consumer group", group, 1, 200);
+      topics.forEach(topic -> Check.name("a topic", topic, 1, 249));
+      this.unseen = unseen;
       this.nodes = nodes;
       this.siblings = siblings;
       hello.setGroup(group).setClientVersion(Client.VERSION);
@@ -176,7 +203,7 @@ public final class Member implements AutoCloseable {
      * @return this builder
      */
     public Builder instanceId(String id) {
-      hello.setInstanceId(id);
+      hello.setInstanceId(Check.name("an instance id", id, 0, 100));
       return this;
     }
 
@@ -187,7 +214,7 @@ public final class Member implements AutoCloseable {
      * @return this builder
      */
     public Builder sessionTimeout(Duration timeout) {
-      hello.setSessionTimeoutMs(Clock.intMillis(timeout));
+      hello.setSessionTimeoutMs(Check.timeout("sessionTimeout", timeout, 1_000, HOUR_MS));
       return this;
     }
 
@@ -198,7 +225,55 @@ public final class Member implements AutoCloseable {
      * @return this builder
      */
     public Builder processingTimeout(Duration timeout) {
-      hello.setProcessingTimeoutMs(Clock.intMillis(timeout));
+      hello.setProcessingTimeoutMs(Check.timeout("processingTimeout", timeout, 1_000, DAY_MS));
+      return this;
+    }
+
+    /**
+     * LOG: sets how long a rebalance waits for a running handler.
+     *
+     * @param timeout 100 ms to 24 hours; by default the processing timeout
+     * @return this builder
+     */
+    public Builder revokeTimeout(Duration timeout) {
+      hello.setRevokeTimeoutMs(Check.millis("revokeTimeout", timeout, 100, DAY_MS));
+      return this;
+    }
+
+    /**
+     * Ends a member that has joined, and then gets no stream for so long.
+     *
+     * @param timeout at least 1 ms; by default it tries for ever
+     * @return this builder
+     */
+    public Builder reconnectTimeout(Duration timeout) {
+      reconnectTimeout = Clock.timeout(timeout);
+      return this;
+    }
+
+    /**
+     * Sets how many records may wait for a handler. By default a queue fetches about 100 ms of work
+     * ahead, up to 256 records, and LOG mode 1,000 for each handler.
+     *
+     * @param records 0 to 10,000; they take about 16 MiB at most
+     * @return this builder
+     */
+    public Builder prefetch(int records) {
+      Check.range("prefetch", records, 0, RECORDS_MAX);
+      prefetch = OptionalInt.of(records);
+      return this;
+    }
+
+    /**
+     * Queues: sets how long a lease is extended after its handler has begun. Then the handler gets
+     * the signal to stop, and the lease runs out.
+     *
+     * @param limit by default the processing timeout if one is set, otherwise 1 hour. Zero turns
+     *     extensions off, and {@code ChronoUnit.FOREVER.getDuration()} the limit
+     * @return this builder
+     */
+    public Builder extensionLimit(Duration limit) {
+      extensionLimit = OptionalLong.of(Clock.millis(limit));
       return this;
     }
 
@@ -209,7 +284,7 @@ public final class Member implements AutoCloseable {
      * @return this builder
      */
     public Builder lease(Duration lease) {
-      hello.getConfigBuilder().setLeaseMs(Clock.intMillis(lease));
+      hello.getConfigBuilder().setLeaseMs(Check.millis("lease", lease, 100, 12 * HOUR_MS));
       return this;
     }
 
@@ -220,6 +295,7 @@ public final class Member implements AutoCloseable {
      * @return this builder
      */
     public Builder attemptsMax(int attempts) {
+      Check.range("attemptsMax", attempts, 1, 1_000_000);
       hello.getConfigBuilder().setAttemptsMax(attempts);
       return this;
     }
@@ -248,13 +324,87 @@ public final class Member implements AutoCloseable {
     }
 
     /**
+     * LOG: tells of partitions that the member has gained, before their first records.
+     *
+     * @param listener may block; no handler begins meanwhile. An exception stops the member
+     * @return this builder
+     */
+    public Builder onAssign(Consumer<List<Assignment>> listener) {
+      onAssign = Objects.requireNonNull(listener);
+      return this;
+    }
+
+    /**
+     * LOG: tells of partitions that the member gives up or has lost, also at its end, after their
+     * last handlers. A rebalance waits for the listener, within the revoke timeout.
+     *
+     * @param listener as for {@link #onAssign}
+     * @return this builder
+     */
+    public Builder onRevoke(Consumer<List<Assignment>> listener) {
+      onRevoke = Objects.requireNonNull(listener);
+      return this;
+    }
+
+    /**
      * Starts the member, which joins in the background. Errors go to {@link Member#ended}.
      *
      * @param handler gets each record
      * @return the member
      */
     public Member start(Handler handler) {
-      var member = new Member(this, Objects.requireNonNull(handler));
+      Objects.requireNonNull(handler);
+      return launch(1, (records, context) -> handler.handle(records.get(0)), false);
+    }
+
+    /**
+     * As {@link #start}, for a handler that needs the epoch or the signal to stop.
+     *
+     * @param handler gets each record
+     * @return the member
+     */
+    public Member startWithContext(ContextHandler handler) {
+      Objects.requireNonNull(handler);
+      return launch(1, (records, context) -> handler.handle(records.get(0), context), true);
+    }
+
+    /**
+     * As {@link #start}, for a handler of batches. It never waits for a batch to fill.
+     *
+     * @param recordsMax most records for one call: 1 to 10,000
+     * @param handler gets the records that have arrived
+     * @return the member
+     */
+    public Member startBatch(int recordsMax, BatchHandler handler) {
+      Check.range("recordsMax", recordsMax, 1, RECORDS_MAX);
+      return launch(recordsMax, Objects.requireNonNull(handler), true);
+    }
+
+    private long extensionMillis() {
+      int processing = hello.getProcessingTimeoutMs();
+      return extensionLimit.orElse(processing == 0 ? HOUR_MS : processing);
+    }
+
+    private SubscribeHello hello() {
+      int processing = hello.getProcessingTimeoutMs();
+      // An older broker takes 0 for 30 s, and refuses more than an hour.
+      if (hello.getRevokeTimeoutMs() > 0 || processing > HOUR_MS) {
+        return hello.build();
+      }
+      return hello
+          .clone()
+          .setRevokeTimeoutMs(processing == 0 ? DEFAULT_PROCESSING_MS : processing)
+          .build();
+    }
+
+    private Member launch(int batchRecords, BatchHandler handler, boolean seesSignal) {
+      boolean isQueue =
+          hello.getMode() == Mode.QUEUE.wire || hello.getMode() == Mode.QUEUE_BY_KEY.wire;
+      if (isQueue && (onAssign != NO_LISTENER || onRevoke != NO_LISTENER)) {
+        throw new IllegalArgumentException("onAssign and onRevoke need LOG mode");
+      }
+      var code = new Callbacks.Code(handler, seesSignal, onGap, onAssign, onRevoke);
+      var member = new Member(this, batchRecords, code);
       siblings.add(member);
       new Worker(nodes, "member-" + member.group, false, () -> member.run(siblings)).start();
       return member;

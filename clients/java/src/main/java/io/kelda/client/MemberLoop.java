@@ -1,64 +1,62 @@
 package io.kelda.client;
 
-import io.kelda.client.Backlog.Job;
 import io.kelda.v1.ConsumeServiceGrpc;
-import io.kelda.v1.GroupGap;
+import io.kelda.v1.GroupThrottle;
 import io.kelda.v1.MemberHeartbeat;
 import io.kelda.v1.SubscribeRequest;
 import io.kelda.v1.SubscribeResponse;
 import io.kelda.v1.SubscribeWelcome;
-import java.util.Queue;
-import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.TimeUnit;
-import java.util.function.Consumer;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
+import io.kelda.v1.ThrottleReason;
 
 /** The thread behind a member: joins its session, its stream and its handlers. */
 final class MemberLoop {
-  private static final Logger LOG = LoggerFactory.getLogger(Member.class);
   private static final SubscribeRequest HEARTBEAT =
       SubscribeRequest.newBuilder().setHeartbeat(MemberHeartbeat.getDefaultInstance()).build();
 
   /** The wait to leave on a stream that is not known to work, such as one without a welcome. */
   private static final long DOUBTFUL_LEAVE_MS = 1_000;
 
-  private record Outcome(Job job, Throwable error) {}
+  /** How long a member that has stopped tries to get a stream on which it can leave. */
+  private static final long LAST_RESUME_MS = 3_000;
+
+  private static final long REMINDER_MS = 30_000;
+  private static final long DEFAULT_SESSION_MS = 10_000;
 
   private final String group;
-  private final long timeout;
+  private final Nodes nodes;
+  private final long sessionTimeout;
   private final Session session;
-  private final Handler handler;
-  private final Consumer<Gap> onGap;
-  private final ExecutorService handlers;
-  private final Tracing tracing = Tracing.create();
+  private final Callbacks callbacks;
+  private final Log log = new Log(Member.class);
   private final Signal signal = new Signal();
   private final Link<SubscribeRequest, SubscribeResponse> link;
-
-  /** At most one for each running job. */
-  private final Queue<Outcome> outcomes = new ConcurrentLinkedQueue<>();
 
   private volatile boolean isStopping;
   private SubscribeWelcome welcome;
   private long heartbeatAt;
 
+  /** When the broker may have ended the session, unless a message comes. */
+  private long lostAt = Clock.NEVER;
+
+  private boolean isInDoubt;
+
+  /** When an outage is logged again; 0 without one. */
+  private long outageWarningAt;
+
+  private long throttleWarningAt;
+
   /** When a member that has stopped no longer waits for its confirms. */
   private long giveUpAt = Clock.NEVER;
 
-  MemberLoop(
-      Nodes nodes,
-      Session session,
-      Handler handler,
-      Consumer<Gap> onGap,
-      ExecutorService handlers) {
-    this.group = session.hello().getHello().getGroup();
-    this.timeout = nodes.timeout();
+  MemberLoop(Nodes nodes, Session session, Callbacks.Code code, long reconnectTimeout) {
+    var hello = session.hello().getHello();
+    this.group = hello.getGroup();
+    this.nodes = nodes;
+    this.sessionTimeout =
+        hello.getSessionTimeoutMs() == 0 ? DEFAULT_SESSION_MS : hello.getSessionTimeoutMs();
     this.session = session;
-    this.handler = handler;
-    this.onGap = onGap;
-    this.handlers = handlers;
-    this.link = new Link<>(nodes, ConsumeServiceGrpc.getSubscribeMethod(), session.hello(), signal);
+    this.callbacks = new Callbacks(nodes, code, session, signal, () -> isStopping);
+    this.link = subscribe(new Patience(nodes.timeout(), reconnectTimeout, Clock.now()));
   }
 
   void stop() {
@@ -70,7 +68,10 @@ final class MemberLoop {
   Throwable run() {
     try (link) {
       for (step(); !session.isFinished() && Clock.now() < giveUpAt; step()) {
-        long due = Math.min(giveUpAt, link.isOpen() ? heartbeatAt : Clock.NEVER);
+        long due =
+            Math.min(
+                Math.min(giveUpAt, isInDoubt ? Clock.NEVER : lostAt),
+                link.isOpen() ? heartbeatAt : Clock.NEVER);
         signal.await(Math.min(due, Math.min(session.wakeAt(), link.call().wakeAt())));
       }
       if (!session.isFinished()) {
@@ -78,47 +79,69 @@ final class MemberLoop {
             KeldaException.timeout(
                 "the last outcomes have no confirm; their records may come again"));
       }
-      if (link.call().wasSent()) {
-        // If this fails, the session timeout removes the member.
-        boolean isWorking = link.isOpen() && session.isFinished();
-        link.call().finish(isWorking ? welcome.getSilenceMsMax() : DOUBTFUL_LEAVE_MS);
-      }
+      leave();
     } catch (RuntimeException | Error e) {
       session.fail(e);
     }
-    handlers.shutdown();
-    try {
-      handlers.awaitTermination(Long.MAX_VALUE, TimeUnit.MILLISECONDS);
-    } catch (InterruptedException e) {
-      return KeldaException.interrupted(e);
-    }
+    callbacks.close();
     return session.failure();
+  }
+
+  private Link<SubscribeRequest, SubscribeResponse> subscribe(Patience patience) {
+    return new Link<>(
+        nodes, ConsumeServiceGrpc.getSubscribeMethod(), session.hello(), signal, patience);
+  }
+
+  /** Otherwise its partitions and leases would wait for the session timeout. */
+  private void leave() {
+    boolean isWorking = link.isOpen() && session.isFinished();
+    long wait = isWorking ? welcome.getSilenceMsMax() : DOUBTFUL_LEAVE_MS;
+    if ((link.call().wasSent() && link.call().finish(wait)) || welcome == null) {
+      return;
+    }
+    link.close();
+    try (var last = subscribe(new Patience(LAST_RESUME_MS, Clock.now()))) {
+      last.await(session.hello());
+      last.call().finish(LAST_RESUME_MS);
+    } catch (KeldaException e) {
+      log.warn("a member could not leave {}, so its session runs out: {}", group, e.toString());
+    }
   }
 
   /** Does all that needs no waiting. */
   private void step() {
-    for (Outcome it = outcomes.poll(); it != null; it = outcomes.poll()) {
-      session.finish(it.job(), it.error());
-    }
+    callbacks.collect();
     for (SubscribeResponse event = receive(); event != null; event = receive()) {
       log(event);
-      if (!event.hasGap() || accepts(event.getGap())) {
+      lostAt = Clock.now() + sessionTimeout;
+      if (!event.hasGap() || callbacks.accepts(event.getGap())) {
         session.take(event, Clock.now());
       }
     }
     if (isStopping) {
       session.stop();
     }
-    if (session.isLeaving()) {
-      giveUpAt = Math.min(giveUpAt, Clock.now() + timeout);
+    if (session.needsReplay() && link.isOpen()) {
+      link.reopen(session.hello(), KeldaException.timeout("a handler gave its records up"));
     }
-    session.tick(Clock.now());
+    callbacks.startListener();
+    if (session.isLeaving()) {
+      giveUpAt = Math.min(giveUpAt, Clock.now() + nodes.timeout());
+    }
+    for (Run run : session.tick(Clock.now())) {
+      log.warn(
+          "a handler of {} has passed the extension limit at {}, so its lease runs out",
+          group,
+          run);
+    }
     // Without a live stream, another member may own the records by now.
     if (link.isOpen() && link.call().isAlive(Clock.now())) {
-      for (Job job = session.start(); job != null; job = session.start()) {
-        execute(job);
-      }
+      callbacks.startHandlers();
       send(Clock.now());
+    }
+    isInDoubt = Clock.now() >= lostAt;
+    if (isInDoubt) {
+      session.requestStop();
     }
   }
 
@@ -133,8 +156,9 @@ final class MemberLoop {
       event = link.poll();
     } catch (KeldaException error) {
       link.reopen(session.hello(), error);
-      if (wasOpen) {
-        LOG.info("a member of {} resumes after {}", group, error.toString());
+      if (Clock.now() >= outageWarningAt) {
+        outageWarningAt = Clock.now() + REMINDER_MS;
+        log.warn("a member of {} has no stream, and keeps trying: {}", group, error.toString());
       }
       return null;
     }
@@ -163,43 +187,33 @@ final class MemberLoop {
     }
   }
 
-  private void execute(Job job) {
-    handlers.execute(
-        () -> {
-          Throwable error = null;
-          try {
-            tracing.process(group, job.record(), handler);
-          } catch (Throwable e) {
-            error = e;
-            LOG.warn("a handler of {} has failed at {}", group, job.record(), e);
-          } finally {
-            outcomes.add(new Outcome(job, error));
-            signal.raise();
-          }
-        });
-  }
-
-  /** Asks the listener. If that throws, the gap stays for the next owner. */
-  private boolean accepts(GroupGap gap) {
-    try {
-      onGap.accept(
-          new Gap(gap.getTopic(), gap.getPartition(), gap.getFromOffset(), gap.getToOffset()));
-      return true;
-    } catch (RuntimeException e) {
-      session.fail(e);
-      return false;
-    }
-  }
-
   private void log(SubscribeResponse event) {
     if (event.hasWelcome()) {
       String verb = welcome.getResumed() ? "resumed" : "joined";
-      LOG.info("{} has {} the consumer group {}", welcome.getMemberId(), verb, group);
+      if (outageWarningAt == 0) {
+        log.info("{} has {} the consumer group {}", welcome.getMemberId(), verb, group);
+      } else {
+        log.warn(
+            "{} has {} the consumer group {} after an outage", welcome.getMemberId(), verb, group);
+      }
+      outageWarningAt = 0;
     } else if (event.hasThrottled()) {
-      LOG.debug("records of {} are held back: {}", group, event.getThrottled().getMessage());
+      log(event.getThrottled());
     } else if (event.getConfirm().getOutcome().hasError()) {
       String message = event.getConfirm().getOutcome().getError().getMessage();
-      LOG.warn("records of {} may be delivered again: {}", group, message);
+      log.warn("records of {} may be delivered again: {}", group, message);
+    }
+  }
+
+  private void log(GroupThrottle throttle) {
+    boolean isTrouble =
+        throttle.getReason() == ThrottleReason.THROTTLE_REASON_BUDGET_FULL
+            || throttle.getReason() == ThrottleReason.THROTTLE_REASON_MEMBER_FAILING;
+    if (isTrouble && Clock.now() >= throttleWarningAt) {
+      throttleWarningAt = Clock.now() + REMINDER_MS;
+      log.warn("records of {} are held back: {}", group, throttle.getMessage());
+    } else {
+      log.debug("records of {} are held back: {}", group, throttle.getMessage());
     }
   }
 }

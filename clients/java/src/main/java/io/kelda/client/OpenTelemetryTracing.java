@@ -15,7 +15,7 @@ import io.opentelemetry.api.trace.propagation.W3CTraceContextPropagator;
 import io.opentelemetry.context.Context;
 import io.opentelemetry.context.Scope;
 import io.opentelemetry.context.propagation.TextMapGetter;
-import java.util.concurrent.CompletableFuture;
+import java.util.List;
 
 /** Spans by the messaging conventions. The JVM loads this class only if the API is there. */
 final class OpenTelemetryTracing extends Tracing {
@@ -42,13 +42,13 @@ final class OpenTelemetryTracing extends Tracing {
   }
 
   @Override
-  LogRecord send(String topic, LogRecord record, CompletableFuture<Receipt> result) {
+  LogRecord send(String topic, LogRecord record, Result<Receipt> result) {
     if (!hasSdk && !Span.current().getSpanContext().isValid()) {
       return record;
     }
     Span span = span("send", topic, SpanKind.PRODUCER).startSpan();
     if (span.isRecording()) {
-      result.whenComplete(
+      result.peek(
           (receipt, error) -> {
             if (error == null) {
               locate(span, receipt.partition(), receipt.offset());
@@ -72,21 +72,29 @@ final class OpenTelemetryTracing extends Tracing {
   }
 
   @Override
-  void process(String group, StoredRecord record, Handler handler) throws Exception {
+  void process(String group, List<StoredRecord> records, Work work) throws Exception {
+    StoredRecord record = records.get(0);
     Context parent = W3C.extract(Context.root(), record.message(), HEADERS);
     if (!hasSdk && parent == Context.root()) {
-      handler.handle(record);
+      work.run();
       return;
     }
-    Span span =
+    SpanBuilder builder =
         span("process", record.topic(), SpanKind.CONSUMER)
             .setParent(parent)
-            .setAttribute("messaging.consumer.group.name", group)
-            .startSpan();
+            .setAttribute("messaging.consumer.group.name", group);
+    if (records.size() > 1) {
+      builder.setAttribute("messaging.batch.message_count", records.size());
+      for (StoredRecord other : records.subList(1, records.size())) {
+        Context sent = W3C.extract(Context.root(), other.message(), HEADERS);
+        builder.addLink(Span.fromContext(sent).getSpanContext());
+      }
+    }
+    Span span = builder.startSpan();
     locate(span, record.partition(), record.offset());
     Scope scope = span.makeCurrent();
     try (scope) {
-      handler.handle(record);
+      work.run();
     } catch (Exception | Error e) {
       fail(span, e);
       throw e;

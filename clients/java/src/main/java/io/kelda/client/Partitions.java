@@ -38,6 +38,12 @@ final class Partitions {
     /** Whether a job of this epoch runs. */
     boolean isRunning;
 
+    /**
+     * It was revoked, and no record has come since. Unlike {@code revoking}, this outlasts a
+     * stream.
+     */
+    boolean isRevoked;
+
     Owned(AssignedPartition assigned) {
       this.assigned = assigned;
     }
@@ -48,6 +54,7 @@ final class Partitions {
   }
 
   private final Backlog backlog;
+  private final Handovers handovers;
   private Map<Place, Owned> owned = new HashMap<>();
 
   /** Their commit is still to be sent. */
@@ -59,8 +66,9 @@ final class Partitions {
   /** Their revoke is still to be answered. */
   private final Set<Place> revoking = new LinkedHashSet<>();
 
-  Partitions(Backlog backlog) {
+  Partitions(Backlog backlog, Handovers handovers) {
     this.backlog = backlog;
+    this.handovers = handovers;
   }
 
   /** A new stream repeats the assignment, the revokes, and the records after the last commits. */
@@ -86,6 +94,8 @@ final class Partitions {
     uncommitted.removeAll(lost.keySet());
     unchecked.removeAll(lost.keySet());
     revoking.removeAll(lost.keySet());
+    backlog.requestStop(lost::containsKey);
+    announce();
   }
 
   void revoke(List<AssignedPartition> partitions) {
@@ -93,17 +103,25 @@ final class Partitions {
       var place = new Place(revoked.getTopic(), revoked.getPartition());
       if (owns(place, revoked.getEpoch())) {
         revoking.add(place);
+        owned.get(place).isRevoked = true;
       }
     }
     backlog.remove(job -> revoking.contains(job.place()));
+    backlog.requestStop(revoking::contains);
+    announce();
   }
 
   /** Whether the record is this member's, and no handler has had it in this epoch. */
-  boolean admit(Job job, long epoch) {
-    if (!owns(job.place(), epoch) || job.offset() < owned.get(job.place()).started) {
+  boolean admit(Job job) {
+    if (!owns(job.place(), job.epoch()) || job.offset() < owned.get(job.place()).started) {
       return false;
     }
-    owned.get(job.place()).received = job.offset() + 1;
+    Owned it = owned.get(job.place());
+    it.received = job.offset() + 1;
+    if (it.isRevoked) {
+      it.isRevoked = false;
+      announce();
+    }
     return true;
   }
 
@@ -145,22 +163,27 @@ final class Partitions {
     unchecked.clear();
   }
 
-  void start(Job job) {
-    Owned it = owned.get(job.place());
+  void start(Run run) {
+    Owned it = owned.get(run.place());
     if (it != null) {
-      it.started = job.offset() + 1;
+      it.started = run.endOffset();
       it.isRunning = true;
     }
   }
 
-  void finish(Job job, boolean isDone) {
-    Owned it = owned.get(job.place());
-    if (it != null && it.isRunning) {
-      it.isRunning = false;
-      if (isDone) {
-        commit(job.place(), it, job.offset() + 1);
-      }
+  /** Returns whether its records are still this member's to do, so that they must come again. */
+  boolean finish(Run run, boolean isDone) {
+    Owned it = owned.get(run.place());
+    if (it == null || !it.isRunning) {
+      return false;
     }
+    it.isRunning = false;
+    if (isDone) {
+      commit(run.place(), it, run.endOffset());
+      return false;
+    }
+    it.started = run.offset();
+    return !revoking.contains(run.place());
   }
 
   boolean hasCommits() {
@@ -183,17 +206,24 @@ final class Partitions {
         .toList();
   }
 
-  /** Gives up revoked partitions that have no running job, and no commit that may be repeated. */
+  /**
+   * Gives up revoked partitions that have no running job or listener, and no commit that may be
+   * repeated.
+   */
   List<AssignedPartition> takeRevoked() {
     List<Place> places =
         revoking.stream()
-            .filter(place -> owned.get(place).isSettled())
+            .filter(place -> owned.get(place).isSettled() && !handovers.holds(place))
             .limit(Session.ENTRIES_MAX)
             .toList();
     places.forEach(revoking::remove);
     return places.stream()
         .map(place -> owned.get(place).assigned.toBuilder().clearOffset().clearMetadata().build())
         .toList();
+  }
+
+  private void announce() {
+    handovers.own(owned.values().stream().filter(it -> !it.isRevoked).map(it -> it.assigned));
   }
 
   private boolean owns(Place place, long epoch) {

@@ -5,13 +5,22 @@ import io.grpc.Status;
 /** Decides how long attempts go on that get nowhere. Time is an argument. */
 final class Patience {
   private final Backoff backoff = new Backoff();
-  private final long timeout;
+
+  /** For the attempts after a stream has opened; may be NEVER. */
+  private final long resumeTimeout;
+
+  private long timeout;
   private long deadline;
 
   /** The last error that was more than a timeout. */
   private KeldaException telling;
 
   Patience(long timeout, long now) {
+    this(timeout, timeout, now);
+  }
+
+  Patience(long timeout, long resumeTimeout, long now) {
+    this.resumeTimeout = resumeTimeout;
     this.timeout = timeout;
     this.deadline = now + timeout;
   }
@@ -22,6 +31,7 @@ final class Patience {
 
   /** A stream has sent its first message. The timeout begins anew with the next failure. */
   void opened() {
+    timeout = resumeTimeout;
     deadline = Clock.NEVER;
     telling = null;
   }
@@ -50,7 +60,7 @@ final class Patience {
     if (!mayRepeat) {
       throw error;
     }
-    deadline = Math.min(deadline, now + timeout);
+    deadline = timeout == Clock.NEVER ? deadline : Math.min(deadline, now + timeout);
     if (telling == null || error.code() != Status.Code.DEADLINE_EXCEEDED) {
       telling = error;
     }

@@ -3,8 +3,9 @@ package io.kelda.client;
 import com.google.protobuf.ByteString;
 import io.kelda.v1.LogRecord;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Objects;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -13,13 +14,20 @@ import java.util.concurrent.CompletableFuture;
  * <p>The records of a partition are written in the order in which they were sent. After a lost
  * connection the producer sends batches again, and its session keeps them from being written twice.
  * It stops for good when its topic is deleted, or its stream is refused with another final error.
- * It learns of new partitions and limits only when it opens a stream.
+ * Its stream tells it of new partitions and limits.
+ *
+ * <p>{@link #close()} raises the errors of records that no caller has seen. If the JVM ends first,
+ * a shutdown hook flushes the producer, and reports lost records on standard error.
  */
 public final class Producer implements AutoCloseable {
-  static final long CLOSE_MS = 30_000;
+  private static final long CLOSE_MS_MIN = 30_000;
+  private static final long EXIT_POLL_MS = 100;
 
   private final String topic;
-  private final Set<Producer> siblings;
+  private final Producers siblings;
+  private final Unseen.Source unseen;
+  private final long closeTimeout;
+  private final Log log = new Log(Producer.class);
   private final Tracing tracing = Tracing.create();
 
   /** Also the lock for {@code isClosing}, and the monitor that announces results. */
@@ -33,12 +41,19 @@ public final class Producer implements AutoCloseable {
   private Producer(Builder settings) {
     topic = settings.topic;
     siblings = settings.siblings;
+    unseen = settings.unseen.source(count -> count + " records for " + topic + " have failed");
+    closeTimeout = Math.max(CLOSE_MS_MIN, settings.deliveryTimeout);
     horizon = new Horizon(settings.nodes, topic);
     long linger = Math.min(settings.linger, settings.deliveryTimeout / 2);
     accumulator = new Accumulator(settings.batchBytes, settings.bufferBytes, linger);
     sender =
         new Sender(
-            settings.nodes, topic, accumulator, settings.compression, settings.deliveryTimeout);
+            settings.nodes,
+            topic,
+            accumulator,
+            horizon,
+            settings.compression,
+            settings.deliveryTimeout);
     thread = new Worker(settings.nodes, "producer-" + topic, true, sender);
   }
 
@@ -56,7 +71,7 @@ public final class Producer implements AutoCloseable {
    *     alone, with INVALID_ARGUMENT.
    */
   public CompletableFuture<Receipt> send(ProducerRecord record) {
-    var result = new CompletableFuture<Receipt>();
+    var result = new Result<Receipt>(unseen);
     LogRecord traced = tracing.send(topic, record.message(), result);
     try {
       horizon.check(record.message());
@@ -71,14 +86,15 @@ public final class Producer implements AutoCloseable {
         }
       }
     } catch (KeldaException e) {
-      result.completeExceptionally(e);
+      log.warn("a record for {} is refused: {}", topic, e.toString());
+      result.fail(e);
     }
     return result;
   }
 
   /**
-   * Sends all batches at once, and waits until each record so far has its result. Only the futures
-   * tell which records have failed.
+   * Sends all batches at once, and waits until each record so far has its result. The futures and
+   * {@link #close()} tell which records have failed.
    *
    * @throws IllegalStateException in a callback of one of its futures
    */
@@ -89,13 +105,13 @@ public final class Producer implements AutoCloseable {
   }
 
   /**
-   * As {@link #close(Duration)} with 30 s.
+   * As {@link #close(Duration)} with the delivery timeout, but at least 30 s.
    *
-   * @throws KeldaException DEADLINE_EXCEEDED if it gave records up
+   * @throws KeldaException if it gave records up, or records have failed unseen
    */
   @Override
   public void close() {
-    closeBy(Clock.now() + CLOSE_MS);
+    close(Duration.ofMillis(closeTimeout));
   }
 
   /**
@@ -103,13 +119,28 @@ public final class Producer implements AutoCloseable {
    * returns at once, and another thread waits for them.
    *
    * @param timeout after it, records without a result fail with CANCELLED
-   * @throws KeldaException DEADLINE_EXCEEDED if there were such records
+   * @throws KeldaException DEADLINE_EXCEEDED if there were such records. Otherwise the error of
+   *     failed records, once, unless a caller has seen it: through {@code join}, {@code get}, or a
+   *     callback that takes errors
    */
   public void close(Duration timeout) {
-    closeBy(Clock.now() + Clock.millis(timeout));
+    var errors = new ArrayList<KeldaException>();
+    if (closeBy(Clock.now() + Clock.millis(timeout), errors)) {
+      errors.addAll(unseen.take());
+    }
+    Unseen.raise(errors);
   }
 
-  void closeBy(long deadline) {
+  String topic() {
+    return topic;
+  }
+
+  long closeTimeout() {
+    return closeTimeout;
+  }
+
+  /** Adds the error of the close itself. Returns false if the close goes on in the background. */
+  boolean closeBy(long deadline, List<KeldaException> errors) {
     boolean isFirst;
     synchronized (accumulator) {
       isFirst = !isClosing;
@@ -118,13 +149,32 @@ public final class Producer implements AutoCloseable {
     }
     Runnable finish =
         () -> {
-          if (!drain(deadline)) {
-            throw KeldaException.timeout(
-                "the producer of " + topic + " gave records up when it was closed");
+          try {
+            if (!drain(deadline)) {
+              errors.add(
+                  KeldaException.timeout(
+                      "the producer of " + topic + " gave records up when it was closed"));
+            }
+          } catch (KeldaException interrupted) {
+            errors.add(interrupted);
           }
         };
-    if (!thread.awaitSafely(finish) && isFirst) {
+    boolean hasWaited = thread.awaitSafely(finish);
+    if (!hasWaited && isFirst) {
       Worker.closeLater(() -> drain(deadline));
+    }
+    return hasWaited;
+  }
+
+  /** Flushes unless its own thread has begun the exit. Returns how many records have no result. */
+  long flushAtExit(long deadline) {
+    synchronized (accumulator) {
+      long mark = accumulator.mark();
+      hurry();
+      while (!accumulator.isResolved(mark) && Clock.now() < deadline && !thread.isExiting()) {
+        await(Math.min(deadline, Clock.now() + EXIT_POLL_MS));
+      }
+      return accumulator.pendingCount(mark);
     }
   }
 
@@ -198,17 +248,19 @@ public final class Producer implements AutoCloseable {
     private static final Duration DELIVERY_TIMEOUT_MAX = Duration.ofHours(12);
 
     private final Nodes nodes;
-    private final Set<Producer> siblings;
+    private final Producers siblings;
+    private final Unseen unseen;
     private final String topic;
     private Compression compression = Compression.NONE;
-    private long linger = 2;
+    private long linger = Accumulator.ADAPTIVE;
     private int batchBytes = 256 << 10;
     private long bufferBytes = 16 << 20;
     private long deliveryTimeout = 120_000;
 
-    Builder(Nodes nodes, Set<Producer> siblings, String topic) {
+    Builder(Nodes nodes, Producers siblings, Unseen unseen, String topic) {
       this.nodes = nodes;
       this.siblings = siblings;
+      this.unseen = unseen;
       this.topic = Objects.requireNonNull(topic);
     }
 
@@ -224,9 +276,10 @@ public final class Producer implements AutoCloseable {
     }
 
     /**
-     * Sets how long a batch waits for more records.
+     * Sets how long a batch waits for more records. By default it waits only while an earlier one
+     * of its partition is in flight.
      *
-     * @param linger by default 2 ms; it ends after half of the delivery timeout at the latest
+     * @param linger it ends after half of the delivery timeout at the latest
      * @return this builder
      */
     public Builder linger(Duration linger) {
@@ -241,6 +294,7 @@ public final class Producer implements AutoCloseable {
      * @return this builder
      */
     public Builder batchBytes(int bytes) {
+      Check.range("batchBytes", bytes, 0, Integer.MAX_VALUE);
       batchBytes = bytes;
       return this;
     }
@@ -252,6 +306,7 @@ public final class Producer implements AutoCloseable {
      * @return this builder
      */
     public Builder bufferBytes(long bytes) {
+      Check.range("bufferBytes", bytes, 0, Long.MAX_VALUE);
       bufferBytes = bytes;
       return this;
     }

@@ -2,6 +2,7 @@ package io.kelda.client;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import com.google.protobuf.MessageLite;
 import com.google.protobuf.UnsafeByteOperations;
 import io.kelda.v1.Header;
 import io.kelda.v1.LogRecord;
@@ -40,6 +41,26 @@ public final class ProducerRecord {
    */
   public static ProducerRecord ofBytes(byte[] key, byte[] value) {
     return builder().key(key).value(value).build();
+  }
+
+  /**
+   * {@return a record with a JSON value, as by {@link Builder#valueJson}}
+   *
+   * @param key null: no key
+   * @param value not null
+   */
+  public static ProducerRecord ofJson(String key, Object value) {
+    return builder().key(key).valueJson(value).build();
+  }
+
+  /**
+   * {@return a record whose value is a protobuf message}
+   *
+   * @param key null: no key
+   * @param value not null
+   */
+  public static ProducerRecord ofProtobuf(String key, MessageLite value) {
+    return builder().key(key).valueProtobuf(value).build();
   }
 
   /** {@return a builder of a record, which has no key and no value at first} */
@@ -112,6 +133,27 @@ public final class ProducerRecord {
      */
     public Builder value(String value) {
       return value(value == null ? null : value.getBytes(UTF_8));
+    }
+
+    /**
+     * Sets the value to an object as JSON, which Gson writes.
+     *
+     * @param value not null; a string becomes a JSON string, with quotes
+     * @return this builder
+     * @throws IllegalArgumentException if Gson cannot write it
+     */
+    public Builder valueJson(Object value) {
+      return value(JsonValues.write(value));
+    }
+
+    /**
+     * Sets the value to a protobuf message in its binary form.
+     *
+     * @param value not null
+     * @return this builder
+     */
+    public Builder valueProtobuf(MessageLite value) {
+      return value(value.toByteArray());
     }
 
     /**

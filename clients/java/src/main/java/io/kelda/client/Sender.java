@@ -1,6 +1,7 @@
 package io.kelda.client;
 
 import io.grpc.Status;
+import io.kelda.v1.Limits;
 import io.kelda.v1.ProduceAck;
 import io.kelda.v1.ProduceHello;
 import io.kelda.v1.ProduceResponse;
@@ -11,18 +12,16 @@ import io.kelda.v1.ProduceWelcome;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /**
  * The thread behind a producer: sends what is due, takes acks, and opens a new stream when the old
  * one breaks. It shares only the accumulator, which is also the lock of both sides.
  */
 final class Sender implements Runnable {
-  private static final Logger LOG = LoggerFactory.getLogger(Producer.class);
-
+  private final Log log = new Log(Producer.class);
   private final Nodes nodes;
   private final Accumulator accumulator;
+  private final Horizon horizon;
   private final Signal signal;
   private final Compression compression;
   private final long deliveryTimeout;
@@ -35,6 +34,9 @@ final class Sender implements Runnable {
 
   /** 0 until the stream has had its welcome. */
   private int window;
+
+  /** A stream was refused while no record waited, so the next one opens only for a record. */
+  private boolean isDormant;
 
   private long retryAt;
 
@@ -51,10 +53,12 @@ final class Sender implements Runnable {
       Nodes nodes,
       String topic,
       Accumulator accumulator,
+      Horizon horizon,
       Compression compression,
       long deliveryTimeout) {
     this.nodes = nodes;
     this.accumulator = accumulator;
+    this.horizon = horizon;
     this.signal = new Signal();
     this.compression = compression;
     this.deliveryTimeout = deliveryTimeout;
@@ -62,7 +66,8 @@ final class Sender implements Runnable {
         ProduceHello.newBuilder()
             .setTopic(topic)
             .setSessionId(UUID.randomUUID().toString())
-            .setWithoutSequences(true);
+            .setWithoutSequences(true)
+            .setWithUpdates(true);
     var link = new Link<>(nodes, ProduceServiceGrpc.getProduceStreamMethod(), hello(), signal);
     try {
       welcome(link.await(hello()));
@@ -100,7 +105,7 @@ final class Sender implements Runnable {
         signal.await(wakeAt());
       }
     } catch (KeldaException e) {
-      LOG.error("the producer of {} has stopped: {}", hello.getTopic(), e.toString());
+      log.error("the producer of {} has stopped: {}", hello.getTopic(), e.toString());
       stop(e);
     } catch (RuntimeException | Error e) {
       stop(new KeldaException(Status.Code.INTERNAL, "the producer has failed: " + e, e));
@@ -119,7 +124,11 @@ final class Sender implements Runnable {
         }
       } catch (KeldaException error) {
         if (!call.mayRepeat(error)) {
-          throw error;
+          if (window > 0 || hasRecords()) {
+            throw error;
+          }
+          // A token, for one, may be good again by the next record.
+          isDormant = true;
         }
         pause(error);
       }
@@ -136,7 +145,9 @@ final class Sender implements Runnable {
       retryAt = Math.max(retryAt, Clock.now() + backoff.next());
       leave();
     }
-    if (call == null && (!outbox.isEmpty() || oldest() != null)) {
+    // An idle producer needs a stream, too, to hear of new partitions before its next record.
+    if (call == null && (!isDormant || hasRecords())) {
+      isDormant = false;
       call =
           new Call<>(
               nodes,
@@ -154,6 +165,9 @@ final class Sender implements Runnable {
     if (window == 0) {
       welcome(answer);
       return;
+    }
+    if (answer.hasUpdate()) {
+      update(answer.getUpdate().getLimits(), answer.getUpdate().getPartitionCount());
     }
     if (answer.hasThrottled() || answer.getAck().getThrottledMs() > 0) {
       outbox.renew(Clock.now());
@@ -179,8 +193,13 @@ final class Sender implements Runnable {
     }
     window = welcome.getWindow();
     hello.setTopicId(welcome.getTopicId());
+    update(welcome.getLimits(), welcome.getPartitionCount());
+  }
+
+  private void update(Limits limits, int partitionCount) {
+    horizon.expire();
     synchronized (accumulator) {
-      accumulator.welcome(welcome);
+      accumulator.update(limits, partitionCount);
     }
   }
 
@@ -262,7 +281,7 @@ final class Sender implements Runnable {
   }
 
   private void pause(KeldaException error) {
-    LOG.debug("the producer of {} needs a new stream: {}", hello.getTopic(), error.toString());
+    log.debug("the producer of {} needs a new stream: {}", hello.getTopic(), error.toString());
     failure = error;
     askedUntil = Clock.now() + Backoff.asked(error);
     retryAt = Clock.now() + backoff.next(error);
@@ -279,7 +298,7 @@ final class Sender implements Runnable {
   }
 
   private void fail(Batch batch, KeldaException error) {
-    LOG.warn(
+    log.warn(
         "{} records for {} have failed: {}", batch.count(), hello.getTopic(), error.toString());
     batch.fail(error);
     resolve(batch);
@@ -293,9 +312,9 @@ final class Sender implements Runnable {
     }
   }
 
-  private Batch oldest() {
+  private boolean hasRecords() {
     synchronized (accumulator) {
-      return accumulator.oldest();
+      return !outbox.isEmpty() || accumulator.oldest() != null;
     }
   }
 

@@ -12,7 +12,6 @@ import io.kelda.v1.GroupOutcome;
 import io.kelda.v1.GroupRecords;
 import io.kelda.v1.LogRecord;
 import io.kelda.v1.RecordFormat;
-import io.kelda.v1.SettleAction;
 import io.kelda.v1.Settlement;
 import io.kelda.v1.SubscribeConfirm;
 import io.kelda.v1.SubscribeHello;
@@ -24,8 +23,8 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
-import java.util.Objects;
 import java.util.Set;
+import java.util.stream.Stream;
 
 /**
  * All that a member knows, across its streams: events and outcomes go in, jobs and messages come
@@ -42,10 +41,12 @@ final class Session {
   private static final int UNCONFIRMED_MAX = 4;
 
   private final SubscribeHello.Builder hello;
-  private final int concurrency;
+  private final Capacity capacity;
   private final Backlog backlog = new Backlog();
-  private Partitions partitions = new Partitions(backlog);
-  private Leases leases = new Leases(backlog);
+  private final Handovers handovers = new Handovers(backlog);
+  private final Prefetch prefetch;
+  private Partitions partitions = new Partitions(backlog, handovers);
+  private Leases leases;
   private Credits credits;
   private long leaseLength;
 
@@ -60,12 +61,15 @@ final class Session {
   private int sentCount;
   private long correlationId;
   private boolean isStopping;
+  private boolean needsReplay;
   private Throwable failure;
 
-  Session(SubscribeHello hello, int concurrency) {
+  Session(SubscribeHello hello, Capacity capacity) {
     // Credit counts the compressed bytes of batches, and so would not bound the memory.
     this.hello = hello.toBuilder().setFormat(RecordFormat.RECORD_FORMAT_RECORDS);
-    this.concurrency = concurrency;
+    this.capacity = capacity;
+    this.prefetch = new Prefetch(capacity, backlog);
+    this.leases = new Leases(backlog, capacity.extensionLimit());
   }
 
   /** The first message of the next stream. */
@@ -92,51 +96,84 @@ final class Session {
 
   /**
    * Extends leases, releases records that will not start, and repeats commits. It must precede
-   * {@link #start}.
+   * {@link #start}. Returns the handlers that have just passed the extension limit.
    */
-  void tick(long now) {
-    if (isLeaving()) {
-      // To leave releases all, and a release before that would only bring the records back.
-      leases.abandon();
-    }
-    leases.release(isStopping, now);
-    leases.extend(leaseLength, now);
+  List<Run> tick(long now) {
     if (now >= repeatAt) {
       repeatAt = Clock.NEVER;
       partitions.repeatUnchecked();
     }
-  }
-
-  /** When {@link #tick} has a lease to extend, or a commit to repeat. */
-  long wakeAt() {
-    return Math.min(leases.wakeAt(), repeatAt);
-  }
-
-  /** The next job that may run now; null if there is none. */
-  Job start() {
-    Job job = isStopping || backlog.running() >= concurrency ? null : backlog.start();
-    if (job != null) {
-      partitions.start(job);
+    if (isLog()) {
+      return List.of();
     }
-    return job;
+    if (isLeaving()) {
+      // To leave releases all, and a release before that would only bring the records back.
+      leases.abandon();
+    }
+    List<Run> overdue = leases.watch(now);
+    leases.release(isStopping, now);
+    leases.release(prefetch.shed(now));
+    leases.extend(leaseLength, now);
+    return overdue;
+  }
+
+  /** When {@link #tick} has something to do. */
+  long wakeAt() {
+    return isLog() ? repeatAt : Math.min(leases.wakeAt(), prefetch.wakeAt());
+  }
+
+  /** The call of a listener that is due; null if there is none. It must precede {@link #start}. */
+  Handovers.Change startHandover() {
+    if (isLeaving()) {
+      handovers.own(Stream.empty());
+    }
+    return handovers.start();
+  }
+
+  void finishHandover(Handovers.Change change, Throwable error) {
+    handovers.finish(change);
+    if (error != null) {
+      fail(error);
+    }
+  }
+
+  /** The next call of a handler that may begin now; null if there is none. */
+  Run start(long now) {
+    if (isStopping
+        || needsReplay
+        || handovers.isRunning()
+        || backlog.running() >= capacity.concurrency()) {
+      return null;
+    }
+    Run run = backlog.start(capacity.batchRecords(), isLog(), now);
+    if (run != null) {
+      partitions.start(run);
+    }
+    return run;
   }
 
   /** A handler has returned, or has thrown {@code error}. */
-  void finish(Job job, Throwable error) {
-    backlog.finish(job);
+  void finish(Run run, Throwable error) {
+    backlog.finish(run);
     if (isLog()) {
-      partitions.finish(job, error == null);
-      if (error != null) {
+      needsReplay |= partitions.finish(run, error == null);
+      if (error != null && !run.hasYielded) {
         fail(error);
       }
-    } else if (error == null) {
-      leases.settle(job, SettleAction.SETTLE_ACTION_ACK, "");
-    } else if (error instanceof RejectException) {
-      leases.settle(
-          job, SettleAction.SETTLE_ACTION_REJECT, Objects.toString(error.getMessage(), ""));
     } else {
-      leases.settle(job, SettleAction.SETTLE_ACTION_NACK, error.toString());
+      prefetch.measure(run, error == null);
+      leases.finish(run, error);
     }
+  }
+
+  /** A handler has given up records of a partition that stays. Only a new stream repeats them. */
+  boolean needsReplay() {
+    return needsReplay && !isStopping;
+  }
+
+  /** Gives all running handlers the signal to stop. */
+  void requestStop() {
+    backlog.requestStop(place -> true);
   }
 
   /** The next message for the stream; null if there is none. */
@@ -164,17 +201,18 @@ final class Session {
   /** Starts no more jobs. */
   void stop() {
     isStopping = true;
+    requestStop();
   }
 
   /** Stops with an error. The first one counts. */
   void fail(Throwable error) {
-    isStopping = true;
+    stop();
     failure = failure == null ? error : failure;
   }
 
-  /** Whether it has stopped, and no job runs. */
+  /** Whether it has stopped, and no handler or listener runs. */
   boolean isLeaving() {
-    return isStopping && backlog.running() == 0;
+    return isStopping && backlog.running() == 0 && !handovers.isRunning();
   }
 
   /** Whether it is leaving, and the broker has confirmed the outcomes of all jobs. */
@@ -187,7 +225,7 @@ final class Session {
     return failure;
   }
 
-  private boolean isLog() {
+  boolean isLog() {
     return hello.getMode() == GroupMode.GROUP_MODE_LOG;
   }
 
@@ -196,7 +234,8 @@ final class Session {
   }
 
   private SubscribeRequest credit() {
-    Credit credit = isStopping ? null : credits.grant(backlog);
+    Credit credit =
+        isStopping ? null : credits.grant(backlog, isLog() ? prefetch.ofLog() : prefetch.ofQueue());
     return credit == null ? null : SubscribeRequest.newBuilder().setCredit(credit).build();
   }
 
@@ -219,17 +258,20 @@ final class Session {
 
   private void welcome(SubscribeWelcome welcome) {
     if (!welcome.getResumed()) {
+      requestStop();
+      handovers.own(Stream.empty());
       backlog.remove(job -> true);
-      partitions = new Partitions(backlog);
-      leases = new Leases(backlog);
+      partitions = new Partitions(backlog, handovers);
+      leases = new Leases(backlog, capacity.extensionLimit());
       unconfirmed.clear();
       hello.clearLastLeaseId();
     }
-    // An operator may change the topics while this member runs.
-    hello.setMode(welcome.getMode()).setResumeToken(welcome.getResumeToken()).clearTopics();
+    // The topics stay: without them, a new session would get those of other members, too.
+    hello.setMode(welcome.getMode()).setResumeToken(welcome.getResumeToken());
+    needsReplay = false;
     partitions.rewind();
     leaseLength = welcome.getConfig().getLeaseMs();
-    credits = new Credits(concurrency, isLog());
+    credits = new Credits(capacity);
     sentCount = 0;
   }
 
@@ -244,21 +286,28 @@ final class Session {
       var record =
           new StoredRecord(
               place.topic(), place.partition(), consumed.getOffset(), attempt, time, content);
-      var job = new Job(place, message.getLeaseId(), lane(place, content), record);
-      if (isLog()
-          ? partitions.admit(job, message.getEpoch())
-          : leases.admit(job, message.getLeaseLeftMs(), now)) {
+      var job =
+          new Job(
+              place,
+              message.getLeaseId(),
+              message.getEpoch(),
+              consumed.getLastCause(),
+              now,
+              lane(place, consumed),
+              record);
+      if (isLog() ? partitions.admit(job) : leases.admit(job, message.getLeaseLeftMs(), now)) {
         backlog.push(job);
       }
     }
   }
 
-  private Lane lane(Place place, LogRecord record) {
+  private Lane lane(Place place, ConsumedRecord consumed) {
     if (isLog()) {
       return new Lane(place, null);
     }
+    LogRecord record = consumed.getRecord();
     boolean isOrdered = hello.getMode() == GroupMode.GROUP_MODE_QUEUE_BY_KEY && record.hasKey();
-    return isOrdered ? new Lane(place, record.getKey()) : null;
+    return new Lane(place, isOrdered ? record.getKey() : consumed.getOffset());
   }
 
   private void confirm(SubscribeConfirm confirm, long now) {

@@ -1,7 +1,10 @@
 package io.kelda.client;
 
+import com.google.protobuf.Parser;
+import io.grpc.Status;
 import io.kelda.v1.Header;
 import io.kelda.v1.LogRecord;
+import java.io.IOException;
 import java.time.Instant;
 import java.util.List;
 
@@ -38,6 +41,36 @@ public record StoredRecord(
     return message.hasValue() ? message.getValue().toStringUtf8() : null;
   }
 
+  /**
+   * {@return the value as JSON, which Gson reads; null for a tombstone}
+   *
+   * @param <T> type of the value
+   * @param type such as a record class, or {@code JsonElement} for any JSON
+   * @throws KeldaException INVALID_ARGUMENT if the value has another form
+   */
+  public <T> T valueJson(Class<T> type) {
+    try {
+      return message.hasValue() ? JsonValues.read(message.getValue(), type) : null;
+    } catch (IOException e) {
+      throw undecodable(e);
+    }
+  }
+
+  /**
+   * {@return the value as a protobuf message; null for a tombstone}
+   *
+   * @param <T> type of the value
+   * @param parser such as {@code Order.parser()}
+   * @throws KeldaException INVALID_ARGUMENT if the value has another form
+   */
+  public <T> T valueProtobuf(Parser<T> parser) {
+    try {
+      return message.hasValue() ? parser.parseFrom(message.getValue()) : null;
+    } catch (IOException e) {
+      throw undecodable(e);
+    }
+  }
+
   /** {@return the headers in their order} */
   public List<Header> headers() {
     return message.getHeadersList();
@@ -47,5 +80,10 @@ public record StoredRecord(
   @Override
   public String toString() {
     return topic + "/" + partition + "@" + offset;
+  }
+
+  private KeldaException undecodable(IOException cause) {
+    String text = "cannot decode the value of " + this + ": " + cause.getMessage();
+    return new KeldaException(Status.Code.INVALID_ARGUMENT, text, cause);
   }
 }

@@ -4,14 +4,12 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.regex.Pattern;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /** The bearer token of calls: none, a text, or the content of a file that may change. */
 final class Token {
   static final Token NONE = new Token(null, "");
 
-  private static final Logger LOG = LoggerFactory.getLogger(Token.class);
+  private static final Log LOG = new Log(Token.class);
   private static final long FRESH_MS = 1_000;
   private static final Pattern PRINTABLE = Pattern.compile("[ -~]+");
 

@@ -1,24 +1,29 @@
 package io.kelda.client;
 
 import io.kelda.v1.LogRecord;
-import java.util.concurrent.CompletableFuture;
+import java.util.List;
 
 /** Spans of one producer or member. This type knows nothing of OpenTelemetry, and does nothing. */
 class Tracing {
   private static final boolean HAS_API = hasApi();
+
+  /** The call of a handler. */
+  interface Work {
+    void run() throws Exception;
+  }
 
   static Tracing create() {
     return HAS_API ? OpenTelemetryTracing.fromGlobal() : new Tracing();
   }
 
   /** The record to send in place of {@code record}. Its span ends with {@code result}. */
-  LogRecord send(String topic, LogRecord record, CompletableFuture<Receipt> result) {
+  LogRecord send(String topic, LogRecord record, Result<Receipt> result) {
     return record;
   }
 
   /** Calls a handler. */
-  void process(String group, StoredRecord record, Handler handler) throws Exception {
-    handler.handle(record);
+  void process(String group, List<StoredRecord> records, Work work) throws Exception {
+    work.run();
   }
 
   private static boolean hasApi() {

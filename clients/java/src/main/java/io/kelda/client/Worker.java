@@ -1,5 +1,7 @@
 package io.kelda.client;
 
+import java.util.Arrays;
+
 /** A thread of this library. It runs handlers or callbacks, which may call the library again. */
 final class Worker extends Thread {
   private static final Object WAITS = new Object();
@@ -29,6 +31,14 @@ final class Worker extends Thread {
     var thread = new Thread(close, "kelda-close");
     thread.setDaemon(false);
     thread.start();
+  }
+
+  /** Whether a callback has called {@code System.exit} on it, which never returns. */
+  boolean isExiting() {
+    return Arrays.stream(getStackTrace())
+        .anyMatch(
+            it ->
+                it.getClassName().equals("java.lang.Runtime") && it.getMethodName().equals("exit"));
   }
 
   /**

@@ -11,7 +11,6 @@ import io.grpc.Status;
 import io.kelda.v1.LogRecord;
 import java.util.List;
 import java.util.OptionalInt;
-import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
@@ -21,7 +20,7 @@ class AccumulatorTest {
   private final Accumulator accumulator = new Accumulator(1000, 1500, 10);
 
   AccumulatorTest() {
-    accumulator.welcome(Fixtures.WELCOME);
+    accumulator.update(Fixtures.WELCOME.getLimits(), 3);
   }
 
   @Test
@@ -54,7 +53,7 @@ class AccumulatorTest {
     IntStream.range(0, 3).forEach(i -> add(record(null, "x"), OptionalInt.of(i)));
     IntStream.range(0, 3).forEach(i -> add(THIRD, OptionalInt.empty()));
     assertNull(accumulator.due(0));
-    assertTrue(accumulator.add(THIRD, OptionalInt.empty(), new CompletableFuture<>(), 0));
+    assertTrue(accumulator.add(THIRD, OptionalInt.empty(), Fixtures.result(), 0));
     assertEquals(4, accumulator.due(0).count());
   }
 
@@ -85,7 +84,22 @@ class AccumulatorTest {
     accumulator.check(record(null, "x".repeat(997)), OptionalInt.of(2));
   }
 
+  @Test
+  void withoutALingerABatchIsDueAtOnceUnlessItsPartitionHasOneInFlight() {
+    var adaptive = new Accumulator(1000, 1500, Accumulator.ADAPTIVE);
+    adaptive.update(Fixtures.WELCOME.getLimits(), 3);
+    adaptive.add(THIRD, OptionalInt.of(0), Fixtures.result(), 0);
+    Batch first = adaptive.take(adaptive.due(0));
+    IntStream.of(0, 0, 1)
+        .forEach(it -> adaptive.add(THIRD, OptionalInt.of(it), Fixtures.result(), 0));
+    assertEquals(1, adaptive.take(adaptive.due(0)).partition);
+    assertNull(adaptive.due(1_000));
+    assertEquals(Clock.NEVER, adaptive.dueAt());
+    adaptive.resolve(first);
+    assertEquals(2, adaptive.due(0).count());
+  }
+
   private void add(LogRecord record, OptionalInt partition) {
-    accumulator.add(record, partition, new CompletableFuture<>(), 0);
+    accumulator.add(record, partition, Fixtures.result(), 0);
   }
 }

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.grpc.Status;
 import io.kelda.v1.ClusterServiceGrpc;
@@ -14,12 +15,16 @@ import io.kelda.v1.ClusterUpdate;
 import io.kelda.v1.ConsumeResponse;
 import io.kelda.v1.ConsumeServiceGrpc;
 import io.kelda.v1.ErrorReason;
+import io.kelda.v1.GroupServiceGrpc;
 import io.kelda.v1.ListTopicsResponse;
 import io.kelda.v1.ProduceRequest;
 import io.kelda.v1.ProduceServiceGrpc;
+import io.kelda.v1.RetryDeadLettersRequest;
+import io.kelda.v1.RetryDeadLettersResponse;
 import io.kelda.v1.Topic;
 import io.kelda.v1.TopicServiceGrpc;
 import io.kelda.v1.WatchClusterResponse;
+import java.io.UncheckedIOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
@@ -175,5 +180,35 @@ class ClientTest {
     var state = ClusterUpdate.newBuilder().setMore(hasMore);
     List.of(topics).forEach(name -> state.addTopicsBuilder().setName(name));
     return WatchClusterResponse.newBuilder().setState(state).build();
+  }
+
+  @Test
+  void theStepsOfARetryKeepTheEndAndTheTopicIdOfTheFirst() throws Exception {
+    try (var broker = new ScriptedBroker<>(GroupServiceGrpc.getRetryDeadLettersMethod());
+        var client = Client.builder(broker.address()).build()) {
+      var request = RetryDeadLettersRequest.newBuilder().setGroup("g").build();
+      var count = async(() -> client.admin().retryDeadLetters(request));
+      var step =
+          RetryDeadLettersResponse.newBuilder().setRetriedCount(2).setEndOffset(9).setTopicId(7);
+      var first = broker.accept();
+      first.send(step.setNextOffset(4).build());
+      first.finish();
+      var second = broker.accept();
+      assertEquals(
+          request.toBuilder().setStartOffset(4).setEndOffset(9).setTopicId(7).build(),
+          second.take());
+      second.send(step.clearNextOffset().build());
+      second.finish();
+      assertEquals(4, count.join());
+    }
+  }
+
+  @Test
+  void aTestBrokerThatCannotStartSaysWhy() {
+    var missing =
+        assertThrows(UncheckedIOException.class, () -> TestBroker.start(Path.of("no/kelda")));
+    assertTrue(missing.getMessage().contains("TEST_KELDA_BINARY"));
+    var ended = assertThrows(UncheckedIOException.class, () -> TestBroker.start(Path.of("false")));
+    assertTrue(ended.getMessage().contains("status 1"));
   }
 }

@@ -31,6 +31,10 @@ final class Fixtures {
 
   private Fixtures() {}
 
+  static Result<Receipt> result() {
+    return new Result<>(new Unseen().source(Long::toString));
+  }
+
   static LogRecord record(String key, String value) {
     return ProducerRecord.of(key, value).message();
   }

@@ -29,7 +29,7 @@ import org.junit.jupiter.api.Timeout;
 /** A member against a scripted broker. */
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class MemberTest {
-  private static final com.google.rpc.Status FENCED =
+  static final com.google.rpc.Status FENCED =
       status(Status.Code.FAILED_PRECONDITION, "MEMBER_FENCED");
 
   @Test
@@ -72,6 +72,7 @@ class MemberTest {
       streams.forEach(stream -> deliver(stream, 1));
       returned.get();
       streams.forEach(stream -> stream.fail(FENCED));
+      members.forEach(member -> failure(member.ended()));
     }
   }
 
@@ -95,7 +96,7 @@ class MemberTest {
                     .open();
             producer.send(ProducerRecord.builder().partition(0).build());
           };
-      client.member("g", "t").start(producing);
+      client.member("g", "t").prefetch(1).start(producing).ended().exceptionally(fenced -> null);
       var subscribe = broker.accept();
       deliver(subscribe, 2);
       while (!subscribe.take().hasSettle()) {
@@ -191,11 +192,12 @@ class MemberTest {
   }
 
   /** Welcomes a member to a queue, and gives it records. */
-  private static void deliver(Exchange<?, SubscribeResponse> stream, int count) {
+  static void deliver(Exchange<?, SubscribeResponse> stream, int count) {
     var event = SubscribeResponse.newBuilder();
     event
         .getWelcomeBuilder()
         .setMode(GroupMode.GROUP_MODE_QUEUE)
+        .setResumeToken("token")
         .setHeartbeatIntervalMs(Integer.MAX_VALUE)
         .setSilenceMsMax(Integer.MAX_VALUE);
     stream.send(event.build());

@@ -6,6 +6,7 @@ import static io.kelda.client.Fixtures.failure;
 import static io.kelda.client.Fixtures.status;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.grpc.Status;
@@ -22,12 +23,14 @@ import io.kelda.v1.ProduceStreamResponse;
 import io.kelda.v1.TopicServiceGrpc;
 import io.opentelemetry.context.Scope;
 import java.io.IOException;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Phaser;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -245,6 +248,106 @@ class ProducerTest {
     }
   }
 
+  @Test
+  void aCloseOfProducerOrClientRaisesAnUnseenLossOnce() throws Exception {
+    for (boolean closesClient : List.of(false, true)) {
+      var it = open(client.producer("t"));
+      it.producer.send(RECORD);
+      it.take();
+      it.stream.fail(status(Status.Code.NOT_FOUND, "UNKNOWN_TOPIC"));
+      it.producer.flush();
+      it.producer.send(RECORD);
+      Runnable close = closesClient ? client::close : it.producer::close;
+      var error = assertThrows(KeldaException.class, close::run);
+      assertEquals(ErrorReason.ERROR_REASON_UNKNOWN_TOPIC, error.reason());
+      assertTrue(error.getMessage().startsWith("2 records for t"), error.getMessage());
+      close.run();
+    }
+  }
+
+  @Test
+  void anIdleProducerReconnectsAndObeysUpdates() throws Exception {
+    var first = open(client.producer("t"));
+    first.stream.fail(status(Status.Code.UNAVAILABLE, "NOT_READY"));
+    var it = new Opened(first.producer, broker.accept());
+    assertTrue(it.stream.take().getHello().getWithUpdates());
+    var answer = ProduceStreamResponse.newBuilder().setWelcome(Fixtures.WELCOME);
+    it.stream.send(answer.build());
+    var before = it.producer.send(RECORD);
+    answer
+        .getUpdateBuilder()
+        .setPartitionCount(9)
+        .setLimits(Fixtures.WELCOME.getLimits().toBuilder().setRecordBytesMax(10));
+    it.stream.send(answer.build());
+    it.acknowledge(it.take());
+    before.join();
+    assertTrue(
+        it.producer.send(ProducerRecord.of(null, "x".repeat(10))).isCompletedExceptionally());
+    assertFalse(it.producer.send(ProducerRecord.builder().partition(8).build()).isDone());
+    assertEquals(8, it.take().getPartition());
+    assertFails(Status.Code.DEADLINE_EXCEEDED, () -> it.producer.close(Duration.ZERO));
+  }
+
+  @Test
+  void recordsGatherWhileOneIsInFlightAndAFullBacklogIsRetried() throws Exception {
+    var first = open(client.producer("t"));
+    first.producer.send(RECORD);
+    ProduceAppend append = first.take();
+    first.producer.send(RECORD);
+    first.refuse(append, status(Status.Code.RESOURCE_EXHAUSTED, "BACKLOG_FULL"));
+    var it = new Opened(first.producer, welcome());
+    append = it.take();
+    it.producer.send(RECORD);
+    it.acknowledge(append);
+    append = it.take();
+    it.acknowledge(append);
+    assertEquals(2, append.getBatch().getRecordCount());
+  }
+
+  @Test
+  void theEndOfAProgramFlushesAndReportsWhatIsLost() throws Exception {
+    String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+    Process program =
+        new ProcessBuilder(
+                java,
+                "-XX:TieredStopAtLevel=1",
+                "-cp",
+                System.getProperty("java.class.path"),
+                Forgetful.class.getName(),
+                broker.address())
+            .start();
+    try {
+      var lingering = new Opened(null, welcome());
+      var exiting = new Opened(null, welcome());
+      exiting.acknowledge(exiting.take());
+      lingering.refuse(lingering.take(), status(Status.Code.INVALID_ARGUMENT, "INVALID_FIELD"));
+      assertEquals(7, program.waitFor());
+      String said = Text.decode(program.getErrorStream().readAllBytes());
+      assertTrue(said.contains("3 records for a have failed"), said);
+      assertTrue(said.contains("1 records for b have no ack"), said);
+    } finally {
+      program.destroyForcibly();
+    }
+  }
+
+  /** Closes nothing, and exits on the thread of a producer, which so cannot flush. */
+  static final class Forgetful {
+    public static void main(String[] arguments) {
+      var client = Client.builder(arguments[0]).build();
+      Duration hour = Duration.ofHours(1);
+      var a = client.producer("a").linger(hour).deliveryTimeout(hour).open();
+      var b = client.producer("b").linger(hour).deliveryTimeout(hour).open();
+      IntStream.range(0, 3).forEach(i -> a.send(RECORD));
+      b.send(RECORD)
+          .thenRun(
+              () -> {
+                b.send(RECORD);
+                System.exit(7);
+              });
+      b.flush();
+    }
+  }
+
   private static ProducerRecord scheduled(int days) {
     return ProducerRecord.builder()
         .partition(0)
@@ -254,9 +357,15 @@ class ProducerTest {
 
   private Opened open(Producer.Builder builder) throws InterruptedException {
     var opening = async(builder::open);
+    var stream = welcome();
+    return new Opened(opening.join(), stream);
+  }
+
+  private Exchange<ProduceStreamRequest, ProduceStreamResponse> welcome()
+      throws InterruptedException {
     var stream = broker.accept();
     stream.take();
     stream.send(ProduceStreamResponse.newBuilder().setWelcome(Fixtures.WELCOME).build());
-    return new Opened(opening.join(), stream);
+    return stream;
   }
 }

@@ -20,7 +20,6 @@ import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
 import java.io.IOException;
 import java.time.Instant;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 
 class TracingTest {
@@ -34,14 +33,14 @@ class TracingTest {
   @Test
   void withoutAnSdkOnlyACurrentContextAddsAHeader() {
     Tracing tracing = Tracing.create();
-    assertSame(RECORD, tracing.send("t", RECORD, new CompletableFuture<>()));
+    assertSame(RECORD, tracing.send("t", RECORD, Fixtures.result()));
     Scope scope = SPAN.makeCurrent();
     try (scope) {
-      LogRecord traced = tracing.send("t", RECORD, new CompletableFuture<>());
+      LogRecord traced = tracing.send("t", RECORD, Fixtures.result());
       assertEquals(
           "00-" + "a".repeat(32) + "-" + "b".repeat(16) + "-01",
           traced.getHeaders(0).getValue().toStringUtf8());
-      assertSame(traced, tracing.send("t", traced, new CompletableFuture<>()));
+      assertSame(traced, tracing.send("t", traced, Fixtures.result()));
     }
   }
 
@@ -53,14 +52,14 @@ class TracingTest {
             .addSpanProcessor(SimpleSpanProcessor.create(exporter))
             .build()) {
       var tracing = new OpenTelemetryTracing(sdk);
-      var result = new CompletableFuture<Receipt>();
+      var result = Fixtures.result();
       var record = new StoredRecord("t", 0, 1, 1, Instant.EPOCH, tracing.send("t", RECORD, result));
       result.complete(new Receipt(0, 1));
-      Handler failing =
-          it -> {
+      Tracing.Work failing =
+          () -> {
             throw new IOException();
           };
-      assertThrows(IOException.class, () -> tracing.process("g", record, failing));
+      assertThrows(IOException.class, () -> tracing.process("g", List.of(record), failing));
       List<SpanData> spans = exporter.getFinishedSpanItems();
       assertEquals(List.of("send t", "process t"), spans.stream().map(SpanData::getName).toList());
       assertEquals(spans.get(0).getSpanId(), spans.get(1).getParentSpanId());
@@ -71,6 +70,26 @@ class TracingTest {
       assertEquals(
           "g", spans.get(1).getAttributes().get(stringKey("messaging.consumer.group.name")));
       assertEquals(StatusCode.ERROR, spans.get(1).getStatus().getStatusCode());
+    }
+  }
+
+  @Test
+  void aSpanIsNoCallerAndABatchLinksItsFurtherRecords() throws Exception {
+    var exporter = InMemorySpanExporter.create();
+    try (var sdk =
+        SdkTracerProvider.builder()
+            .addSpanProcessor(SimpleSpanProcessor.create(exporter))
+            .build()) {
+      var tracing = new OpenTelemetryTracing(sdk);
+      var unseen = new Unseen();
+      var result = new Result<Receipt>(unseen.source(Long::toString));
+      var record = new StoredRecord("t", 0, 1, 1, Instant.EPOCH, tracing.send("t", RECORD, result));
+      result.fail(new IOException());
+      assertEquals(1, unseen.take().size());
+      tracing.process("g", List.of(record, record), () -> {});
+      List<SpanData> spans = exporter.getFinishedSpanItems();
+      assertEquals(
+          spans.get(0).getSpanId(), spans.get(1).getLinks().get(0).getSpanContext().getSpanId());
     }
   }
 }

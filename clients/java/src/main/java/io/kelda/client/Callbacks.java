@@ -1,0 +1,144 @@
+package io.kelda.client;
+
+import io.kelda.client.Backlog.Job;
+import io.kelda.v1.GroupGap;
+import java.util.List;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
+import java.util.function.Consumer;
+
+/** Runs the handler and the listeners of a member, and brings their outcomes to its session. */
+final class Callbacks {
+  /**
+   * The program's code. Without {@code seesSignal}, the handler has no context; {@code onGap} may
+   * be null.
+   */
+  record Code(
+      BatchHandler handler,
+      boolean seesSignal,
+      Consumer<Gap> onGap,
+      Consumer<List<Assignment>> onAssign,
+      Consumer<List<Assignment>> onRevoke) {}
+
+  private final String group;
+  private final Code code;
+  private final Session session;
+  private final Signal signal;
+  private final BooleanSupplier isStopping;
+  private final ExecutorService threads;
+  private final Tracing tracing = Tracing.create();
+  private final Log log = new Log(Member.class);
+
+  /** For the member's thread. At most one for each call that runs. */
+  private final Queue<Runnable> outcomes = new ConcurrentLinkedQueue<>();
+
+  Callbacks(Nodes nodes, Code code, Session session, Signal signal, BooleanSupplier isStopping) {
+    this.group = session.hello().getHello().getGroup();
+    this.code = code;
+    this.session = session;
+    this.signal = signal;
+    this.isStopping = isStopping;
+    // The session limits the threads.
+    this.threads =
+        Executors.newCachedThreadPool(task -> new Worker(nodes, "handler-" + group, false, task));
+  }
+
+  void collect() {
+    for (Runnable outcome = outcomes.poll(); outcome != null; outcome = outcomes.poll()) {
+      outcome.run();
+    }
+  }
+
+  void startListener() {
+    Handovers.Change change = session.startHandover();
+    if (change != null) {
+      threads.execute(() -> announce(change));
+    }
+  }
+
+  void startHandlers() {
+    boolean isQueue = !session.isLog();
+    for (Run next = session.start(Clock.now()); next != null; next = session.start(Clock.now())) {
+      Run run = next;
+      threads.execute(() -> handle(run, isQueue));
+    }
+  }
+
+  /** Asks the listener. If that throws, the gap stays for the next owner. */
+  boolean accepts(GroupGap event) {
+    var gap =
+        new Gap(event.getTopic(), event.getPartition(), event.getFromOffset(), event.getToOffset());
+    if (code.onGap() == null) {
+      log.warn("records were deleted before {} had processed them: {}", group, gap);
+      return true;
+    }
+    Throwable error = attempt(() -> code.onGap().accept(gap));
+    if (error != null) {
+      session.fail(error);
+    }
+    return error == null;
+  }
+
+  /** After the session has stopped: waits for all calls, of which a revoke is the last. */
+  void close() {
+    threads.shutdown();
+    try {
+      threads.awaitTermination(Long.MAX_VALUE, TimeUnit.MILLISECONDS);
+    } catch (InterruptedException e) {
+      session.fail(KeldaException.interrupted(e));
+    }
+    collect();
+    Handovers.Change last = session.startHandover();
+    if (last != null) {
+      announce(last);
+    }
+  }
+
+  private void handle(Run run, boolean isQueue) {
+    List<StoredRecord> records = run.jobs.stream().map(Job::record).toList();
+    long start = System.nanoTime();
+    Throwable error =
+        attempt(
+            () ->
+                tracing.process(group, records, () -> code.handler().handle(records, run.context)));
+    run.nanos = System.nanoTime() - start;
+    // A program that stops often closes what its handlers need, whether they see the signal or not.
+    run.hasYielded =
+        code.seesSignal()
+            ? run.context.isStopRequested() || isStopping.getAsBoolean()
+            : isQueue && isStopping.getAsBoolean();
+    try {
+      if (error != null && run.hasYielded) {
+        log.warn("a handler of {} has stopped at {}: {}", group, run, error.toString());
+      } else if (error != null && !(error instanceof NackException)) {
+        log.warn("a handler of {} has failed at {}", group, run, error);
+      }
+    } finally {
+      report(() -> session.finish(run, error));
+    }
+  }
+
+  private void announce(Handovers.Change change) {
+    var listener = change.isAssign() ? code.onAssign() : code.onRevoke();
+    Throwable error = attempt(() -> listener.accept(change.partitions()));
+    report(() -> session.finishHandover(change, error));
+  }
+
+  private void report(Runnable outcome) {
+    outcomes.add(outcome);
+    signal.raise();
+  }
+
+  private static Throwable attempt(Tracing.Work work) {
+    try {
+      work.run();
+      return null;
+    } catch (Throwable e) {
+      return e;
+    }
+  }
+}
