@@ -16,8 +16,7 @@ import io.kelda.client.Position;
 import io.kelda.client.Producer;
 import io.kelda.client.Reader;
 import io.kelda.client.Receipt;
-import io.kelda.client.RejectException;
-import io.kelda.client.StoredRecord;
+import io.kelda.client.TestBroker;
 import io.kelda.v1.CreateTopicRequest;
 import io.kelda.v1.QuotaKey;
 import io.kelda.v1.QuotaKind;
@@ -50,7 +49,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.BiFunction;
 
 /** The conformance driver: JSON lines on stdin and stdout. See clients/conformance/README.md. */
@@ -59,8 +57,8 @@ public final class Driver {
   private final Writer out = new BufferedWriter(new OutputStreamWriter(System.out, UTF_8), 1 << 16);
   private final Map<String, AutoCloseable> named = new ConcurrentHashMap<>();
   private final Map<String, List<JsonObject>> gaps = new ConcurrentHashMap<>();
-  private final Map<Long, CompletableFuture<String>> jobs = new ConcurrentHashMap<>();
-  private final AtomicLong jobCount = new AtomicLong();
+  private final Members members = new Members(this::write);
+  private volatile boolean endsByItself;
   private volatile Client client;
 
   private Driver() {}
@@ -78,15 +76,17 @@ public final class Driver {
         pool.execute(() -> driver.serve(request));
       }
     }
-    System.exit(0);
+    pool.shutdown();
+    if (!driver.endsByItself) {
+      // An exit would wait for the records that a scenario has left without a connection.
+      Runtime.getRuntime().halt(0);
+    }
   }
 
   private void serve(JsonObject request) {
     try {
       if (Json.text(request, "op").equals("member")) {
-        member(request)
-            .ended()
-            .whenComplete((none, error) -> answer(request, Json.object(), error));
+        member(request);
       } else {
         answer(request, run(request), null);
       }
@@ -116,8 +116,16 @@ public final class Driver {
       case "producer" -> named.put(name, producer(request));
       case "reader" -> named.put(name, reader(request));
       case "flush" -> ((Producer) named.get(name)).flush();
-      case "finish" ->
-          jobs.remove(request.get("job").getAsLong()).complete(Json.text(request, "outcome"));
+      case "finish" -> members.finish(request);
+      case "close_client" -> client.close();
+      case "exit" -> endsByItself = true;
+      case "send_and_forget" ->
+          Json.list(request, "records")
+              .forEach(it -> ((Producer) named.get(name)).send(Json.record(it).build()));
+      case "send_value" ->
+          ((Producer) named.get(name))
+              .send(Features.encode(Json.text(request, "format"), Json.text(request, "text")))
+              .join();
       case "close" -> close(named.get(name), Json.millis(request, "timeout_ms"));
       default -> {
         return ask(request);
@@ -127,7 +135,49 @@ public final class Driver {
   }
 
   /** The requests whose answer has fields. */
-  private JsonObject ask(JsonObject request) throws IOException {
+  private JsonObject ask(JsonObject request) throws Exception {
+    String name = Json.text(request, "name");
+    return switch (Json.text(request, "op")) {
+      case "get_topic" ->
+          Json.object(
+              "partitions",
+              client.admin().getTopic(Json.text(request, "topic")).getPartitionCount());
+      case "list_topics" -> {
+        var topics = client.admin().listTopics(Json.text(request, "prefix"));
+        yield Json.object("topics", topics.stream().map(Topic::getName).toList());
+      }
+      case "describe_group" -> {
+        var group = client.admin().describeGroup(Json.text(request, "group"));
+        long lag =
+            group.getPartitionsList().stream()
+                .mapToLong(it -> it.getPosition().getLagRecords())
+                .sum();
+        yield Json.object("members", group.getMembersCount(), "lag", lag);
+      }
+      case "list_nodes" ->
+          Json.object(
+              "nodes", client.admin().listNodes().stream().map(it -> it.getName()).toList());
+      case "defaults" -> Features.defaults();
+      case "wrong_calls" ->
+          Json.object(
+              "calls",
+              Features.wrongCalls(client, (Producer) named.get(name), Json.text(request, "topic")));
+      case "read_value" ->
+          Json.object(
+              "text",
+              Features.decode(Json.text(request, "format"), ((Reader) named.get(name)).take()));
+      case "start_broker" -> {
+        var broker = TestBroker.start(Path.of(Json.text(request, "binary")));
+        named.put(name, broker);
+        yield Json.object("address", broker.address());
+      }
+      case "send" -> send(request);
+      case "read" -> read(request);
+      default -> vector(request);
+    };
+  }
+
+  private static JsonObject vector(JsonObject request) throws IOException {
     return switch (Json.text(request, "op")) {
       case "partition" -> {
         byte[] key = Json.bytes(request, "key").orElseThrow();
@@ -159,27 +209,6 @@ public final class Driver {
         var id = new BigInteger(Long.toUnsignedString(position.topicId()));
         yield Json.object("topic_id", id, "offsets", offsets, "position", position.toString());
       }
-      case "get_topic" ->
-          Json.object(
-              "partitions",
-              client.admin().getTopic(Json.text(request, "topic")).getPartitionCount());
-      case "list_topics" -> {
-        var topics = client.admin().listTopics(Json.text(request, "prefix"));
-        yield Json.object("topics", topics.stream().map(Topic::getName).toList());
-      }
-      case "describe_group" -> {
-        var group = client.admin().describeGroup(Json.text(request, "group"));
-        long lag =
-            group.getPartitionsList().stream()
-                .mapToLong(it -> it.getPosition().getLagRecords())
-                .sum();
-        yield Json.object("members", group.getMembersCount(), "lag", lag);
-      }
-      case "list_nodes" ->
-          Json.object(
-              "nodes", client.admin().listNodes().stream().map(it -> it.getName()).toList());
-      case "send" -> send(request);
-      case "read" -> read(request);
       default -> throw new IllegalArgumentException("unknown op " + request.get("op"));
     };
   }
@@ -209,6 +238,7 @@ public final class Driver {
     var builder = client.producer(Json.text(request, "topic"));
     Json.choice(request, "compression", Compression.class).ifPresent(builder::compression);
     Json.millis(request, "linger_ms").ifPresent(builder::linger);
+    Json.integer(request, "batch_bytes").ifPresent(builder::batchBytes);
     Json.number(request, "buffer_bytes").ifPresent(builder::bufferBytes);
     Json.millis(request, "delivery_timeout_ms").ifPresent(builder::deliveryTimeout);
     return builder.open();
@@ -301,39 +331,13 @@ public final class Driver {
     return answer;
   }
 
-  private Member member(JsonObject request) {
-    var builder = client.member(Json.text(request, "group"), Json.text(request, "topic"));
-    Json.choice(request, "mode", Member.Mode.class).ifPresent(builder::mode);
-    Json.integer(request, "concurrency").ifPresent(builder::concurrency);
-    Json.millis(request, "session_timeout_ms").ifPresent(builder::sessionTimeout);
-    Json.millis(request, "lease_ms").ifPresent(builder::lease);
-    Json.integer(request, "attempts_max").ifPresent(builder::attemptsMax);
-    Json.millis(request, "retry_delay_ms").ifPresent(builder::retryDelay);
-    Member member = builder.start(record -> handle(request.get("id"), record));
+  private void member(JsonObject request) {
+    Member member = members.start(client, request);
     named.put(Json.text(request, "name"), member);
-    return member;
-  }
-
-  private void handle(JsonElement id, StoredRecord record) {
-    long job = jobCount.incrementAndGet();
-    var outcome = new CompletableFuture<String>();
-    jobs.put(job, outcome);
-    write(
-        Json.object(
-            "id",
-            id,
-            "event",
-            "job",
-            "job",
-            job,
-            "record",
-            Json.of(record),
-            "attempt",
-            record.attempt()));
-    switch (outcome.join()) {
-      case "fail" -> throw new IllegalStateException("the runner said fail");
-      case "reject" -> throw new RejectException("the runner said reject");
-      default -> {}
+    if (Json.flag(request, "unwatched")) {
+      answer(request, Json.object(), null);
+    } else {
+      member.ended().whenComplete((none, error) -> answer(request, Json.object(), error));
     }
   }
 
