@@ -11,7 +11,6 @@ import (
 
 	"github.com/kelda-io/kelda/clients/go/internal/defaults"
 	"github.com/kelda-io/kelda/clients/go/internal/session"
-	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
 // memberRun joins the session, which decides, with the link and the handlers. One goroutine owns it; the client uses only
@@ -29,6 +28,8 @@ type memberRun struct {
 	done          chan struct{}
 	// drainedAt is when the last handler of a stopped member ended, or zero.
 	drainedAt time.Time
+	// warnedAt is the time of the last warning of a throttle.
+	warnedAt time.Time
 
 	handlers sync.WaitGroup
 	// running counts handlers and callbacks.
@@ -183,45 +184,4 @@ func (r *memberRun) depart(streams context.Context) (giveUpAt time.Time, isOver 
 	}
 	giveUpAt = r.drainedAt.Add(patience)
 	return giveUpAt, !time.Now().Before(giveUpAt), err
-}
-
-// hear takes a message, the end of the stream, or only the passing of time.
-func (r *memberRun) hear(streams context.Context, heard received) *Error {
-	err := r.link.check(heard, time.Now())
-	switch {
-	case err == nil:
-		return r.take(heard.message)
-	case err.Retryable:
-		r.logger.Info("kelda: the member has lost its stream", "error", err)
-		r.link.open(streams, r.session.Hello(), err)
-		return nil
-	default:
-		return err
-	}
-}
-
-func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
-	switch event := message.GetEvent().(type) {
-	case *keldav1.SubscribeResponse_Welcome:
-		if !event.Welcome.GetResumed() && r.session.Hello().ResumeToken != "" {
-			r.logger.Warn("kelda: the member has lost its session and joined again, so records may come again")
-		}
-		r.logger.Info("kelda: the member has joined", "member", event.Welcome.GetMemberId(), "resumed", event.Welcome.GetResumed())
-	case *keldav1.SubscribeResponse_Throttled:
-		r.logger.Info("kelda: records are held back", "why", event.Throttled.GetMessage())
-	case *keldav1.SubscribeResponse_Confirm:
-		if err := ErrorFromStatus(event.Confirm.GetOutcome().GetError()); err != nil {
-			r.logger.Warn("kelda: records may be delivered again", "error", err)
-		}
-	case *keldav1.SubscribeResponse_Gap:
-		gap := Gap{event.Gap.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset()}
-		r.logger.Warn("kelda: records were deleted before they were processed", "gap", gap)
-		if r.config.onGap != nil {
-			r.config.onGap(gap)
-		}
-	}
-	if err := r.session.Take(message, time.Now()); err != nil {
-		return protocolError(err.Error())
-	}
-	return nil
 }

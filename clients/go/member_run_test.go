@@ -113,3 +113,16 @@ func TestTheDefaultLogCountsTheLinesThatItLeavesOut(t *testing.T) {
 	is(t, client.Close(), nil)
 	equal(t, [3]int{logged.count("early suppressed=3"), logged.count("late suppressed=4"), logged.count("WARN late")}, [3]int{1, 1, 1})
 }
+
+func TestAFullBudgetIsLoggedOnceAndAQuotaIsNot(t *testing.T) {
+	logged := captureLog(t)
+	client, streams := subscriptions(t)
+	runMember(t, client, ModeQueue, succeed)
+	s, full := await(t, streams).welcome(), keldav1.ThrottleReason_THROTTLE_REASON_BUDGET_FULL
+	for _, reason := range []keldav1.ThrottleReason{keldav1.ThrottleReason_THROTTLE_REASON_QUOTA, full, full} {
+		throttle := &keldav1.GroupThrottle{Reason: reason, Message: reason.String()}
+		_ = s.Send(&keldav1.SubscribeResponse{Event: &keldav1.SubscribeResponse_Throttled{Throttled: throttle}})
+	}
+	equal(t, s.deliver(0).next(), "ACK")
+	equal(t, [2]int{logged.count("QUOTA"), logged.count("BUDGET_FULL")}, [2]int{0, 1})
+}

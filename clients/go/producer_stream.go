@@ -159,6 +159,7 @@ func (p *Producer) serve(ctx context.Context, s *produceStream, pauses *backoff)
 	defer context.AfterFunc(ctx, func() { s.cancel(ending{contextError(ctx)}) })()
 	var failure *Error
 	var receiver sync.WaitGroup
+	openedAt := time.Now()
 	receiver.Go(func() {
 		failure = s.explain(p.receive(s, pauses))
 		s.cancel(nil)
@@ -169,6 +170,10 @@ func (p *Producer) serve(ctx context.Context, s *produceStream, pauses *backoff)
 	}
 	receiver.Wait()
 	s.watch(false)
+	if time.Since(openedAt) > backoffMax && p.isIdle() {
+		// It had no acks to prove itself by. A proxy that cuts idle streams is no outage.
+		*pauses = backoff{}
+	}
 	if isEpochOver {
 		return nil
 	}

@@ -1,0 +1,64 @@
+package kelda
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/kelda-io/kelda/clients/go/keldav1"
+)
+
+// hear takes a message, the end of the stream, or only the passing of time.
+func (r *memberRun) hear(streams context.Context, heard received) *Error {
+	err := r.link.check(heard, time.Now())
+	switch {
+	case err == nil:
+		return r.take(heard.message)
+	case err.Retryable:
+		r.logger.Info("kelda: the member has lost its stream", "error", err)
+		r.link.open(streams, r.session.Hello(), err)
+		return nil
+	default:
+		return err
+	}
+}
+
+func (r *memberRun) take(message *keldav1.SubscribeResponse) *Error {
+	switch event := message.GetEvent().(type) {
+	case *keldav1.SubscribeResponse_Welcome:
+		if !event.Welcome.GetResumed() && r.session.Hello().ResumeToken != "" {
+			r.logger.Warn("kelda: the member has lost its session and joined again, so records may come again")
+		}
+		r.logger.Info("kelda: the member has joined", "member", event.Welcome.GetMemberId(), "resumed", event.Welcome.GetResumed())
+	case *keldav1.SubscribeResponse_Throttled:
+		r.logThrottle(event.Throttled)
+	case *keldav1.SubscribeResponse_Confirm:
+		if err := ErrorFromStatus(event.Confirm.GetOutcome().GetError()); err != nil {
+			r.logger.Warn("kelda: records may be delivered again", "error", err)
+		}
+	case *keldav1.SubscribeResponse_Gap:
+		gap := Gap{event.Gap.GetTopic(), event.Gap.GetPartition(), event.Gap.GetFromOffset(), event.Gap.GetToOffset()}
+		r.logger.Warn("kelda: records were deleted before they were processed", "gap", gap)
+		if r.config.onGap != nil {
+			r.config.onGap(gap)
+		}
+	}
+	if err := r.session.Take(message, time.Now()); err != nil {
+		return protocolError(err.Error())
+	}
+	return nil
+}
+
+// logThrottle warns once a minute of a throttle that nobody has asked for. The broker repeats it with each heartbeat.
+func (r *memberRun) logThrottle(throttle *keldav1.GroupThrottle) {
+	level := slog.LevelInfo
+	switch throttle.GetReason() {
+	case keldav1.ThrottleReason_THROTTLE_REASON_QUOTA, keldav1.ThrottleReason_THROTTLE_REASON_WINDOW_FULL,
+		keldav1.ThrottleReason_THROTTLE_REASON_PAUSED:
+	default:
+		if time.Since(r.warnedAt) > time.Minute {
+			level, r.warnedAt = slog.LevelWarn, time.Now()
+		}
+	}
+	r.logger.Log(r.life, level, "kelda: records are held back", "why", throttle.GetMessage())
+}
