@@ -24,10 +24,10 @@ def start(function):
 def status_of(child):
     child.join()
     return child.exitcode
-def send(client=None):
+def send(client=None, partition=1):
     producer = (client or kelda.sync.Client(SERVER)).producer("t", linger=100)
     for _ in range(3):
-        producer.send(b"x", partition=1)
+        producer.send(b"x", partition=partition)
 async def send_async():
     producer = await kelda.Client(SERVER).producer("t", linger=100)
     for _ in range(3):
@@ -81,11 +81,11 @@ def test_a_child_may_use_a_client_if_its_parent_has_no_connection(broker: Broker
         preloaded = kelda.sync.Client(SERVER)
         with kelda.sync.Client(SERVER) as closed:
             send(closed)
-        assert status_of(start(lambda: send(preloaded))) == 0
-        send(preloaded)
+        assert status_of(start(lambda: send(preloaded, 2))) == 0
+        send(preloaded, 3)
     """
     run(broker, program)
-    assert len(broker.values(1)) == 9
+    assert [len(broker.values(partition)) for partition in (1, 2, 3)] == [3, 3, 3]
 
 
 def test_a_child_of_a_connected_parent_is_refused_and_others_are_unharmed(broker: Broker) -> None:

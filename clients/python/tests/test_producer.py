@@ -275,3 +275,14 @@ async def test_an_idle_producer_reconnects_to_learn_of_partitions(
         broker.faults.append("end")
         await producer.send(b"")
         await until(lambda: producer._accumulator.partition_count == 3)
+
+
+def test_a_batch_in_flight_holds_up_only_its_own_partition_until_a_flush() -> None:
+    accumulator = Accumulator(batch_bytes=100, buffer_bytes=100, linger=None)
+    accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=2), first=True)
+    accumulator.note_flying([Batch(0, 0)], now=0)
+    for partition in range(2):
+        accumulator.add(b"", partition, None, now=0)
+    assert [batch.partition for batch in iter(lambda: accumulator.take(now=1), None)] == [1]
+    accumulator.press(now=1)
+    assert accumulator.take(now=1) is not None

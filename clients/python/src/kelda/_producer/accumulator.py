@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from opentelemetry.trace import Span
 
 _HEADER_KEY_BYTES_MAX = 255
-# Without a linger, a batch waits so long at most for those in flight: they may be for a slow partition.
+# Without a linger, a batch waits so long at most for those of other partitions, which may be slow.
 _BUSY_LINGER = 0.005
 
 
@@ -58,6 +58,8 @@ class Accumulator:
         # All batches without a result, oldest first: also those that were taken.
         self._pending: OrderedDict[Batch, None] = OrderedDict()
         self._bytes = 0
+        # Their open batches wait for an ack.
+        self._busy: set[int] = set()
         self._sticky = random.getrandbits(31)
         self._due_until = -math.inf
         self._refusal: KeldaError | None = ClosedError("the producer is not open")
@@ -127,12 +129,13 @@ class Accumulator:
         with self._lock:
             if self._full:
                 return self._full.popleft()
-            return self._seal(next(iter(self._open.values()))) if self._due_at() <= now else None
+            due_at, batch = self._next_open()
+            return self._seal(batch) if batch is not None and due_at <= now else None
 
     def due_at(self) -> float:
         """Returns when `take` has a batch."""
         with self._lock:
-            return -math.inf if self._full else self._due_at()
+            return -math.inf if self._full else self._next_open()[0]
 
     def press(self, now: float) -> list[Batch]:
         """Makes all batches due, and returns those without a result."""
@@ -140,11 +143,13 @@ class Accumulator:
             self._due_until = max(self._due_until, now)
             return list(self._pending)
 
-    def idle(self, now: float) -> None:
-        """Notes that nothing is in flight. Without a linger, that makes all batches due."""
+    def note_flying(self, batches: list[Batch], now: float) -> None:
+        """Takes the batches in flight. Without a linger, they decide when the open ones are due."""
         if self._is_eager:
             with self._lock:
-                self._due_until = max(self._due_until, now)
+                self._busy = {batch.partition for batch in batches}
+                if not batches:
+                    self._due_until = max(self._due_until, now)
 
     def pending_records(self) -> int:
         """Returns how many records have no result."""
@@ -195,8 +200,10 @@ class Accumulator:
         self.has_news = True
         return batch
 
-    def _due_at(self) -> float:
-        if not self._open:
-            return math.inf
-        born = next(iter(self._open.values())).born
-        return born if born <= self._due_until else born + self._linger
+    def _next_open(self) -> tuple[float, Batch | None]:
+        for batch in self._open.values():
+            if batch.born <= self._due_until:
+                return batch.born, batch
+            if batch.partition not in self._busy:
+                return batch.born + self._linger, batch
+        return math.inf, None

@@ -198,8 +198,7 @@ class Sender:
             self._retry_at = monotonic() + error.retry_after
 
     def _feed(self, stream: ProduceStream, now: float) -> None:
-        if not self.outbox.batches:
-            self._accumulator.idle(now)
+        self._accumulator.note_flying(self.outbox.batches, now)
         while self.outbox.has_room and (due := self._accumulator.take(now)) is not None:
             self.outbox.batches.append(due)
             self._pack(due)
