@@ -85,6 +85,9 @@ has "$work/bare" 'add the dependency com.github.luben:zstd-jni'
 timeout 120 $java -cp "$path:$(echo target/lib/zstd-jni-*.jar)" Tasks >"$work/tasks"
 has "$work/tasks" '^offset 0$' '^read one anvil$' '^resumed with order' '^billed 101$' '^shipped or rejected 101$' '^no topic java-missing$'
 
+timeout 120 $java -cp "$path" BatchWorker >"$work/batch"
+has "$work/batch" '^shipped rope$' '^retried 1$' '^shipped anvil$' '^a trim would lose 1$' '^brokers left: 0$'
+
 for program in ../../tests/releases/*/clients/java/Program.java; do
     timeout 240 $java -cp "$path:$(printf '%s:' target/lib/{lz4-java,zstd-jni}-*.jar)" "$program" || fail "$program has failed"
 done
