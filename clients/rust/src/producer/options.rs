@@ -40,9 +40,9 @@ pub struct ProducerOptions {
 }
 
 impl ProducerOptions {
-    /// As `linger`: a batch is sent at once if none is on its way. Otherwise it fills until that is so, for 2 ms at most.
-    // The odd nanosecond tells it from a linger of 2 ms, since the struct can gain no field.
-    pub const LINGER_AUTO: Duration = Duration::from_nanos(2_000_001);
+    /// As `linger`: a batch is sent at once, unless one of its partition is on its way. Then it fills until that one has its ack.
+    // The struct can gain no field, so a time that no timer resolves stands for it.
+    pub const LINGER_AUTO: Duration = Duration::from_nanos(1);
 }
 
 impl Default for ProducerOptions {

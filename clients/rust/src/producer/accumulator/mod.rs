@@ -76,6 +76,8 @@ pub(super) struct Accumulator {
     /// Every batch without a result.
     unresolved: BTreeSet<u64>,
     sealed_count: usize,
+    /// Id of the last sealed batch of each partition.
+    last_sealed: HashMap<u32, u64>,
     buffered_bytes: usize,
     next_id: u64,
     /// Open batches with lower ids are due at once.
@@ -97,6 +99,7 @@ impl Accumulator {
             sealed: VecDeque::new(),
             unresolved: BTreeSet::new(),
             sealed_count: 0,
+            last_sealed: HashMap::new(),
             buffered_bytes: 0,
             next_id: 0,
             due_below: 0,
@@ -159,11 +162,8 @@ impl Accumulator {
 
     /// Seals the batches that are due, as far as there is room for them.
     pub(super) fn seal_due(&mut self, now: Instant) {
-        if self.bounds.linger == ProducerOptions::LINGER_AUTO && self.sealed_count == 0 {
-            self.press();
-        }
-        while let Some((id, partition)) = self.oldest_open() {
-            if self.due_at(id, partition).is_none_or(|due| due > now) || !self.seal(partition) {
+        while let Some((due, partition)) = self.first_due() {
+            if due > now || !self.seal(partition) {
                 return;
             }
         }
@@ -171,12 +171,8 @@ impl Accumulator {
 
     /// When [`Accumulator::seal_due`] has something to do, if it is not results that it waits for.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let (id, partition) = self.oldest_open()?;
-        if self.sealed_count < self.bounds.batches_max {
-            self.due_at(id, partition)
-        } else {
-            None
-        }
+        let (due, _) = self.first_due()?;
+        (self.sealed_count < self.bounds.batches_max).then_some(due)
     }
 
     /// The partition of the sealed batch that [`Accumulator::take_sealed`] takes next.
@@ -268,10 +264,21 @@ impl Accumulator {
             .map(|(id, partition)| (*id, *partition))
     }
 
+    /// The time and partition of the oldest open batch that waits for no ack.
+    fn first_due(&self) -> Option<(Instant, u32)> {
+        let mut open = self.by_age.iter();
+        open.find_map(|(id, partition)| Some((self.due_at(*id, *partition)?, *partition)))
+    }
+
     fn due_at(&self, id: u64, partition: u32) -> Option<Instant> {
         let open = self.open.get(&partition)?;
         if id < self.due_below {
             return Some(open.born);
+        }
+        if self.bounds.linger == ProducerOptions::LINGER_AUTO {
+            let last = self.last_sealed.get(&partition);
+            let is_in_flight = last.is_some_and(|id| self.unresolved.contains(id));
+            return (!is_in_flight).then_some(open.born);
         }
         Some(open.born + self.bounds.linger)
     }
@@ -286,6 +293,7 @@ impl Accumulator {
         };
         self.by_age.remove(&open.id);
         self.sealed_count += 1;
+        self.last_sealed.insert(partition, open.id);
         self.size_hint = open.encoded.len();
         if partition == self.sticky_partition {
             self.sticky_partition = (partition + 1) % self.partition_count.max(1);

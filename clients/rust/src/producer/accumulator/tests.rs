@@ -240,9 +240,9 @@ proptest! {
 }
 
 #[test]
-fn by_default_a_batch_waits_only_while_another_is_on_its_way() {
+fn by_default_a_batch_waits_only_while_another_of_its_partition_is_on_its_way() {
     let (now, linger) = (Instant::now(), ProducerOptions::default().linger);
-    let mut accumulator = Accumulator::new(Bounds { linger, ..bounds() }, 1, Some(0));
+    let mut accumulator = Accumulator::new(Bounds { linger, ..bounds() }, 2, Some(0));
     let mut sealed = Vec::from_iter((0..3).filter_map(|_| {
         push(&mut accumulator, &record(None, 1), now);
         accumulator.seal_due(now);
@@ -250,6 +250,10 @@ fn by_default_a_batch_waits_only_while_another_is_on_its_way() {
     }));
     let first = sealed.remove(0);
     assert_eq!((first.record_count, sealed.len()), (1, 0));
+    assert_eq!(accumulator.next_due(), None);
+    accumulator.push(&LogRecord::default(), Some(1), 0, false, now);
+    accumulator.seal_due(now);
+    assert_eq!(take_all(&mut accumulator), [(1, 1)]);
     accumulator.resolve(first.id, first.records.len());
     accumulator.seal_due(now);
     assert_eq!(take_all(&mut accumulator), [(0, 2)]);
