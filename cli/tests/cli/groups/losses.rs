@@ -3,7 +3,10 @@
 use serde_json::json;
 
 use super::{asked, assert_shows, fails, letters, notes, ok, with_jobs, words};
-use crate::support::{Broker, eventually};
+use crate::{
+    proxy::replacing,
+    support::{Broker, eventually, run},
+};
 
 /// The queue `g` has a scheduled record at offset 0, and has done the one after it.
 fn with_scheduled_record(broker: Broker) -> Broker {
@@ -68,6 +71,20 @@ fn a_trim_says_what_consumer_groups_lose_and_describe_counts_it() {
 }
 
 #[test]
+fn a_trim_goes_on_if_its_preview_fails_but_a_dry_run_does_not() {
+    let broker = with_jobs("a\nb\n");
+    ok(&broker, "consume jobs -g behind -n 1");
+    // Only the preview has this name, and a wrong length makes it unreadable.
+    let address = replacing(&broker.address, "\x06behind", "\x7fbehind");
+    let trim = words("topic trim jobs --before latest --dry-run");
+    run(&address, &trim, b"").expect_error(1);
+    let ended = run(&address, &trim[..5], b"");
+    assert_eq!(ended.code, 0, "{ended:?}");
+    assert_shows(&ended.stderr, "cannot tell which consumer groups lose");
+    assert_eq!(ok(&broker, "consume jobs"), "");
+}
+
+#[test]
 fn a_reset_says_what_it_keeps_and_drops() {
     let broker = with_scheduled_record(Broker::ephemeral());
     assert_shows(&ok(&broker, "group reset g --to 1 --dry-run"), " 1 0 0 1");
@@ -96,7 +113,14 @@ fn a_record_is_followed_from_its_schedule_to_its_dead_letter() {
     );
     assert_eq!(asked(&broker, "group record g jobs 1")["state"], "done");
     fails(&broker, "group record g jobs 9", 1);
-    ok(&broker, "topic alter jobs --retention 1s --partitions 2");
+    ok(
+        &broker,
+        "topic alter jobs --retention-bytes 1MiB --partitions 2",
+    );
+    broker.produce(
+        &words("jobs -p 0"),
+        &format!("{}\n", "x".repeat(500_000)).repeat(6),
+    );
     fails(&broker, "group record g jobs 0", 2);
     letters(&broker, 1);
     assert_eq!(
