@@ -45,12 +45,27 @@ def healthy_load(stack):
     stack.holds("no alert reports a fault before it is caused", f"absent({faults})")
 
 
+def losses(stack: Stack) -> None:
+    """The consumer group `stopped` reads one record, and falls behind."""
+    stack.holds("no record is at risk yet", f"absent({alerts('GroupRecordsLost|GroupNearRetention')[0]})")
+    stack.run("topic", "create", "small", "--partitions=1", "--replication-factor=3")
+    stack.start_load("small")
+    stack.run("consume", "small", "--group=stopped", "--follow", "--max=1")
+    stack.holds("a stopped reader lags", "kelda_group_lag_records{group='stopped'} > 0")
+    stack.run("group", "reset", "stopped", "--to=latest")
+    stack.run("topic", "alter", "small", "--retention-bytes=100")
+    stack.holds("a backlog near the retention alerts", "ALERTS{alertname='KeldaGroupNearRetention', group='stopped'}")
+    stack.run("topic", "trim", "small", "--before=latest")
+    stack.holds("lost records alert", "ALERTS{alertname='KeldaGroupRecordsLost', group='stopped', alertstate='firing'}")
+
+
 def faults(stack):
     stack.start_load("limited")
     stack.holds("a quota and a missing collector alert", *alerts("ClientsThrottled", "ExportDropping"))
     stack.holds(
         "a worker that fails alerts, and the others work",
         "ALERTS{alertname='KeldaGroupBreakerTripped', group='failing'}",
+        "ALERTS{alertname='KeldaGroupDeadLettersWaiting', group='failing'}",
         "rate(kelda_group_acked_records_total{group='workers'}[10s]) > 0",
         "rate(kelda_offset_commit_duration_seconds_count[10s]) > 0",
     )
@@ -89,8 +104,9 @@ def check_rules(stack):
         else:
             require(f"## {name}\n" in runbook, f"docs/alerts.md has no section on {name}")
             require(f"- alertname: {name}\n" in cases, f"{name} has no case in which it fires")
-    # Lag is absent by now if the faults have left a partition without a leader.
-    needed = {f"last_over_time({it}[1h])" if it.startswith("kelda_group_lag") else it for it in needed}
+    # These are absent by now if the faults have left a partition without a leader.
+    measured = ("kelda_group_lag", "kelda_group_retention", "kelda_group_waiting")
+    needed = {f"last_over_time({it}[1h])" if it.startswith(measured) else it for it in needed}
     stack.holds(f"all {len(rules)} rules run, and their {len(needed)} selectors find series", *needed)
 
 
@@ -106,6 +122,7 @@ def main():
         promtool("check", "config", SHIPPED / "prometheus.yml")
         promtool("test", "rules", CASES)
         healthy_load(stack)
+        losses(stack)
         faults(stack)
         check_rules(stack)
         panels.check(stack, since)

@@ -140,6 +140,40 @@ groups:
           summary: "Consumer group {{ $labels.group }} falls further behind."
           runbook: docs/alerts.md#keldagrouplaggrowing
 
+      # A paused consumer group counts, too: retention does not wait for it.
+      - alert: KeldaGroupNearRetention
+        expr: max by (job, group) (kelda_group_retention_used_ratio) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backlog of consumer group {{ $labels.group }} has used more than 80 % of its topic's retention."
+          runbook: docs/alerts.md#keldagroupnearretention
+
+      # increase() misses a series that first appears above 0, as after a change of coordinator. The second part finds it, and
+      # compares with the hour before, so that a missed scrape does not report an old loss again.
+      - alert: KeldaGroupRecordsLost
+        expr: |
+          sum by (job, group) (
+            increase(kelda_group_skipped_records_total[1h]) > 0
+            or (
+              max_over_time(kelda_group_skipped_records_total[1h]) > 0
+              unless max_over_time(kelda_group_skipped_records_total[1h]) == last_over_time(kelda_group_skipped_records_total[1h] offset 1h)
+            )
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "Records were deleted before consumer group {{ $labels.group }} had processed them."
+          runbook: docs/alerts.md#keldagrouprecordslost
+
+      # The range bridges a change of coordinator, during which no node shows the gauge.
+      - alert: KeldaGroupDeadLettersWaiting
+        expr: max by (job, group) (last_over_time(kelda_group_waiting_dead_letters[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer group {{ $labels.group }} has dead letters that wait for an operator."
+          runbook: docs/alerts.md#keldagroupdeadletterswaiting
+
       - alert: KeldaGroupBreakerTripped
         expr: max by (job, group) (kelda_group_paused{reason="breaker"}) == 1
         for: 1m

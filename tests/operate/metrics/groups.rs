@@ -15,7 +15,7 @@ use kelda_proto::{
 };
 use kelda_server::config::Config;
 
-use super::{SOME_SECONDS, produce, shows, within};
+use super::{SOME_SECONDS, of_group, produce, shows, within};
 use support::{
     TestNode,
     cluster::{Cluster, operator::transfer},
@@ -25,10 +25,6 @@ use support::{
     record,
     wait::eventually,
 };
-
-fn of_group(what: &str, group: &str) -> String {
-    format!(r#"kelda_group_{what}{{group="{group}"}}"#)
-}
 
 async fn lacks(node: SocketAddr, series: &str) {
     let look = async || metric(node, series).await.is_none().then_some(());
@@ -66,7 +62,6 @@ async fn a_queue_shows_what_became_of_each_record_and_that_its_breaker_has_tripp
         topic_id: None,
     };
     node.topics().delete_records(trim).await.expect("trimmed");
-    // A paused queue notices the gap with the next record.
     node.produce_values("orders", &["x"]).await;
     for (what, value) in [
         ("lag_records", 7.0),

@@ -3,6 +3,7 @@
 mod cluster;
 mod groups;
 mod labels;
+mod loss;
 mod node;
 mod stalled;
 
@@ -43,6 +44,10 @@ async fn produce(channel: &Channel, records: Vec<LogRecord>) -> Result<(), Statu
 
 fn of_topic(what: &str, direction: &str, topic: &str) -> String {
     format!(r#"kelda_topic_{what}_total{{direction="{direction}",topic="{topic}"}}"#)
+}
+
+fn of_group(what: &str, group: &str) -> String {
+    format!(r#"kelda_group_{what}{{group="{group}"}}"#)
 }
 
 fn network(plane: &str, direction: &str) -> String {

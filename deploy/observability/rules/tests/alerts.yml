@@ -340,6 +340,94 @@ tests:
               summary: Consumer group slow falls further behind.
               runbook: docs/alerts.md#keldagrouplaggrowing
 
+  - name: a backlog nears the retention; a smaller one and a spike do not count
+    interval: 1m
+    input_series:
+      - {series: 'kelda_group_retention_used_ratio{job="kelda", instance="node1", group="slow"}', values: 0.5x9 0.85x20}
+      - {series: 'kelda_group_retention_used_ratio{job="kelda", instance="node1", group="steady"}', values: 0.75x30}
+      - {series: 'kelda_group_retention_used_ratio{job="kelda", instance="node1", group="spike"}', values: 0x9 0.9 0x19}
+    alert_rule_test:
+      - {alertname: KeldaGroupNearRetention, eval_time: 10m}
+      - alertname: KeldaGroupNearRetention
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, group: slow}
+            exp_annotations:
+              summary: The backlog of consumer group slow has used more than 80 % of its topic's retention.
+              runbook: docs/alerts.md#keldagroupnearretention
+
+  - name: one lost record alerts for an hour, also if its series first appears above 0 and ends soon
+    interval: 1m
+    input_series:
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node1", group="rises"}', values: 0x9 1x70}
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node1", group="appears"}', values: 0x9 stale}
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node2", group="appears"}', values: _x10 1 stale}
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node1", group="healthy"}', values: 0x80}
+    alert_rule_test:
+      - {alertname: KeldaGroupRecordsLost, eval_time: 9m}
+      - alertname: KeldaGroupRecordsLost
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda, group: rises}
+            exp_annotations:
+              summary: Records were deleted before consumer group rises had processed them.
+              runbook: docs/alerts.md#keldagrouprecordslost
+          - exp_labels: {severity: critical, job: kelda, group: appears}
+            exp_annotations:
+              summary: Records were deleted before consumer group appears had processed them.
+              runbook: docs/alerts.md#keldagrouprecordslost
+      - alertname: KeldaGroupRecordsLost
+        eval_time: 68m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda, group: rises}
+            exp_annotations:
+              summary: Records were deleted before consumer group rises had processed them.
+              runbook: docs/alerts.md#keldagrouprecordslost
+          - exp_labels: {severity: critical, job: kelda, group: appears}
+            exp_annotations:
+              summary: Records were deleted before consumer group appears had processed them.
+              runbook: docs/alerts.md#keldagrouprecordslost
+      - {alertname: KeldaGroupRecordsLost, eval_time: 71m}
+
+  - name: a new loss counts after a restart or a return; an old one does not after a restart or missed scrapes
+    interval: 1m
+    input_series:
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node1", group="again"}', values: 5x139 3x20}
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node1", group="returns"}', values: 0x59 stale _x79 2x20}
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node1", group="restarted"}', values: 5x119 0x40}
+      - {series: 'kelda_group_skipped_records_total{job="kelda", instance="node1", group="missed"}', values: 5x74 stale _x10 5x80}
+    alert_rule_test:
+      - {alertname: KeldaGroupRecordsLost, eval_time: 90m}
+      - {alertname: KeldaGroupRecordsLost, eval_time: 139m}
+      - alertname: KeldaGroupRecordsLost
+        eval_time: 141m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kelda, group: again}
+            exp_annotations:
+              summary: Records were deleted before consumer group again had processed them.
+              runbook: docs/alerts.md#keldagrouprecordslost
+          - exp_labels: {severity: critical, job: kelda, group: returns}
+            exp_annotations:
+              summary: Records were deleted before consumer group returns had processed them.
+              runbook: docs/alerts.md#keldagrouprecordslost
+
+  - name: a dead letter waits across a change of coordinator; those that are retried soon do not count
+    interval: 1m
+    input_series:
+      - {series: 'kelda_group_waiting_dead_letters{job="kelda", instance="node1", group="workers"}', values: 0x4 1x5 stale}
+      - {series: 'kelda_group_waiting_dead_letters{job="kelda", instance="node2", group="workers"}', values: _x13 1x11 0x5}
+      - {series: 'kelda_group_waiting_dead_letters{job="kelda", instance="node1", group="retried"}', values: 0x4 9x12 0x12}
+    alert_rule_test:
+      - {alertname: KeldaGroupDeadLettersWaiting, eval_time: 19m}
+      - alertname: KeldaGroupDeadLettersWaiting
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, group: workers}
+            exp_annotations:
+              summary: Consumer group workers has dead letters that wait for an operator.
+              runbook: docs/alerts.md#keldagroupdeadletterswaiting
+      - {alertname: KeldaGroupDeadLettersWaiting, eval_time: 26m}
+
   - name: a pause by the breaker counts, one by an operator does not
     interval: 1m
     input_series:
