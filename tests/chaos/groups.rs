@@ -26,6 +26,9 @@ the wait for a producer. Otherwise it lasts until others have the victim's recor
 Its recovery lasts until all members know the final assignment. Each member reads a backlog and asks for one record every 50 ms, \
 so that is the shortest possible gap.
 
+`overtake-queues` has two queues without members. In each round they get scheduled and nacked records and are moved back, retention by \
+size and by age deletes these records, and a node is killed. Each record must end as done, expired, cancelled or a dead letter.
+
 | fault | rounds | records | processed | allowed duplicates | acks and commits refused | violations | recovery p50 | longest | minutes |
 |---|---|---|---|---|---|---|---|---|---|
 ";
@@ -58,7 +61,7 @@ pub(crate) fn run(machine: &Machine, arguments: &Arguments) -> anyhow::Result<bo
     }
     text += "\n";
     if faults.is_empty() {
-        text += "Every record was processed, none after its confirm, and no stale ack or commit was taken. Partitions and keys kept their order.\n";
+        text += "No record was lost or delivered after its confirm, and no stale ack or commit was taken. Partitions and keys kept their order.\n";
     }
     text.extend(faults.iter().map(|fault| format!("- **{fault}**\n")));
     let kinds: Vec<Json> = runs.iter().map(Run::json).collect();

@@ -61,3 +61,8 @@ async fn a_coordinator_whose_clock_jumps_neither_ends_nor_prolongs_leases() {
 async fn partitions_that_stay_in_a_rebalance_of_50_members_keep_their_epoch_and_flow() {
     survive(Kind::RebalanceMembers, 0).await;
 }
+
+#[tokio::test]
+async fn waiting_records_outlast_retention_resets_back_and_a_killed_coordinator() {
+    survive(Kind::OvertakeQueues, 1).await;
+}

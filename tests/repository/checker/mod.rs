@@ -1,6 +1,7 @@
 //! The checker of histories finds what it is there to find, and nothing else.
 
 mod dumps;
+mod fates;
 mod groups;
 mod legal;
 mod model;

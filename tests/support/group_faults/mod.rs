@@ -8,6 +8,7 @@ mod member;
 mod of_members;
 mod of_nodes;
 mod rebalance;
+mod retention;
 mod stage;
 
 pub use member::serve_as_member;
@@ -16,7 +17,9 @@ use std::time::Duration;
 
 use kelda_proto::{
     partitioner::partition_for_key,
-    v1::{DescribeGroupRequest, GroupPartition, group_service_client::GroupServiceClient},
+    v1::{
+        DescribeGroupRequest, GroupMode, GroupPartition, group_service_client::GroupServiceClient,
+    },
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -53,6 +56,8 @@ pub enum Kind {
     JumpCoordinatorClock,
     /// Ten of 50 members of 100 partitions leave, and ten join.
     RebalanceMembers,
+    /// Retention and resets back meet scheduled and nacked records, while a node is killed with -9.
+    OvertakeQueues,
     /// The nodes run the latest release. In each round one is killed with -9, and started as this build. Not in [`Kind::ALL`],
     /// since it needs that release.
     Upgrade,
@@ -80,7 +85,7 @@ pub struct Outcome {
 }
 
 impl Kind {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::ChurnMembers,
         Self::KillCoordinator,
         Self::KillGateway,
@@ -89,6 +94,7 @@ impl Kind {
         Self::CutGateway,
         Self::JumpCoordinatorClock,
         Self::RebalanceMembers,
+        Self::OvertakeQueues,
     ];
 
     pub fn name(self) -> &'static str {
@@ -101,6 +107,7 @@ impl Kind {
             Self::CutGateway => "cut-gateway",
             Self::JumpCoordinatorClock => "jump-coordinator-clock",
             Self::RebalanceMembers => "rebalance-members",
+            Self::OvertakeQueues => "overtake-queues",
             Self::Upgrade => "upgrade",
         }
     }
@@ -114,6 +121,7 @@ impl Kind {
             Self::FreezeMember | Self::JumpCoordinatorClock => (20.0, 600.0),
             Self::CutGateway => (16.0, 600.0),
             Self::RebalanceMembers => (5.0, 10.0),
+            Self::OvertakeQueues => (30.0, 600.0),
             Self::Upgrade => (3.0, 10.0),
         };
         let rounds = ((scale * rounds).round() as u32).max(1);
@@ -142,6 +150,15 @@ impl Outcome {
         assert!(!log.is_empty(), "there is nothing to judge");
         self.records = log.len();
         self.report = checker::check(modes, journal.entries(), log);
+        let outcome = self.conclude(cluster);
+        if !outcome.found.is_empty() {
+            journal.keep();
+        }
+        outcome
+    }
+
+    /// Lists the violations of its report and the nodes that have failed, and keeps the cluster's files if there are any.
+    fn conclude(mut self, cluster: &mut Cluster) -> Self {
         for same in self
             .report
             .violations
@@ -160,18 +177,28 @@ impl Outcome {
         }
         if !self.found.is_empty() {
             cluster.keep();
-            journal.keep();
         }
         self
     }
 }
 
+impl From<Mode> for GroupMode {
+    fn from(mode: Mode) -> Self {
+        match mode {
+            Mode::Log => Self::Log,
+            Mode::Queue => Self::Queue,
+            Mode::QueueByKey => Self::QueueByKey,
+        }
+    }
+}
+
 /// Injects a fault; nothing if this machine cannot make the networks or clocks for it. Panics if something does not recover.
 pub async fn run(kind: Kind, plan: Plan) -> Option<Outcome> {
-    if kind == Kind::RebalanceMembers {
-        return Some(Box::pin(rebalance::run(plan)).await);
-    }
-    let mut stage = Stage::start(kind, plan).await?;
+    let mut stage = match kind {
+        Kind::RebalanceMembers => return Some(Box::pin(rebalance::run(plan)).await),
+        Kind::OvertakeQueues => return Some(Box::pin(retention::run(plan)).await),
+        _ => Stage::start(kind, plan).await?,
+    };
     let started = Instant::now();
     for round in 0..plan.rounds {
         sleep_until(started + plan.pace * round).await;
@@ -185,7 +212,7 @@ pub async fn run(kind: Kind, plan: Plan) -> Option<Outcome> {
             Kind::CutGateway => of_nodes::cut_gateway(stage, round).await,
             Kind::JumpCoordinatorClock => of_nodes::jump_clock(stage).await,
             Kind::Upgrade => of_nodes::upgrade(stage, round as usize % NODES).await,
-            Kind::RebalanceMembers => unreachable!("it needs no stage"),
+            Kind::RebalanceMembers | Kind::OvertakeQueues => unreachable!("it needs no stage"),
         }
     }
     Some(stage.finish().await)

@@ -70,7 +70,7 @@ pub(super) async fn freeze(stage: &mut Stage) {
     let profile = stage.profile(stage.gateway().await, &[Mode::Log]);
     let guest = stage.guest(profile).await;
     let held = stage.fill(&guest, Order::Hold).await;
-    stage.order_residents(Order::Hold).await;
+    stage.order_residents(Order::HoldRetry).await;
     let onset = stage.onset();
     guest.note(&Mode::ALL, &Event::Struck);
     guest.order(Order::Shorten, &mut stage.journal).await;

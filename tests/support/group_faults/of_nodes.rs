@@ -55,7 +55,7 @@ pub(super) async fn cut_gateway(stage: &mut Stage, round: u32) {
     let held = stage.fill(&guest, Order::Hold).await;
     let onset = stage.onset();
     if round.is_multiple_of(2) {
-        stage.order_residents(Order::Hold).await;
+        stage.order_residents(Order::HoldRetry).await;
         guest.note(&Mode::ALL, &Event::Struck);
         stage.cluster.network().isolate(&[gateway]);
         stage.taken_over(onset, &held).await;

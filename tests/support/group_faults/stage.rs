@@ -103,11 +103,11 @@ impl Stage {
             .push_back(Process::start(profile, &mut self.journal).await);
     }
 
-    /// Starts a member with little credit.
+    /// Starts a member with little credit: its records may become suspects, of which each resident can hold one.
     pub(super) async fn guest(&mut self, profile: Profile) -> Process {
         Process::start(
             Profile {
-                window: 3,
+                window: NODES as i64,
                 ..profile
             },
             &mut self.journal,
@@ -115,7 +115,7 @@ impl Stage {
         .await
     }
 
-    /// Lets a guest hold or stall, and waits until it has used its credit.
+    /// Lets a guest hold or stall, and waits until it has used its credit or holds a retry.
     pub(super) async fn fill(&mut self, guest: &Process, order: Order) -> Held {
         let mark = self.journal.mark();
         guest.order(order, &mut self.journal).await;
@@ -198,6 +198,7 @@ impl Stage {
 
     /// Lets a struck guest settle records that residents hold by now, and asserts that this has no effect. Then all work again.
     pub(super) async fn fenced(&mut self, guest: &Process, held: &Held) {
+        self.assert_isolated(held);
         let mark = self.journal.mark();
         guest.order(Order::Work, &mut self.journal).await;
         for (mode, old) in held {
@@ -220,6 +221,22 @@ impl Stage {
         }
         guest.note(&Mode::ALL, &Event::Recovered);
         self.order_residents(Order::Work).await;
+    }
+
+    /// Records of a queue that have failed together are delivered alone, so each is now at another member.
+    fn assert_isolated(&mut self, held: &Held) {
+        let mut holders = BTreeSet::new();
+        for (mode, old) in held.iter().filter(|it| QUEUES.contains(&it.0)) {
+            let last = self.journal.entries().iter().rfind(|it| {
+                it.mode == *mode
+                    && matches!(it.event, Event::Delivered { ticket, .. } if ticket.record() == old.record())
+            });
+            let member = last.expect("it was delivered").member;
+            assert!(
+                holders.insert((mode, member)),
+                "member {member} has {old:?} beside another suspect in {mode:?}"
+            );
+        }
     }
 
     /// Waits until a guest works, lets it leave, and waits until nothing is left over from the fault.

@@ -53,7 +53,7 @@ pub enum Event {
     Recovered,
     /// It has carried out an order of the test.
     Obeyed,
-    /// It has no credit left, gives none, and keeps back the acks or commits of these.
+    /// It has used its credit or holds a retry, gives no credit, and keeps back the acks or commits of these.
     Full(Vec<Ticket>),
 }
 

@@ -6,13 +6,17 @@
 //! - Members ack or commit all that they process, and repeat that until it is answered. They nack nothing.
 //! - Only a member that is [`Event::Struck`] has a reason to lose its session or a lease.
 //! - At its end, the coordinator says that the consumer group is done with all records of the log.
+//!
+//! Runs with nacks, retention and resets have a simpler history, which [`check_fates`] judges.
 
 mod facts;
+mod fates;
 mod history;
 mod order;
 mod owners;
 mod records;
 
+pub use fates::{Job, Step, check_fates};
 pub use history::{Answer, Entry, Event, Log, Mode, Ticket};
 
 use facts::Facts;
@@ -44,6 +48,8 @@ pub enum Rule {
     KeyOrder,
     /// A stream ended with an error that tells the member to stop.
     FinalError,
+    /// A record was scheduled or nacked, and has not ended as done, expired, cancelled or a dead letter since.
+    Abandoned,
 }
 
 /// What the checker found.

@@ -55,6 +55,8 @@ pub(super) enum Order {
     Stall,
     /// Send only heartbeats.
     Hold,
+    /// LOG: hold. Queues: work until a retry comes, and then hold. A suspect goes only to a member that holds nothing.
+    HoldRetry,
     /// Let the leases end soon, and hold.
     Shorten,
     /// Settle, and close the stream.
@@ -79,7 +81,8 @@ impl Profile {
 
     fn hello(&self, mode: Mode) -> SubscribeHello {
         let is_brief = self.brief.contains(&mode);
-        let mut hello = SubscribeHello {
+        SubscribeHello {
+            mode: GroupMode::from(mode).into(),
             group: group_name(mode),
             topics: Some(GroupTopics {
                 names: vec![TOPIC.to_owned()],
@@ -100,12 +103,6 @@ impl Profile {
                 ..Default::default()
             }),
             ..Default::default()
-        };
-        hello.set_mode(match mode {
-            Mode::Log => GroupMode::Log,
-            Mode::Queue => GroupMode::Queue,
-            Mode::QueueByKey => GroupMode::QueueByKey,
-        });
-        hello
+        }
     }
 }

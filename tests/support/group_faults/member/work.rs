@@ -37,6 +37,8 @@ pub(super) struct Work {
     ticks: u32,
     /// Whether the journal has the [`Event::Full`] of this order.
     is_full: bool,
+    /// Whether it holds a record that has failed before. If that is a suspect, it gets no other.
+    holds_retry: bool,
     /// LOG: the first offset that is not processed, by partition and epoch.
     next: BTreeMap<(i32, u64), i64>,
     /// Processed, and not yet acked or committed.
@@ -59,6 +61,7 @@ impl Work {
             credit: profile.window,
             ticks: 0,
             is_full: false,
+            holds_retry: false,
             next: BTreeMap::new(),
             held: Vec::new(),
             unanswered: BTreeMap::new(),
@@ -105,18 +108,23 @@ impl Work {
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
         let is_due = self.ticks.is_multiple_of(self.profile.settle_ticks);
-        if is_due && !matches!(self.order, Order::Hold | Order::Shorten) {
+        let order = match self.order {
+            Order::HoldRetry if self.mode == Mode::Log || self.holds_retry => Order::Hold,
+            Order::HoldRetry => Order::Work,
+            order => order,
+        };
+        if is_due && !matches!(order, Order::Hold | Order::Shorten) {
             self.settle();
         }
-        if !self.revoked.is_empty() && matches!(self.order, Order::Work | Order::Stall) {
+        if !self.revoked.is_empty() && matches!(order, Order::Work | Order::Stall) {
             self.settle();
             let partitions = std::mem::take(&mut self.revoked);
             self.outbox
                 .push(Message::RevokeDone(SubscribeRevokeDone { partitions }));
         }
-        if matches!(self.order, Order::Work | Order::Cling) {
+        if matches!(order, Order::Work | Order::Cling) {
             self.raise_credit(self.profile.window);
-        } else if self.credit <= 0 && !self.is_full {
+        } else if (self.credit <= 0 || self.holds_retry) && !self.is_full {
             self.is_full = true;
             self.pen.write(Event::Full(self.held.clone()));
         }
@@ -156,6 +164,7 @@ impl Work {
         };
         for consumed in records.records {
             self.credit -= 1;
+            self.holds_retry |= consumed.delivery_count > 1;
             let ticket = Ticket {
                 partition,
                 grant,
@@ -210,6 +219,7 @@ impl Work {
     }
 
     fn settle(&mut self) {
+        self.holds_retry = false;
         for ticket in std::mem::take(&mut self.held) {
             self.send(ticket);
         }
