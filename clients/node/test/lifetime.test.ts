@@ -61,7 +61,7 @@ for (const moment of ["joins", "reconnects", "has a stream that then breaks"]) {
   });
 }
 
-test("a member names its topics again, unless an older broker refuses them", async (t) => {
+test("a member names its topics again, or it would get those of all others", async (t) => {
   const named: unknown[] = [];
   const broker = subscribing(function* ({ topics }) {
     if (named.push(topics?.names) > 1) throw refusal(9, "GROUP_MISMATCH");
@@ -73,7 +73,7 @@ test("a member names its topics again, unless an older broker refuses them", asy
     client.member({ ...QUEUE, topics: ["t"] }).run(() => {}),
     { reason: "GROUP_MISMATCH" },
   );
-  assert.deepEqual(named, [["t"], ["t"], undefined]);
+  assert.deepEqual(named, [["t"], ["t"]]);
 });
 
 test("gaps and failed handlers go to the console, without a flood", async (t) => {

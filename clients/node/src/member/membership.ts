@@ -36,8 +36,9 @@ export class Membership {
 
   /** Opens one stream after another. It returns when the member has left, or throws a final error. */
   async run(): Promise<void> {
+    const open = (call: Call) => this.#open(call);
     try {
-      for (;;) await this.#serve(await this.#join());
+      for (;;) await this.#serve(await this.channel.persist(open, this.#persistence));
     } catch (error) {
       if (!this.isLeaving) throw error;
     } finally {
@@ -63,18 +64,6 @@ export class Membership {
       timeoutMs: this.#hasJoined ? this.session.settings.reconnectTimeoutMs : undefined,
       onFailure: (error: KeldaError) => this.log.unreachable(error),
     };
-  }
-
-  async #join(): Promise<Link> {
-    const { hello } = this.session;
-    try {
-      return await this.channel.persist((call) => this.#open(call), this.#persistence);
-    } catch (error) {
-      if (!this.#hasJoined || !hello.topics || !KeldaError.is(error, "GROUP_MISMATCH")) throw error;
-      // An older broker refuses the member's topics after an operator has changed them.
-      hello.topics = undefined;
-      return this.#join();
-    }
   }
 
   async #open(call: Call): Promise<Link> {
