@@ -90,7 +90,7 @@ impl ConsumerGroup {
         pools.into_iter().map(|it| it.1).collect()
     }
 
-    /// Deals the partitions out evenly, as far as capacities allow. The odd ones go to those who have most, so fewest move.
+    /// Deals the partitions out evenly, as far as capacities allow. The odd ones stay with those who have them, so fewest move.
     fn shares(&self, pool: &BTreeSet<PartitionId>, loads: &BTreeMap<String, usize>) -> Vec<Share> {
         let topic = pool.first().map_or("", |id| &self.partitions[id].topic);
         let readers = self
@@ -117,7 +117,7 @@ impl ConsumerGroup {
         let turn = |index: usize, share: &Share| {
             (share.load + share.size < share.capacity).then_some((
                 Reverse(share.load + share.size),
-                share.kept.len(),
+                share.kept.len() > share.size,
                 Reverse(index),
             ))
         };

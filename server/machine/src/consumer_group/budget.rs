@@ -53,7 +53,10 @@ impl ConsumerGroup {
 
     pub(super) fn is_budget_full(&self) -> bool {
         let unwritten = self.queue.len().saturating_sub(self.usage.records);
-        self.usage.bytes + unwritten * RECORD_BYTES >= self.budget()
+        let budget = self.budget();
+        // Cancelled and unread records go only when the queue reads on, so they always leave it an eighth.
+        self.usage.bytes + unwritten * RECORD_BYTES >= budget
+            && self.queue.read_count() * RECORD_BYTES >= budget / 8
     }
 
     pub(super) fn check_budget(&self) -> Result<(), Refusal> {

@@ -96,8 +96,10 @@ impl ConsumerGroup {
     pub fn dead_letters_written(&mut self, written: Result<&[Dead], String>) {
         for dead in written.iter().copied().flatten() {
             let at = (dead.partition, dead.offset);
-            // A reset may have come in between.
-            if matches!(self.queue.state(at), Some(State::Dead(_))) {
+            // A reset may have come in between, or a retry and another death.
+            if matches!(self.queue.state(at), Some(State::Dead(_)))
+                && self.queue.record(at).past().letter == dead.letter.map(|it| it.1)
+            {
                 self.end(at, RecordState::DeadLetter);
                 self.counts_mut().dead_letters += 1;
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kelda_proto::v1::{DeadLetterReason, RedeliveryCause};
 
 use super::{
-    ConsumerGroup, Death,
+    ConsumerGroup, Death, Member,
     queue::{At, Record, State},
 };
 
@@ -52,10 +52,10 @@ impl ConsumerGroup {
             .into_iter()
             .for_each(|holder| self.note_expiry(holder));
         for ((holder, _), records) in expired {
-            let blame = Blame::among(match holder {
-                0 => records.len(),
-                _ => self.queue.held_by(holder, 0).take(2).count(),
-            });
+            let blame = match holder {
+                0 => Blame::among(records.len()),
+                _ => self.blame_of(holder),
+            };
             for at in records {
                 self.fail(at, None, &DeadLetterReason::LeaseExpired.into(), blame);
             }
@@ -69,6 +69,18 @@ impl ConsumerGroup {
             let mut record = self.queue.take(at);
             record.past_mut().waited_until_ms = Some(due_ms);
             self.queue.line_up(at, record);
+        }
+    }
+
+    /// For records that a member has not answered for. Leases run out one by one, and the last is no more to blame than the first.
+    fn blame_of(&self, holder: u64) -> Blame {
+        let held = |after| self.queue.held_by(holder, after).take(2).count();
+        let is_alone =
+            |it: &Member| it.stored.epoch == holder && held(it.health.shared_lease_id) == 1;
+        if held(0) == 1 && self.members.values().any(is_alone) {
+            Blame::Own
+        } else {
+            Blame::Shared
         }
     }
 
@@ -123,7 +135,7 @@ impl ConsumerGroup {
     /// It counts as an attempt, since a record may be what killed the member.
     pub(super) fn fail_leases(&mut self, holder: u64) {
         let held: Vec<_> = self.queue.held_by(holder, 0).collect();
-        let blame = Blame::among(held.len());
+        let blame = self.blame_of(holder);
         for at in held {
             self.fail(at, None, &DeadLetterReason::MemberLost.into(), blame);
         }

@@ -22,8 +22,12 @@ fn partition_of(range: &EndedRange) -> PartitionId {
 impl ConsumerGroup {
     /// Removes an unsettled record for good.
     pub(super) fn end(&mut self, at: At, state: RecordState) {
-        self.queue.finish(at);
-        self.remember(at.0, at.1..at.1 + 1, state);
+        // A dead letter may be back at an offset that the queue will read again, and that ending counts.
+        if self.queue.finish(at).past().letter.is_none()
+            || Some(at.1) < self.partitions[&at.0].next()
+        {
+            self.remember(at.0, at.1..at.1 + 1, state);
+        }
     }
 
     pub(super) fn remember(&mut self, id: PartitionId, offsets: Range<i64>, state: RecordState) {
@@ -34,7 +38,7 @@ impl ConsumerGroup {
         let ranges = &mut self.history.ranges;
         match ranges.iter_mut().rfind(|it| partition_of(it) == id) {
             Some(last) if last.state() == state && last.end_offset == offsets.start => {
-                last.end_offset = offsets.end
+                last.end_offset = offsets.end;
             }
             _ => ranges.push(EndedRange {
                 topic_id: id.topic.0,

@@ -176,7 +176,7 @@ impl ConsumerGroup {
                 // Its dead letter is back in the queue.
                 Some(_) => {}
                 None if found.deliver_at_ms > Some(self.now.wall_ms) => {
-                    self.queue.insert((id, next), record)
+                    self.queue.insert((id, next), record);
                 }
                 None => {
                     if found.is_scheduled() {
@@ -206,13 +206,19 @@ impl ConsumerGroup {
         if deliver_at_ms <= Some(self.now.wall_ms) {
             return Err(Refusal::NotScheduled);
         }
+        let is_read = Some(offset) < partition.stored.offset;
         match self.queue.state((id, offset)) {
-            Some(State::Scheduled) => self.end((id, offset), RecordState::Cancelled),
+            Some(State::Scheduled) if is_read => self.end((id, offset), RecordState::Cancelled),
             Some(State::Cancelled) => {}
-            Some(_) => return Err(Refusal::NotScheduled),
-            None if Some(offset) < partition.stored.offset => {}
-            None if self.is_table_full() => return Err(Refusal::TABLE_FULL),
-            None => {
+            Some(state) if !matches!(state, State::Scheduled | State::Unread) => {
+                return Err(Refusal::NotScheduled);
+            }
+            None if is_read => {}
+            _ if self.is_table_full() => return Err(Refusal::TABLE_FULL),
+            state => {
+                if state.is_some() {
+                    self.queue.finish((id, offset));
+                }
                 let cancelled = Record {
                     state: State::Cancelled,
                     ..Record::default()

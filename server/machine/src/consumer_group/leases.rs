@@ -66,6 +66,7 @@ impl ConsumerGroup {
         credit: Credit,
     ) -> Result<(), Refusal> {
         let holder = self.holder(member)?;
+        let choice = self.taker(member, take)?.choice();
         let until_ms = self.now.steady_ms + i64::from(self.config().lease_ms());
         let mut left = credit;
         while left.records > 0 && left.bytes > 0 {
@@ -110,7 +111,10 @@ impl ConsumerGroup {
                     bytes: left.bytes - size_bytes,
                 };
                 self.deliver(at, State::Leased { lease, until_ms });
-                (self.lease_id, self.last_leased) = (lease.id, at.0);
+                if self.lease_id != lease.id {
+                    self.lease_id = lease.id;
+                    self.note_turn(choice, at.0);
+                }
             }
         }
         Ok(())

@@ -53,7 +53,7 @@ impl ConsumerGroup {
     /// A log starts at this offset. If the consumer group has no position there, it starts there, too.
     pub(super) fn lose_before(&mut self, id: PartitionId, log_start: i64) {
         if id == self.letter_partition() {
-            return self.lose_letters(log_start);
+            self.lose_letters(log_start);
         }
         if !self.partitions.contains_key(&id) || !is_counter(log_start) {
             return;
@@ -128,13 +128,15 @@ impl ConsumerGroup {
         }
     }
 
-    /// A partition has at most one gap that no member has heard of.
+    /// A gap names only lost records, not the dead letters between them, until many wait for a member.
     fn add_gap(&mut self, id: PartitionId, offsets: Range<i64>) {
         let (topic, partition) = (&self.partitions[&id].topic, id.number.0);
+        let are_many = self.gaps.len() >= GAPS_MAX / 2;
         if let Some(gap) = self
             .gaps
             .iter_mut()
             .rfind(|it| it.partition == partition && it.topic == *topic)
+            .filter(|it| are_many || it.to_offset == offsets.start)
         {
             gap.from_offset = gap.from_offset.min(offsets.start);
             gap.to_offset = gap.to_offset.max(offsets.end);

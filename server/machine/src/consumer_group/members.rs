@@ -221,12 +221,14 @@ impl ConsumerGroup {
     }
 
     pub(super) fn remove_member(&mut self, id: &str) {
+        if let Some(member) = self.members.get(id) {
+            self.fail_leases(member.stored.epoch);
+        }
         if let Some(member) = self.members.remove(id) {
             member
                 .partitions
                 .into_iter()
                 .for_each(|partition| self.disown(partition));
-            self.fail_leases(member.stored.epoch);
             self.member_changed(id);
         }
     }

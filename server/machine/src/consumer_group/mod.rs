@@ -83,8 +83,9 @@ pub struct ConsumerGroup {
     /// Why partitions of its topics are left out, if some are.
     left_out: Option<Refusal>,
     queue: Queue,
-    /// The partition of the last lease: they take turns.
-    last_leased: PartitionId,
+    /// The partition of the last lease, by a hash of its caller's topics. With one turn for all, a caller with other topics
+    /// would send the rest back to their first partition again and again.
+    last_leased: BTreeMap<u64, PartitionId>,
     /// Those that no member has heard of.
     gaps: Vec<GroupGap>,
     /// A bit for each of the last records that were acked or died, set for the dead.

@@ -70,7 +70,11 @@ impl ConsumerGroup {
         let ids =
             find_all(self).ok_or_else(|| self.left_out.clone().unwrap_or(Refusal::NotRead))?;
         for (id, offset) in ids.into_iter().zip(offsets) {
+            let before = self.partitions[&id].next();
             self.store_offset(id, offset.offset, &offset.metadata);
+            if let Some(next) = self.partitions[&id].next().filter(|it| Some(*it) < before) {
+                self.forget_from(id, next);
+            }
         }
         Ok(())
     }

@@ -37,6 +37,8 @@ pub(super) struct Queue {
     ready: BTreeSet<(PartitionId, Class, i64)>,
     /// Number of ready suspects.
     suspects: usize,
+    /// Number of those that are cancelled or unread.
+    ahead: usize,
     /// Those that were dead letters, by their offset in that topic.
     letters: BTreeSet<(i64, At)>,
     leased: BTreeSet<(Lease, At)>,
@@ -172,6 +174,10 @@ impl Record {
     }
 }
 
+fn chunk_of((id, offset): At) -> At {
+    (id, offset - offset % CHUNK_RECORDS)
+}
+
 fn mark<T: Ord>(set: &mut BTreeSet<T>, item: T, is_in: bool) {
     if is_in {
         set.insert(item);
@@ -195,14 +201,17 @@ impl Queue {
     }
 
     fn index(&mut self, at: At, record: &Record, is_in: bool) {
-        self.changed.insert((at.0, at.1 - at.1 % CHUNK_RECORDS));
+        self.changed.insert(chunk_of(at));
         if let Some(letter) = record.past().letter {
             mark(&mut self.letters, (letter, at), is_in);
         }
         let tally = self.tallies.entry(at.0).or_default();
         let one = if is_in { 1 } else { -1 };
         match record.state {
-            State::Cancelled | State::Unread => return,
+            State::Cancelled | State::Unread => {
+                self.ahead = self.ahead.saturating_add_signed(one as isize);
+                return;
+            }
             State::Scheduled => {
                 tally.scheduled += one;
                 return mark(&mut self.scheduled, (record.due_ms, at), is_in);
@@ -290,6 +299,17 @@ impl Queue {
 
     pub(super) fn len(&self) -> usize {
         self.records.len()
+    }
+
+    /// Without those that go only when the queue reads on.
+    pub(super) fn read_count(&self) -> usize {
+        self.records.len() - self.ahead
+    }
+
+    /// Has the rows written again whose records have a [`Past`].
+    pub(super) fn rewrite_pasts(&mut self) {
+        let records = self.records.iter().filter(|(_, it)| it.past.is_some());
+        self.changed.extend(records.map(|(at, _)| chunk_of(*at)));
     }
 
     pub(super) fn state(&self, at: At) -> Option<&State> {

@@ -61,7 +61,10 @@ impl ConsumerGroup {
         self.check_mode(self.is_queue())?;
         let is_read = |it: &RetriedLetter| {
             is_counter(it.offset)
-                && it.range.is_some_and(|range| range.end_offset > 0)
+                && it.range.is_some_and(|range| {
+                    (0..range.end_offset).contains(&range.start_offset)
+                        && is_counter(range.end_offset)
+                })
                 && self
                     .partitions
                     .contains_key(&PartitionId::new(it.topic_id, it.partition))
@@ -114,6 +117,7 @@ impl ConsumerGroup {
                 self.queue.finish(at);
                 self.counts_mut().dead_letters += 1;
             }
+            Some(State::Cancelled) => return,
             // It was written twice, or a reset has brought its record back.
             Some(_) => {
                 let mut record = self.queue.take(at);

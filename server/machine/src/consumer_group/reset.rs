@@ -53,13 +53,17 @@ impl ConsumerGroup {
                 self.remove_member(&id);
             }
         }
-        let latest = Some(Position::Boundary(Boundary::Latest.into()));
-        let is_to_latest =
-            matches!(reset.target, Some(Target::Position(start)) if start.position == latest);
+        let is_to = |boundary: &Boundary| {
+            let position = Some(Position::Boundary((*boundary).into()));
+            matches!(reset.target, Some(Target::Position(start)) if start.position == position)
+        };
+        let boundary = [Boundary::Earliest, Boundary::Latest]
+            .into_iter()
+            .find(is_to);
         let mut resets = Vec::new();
         for (id, offset) in targets.iter().copied() {
             if self.partitions.contains_key(&id) {
-                let planned = self.plan_reset(id, offset, is_to_latest);
+                let planned = self.plan_reset(id, offset, boundary);
                 if !reset.dry_run {
                     self.move_to(id, &planned);
                 }
@@ -69,14 +73,24 @@ impl ConsumerGroup {
         Ok(resets)
     }
 
-    fn plan_reset(&self, id: PartitionId, to_offset: i64, is_to_latest: bool) -> OffsetReset {
+    fn plan_reset(
+        &self,
+        id: PartitionId,
+        to_offset: i64,
+        boundary: Option<Boundary>,
+    ) -> OffsetReset {
         let partition = &self.partitions[&id];
         let from_offset = partition.stored.offset.map(|_| self.position(id).offset);
         let next = partition.next().unwrap_or(to_offset);
         // One old retry keeps `from_offset` far behind the records that the operator sees being done.
         let repeats_records =
             (self.queue.range(id, to_offset..next).count() as i64) < next - to_offset;
-        let is_back = !is_to_latest && (repeats_records || Some(to_offset) <= from_offset);
+        let is_back = match boundary {
+            // Retried dead letters may lie before the oldest record.
+            Some(Boundary::Earliest) => to_offset <= next,
+            Some(_) => false,
+            None => repeats_records || Some(to_offset) <= from_offset,
+        };
         let mut planned = OffsetReset {
             topic: partition.topic.clone(),
             partition: id.number.0,
@@ -113,7 +127,7 @@ impl ConsumerGroup {
                 past: None,
                 ..old
             };
-            record.past_mut().waited_until_ms = Some(self.now.wall_ms);
+            record.past_mut().waited_until_ms = Some(self.now.wall_ms.max(old.due_ms));
             self.queue.insert(at, record);
         }
     }

@@ -3,10 +3,13 @@
 //! - Only those of its topics.
 //! - A suspect only while it holds nothing else, and nothing beside a suspect. One member at a time drains for that.
 //! - Not one that it has failed, while a healthy member takes records.
-//! - If it keeps failing beside a healthy member: no retries, and one record at a time, after a growing pause.
+//! - If it keeps failing beside a healthy member: one record at a time, after a growing pause, and no last retry.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use kelda_proto::{
     internal::v1::{GroupTake, MemberStream},
+    limits::GROUP_MEMBERS_MAX,
     v1::{GroupGap, GroupThrottle, GroupTopics, MemberState, ThrottleReason},
 };
 use kelda_types::TopicId;
@@ -34,6 +37,8 @@ pub(super) struct Health {
     took_ms: Option<i64>,
     /// Whether it has asked for records, and there were none.
     is_waiting: bool,
+    /// The last lease that had begun when one of several ran out. Those up to it may have waited behind that record.
+    pub(super) shared_lease_id: u64,
 }
 
 /// A caller that asks for records.
@@ -57,7 +62,7 @@ pub(super) struct Selection {
     pub(super) suspects: bool,
     /// Not those that this holder has failed.
     avoided: Option<u64>,
-    /// The caller is failing: no retries.
+    /// The caller is failing.
     is_probe: bool,
 }
 
@@ -88,6 +93,13 @@ impl Health {
     }
 }
 
+impl Taker<'_> {
+    /// The same for all callers that name the same topics.
+    pub(super) fn choice(&self) -> u64 {
+        BuildHasherDefault::<DefaultHasher>::default().hash_one(self.topics)
+    }
+}
+
 impl Selection {
     /// Whether the caller gets one record and no other.
     pub(super) fn is_single(self) -> bool {
@@ -95,8 +107,7 @@ impl Selection {
     }
 
     fn has(self, class: Class) -> bool {
-        let is_avoided =
-            class.failed_by.is_some() && (self.is_probe || class.failed_by == self.avoided);
+        let is_avoided = class.failed_by.is_some() && class.failed_by == self.avoided;
         class.is_suspect == self.suspects && !is_avoided
     }
 }
@@ -104,7 +115,7 @@ impl Selection {
 impl ConsumerGroup {
     /// Whether [`ConsumerGroup::take`] may have something for some caller.
     pub fn has_offer(&self) -> bool {
-        !self.gaps.is_empty() || (self.paused().is_none() && self.turns().next().is_some())
+        !self.gaps.is_empty() || (self.paused().is_none() && self.leasable().next().is_some())
     }
 
     /// Whether [`ConsumerGroup::take`] would do something for this caller, or refuse it.
@@ -112,12 +123,16 @@ impl ConsumerGroup {
         let Ok(taker) = self.taker(member, take) else {
             return true;
         };
+        let has_credit = take.credit.is_some_and(|it| it.records > 0 && it.bytes > 0);
         self.gaps
             .iter()
             .any(|gap| includes(taker.topics, &gap.topic))
-            || self.offer(&taker).is_some_and(|offer| {
-                matches!(offer, Offer::Records(_)) || self.draining != Some(taker.holder)
-            })
+            || self
+                .offer(&taker)
+                .filter(|_| has_credit)
+                .is_some_and(|offer| {
+                    matches!(offer, Offer::Records(_)) || self.draining != Some(taker.holder)
+                })
     }
 
     /// Whether time alone may bring a caller records that are held back from it now.
@@ -129,7 +144,7 @@ impl ConsumerGroup {
         };
         self.has_offer()
             && (self.members.values().any(|it| it.health.is_failing())
-                || self.turns().any(has_retry))
+                || self.leasable().any(has_retry))
     }
 
     pub(super) fn taker<'a>(
@@ -155,7 +170,10 @@ impl ConsumerGroup {
         if self.paused().is_some() || self.holds_suspect(taker.holder) {
             return None;
         }
-        let first = |suspects| self.turns().find_map(|id| self.select(taker, id, suspects));
+        let first = |suspects| {
+            self.turns(taker)
+                .find_map(|id| self.select(taker, id, suspects))
+        };
         if self.queue.has_ready_suspects()
             && let Some(suspects) = first(true)
         {
@@ -175,9 +193,6 @@ impl ConsumerGroup {
     /// `None` if the partition has no such record for the caller.
     fn select(&self, taker: &Taker<'_>, id: PartitionId, suspects: bool) -> Option<Selection> {
         let (topic, holder) = (&self.partitions[&id].topic, taker.holder);
-        if !includes(taker.topics, topic) {
-            return None;
-        }
         let mut others = self
             .healthy_readers(topic)
             .filter(|it| it.stored.epoch != holder);
@@ -193,7 +208,8 @@ impl ConsumerGroup {
                 .queue
                 .first_ready(id)
                 .any(|(class, _)| class.failed_by == Some(holder));
-        let avoided = (has_failed && others.any(|it| self.takes_records(it))).then_some(holder);
+        let avoided =
+            (has_failed && (is_probe || others.any(|it| self.takes_records(it)))).then_some(holder);
         let selection = Selection {
             id,
             suspects,
@@ -208,21 +224,62 @@ impl ConsumerGroup {
             .queue
             .first_ready(selection.id)
             .filter(|(class, _)| selection.has(*class));
-        let offset = allowed.map(|(_, offset)| offset).min()?;
+        let (_, offset) = if selection.is_probe {
+            // After an outage only retries are left, and a member that has recovered must be able to show it.
+            let spare = self
+                .config()
+                .attempts_max()
+                .unsigned_abs()
+                .saturating_sub(1);
+            allowed
+                .filter(|(class, offset)| {
+                    class.failed_by.is_none()
+                        || self.queue.record((selection.id, *offset)).attempts < spare
+                })
+                .min_by_key(|(class, offset)| (class.failed_by.is_some(), *offset))?
+        } else {
+            allowed.min_by_key(|(_, offset)| *offset)?
+        };
         self.is_window_open(selection.id)
             .then_some((selection.id, offset))
     }
 
-    /// The partitions with records to lease, from the one whose turn it is.
-    fn turns(&self) -> impl Iterator<Item = PartitionId> {
-        let earlier = self
-            .queue
-            .ready_after(PartitionId::default())
-            .take_while(|id| *id <= self.last_leased);
+    /// The partitions with records to lease.
+    fn leasable(&self) -> impl Iterator<Item = PartitionId> {
         self.queue
-            .ready_after(self.last_leased)
-            .chain(earlier)
+            .ready_after(PartitionId::default())
             .filter(|id| self.can_lease(*id))
+    }
+
+    /// Those of a caller's topics, from the one whose turn it is.
+    fn turns(&self, taker: &Taker<'_>) -> impl Iterator<Item = PartitionId> {
+        let next = move |after: &PartitionId| {
+            let mut id = self.queue.ready_after(*after).next()?;
+            // A topic that nobody reads any more stays ready, and may have thousands of partitions.
+            while !includes(taker.topics, &self.partitions[&id].topic) {
+                id = self
+                    .queue
+                    .ready_after(PartitionId::new(id.topic.0, i32::MAX - 1))
+                    .next()?;
+            }
+            Some(id)
+        };
+        let after = move |id| std::iter::successors(next(&id), next);
+        let last = self
+            .last_leased
+            .get(&taker.choice())
+            .copied()
+            .unwrap_or_default();
+        let earlier = after(PartitionId::default()).take_while(move |id| *id <= last);
+        after(last).chain(earlier).filter(|id| self.can_lease(*id))
+    }
+
+    /// `choice`: see [`Taker::choice`].
+    pub(super) fn note_turn(&mut self, choice: u64, id: PartitionId) {
+        if self.last_leased.len() > GROUP_MEMBERS_MAX {
+            self.last_leased.clear();
+        }
+        self.last_leased.insert(choice, id);
     }
 
     fn can_lease(&self, id: PartitionId) -> bool {
@@ -312,6 +369,9 @@ impl ConsumerGroup {
             .find(|it| it.stored.epoch == holder)
         {
             member.health.note(false, self.now.steady_ms);
+            if self.queue.held_by(holder, 0).nth(1).is_some() {
+                member.health.shared_lease_id = self.lease_id;
+            }
         }
     }
 

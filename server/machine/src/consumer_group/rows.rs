@@ -115,7 +115,7 @@ fn as_version_1(mut row: Row) -> Option<Row> {
                 it.lost_end_offset,
                 it.history_offset,
                 it.summary,
-            ) = Default::default()
+            ) = Default::default();
         }
         Row::Chunk(chunk) => {
             for it in &mut chunk.records {
@@ -180,6 +180,7 @@ impl ConsumerGroup {
                 self.position_mut(*id).history_offset = offset;
             }
         }
+        self.queue.rewrite_pasts();
         self.summarize(&ids);
     }
 

@@ -2,10 +2,10 @@
 
 use kelda_proto::{
     internal::v1::GroupTerms,
-    v1::{GroupMode, QueueConfig, ThrottleReason, UpdateGroupRequest},
+    v1::{GroupMode, QueueConfig, RecordState, ThrottleReason, UpdateGroupRequest},
 };
 
-use super::{ConsumerGroup, Key, PartitionId, Refusal, selected};
+use super::{ConsumerGroup, Key, PartitionId, Refusal, queue::State, selected};
 use crate::catalog::Catalog;
 
 const CONFIG_DEFAULT: QueueConfig = QueueConfig {
@@ -95,6 +95,12 @@ impl ConsumerGroup {
             {
                 let position = self.position_mut(*id);
                 (position.offset, position.history_offset) = (Some(*offset), *offset);
+                // The queue never comes to these.
+                for at in self.queue.offsets(*id, 0..*offset) {
+                    if self.queue.record(at).state == State::Cancelled {
+                        self.end(at, RecordState::Cancelled);
+                    }
+                }
             }
         }
     }
