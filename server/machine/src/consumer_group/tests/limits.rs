@@ -12,7 +12,7 @@ fn a_full_table_takes_commits_but_no_longer_metadata_and_few_members() {
         }]
     };
     rig.group.commit_offsets(&with(100), &rig.catalog).unwrap();
-    rig.group.advance(rig.now, TableCapacity::Full);
+    rig.group.advance(rig.now, TABLE_FULL_BYTES);
     assert_eq!(rig.group.commit_offsets(&with(100), &rig.catalog), Ok(()));
     assert_eq!(
         rig.group.commit_offsets(&with(101), &rig.catalog),
@@ -55,31 +55,15 @@ fn records_of_an_unreachable_partition_are_not_leased_until_it_is_back() {
 }
 
 #[test]
-fn scheduled_records_fill_a_window_only_at_their_own_limit() {
-    let mut rig = queue_of(0);
-    let later = Found {
-        deliver_at_ms: Some(rig.now.wall_ms + HOUR_MS),
-        ..Found::default()
-    };
-    rig.feed(later, 250_001);
-    assert_eq!(rig.group.queue.len(), 250_000);
-    assert_eq!(rig.throttles(), [ThrottleReason::WindowFull]);
-}
-
-#[test]
 fn partitions_that_come_while_the_table_or_the_node_is_full_are_left_out_until_there_is_room() {
-    for (table_capacity, node_partitions, refusal) in [
-        (TableCapacity::Full, 0, Refusal::TABLE_FULL),
-        (
-            TableCapacity::Plenty,
-            NODE_PARTITIONS_MAX,
-            Refusal::NODE_FULL,
-        ),
+    for (table_bytes, node_partitions, refusal) in [
+        (TABLE_FULL_BYTES, 0, Refusal::TABLE_FULL),
+        (0, NODE_PARTITIONS_MAX, Refusal::NODE_FULL),
     ] {
         let mut rig = Rig::new(GroupMode::Log, 1);
         rig.connect("a", 1);
         rig.commit();
-        rig.group.advance(rig.now, table_capacity);
+        rig.group.advance(rig.now, table_bytes);
         rig.group.set_node_partitions(node_partitions);
         rig.set_topics(&[("t", 1, 100)]);
         rig.group.tick(rack_of);
@@ -91,7 +75,7 @@ fn partitions_that_come_while_the_table_or_the_node_is_full_are_left_out_until_t
         };
         assert_eq!(rig.group.update(&change, &rig.catalog), Err(refusal));
 
-        rig.group.advance(rig.now, TableCapacity::Little);
+        rig.group.advance(rig.now, TABLE_FULL_BYTES - 1);
         rig.group.set_node_partitions(NODE_PARTITIONS_MAX - 1);
         assert!(rig.group.has_capacity_again());
         rig.group.follow(&rig.catalog);

@@ -126,7 +126,7 @@ fn partitions_beyond_the_limit_are_left_out_until_there_is_room() {
 fn terms_that_do_not_fit_are_refused_and_change_nothing() {
     let (mut rig, log) = (Rig::empty(2), terms(GroupMode::Log));
     assert_eq!(rig.open(&GroupTerms::default()), Err(Refusal::Unknown));
-    rig.group.advance(rig.now, TableCapacity::Full);
+    rig.group.advance(rig.now, TABLE_FULL_BYTES);
     assert_eq!(rig.open(&log), Err(Refusal::TABLE_FULL));
     assert!(!rig.group.has_changes());
     rig.pass(0);
@@ -154,6 +154,9 @@ fn terms_that_do_not_fit_are_refused_and_change_nothing() {
         other_mode
     );
     assert_eq!(rig.group.take(None, &asking(1, 1), 1).map(drop), other_mode);
+    assert!(!rig.group.has_changes());
+    // An older coordinator would give every member all topics.
+    let mut rig = Rig::speaking(protocol::FIRST, GroupMode::Log, 2);
     assert_eq!(
         rig.open(&GroupTerms {
             topics: Some(prefixed("u")),

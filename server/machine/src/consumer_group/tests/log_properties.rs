@@ -67,9 +67,9 @@ struct Run {
 }
 
 impl Run {
-    fn new(partitions: i32) -> Self {
+    fn new(protocol: u32, partitions: i32) -> Self {
         let (rig, topics) = (
-            Rig::new(GroupMode::Log, partitions),
+            Rig::speaking(protocol, GroupMode::Log, partitions),
             vec![("t", 1, partitions)],
         );
         let mut model = Model::default();
@@ -315,10 +315,11 @@ impl Run {
 proptest! {
     #[test]
     fn partitions_have_one_owner_are_spread_evenly_and_move_no_more_than_they_must(
+        protocol in select(&[protocol::FIRST, protocol::SECOND, protocol::SECOND][..]),
         partitions in 1..9,
         steps in vec((any_step(), prop::bool::weighted(0.6)), 1..70),
     ) {
-        let mut run = Run::new(partitions);
+        let mut run = Run::new(protocol, partitions);
         for (step, commits) in steps {
             run.step(step);
             if commits {

@@ -1,35 +1,49 @@
 //! Properties against naive models, and examples for what those are too small to reach. All run on a [`Rig`], which checks at
 //! each commit that the rows say all that the next coordinator needs.
 
+mod budget;
+mod history;
+mod ledger;
 mod limits;
 mod log_examples;
 mod log_model;
 mod log_properties;
+mod member_topics;
 mod queue_examples;
 mod queue_model;
 mod queue_properties;
+mod queue_steps;
+mod retention_examples;
+mod retention_properties;
 mod rig;
+mod routing_model;
 mod stored;
+mod suspects;
+mod workers;
 
 use kelda_proto::{
     internal::v1::{
-        CatalogNode, CatalogPartition, CatalogState, CatalogTopic, GroupLeave, GroupSubmit,
-        GroupTake, GroupTerms, MemberStream, StoredMember,
+        CatalogNode, CatalogPartition, CatalogState, CatalogTopic, Deletion, GroupLeave,
+        GroupRetry, GroupSubmit, GroupTake, GroupTerms, MemberStream, RetriedLetter, StoredMember,
     },
     v1::{
-        Credit, GroupMember, GroupOffset, GroupOutcome, GroupTopics, QueueConfig,
-        ResetOffsetsRequest, SettleAction, Settlement, SubscribeCommit, SubscribeRequest,
-        SubscribeSettle, ThrottleReason, UpdateGroupRequest, subscribe_request::Message,
+        Boundary, Credit, GroupMember, GroupOffset, GroupOutcome, GroupTopics, OffsetRange,
+        QueueConfig, RecordState, RedeliveryCause, ResetOffsetsRequest, SettleAction, Settlement,
+        StartPosition, SubscribeCommit, SubscribeRequest, SubscribeSettle, ThrottleReason,
+        UpdateGroupRequest, reset_offsets_request::Target, start_position::Position,
+        subscribe_request::Message,
     },
 };
 use rig::Rig;
 
-use super::*;
-use crate::catalog::Catalog;
+use super::{budget::TABLE_FULL_BYTES, *};
+use crate::{catalog::Catalog, protocol};
 
 const HOUR_MS: i64 = 3_600_000;
 const SESSION_MS: i64 = 4000;
 const REVOKE_MS: i64 = 2000;
+/// Id of the dead-letter topic.
+const LETTERS: u64 = 99;
 const STALLED: GroupLeave = GroupLeave {
     silent_ms: 0,
     stalled: true,
@@ -38,7 +52,7 @@ const STALLED: GroupLeave = GroupLeave {
 /// Name, id and number of partitions.
 type Topic = (&'static str, u64, i32);
 
-fn catalog(version: u64, topics: &[Topic]) -> Catalog {
+fn catalog(version: u64, protocol: u32, topics: &[Topic]) -> Catalog {
     let topic = |&(name, id, partitions): &Topic| {
         let partition = |group| CatalogPartition {
             group,
@@ -58,6 +72,7 @@ fn catalog(version: u64, topics: &[Topic]) -> Catalog {
     let state = CatalogState {
         nodes: vec![CatalogNode {
             id: 1,
+            protocol,
             ..Default::default()
         }],
         topics: topics.iter().map(topic).collect(),
@@ -65,6 +80,7 @@ fn catalog(version: u64, topics: &[Topic]) -> Catalog {
         next_topic_id: 1 << 16,
         next_group_id: 1 << 32,
         version,
+        protocol,
         ..Default::default()
     };
     Catalog::restore(state).unwrap()
@@ -125,6 +141,7 @@ fn offset(topic: &str, partition: i32, offset: i64) -> GroupOffset {
         partition,
         offset,
         epoch: 0,
+        topic_id: None,
         metadata: format!("at {offset}"),
     }
 }
@@ -173,4 +190,58 @@ fn asking(records: i64, bytes: i64) -> GroupTake {
 /// The item that has `age` newer ones, counted in a circle.
 fn recent<T>(items: &[T], age: usize) -> Option<&T> {
     items.iter().rev().cycle().nth(age)
+}
+
+/// Without a boundary, it goes to an offset.
+fn forced_reset(boundary: Option<Boundary>) -> ResetOffsetsRequest {
+    let position = boundary.map(|it| Position::Boundary(it.into()));
+    ResetOffsetsRequest {
+        force: true,
+        target: Some(Target::Position(StartPosition { position })),
+        ..Default::default()
+    }
+}
+
+/// Of the first partition.
+fn deletion(start_offset: i64, end_offset: i64) -> Deletion {
+    Deletion {
+        topic_id: 1,
+        start_offset,
+        end_offset,
+        ..Default::default()
+    }
+}
+
+/// Of the dead letter that was written at this offset.
+fn retry_of(dead: &Dead, letter: i64, key: Option<u64>) -> GroupRetry {
+    let letter = RetriedLetter {
+        range: Some(OffsetRange {
+            start_offset: letter,
+            end_offset: letter + 1,
+        }),
+        topic_id: dead.partition.topic.0,
+        partition: dead.partition.number.0,
+        offset: dead.offset,
+        key,
+        size_bytes: dead.size_bytes,
+        due_ms: dead.due_ms,
+    };
+    GroupRetry {
+        topic_id: LETTERS,
+        letters: vec![letter],
+        log_start_offset: 0,
+    }
+}
+
+/// Those that a cluster of protocol version 1 stores.
+fn first_counts(counts: GroupCounts) -> GroupCounts {
+    GroupCounts {
+        dropped: 0,
+        redeliveries_nacked: 0,
+        redeliveries_lease_expired: 0,
+        redeliveries_member_lost: 0,
+        redeliveries_released: 0,
+        redeliveries_redriven: 0,
+        ..counts
+    }
 }

@@ -1,6 +1,6 @@
 //! What takes more records, attempts or topics than the model has.
 
-use kelda_proto::{internal::v1::GroupLease, v1::OffsetRange};
+use kelda_proto::internal::v1::GroupLease;
 
 use super::{rig::check_indexes, *};
 
@@ -19,6 +19,55 @@ impl Rig {
             .unwrap()
             .leases
             .remove(0)
+    }
+
+    /// The offsets that a member gets if it asks for so many.
+    pub(super) fn take(&mut self, stream: &MemberStream, records: i64) -> Vec<i64> {
+        let taken = self.group.take(Some(stream), &asking(records, i64::MAX), 1);
+        taken
+            .unwrap()
+            .leases
+            .into_iter()
+            .flat_map(|it| it.offsets)
+            .collect()
+    }
+
+    /// Settles leased records of the first partition in one message.
+    pub(super) fn answer(
+        &mut self,
+        stream: Option<&MemberStream>,
+        offsets: &[i64],
+        how: &Settlement,
+    ) {
+        let settlements = offsets.iter().map(|offset| {
+            let Some(queue::State::Leased { lease, .. }) =
+                self.group.queue.state((partition(0), *offset))
+            else {
+                panic!("{offset} is not leased");
+            };
+            Settlement {
+                lease_id: lease.id,
+                ranges: vec![OffsetRange {
+                    start_offset: *offset,
+                    end_offset: offset + 1,
+                }],
+                ..how.clone()
+            }
+        });
+        let message = settle(settlements.collect());
+        assert_eq!(
+            self.submit(stream, message),
+            Ok(outcome(offsets.len() as i64, false))
+        );
+    }
+
+    /// A record that is appended now, and due after a delay.
+    pub(super) fn scheduled(&self, delay_ms: i64) -> Found {
+        Found {
+            append_time_ms: self.now.wall_ms,
+            deliver_at_ms: Some(self.now.wall_ms + delay_ms),
+            ..Found::default()
+        }
     }
 
     /// Receives records, and settles them.
@@ -99,32 +148,6 @@ fn the_next_coordinator_knows_which_of_the_last_records_died() {
     assert_eq!(rig.throttles(), []);
     rig.work(1, SettleAction::Reject);
     assert_eq!(rig.throttles(), [ThrottleReason::Breaker]);
-}
-
-#[test]
-fn the_fuller_the_table_the_fewer_records_wait_for_their_key() {
-    for (quarters, tracked) in [(1, 100), (2, 50), (3, 32)] {
-        let mut rig = queue_of(0);
-        rig.update(
-            Some(QueueConfig {
-                window_records: Some(50),
-                ..Default::default()
-            }),
-            None,
-        );
-        rig.group.advance(
-            rig.now,
-            TableCapacity::beside(quarters * table::BYTES_MAX / 4),
-        );
-        rig.feed(
-            Found {
-                key: Some(1),
-                ..Found::default()
-            },
-            100,
-        );
-        assert_eq!(rig.group.queue.len(), tracked);
-    }
 }
 
 #[test]
@@ -266,6 +289,7 @@ fn a_queue_without_records_writes_nothing() {
 fn redriven_ranges_are_joined_and_belong_to_the_newest_dead_letter_topic() {
     let redriven = |topic_id, ranges: &[(i64, i64)]| Redriven {
         topic_id,
+        needed_offset: None,
         ranges: ranges
             .iter()
             .map(|&(start_offset, end_offset)| OffsetRange {

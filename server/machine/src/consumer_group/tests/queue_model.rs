@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use kelda_proto::{internal::v1::GroupLease, v1::DeadLetterReason};
 
-use super::*;
+use super::{routing_model::Conduct, *};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
@@ -18,11 +18,17 @@ pub(super) struct Model {
     /// The partition that is asked first.
     pub(super) turn: usize,
     pub(super) counts: GroupCounts,
-    pub(super) gaps: Vec<GroupGap>,
+    /// The lost records that no caller has heard of.
+    pub(super) gaps: BTreeSet<Place>,
     /// Whether each record died that has ended since the last pause.
     pub(super) endings: Vec<bool>,
     /// `None` calls Receive.
     pub(super) callers: Vec<Option<MemberStream>>,
+    /// A number for the session of each caller.
+    pub(super) holders: [usize; 3],
+    pub(super) conducts: [Conduct; 3],
+    /// The caller that gets nothing, so that it can take a suspect.
+    pub(super) draining: Option<usize>,
 }
 
 /// Partition and offset.
@@ -35,6 +41,10 @@ pub(super) struct Job {
     pub(super) attempts: u32,
     /// Its last one.
     pub(super) caller: usize,
+    pub(super) cause: RedeliveryCause,
+    pub(super) is_suspect: bool,
+    /// The holder that has failed it last.
+    pub(super) failed_by: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +66,9 @@ impl Job {
             stage,
             attempts: 0,
             caller: 0,
+            cause: RedeliveryCause::Unspecified,
+            is_suspect: false,
+            failed_by: 0,
         }
     }
 
@@ -113,14 +126,11 @@ impl Model {
 
     pub(super) fn advance(&mut self, now: Now) {
         self.now = now;
-        for (at, job) in self.jobs.clone() {
-            match job.stage {
-                Stage::Leased(_, until_ms) if until_ms <= now.steady_ms => {
-                    self.fail(at, None, DeadLetterReason::LeaseExpired);
-                }
-                Stage::Delayed(until_ms) if until_ms <= now.steady_ms => self.delay(at, 0),
-                _ => {}
-            }
+        (0..3).for_each(|caller| self.expire_leases(caller));
+        for at in
+            self.search(|_, job| matches!(job.stage, Stage::Delayed(ms) if ms <= now.steady_ms))
+        {
+            self.delay(at, 0);
         }
         let mut due =
             self.search(|_, job| job.stage == Stage::Scheduled && job.due_ms() <= now.wall_ms);
@@ -142,16 +152,14 @@ impl Model {
         left.min()
     }
 
-    pub(super) fn is_full(&self, partition: usize, table_capacity: TableCapacity) -> bool {
+    pub(super) fn is_full(&self, partition: usize) -> bool {
+        let window = self.config.window_records();
         let counts = |job: &Job| {
-            job.has_its_turn()
-                || (table_capacity != TableCapacity::Plenty && job.stage != Stage::Cancelled)
+            job.has_its_turn() && (window == 1 || !matches!(job.stage, Stage::Delayed(_)))
         };
-        let count = self
-            .search(|at, job| at.0 == partition && counts(job))
-            .len() as i32;
-        count >= self.config.window_records()
-            || (table_capacity == TableCapacity::Full && count >= 32)
+        self.search(|at, job| at.0 == partition && counts(job))
+            .len() as i32
+            >= window
     }
 
     pub(super) fn read(&mut self, partition: usize, found: Found) {
@@ -180,28 +188,43 @@ impl Model {
         let missed = BTreeSet::from_iter(
             gone.iter()
                 .map(|at| at.1)
-                .chain(self.next[partition]..start),
+                .chain(self.next[partition]..start)
+                .map(|offset| (partition, offset))
+                .filter(|at| {
+                    self.jobs
+                        .get(at)
+                        .is_none_or(|it| it.stage != Stage::Cancelled)
+                }),
         );
         gone.into_iter().for_each(|at| self.remove(at));
         self.next[partition] = self.next[partition].max(start);
         self.counts.skipped += missed.len() as i64;
-        self.gaps.extend(missed.first().map(|first| GroupGap {
-            topic: "t".to_owned(),
-            partition: partition as i32,
-            from_offset: *first,
-            to_offset: start,
-        }));
+        self.gaps.extend(missed);
     }
 
-    pub(super) fn offer(&self, partition: usize) -> Option<Place> {
+    /// Moves to the oldest record of the log. That is forward if the queue has not heard of a trim.
+    pub(super) fn reset(&mut self, partition: usize, start: i64) {
+        let next = std::mem::replace(&mut self.next[partition], start);
+        if start > next {
+            let is_open = |offset: &i64| {
+                self.jobs
+                    .get(&(partition, *offset))
+                    .map_or(*offset >= next, |it| it.stage != Stage::Cancelled)
+            };
+            self.counts.dropped += (0..start).filter(is_open).count() as i64;
+        }
+        self.jobs
+            .retain(|at, _| at.0 != partition || (at.1 < start && start <= next));
+        self.give_turns();
+    }
+
+    /// The ready records of a partition, if one may be leased.
+    pub(super) fn offers(&self, partition: usize) -> Vec<Place> {
         let leased = self
             .search(|at, job| at.0 == partition && job.lease().is_some())
             .len() as i32;
-        let ready = self.search(|at, job| at.0 == partition && job.stage == Stage::Ready);
-        ready
-            .first()
-            .copied()
-            .filter(|_| self.paused.is_none() && leased < self.config.window_records())
+        let is_open = self.paused.is_none() && leased < self.config.window_records();
+        self.search(|at, job| is_open && at.0 == partition && job.stage == Stage::Ready)
     }
 
     /// Makes new leases.
@@ -210,12 +233,15 @@ impl Model {
             .search(|_, job| job.stage == Stage::Ready)
             .len()
             .div_ceil(callers);
+        let most = credit.records.min(part as i64);
         let (mut records, mut bytes) = (0, 0);
-        for partition in [self.turn, 1 - self.turn] {
-            let (id, has_bytes) = (self.lease_id + 1, bytes < credit.bytes);
-            while has_bytes
-                && records < credit.records.min(part as i64)
-                && let Some(at) = self.offer(partition)
+        while records < most
+            && bytes < credit.bytes
+            && let Some((partition, suspects)) = self.route(caller)
+        {
+            let id = self.lease_id + 1;
+            while records < most
+                && let Some(at) = self.offer(caller, partition, suspects)
             {
                 let job = self.jobs[&at];
                 if job
@@ -231,19 +257,31 @@ impl Model {
                 if records > 1 && bytes > credit.bytes {
                     return;
                 }
-                self.check_order(at);
-                self.counts.redeliveries += i64::from(job.attempts > 0);
-                let stage =
-                    Stage::Leased(id, self.now.steady_ms + i64::from(self.config.lease_ms()));
-                *self.job(at) = Job {
-                    stage,
-                    attempts: job.attempts + 1,
-                    caller,
-                    ..job
-                };
-                (self.lease_id, self.turn) = (id, 1 - partition);
+                self.deliver(at, caller, id);
+                if suspects {
+                    return;
+                }
             }
         }
+    }
+
+    fn deliver(&mut self, at: Place, caller: usize, id: u64) {
+        self.check_order(at);
+        let job = self.jobs[&at];
+        let after = |cause| i64::from(job.cause == cause);
+        self.counts.redeliveries += i64::from(job.attempts > 0);
+        self.counts.redeliveries_nacked += after(RedeliveryCause::Nacked);
+        self.counts.redeliveries_lease_expired += after(RedeliveryCause::LeaseExpired);
+        self.counts.redeliveries_member_lost += after(RedeliveryCause::MemberLost);
+        self.counts.redeliveries_released += after(RedeliveryCause::Released);
+        let stage = Stage::Leased(id, self.now.steady_ms + i64::from(self.config.lease_ms()));
+        *self.job(at) = Job {
+            stage,
+            attempts: job.attempts + 1,
+            caller,
+            ..job
+        };
+        (self.lease_id, self.turn) = (id, 1 - at.0);
     }
 
     /// The promise of QUEUE_BY_KEY, said without the stages that keep it.
@@ -278,6 +316,7 @@ impl Model {
                 ..Default::default()
             });
             lease.offsets.push(at.1);
+            lease.push_causes(job.cause);
             lease.attempts.push(job.attempts);
             lease.size_bytes += i64::from(job.found.size_bytes);
             lease.left_ms = lease.left_ms.min(until_ms - self.now.steady_ms);
@@ -309,17 +348,18 @@ impl Model {
                     .map(|at| at.1..at.1 + 1),
             );
         }
-        let (mut accepted, mut is_refused) = (0, ranges.is_empty());
+        let (mut accepted, mut is_refused) = (Vec::new(), ranges.is_empty());
         for offset in ranges.into_iter().flatten() {
             match self.jobs.get(&(partition, offset)) {
                 Some(job) if holds(job) => {
-                    accepted += 1;
+                    accepted.push((partition, offset));
                     self.act((partition, offset), settlement);
                 }
                 job => is_refused |= job.is_some() || offset >= self.next[partition],
             }
         }
-        outcome(accepted, is_refused)
+        self.note_settled(caller, settlement, &accepted);
+        outcome(accepted.len() as i64, is_refused)
     }
 
     pub(super) fn act(&mut self, at: Place, settlement: &Settlement) {
@@ -330,10 +370,16 @@ impl Model {
                 self.remove(at);
                 self.end(false);
             }
-            SettleAction::Nack => self.fail(at, duration_ms, DeadLetterReason::Nacked),
+            SettleAction::Nack => self.fail(
+                at,
+                duration_ms,
+                DeadLetterReason::Nacked,
+                settlement.batch_failed(),
+            ),
             SettleAction::Reject => self.die(at, DeadLetterReason::Rejected),
             SettleAction::Release => {
                 self.job(at).attempts -= 1;
+                self.job(at).cause = RedeliveryCause::Released;
                 self.delay(at, duration_ms.unwrap_or(0));
             }
             SettleAction::Extend => {
@@ -345,11 +391,29 @@ impl Model {
         }
     }
 
-    pub(super) fn fail(&mut self, at: Place, delay_ms: Option<i64>, reason: DeadLetterReason) {
-        let attempts = self.jobs[&at].attempts;
-        if attempts as i32 >= self.config.attempts_max() {
+    pub(super) fn fail(
+        &mut self,
+        at: Place,
+        delay_ms: Option<i64>,
+        reason: DeadLetterReason,
+        is_shared: bool,
+    ) {
+        let Job {
+            attempts,
+            is_suspect,
+            ..
+        } = self.jobs[&at];
+        if attempts as i32 >= self.config.attempts_max() && (is_suspect || !is_shared) {
             return self.die(at, reason);
         }
+        let holder = self.holders[self.jobs[&at].caller];
+        let job = self.job(at);
+        (job.is_suspect, job.failed_by) = (is_suspect || is_shared, holder);
+        job.cause = match reason {
+            DeadLetterReason::Nacked => RedeliveryCause::Nacked,
+            DeadLetterReason::MemberLost => RedeliveryCause::MemberLost,
+            _ => RedeliveryCause::LeaseExpired,
+        };
         let doubled = self.config.retry_delay_ms() * 2_i32.pow(attempts - 1);
         self.delay(
             at,

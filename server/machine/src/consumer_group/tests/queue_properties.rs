@@ -1,13 +1,11 @@
 //! In any history of a queue, each response and each record matches the model.
 
-use kelda_proto::{
-    internal::v1::GroupLease,
-    v1::{DeadLetterReason, OffsetRange},
-};
-use proptest::{collection::vec, option::weighted, prelude::*, sample::select};
+use kelda_proto::internal::v1::GroupLease;
+use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::{
     queue_model::{Job, Model, Place, Stage},
+    queue_steps::{Step, any_config, any_step},
     rig::{check_indexes, records},
     *,
 };
@@ -15,127 +13,6 @@ use crate::consumer_group::queue::{CHUNK_RECORDS, State};
 
 /// Where the logs start: soon their records need a second row.
 const START: i64 = CHUNK_RECORDS - 4;
-
-#[derive(Clone, Debug)]
-enum Step {
-    /// Appends records whose times count from now to a partition, deletes so many, and reads it.
-    Read(usize, Vec<Found>, i64),
-    /// Caller, credit, how many wait, and how many of the last leases did not arrive.
-    Take(usize, Credit, usize, u64),
-    /// Age of a lease, another caller than its own, and a settlement whose offsets count from its first.
-    Settle(usize, Option<usize>, Settlement),
-    /// Time passes, and the wall clock jumps.
-    Pass(i64, i64),
-    /// Partition, and age of a record.
-    Cancel(usize, usize),
-    WriteDeadLetters,
-    /// Another process takes the place of a member, perhaps after that has left.
-    Replace(usize, Option<GroupLeave>),
-    Update(QueueConfig, Option<bool>, TableCapacity),
-    /// Partition, and whether it is forced.
-    Reset(usize, bool),
-    TakeOver(i64),
-}
-
-fn any_ms() -> impl Strategy<Value = i64> {
-    select(&[1, 99, 100, 100, 200, 400][..])
-}
-
-fn any_config() -> impl Strategy<Value = QueueConfig> {
-    let one_of = |values: &'static [i32]| select(values).prop_map(Some);
-    [
-        one_of(&[100, 400, 9000]),
-        one_of(&[1, 2, 3, 5]),
-        one_of(&[0, 50, 100]),
-        one_of(&[150, 999]),
-        one_of(&[1, 3, 6, 99]),
-        one_of(&[0, 2, 100, 100]),
-    ]
-    .prop_map(
-        |[
-            lease_ms,
-            attempts_max,
-            retry_delay_ms,
-            retry_delay_ms_max,
-            window_records,
-            breaker_percent,
-        ]| QueueConfig {
-            lease_ms,
-            attempts_max,
-            retry_delay_ms,
-            retry_delay_ms_max,
-            window_records,
-            breaker_percent,
-        },
-    )
-}
-
-fn any_found() -> impl Strategy<Value = Found> {
-    let times = (weighted(0.25, any_ms()), weighted(0.2, any_ms()));
-    (weighted(0.8, 0..3_u64), 0..5_u32, times).prop_map(
-        |(key, size_bytes, (deliver_at_ms, ttl_ms))| Found {
-            key,
-            size_bytes,
-            append_time_ms: 0,
-            deliver_at_ms,
-            ttl_ms,
-        },
-    )
-}
-
-fn any_settlement() -> impl Strategy<Value = Settlement> {
-    use SettleAction::{Ack, Extend, Nack, Reject, Release};
-    let range = (-1..3_i64, 1..4_i64).prop_map(|(start_offset, count)| OffsetRange {
-        start_offset,
-        end_offset: start_offset + count,
-    });
-    let action = select(&[Ack, Ack, Nack, Nack, Extend, Release, Reject][..]);
-    (action, vec(range, 0..3), weighted(0.3, any_ms())).prop_map(|(action, ranges, duration_ms)| {
-        Settlement {
-            ranges,
-            duration_ms,
-            detail: "why".to_owned(),
-            ..settlement(0, action)
-        }
-    })
-}
-
-fn any_step() -> impl Strategy<Value = Step> {
-    let read = (0..2_usize, vec(any_found(), 0..5), weighted(0.15, 1..5_i64));
-    let credit = (1..6_i64, 1..14_i64).prop_map(|(records, bytes)| Credit { records, bytes });
-    let take = (
-        0..3_usize,
-        credit,
-        1..3_usize,
-        select(&[0_u64, 0, 0, 1, 9][..]),
-    );
-    let settle = (0..3_usize, weighted(0.15, 0..3_usize), any_settlement());
-    let leave = select(vec![None, Some(GroupLeave::default()), Some(STALLED)]);
-    let table_capacity = select(
-        &[
-            TableCapacity::Plenty,
-            TableCapacity::Little,
-            TableCapacity::Full,
-        ][..],
-    );
-    let update = (
-        any_config(),
-        weighted(0.7, prop::bool::weighted(0.2)),
-        table_capacity,
-    );
-    prop_oneof![
-        10 => read.prop_map(|(at, new, gone)| Step::Read(at, new, gone.unwrap_or(0))),
-        14 => take.prop_map(|(caller, credit, callers, lost)| Step::Take(caller, credit, callers, lost)),
-        14 => settle.prop_map(|(age, caller, it)| Step::Settle(age, caller, it)),
-        8 => (any_ms(), weighted(0.1, -1..=1_i64)).prop_map(|(ms, hours)| Step::Pass(ms, hours.unwrap_or(0) * HOUR_MS)),
-        4 => (0..2_usize, 0..3_usize).prop_map(|(at, age)| Step::Cancel(at, age)),
-        2 => Just(Step::WriteDeadLetters),
-        2 => (1..3_usize, leave).prop_map(|(caller, leave)| Step::Replace(caller, leave)),
-        3 => update.prop_map(|(config, paused, table_capacity)| Step::Update(config, paused, table_capacity)),
-        1 => (0..2_usize, any::<bool>()).prop_map(|(at, force)| Step::Reset(at, force)),
-        2 => (-1..=1_i64).prop_map(|hours| Step::TakeOver(hours * HOUR_MS)),
-    ]
-}
 
 struct Run {
     rig: Rig,
@@ -148,8 +25,8 @@ struct Run {
 }
 
 impl Run {
-    fn new(mode: GroupMode, config: QueueConfig) -> Self {
-        let mut rig = Rig::new(mode, 2);
+    fn new(protocol: u32, mode: GroupMode, config: QueueConfig) -> Self {
+        let mut rig = Rig::speaking(protocol, mode, 2);
         rig.update(Some(config), None);
         let callers = vec![
             None,
@@ -164,6 +41,7 @@ impl Run {
             next: [START; 2],
             lease_id: rig.group.lease_id,
             callers,
+            holders: [0, 1, 2],
             ..Model::default()
         };
         Self {
@@ -204,9 +82,9 @@ impl Run {
                 }
                 self.replace(caller, leave == Some(GroupLeave::default()));
             }
-            Step::Update(config, paused, table_capacity) => {
+            Step::Update(config, paused, other_bytes) => {
                 self.rig.update(Some(config), paused);
-                (self.model.config, self.rig.table_capacity) = (config, table_capacity);
+                (self.model.config, self.rig.other_bytes) = (config, other_bytes);
                 if let Some(paused) = paused {
                     self.model.paused = paused.then_some(ThrottleReason::Paused);
                     self.model.endings.clear();
@@ -220,15 +98,11 @@ impl Run {
     }
 
     fn read(&mut self, at: usize) {
-        let (id, log, table_capacity) = (
-            partition(at as i32),
-            &self.logs[at],
-            self.rig.table_capacity,
-        );
+        let (id, log) = (partition(at as i32), &self.logs[at]);
         let (group, model, end) = (&mut self.rig.group, &mut self.model, log.len() as i64);
         group.observe(id, self.starts[at]..end);
         model.trim(at, self.starts[at]);
-        let wants = |model: &Model| model.next[at] < end && !model.is_full(at, table_capacity);
+        let wants = |model: &Model| model.next[at] < end && !model.is_full(at);
         let from = model.next[at];
         let asked = group.to_read(partition(0)).find(|it| it.0 == id);
         assert_eq!(asked, wants(model).then_some((id, "t", from)));
@@ -265,19 +139,31 @@ impl Run {
 
     fn take(&mut self, caller: usize, credit: Credit, callers: usize, lost: u64) {
         let (group, model) = (&mut self.rig.group, &mut self.model);
-        let (had_offer, expired, newest) =
-            (group.has_offer(), group.counts().expired, model.lease_id);
+        let (before, newest) = ((group.counts().expired, group.draining), model.lease_id);
         let take = GroupTake {
             last_lease_id: newest - lost,
             ..asking(credit.records, credit.bytes)
         };
-        let taken = group
-            .take(model.callers[caller].as_ref(), &take, callers)
-            .unwrap();
-        assert!(
-            !had_offer || taken != Default::default() || group.counts().expired > expired,
-            "an offer is empty"
-        );
+        let stream = model.callers[caller].as_ref();
+        let had_offer = group.has_offer_for(stream, &take);
+        assert!(!had_offer || group.has_offer());
+        let mut taken = group.take(stream, &take, callers).unwrap();
+        if taken == Default::default() {
+            assert_eq!(
+                had_offer,
+                (group.counts().expired, group.draining) != before,
+                "an offer is empty"
+            );
+            assert!(!group.has_offer_for(stream, &take), "its caller would spin");
+        } else {
+            assert!(
+                had_offer || (lost > 0 && group.lease_id == newest),
+                "a caller is not woken"
+            );
+        }
+        for lease in &mut taken.leases {
+            lease.causes.resize(lease.offsets.len(), 0);
+        }
         let mut expected = model.leases(caller, take.last_lease_id, credit);
         if caller == 0 || expected.is_empty() {
             model.take(caller, credit, callers);
@@ -291,7 +177,11 @@ impl Run {
             );
         }
         assert_eq!(taken.leases, expected);
-        assert_eq!(taken.gaps, std::mem::take(&mut model.gaps));
+        model.note_take(caller, !expected.is_empty());
+        let gaps = taken.gaps.iter().flat_map(|it| {
+            (it.from_offset..it.to_offset).map(|offset| (it.partition as usize, offset))
+        });
+        assert_eq!(BTreeSet::from_iter(gaps), std::mem::take(&mut model.gaps));
         self.leases
             .extend(expected.into_iter().map(|it| (caller, it)));
     }
@@ -329,7 +219,7 @@ impl Run {
         }
         if at.1 < self.model.next[at.0] {
             self.model.remove(at);
-        } else if job.is_none() && self.rig.table_capacity == TableCapacity::Full {
+        } else if job.is_none() && self.rig.other_bytes == TABLE_FULL_BYTES {
             return assert_eq!(response, Err(Refusal::TABLE_FULL));
         } else {
             self.model
@@ -372,22 +262,13 @@ impl Run {
             self.rig.submit(Some(&old), settle(Vec::new())),
             Err(Refusal::Fenced)
         );
-        for at in self
-            .model
-            .search(|_, job| job.caller == caller && job.lease().is_some())
-        {
-            if releases {
-                self.model.act(at, &settlement(0, SettleAction::Release));
-            } else {
-                self.model.fail(at, None, DeadLetterReason::MemberLost);
-            }
-        }
+        self.model.end_session(caller, releases);
     }
 
     fn reset(&mut self, at: usize, force: bool) {
         let reset = ResetOffsetsRequest {
             force,
-            ..Default::default()
+            ..forced_reset(Some(Boundary::Earliest))
         };
         let response = self
             .rig
@@ -395,8 +276,7 @@ impl Run {
             .reset(&reset, &[(partition(at as i32), self.starts[at])]);
         assert_eq!(response.err(), (!force).then_some(Refusal::Active));
         if force {
-            self.model.jobs.retain(|it, _| it.0 != at);
-            self.model.next[at] = self.starts[at];
+            self.model.reset(at, self.starts[at]);
             (1..3).for_each(|caller| self.replace(caller, true));
         }
     }
@@ -405,14 +285,23 @@ impl Run {
         self.rig.take_over(ahead_ms);
         self.model = Model {
             turn: 0,
-            gaps: Vec::new(),
+            gaps: BTreeSet::new(),
+            conducts: Default::default(),
+            draining: None,
             ..self.committed.clone()
         };
+        if self.rig.catalog.protocol() == protocol::FIRST {
+            self.model.counts = first_counts(self.model.counts);
+            for job in self.model.jobs.values_mut() {
+                (job.cause, job.is_suspect, job.failed_by) = Default::default();
+            }
+        }
         for stream in self.model.callers.iter().flatten() {
             self.rig.group.begin_watch(stream, false).unwrap();
         }
         // The time that is left depends on when each row was written; `stored.rs` has its rules.
-        for (job, (_, record)) in self.model.jobs.values_mut().zip(records(&self.rig.group)) {
+        for (at, job) in &mut self.model.jobs {
+            let record = self.rig.group.queue.record((partition(at.0 as i32), at.1));
             if let Stage::Leased(_, end_ms) | Stage::Delayed(end_ms) = &mut job.stage
                 && let State::Leased { until_ms, .. } | State::Delayed { until_ms } = record.state
             {
@@ -424,22 +313,32 @@ impl Run {
 
     fn compare(&self) {
         let (group, model) = (&self.rig.group, &self.model);
-        let found = records(group).into_iter().map(|((id, offset), record)| {
-            let stage = match record.state {
-                State::Cancelled => Stage::Cancelled,
-                State::Scheduled => Stage::Scheduled,
-                State::Blocked => Stage::Waiting,
-                State::Ready => Stage::Ready,
-                State::Leased { lease, until_ms } => Stage::Leased(lease.id, until_ms),
-                State::Delayed { until_ms } => Stage::Delayed(until_ms),
-                State::Dead(death) => Stage::Dead(death.reason),
-            };
-            ((id.number.index(), offset), stage, record.attempts)
-        });
+        let found = records(group)
+            .into_iter()
+            .filter_map(|((id, offset), record)| {
+                let is_suspect = record.past().is_suspect;
+                let stage = match record.state {
+                    // Only retention sees these.
+                    State::Unread => return None,
+                    State::Cancelled => Stage::Cancelled,
+                    State::Scheduled => Stage::Scheduled,
+                    State::Blocked => Stage::Waiting,
+                    State::Ready => Stage::Ready,
+                    State::Leased { lease, until_ms } => Stage::Leased(lease.id, until_ms),
+                    State::Delayed { until_ms } => Stage::Delayed(until_ms),
+                    State::Dead(death) => Stage::Dead(death.reason),
+                };
+                Some((
+                    (id.number.index(), offset),
+                    stage,
+                    record.attempts,
+                    is_suspect,
+                ))
+            });
         let expected = model
             .jobs
             .iter()
-            .map(|(at, job)| (*at, job.stage, job.attempts));
+            .map(|(at, job)| (*at, job.stage, job.attempts, job.is_suspect));
         assert_eq!(Vec::from_iter(found), Vec::from_iter(expected));
         assert_eq!(
             (group.counts(), group.paused()),
@@ -448,7 +347,7 @@ impl Run {
         assert_eq!(group.next_deadline_ms(), model.deadline_ms());
         assert_eq!(
             group.has_offer(),
-            !model.gaps.is_empty() || model.offer(0).or(model.offer(1)).is_some()
+            !model.gaps.is_empty() || (0..2).any(|it| !model.offers(it).is_empty())
         );
         check_indexes(group);
     }
@@ -458,10 +357,11 @@ proptest! {
     #[test]
     fn a_queue_delivers_and_settles_as_a_list_that_is_searched(
         mode in select(&[GroupMode::Queue, GroupMode::QueueByKey][..]),
+        protocol in select(&[protocol::FIRST, protocol::SECOND, protocol::SECOND][..]),
         config in any_config(),
         steps in vec((any_step(), prop::bool::weighted(0.4)), 1..90),
     ) {
-        let mut run = Run::new(mode, config);
+        let mut run = Run::new(protocol, mode, config);
         for (step, commits) in steps {
             run.step(step);
             run.compare();
@@ -470,6 +370,9 @@ proptest! {
                 run.committed = run.model.clone();
             }
         }
+        run.rig.upgrade();
+        run.rig.commit();
+        run.compare();
         run.rig.delete();
     }
 }

@@ -14,7 +14,8 @@ pub(super) struct Rig {
     pub(super) group: ConsumerGroup,
     pub(super) catalog: Catalog,
     pub(super) now: Now,
-    pub(super) table_capacity: TableCapacity,
+    /// Bytes of the other consumer groups in its table.
+    pub(super) other_bytes: usize,
     table: Table,
 }
 
@@ -23,12 +24,12 @@ impl Rig {
     pub(super) fn empty(partitions: i32) -> Self {
         let mut rig = Self {
             group: ConsumerGroup::default(),
-            catalog: catalog(1, &[("t", 1, partitions)]),
+            catalog: catalog(1, protocol::SECOND, &[("t", 1, partitions)]),
             now: Now {
                 steady_ms: 0,
                 wall_ms: 1 << 40,
             },
-            table_capacity: TableCapacity::Plenty,
+            other_bytes: 0,
             table: Table::default(),
         };
         rig.pass(0);
@@ -37,7 +38,13 @@ impl Rig {
 
     /// With a consumer group of all topics that start with "t".
     pub(super) fn new(mode: GroupMode, partitions: i32) -> Self {
+        Self::speaking(protocol::SECOND, mode, partitions)
+    }
+
+    /// As [`Rig::new`], in a cluster of this protocol version.
+    pub(super) fn speaking(protocol: u32, mode: GroupMode, partitions: i32) -> Self {
         let mut rig = Self::empty(partitions);
+        rig.catalog = catalog(1, protocol, &[("t", 1, partitions)]);
         rig.open(&terms(mode)).unwrap();
         rig.commit();
         rig
@@ -61,14 +68,39 @@ impl Rig {
     }
 
     pub(super) fn set_topics(&mut self, topics: &[Topic]) {
-        self.catalog = catalog(self.catalog.version() + 1, topics);
+        self.catalog = catalog(self.catalog.version() + 1, self.catalog.protocol(), topics);
         self.group.follow(&self.catalog);
     }
 
     pub(super) fn pass(&mut self, ms: i64) {
         self.now.steady_ms += ms;
         self.now.wall_ms += ms;
-        self.group.advance(self.now, self.table_capacity);
+        self.group.advance(self.now, self.table_bytes());
+    }
+
+    pub(super) fn table_bytes(&self) -> usize {
+        self.other_bytes + self.table.bytes()
+    }
+
+    /// The last node has come with protocol version 2.
+    pub(super) fn upgrade(&mut self) {
+        let topic = ("t", 1, self.group.partitions().len() as i32);
+        self.catalog = catalog(self.catalog.version() + 1, protocol::SECOND, &[topic]);
+        self.group.follow(&self.catalog);
+    }
+
+    /// Of a record of the first partition.
+    pub(super) fn state(&self, offset: i64) -> RecordState {
+        self.group
+            .describe_record(partition(0), offset)
+            .unwrap()
+            .state()
+    }
+
+    pub(super) fn write_dead_letters(&mut self) -> Vec<Dead> {
+        let dead = Vec::from_iter(self.group.dead(partition(0)));
+        self.group.dead_letters_written(Ok(&dead));
+        dead
     }
 
     /// Adds a member that stays connected.
@@ -118,15 +150,21 @@ impl Rig {
         self.table.rows("group").cloned().unwrap_or_default()
     }
 
-    /// Writes the changes. Then the rows must give the same state by any clock, and nothing more is to be written.
-    pub(super) fn commit(&mut self) {
+    /// Writes the changes, and returns the number of rows.
+    pub(super) fn write(&mut self) -> usize {
         self.group.tick(rack_of);
         let write = TableWrite {
             group: "group".to_owned(),
             rows: self.group.changes(),
         };
+        assert_eq!(protocol::check(&write, self.catalog.protocol()), Ok(()));
         self.table.apply(&write).unwrap();
-        let wall_ms = self.now.wall_ms + (write.rows.len() as i64 % 3 - 1) * HOUR_MS;
+        write.rows.len()
+    }
+
+    /// Writes the changes. Then the rows must give the same state by any clock, and nothing more is to be written.
+    pub(super) fn commit(&mut self) {
+        let wall_ms = self.now.wall_ms + (self.write() as i64 % 3 - 1) * HOUR_MS;
         let mut restored = ConsumerGroup::restore(
             &self.rows(),
             Now {
@@ -143,6 +181,48 @@ impl Rig {
         }
         assert_eq!(lasting(&restored), lasting(&self.group));
         assert_eq!(summary(&self.rows()), self.group.summary());
+        self.check_outline();
+    }
+
+    pub(super) fn outline(&self) -> Outline {
+        Outline::of(&self.rows(), self.now.wall_ms, &self.catalog).unwrap()
+    }
+
+    /// An outline must say what a search of the whole consumer group finds.
+    fn check_outline(&self) {
+        let (outline, group, records) = (self.outline(), &self.group, records(&self.group));
+        assert_eq!(
+            (outline.is_queue(), outline.paused()),
+            (group.is_queue(), group.paused())
+        );
+        if !group.settings.is_version_2 && !records.is_empty() {
+            return assert!(outline.must_run() && outline.needed().all(|it| it.1.is_none()));
+        }
+        assert_eq!(
+            outline.must_run(),
+            !group.is_idle() || group.next_deadline_ms() == Some(0)
+        );
+        assert_eq!(outline.needed().count(), group.partitions().len());
+        for ((id, needed), (_, position)) in outline.needed().zip(outline.positions()) {
+            let unsettled = records
+                .iter()
+                .filter(|(at, _)| at.0 == id)
+                .map(|(at, _)| at.1);
+            assert_eq!(
+                needed,
+                group.partitions[&id]
+                    .next()
+                    .map(|it| unsettled.fold(it, i64::min))
+            );
+            // It does not know the end of the log.
+            let whole = group.position(id);
+            let unread = whole.end_offset - position.end_offset;
+            assert_eq!(
+                (position.offset, position.lag_records + unread),
+                (whole.offset, whole.lag_records)
+            );
+            assert_eq!(position.lag_ms, whole.lag_ms.or(Some(0)));
+        }
     }
 
     /// Loses what is not committed. The caller lets it follow a catalog.
@@ -184,7 +264,18 @@ pub(super) fn records(group: &ConsumerGroup) -> Vec<(At, Record)> {
 /// All that must outlast a coordinator, except for the ends of leases and delays.
 fn lasting(group: &ConsumerGroup) -> impl PartialEq + Debug {
     let mut records = records(group);
+    let mut positions = Vec::from_iter(
+        group
+            .partitions
+            .values()
+            .map(|it| (&it.topic, it.stored.clone())),
+    );
+    let is_version_2 = group.settings.is_version_2;
+    for (_, position) in positions.iter_mut().filter(|_| !is_version_2) {
+        (position.lost_records, position.history_offset) = (0, 0);
+    }
     for (_, record) in &mut records {
+        record.past.take_if(|_| !is_version_2);
         if let State::Leased { until_ms, .. } | State::Delayed { until_ms } = &mut record.state {
             *until_ms = 0;
         }
@@ -193,7 +284,9 @@ fn lasting(group: &ConsumerGroup) -> impl PartialEq + Debug {
         (&group.settings, &group.redriven),
         (
             group.exists().then_some((group.epoch, group.lease_id)),
-            group.counts,
+            first_counts(group.counts),
+            is_version_2.then_some((group.counts, &group.history, group.wake_ms)),
+            format!("{:?}", group.usage),
             group.deaths,
         ),
         Vec::from_iter(
@@ -202,7 +295,7 @@ fn lasting(group: &ConsumerGroup) -> impl PartialEq + Debug {
                 .values()
                 .map(|it| (&it.stored, &it.partitions)),
         ),
-        Vec::from_iter(group.partitions.values().map(|it| (&it.topic, &it.stored))),
+        positions,
         Vec::from_iter(group.revoking.keys()),
         records,
     )
@@ -213,12 +306,12 @@ pub(super) fn check_indexes(group: &ConsumerGroup) {
     let (queue, records) = (&group.queue, records(group));
     assert_eq!(queue.len(), records.len());
     let (mut timers, mut scheduled, mut dead, mut ready) = (vec![], vec![], vec![], vec![]);
-    let mut emptied = queue.clone();
+    let (mut emptied, mut ahead) = (queue.clone(), 0);
     for (id, _) in group.partitions() {
         let mut tally = Tally::default();
         for (at, record) in records.iter().filter(|(at, _)| at.0 == id) {
             match record.state {
-                State::Cancelled => {}
+                State::Cancelled | State::Unread => ahead += 1,
                 State::Blocked => tally.blocked += 1,
                 State::Scheduled => {
                     tally.scheduled += 1;
@@ -246,11 +339,20 @@ pub(super) fn check_indexes(group: &ConsumerGroup) {
         }
         assert_eq!(queue.tally(id), tally);
         assert_eq!(
-            queue.first_ready(id),
+            queue.first_ready(id).map(|it| (id, it.1)).min(),
             ready.iter().copied().find(|at| at.0 == id)
         );
         emptied.clear(id);
     }
+    assert_eq!(queue.read_count() + ahead, records.len());
+    assert_eq!(
+        queue.has_ready_suspects(),
+        ready.iter().any(|at| queue.record(*at).past().is_suspect)
+    );
+    let letters = records
+        .iter()
+        .filter_map(|(at, it)| Some((it.past().letter?, *at)));
+    assert!(queue.letters().eq(BTreeSet::from_iter(letters)));
     assert_eq!(queue.ready_count(), ready.len());
     assert_eq!(queue.first_timer(), timers.into_iter().min());
     assert_eq!(queue.first_scheduled(), scheduled.into_iter().min());

@@ -58,6 +58,10 @@ fn the_keys_of_rows_are_frozen() {
         b"\x05\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\0\0\0\x20",
     ];
     assert_eq!(Vec::from_iter(some_rows().into_keys()), keys);
+    assert_eq!(
+        [Key::Redriven.encode(), Key::History.encode()].concat(),
+        [6, 7]
+    );
 }
 
 #[test]
