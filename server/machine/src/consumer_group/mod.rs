@@ -94,8 +94,9 @@ pub struct ConsumerGroup {
     dead_letter_failure: Option<String>,
     redriven: Redriven,
     history: GroupHistory,
-    /// As in its row.
+    /// These two as in their row.
     wake_ms: Option<i64>,
+    letter_offset: Option<i64>,
     /// The holder that gets no more records, so that it can take a suspect alone.
     draining: Option<u64>,
     changed: BTreeSet<Key>,

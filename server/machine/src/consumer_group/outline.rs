@@ -81,7 +81,11 @@ impl Outline {
     /// Each partition with the first offset that the consumer group may still need. `None`: its oldest record.
     pub fn needed(&self) -> impl Iterator<Item = (PartitionId, Option<i64>)> {
         self.group.partitions.iter().map(|(id, it)| {
-            let unsettled = it.stored.summary.map_or(i64::MAX, |it| it.first_offset);
+            let unsettled = it
+                .stored
+                .summary
+                .and_then(|it| it.first_offset)
+                .unwrap_or(i64::MAX);
             (
                 *id,
                 it.next()
@@ -89,6 +93,11 @@ impl Outline {
                     .map(|next| next.min(unsettled)),
             )
         })
+    }
+
+    /// The first record of the dead-letter topic that the queue still reads.
+    pub fn needed_letter(&self) -> Option<(PartitionId, i64)> {
+        Some((self.group.letter_partition(), self.group.letter_offset?))
     }
 
     /// Number of these offsets of a dead-letter topic that are not redriven.
@@ -131,7 +140,9 @@ impl ConsumerGroup {
         let wake_ms = is_busy
             .then_some(0)
             .or(self.queue.first_scheduled().map(|it| it.0));
-        if std::mem::replace(&mut self.wake_ms, wake_ms) != wake_ms {
+        let now = (wake_ms, self.needed_letter_offset());
+        if (self.wake_ms, self.letter_offset) != now {
+            (self.wake_ms, self.letter_offset) = now;
             self.changed.insert(Key::Counters);
         }
     }

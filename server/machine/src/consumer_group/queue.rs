@@ -19,6 +19,8 @@ use super::{Death, PartitionId};
 
 /// Offsets that share a row. A change rewrites its row, and a row costs as much as some records.
 pub(super) const CHUNK_RECORDS: i64 = 32;
+/// Records that a summary passes over.
+const SEARCH_RECORDS_MAX: usize = 10_000;
 
 /// Partition and offset of a record.
 pub(super) type At = (PartitionId, i64);
@@ -343,7 +345,12 @@ impl Queue {
 
     /// `None` if the partition has no records.
     pub(super) fn summary(&self, id: PartitionId) -> Option<QueueSummary> {
-        let ((_, first_offset), _) = self.range(id, 0..i64::MAX).next()?;
+        self.range(id, 0..i64::MAX).next()?;
+        // Each write asks, so the search is short. Too low an offset only keeps more of the log.
+        let first = (0..)
+            .zip(self.range(id, 0..i64::MAX))
+            .find(|(passed, (_, it))| it.needs_log() || *passed == SEARCH_RECORDS_MAX);
+        let first_offset = first.map(|(_, (at, _))| at.1);
         let due = self.due.range((id, 0)..(id, i64::MAX)).next();
         Some(QueueSummary {
             first_offset,

@@ -49,8 +49,7 @@ impl ConsumerGroup {
             self.changed.insert(Key::Redriven);
         }
         if all.topic_id == self.redriven.topic_id {
-            // The record before it may have its headers.
-            all.needed_offset = self.queue.letters().next().map(|(letter, _)| letter - 1);
+            all.needed_offset = self.needed_letter_offset();
         }
         Ok(all)
     }
@@ -158,6 +157,11 @@ impl ConsumerGroup {
         if !is_there && catalog.version() >= self.catalog_version() {
             self.lose_letters(i64::MAX);
         }
+    }
+
+    pub(super) fn needed_letter_offset(&self) -> Option<i64> {
+        // The record before it may have its headers.
+        self.queue.letters().next().map(|(letter, _)| letter - 1)
     }
 
     pub(super) fn letter_partition(&self) -> PartitionId {

@@ -37,7 +37,7 @@ impl ConsumerGroup {
         Ok(meant.map(|(id, topic)| (id, topic.to_owned())).collect())
     }
 
-    /// Moves to these offsets, in those of the partitions that it still has.
+    /// Moves to these offsets, in those of the partitions that it still has. It must have observed where their logs start.
     pub fn reset(
         &mut self,
         reset: &ResetOffsetsRequest,
@@ -81,15 +81,16 @@ impl ConsumerGroup {
     ) -> OffsetReset {
         let partition = &self.partitions[&id];
         let from_offset = partition.stored.offset.map(|_| self.position(id).offset);
-        let next = partition.next().unwrap_or(to_offset);
+        let next = partition.next().unwrap_or(0);
         // One old retry keeps `from_offset` far behind the records that the operator sees being done.
         let repeats_records =
             (self.queue.range(id, to_offset..next).count() as i64) < next - to_offset;
+        let is_repeat = to_offset == partition.stored.reset_offset;
         let is_back = match boundary {
             // Retried dead letters may lie before the oldest record.
             Some(Boundary::Earliest) => to_offset <= next,
             Some(_) => false,
-            None => repeats_records || Some(to_offset) <= from_offset,
+            None => is_repeat || repeats_records || Some(to_offset) <= from_offset,
         };
         let mut planned = OffsetReset {
             topic: partition.topic.clone(),
@@ -136,11 +137,7 @@ impl ConsumerGroup {
         let to_offset = planned.to_offset;
         let next = self.partitions[&id].next();
         self.forget_from(id, to_offset);
-        self.remember(
-            id,
-            next.unwrap_or(to_offset)..to_offset,
-            RecordState::Dropped,
-        );
+        self.remember(id, next.unwrap_or(0)..to_offset, RecordState::Dropped);
         for at in self.queue.offsets(id, 0..i64::MAX) {
             if at.1 >= to_offset {
                 self.rewind(at);
@@ -152,9 +149,11 @@ impl ConsumerGroup {
         }
         add_to_counter(&mut self.counts_mut().dropped, planned.dropped_records);
         self.store_offset(id, to_offset, "");
+        let has_kept = planned.kept_records > 0 && self.settings.is_version_2;
         let position = self.position_mut(id);
         position.history_offset =
             next.map_or(to_offset, |_| position.history_offset.min(to_offset));
+        position.reset_offset = if has_kept { to_offset } else { 0 };
         self.note_unread(id);
     }
 }

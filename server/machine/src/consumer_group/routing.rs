@@ -180,10 +180,9 @@ impl ConsumerGroup {
             if self.first_held(taker.holder).is_none() {
                 return Some(Offer::Records(suspects));
             }
-            if self
-                .draining
-                .is_none_or(|it| it == taker.holder || self.first_held(it).is_none())
-            {
+            if self.draining.is_none_or(|it| {
+                it == taker.holder || self.first_held(it).is_none() || self.holds_suspect(it)
+            }) {
                 return Some(Offer::Drain);
             }
         }
@@ -295,7 +294,14 @@ impl ConsumerGroup {
 
     /// Records that were scheduled, blocked or delayed may be ready beyond the window.
     pub(super) fn is_window_open(&self, id: PartitionId) -> bool {
-        self.queue.tally(id).leased < self.config().window_records().into()
+        let tally = self.queue.tally(id);
+        // The row of a record grows when it fails, and a full table must keep space for the other consumer groups.
+        let delayed = if self.is_table_full() && self.is_budget_full() {
+            tally.delayed
+        } else {
+            0
+        };
+        tally.leased + delayed < self.config().window_records().into()
     }
 
     /// Each call of Receive stands for a worker that holds nothing.

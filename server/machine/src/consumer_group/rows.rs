@@ -114,6 +114,7 @@ fn as_version_1(mut row: Row) -> Option<Row> {
                 it.lost_records,
                 it.lost_end_offset,
                 it.history_offset,
+                it.reset_offset,
                 it.summary,
             ) = Default::default();
         }
@@ -195,6 +196,7 @@ impl ConsumerGroup {
                 deaths: self.deaths as u64,
                 earlier_deaths: (self.deaths >> u64::BITS) as u64,
                 wake_ms: self.wake_ms,
+                letter_offset: self.letter_offset,
             }),
             Key::Member(id) => Row::Member(self.members.get(id)?.stored.clone()),
             Key::Position(id) => Row::Position(self.partitions.get(id)?.stored.clone()),
@@ -300,7 +302,7 @@ impl ConsumerGroup {
         (self.epoch, self.lease_id, self.counts) = (counters.epoch, counters.lease_id, counts);
         self.deaths =
             u128::from(counters.earlier_deaths) << u64::BITS | u128::from(counters.deaths);
-        self.wake_ms = counters.wake_ms;
+        (self.wake_ms, self.letter_offset) = (counters.wake_ms, counters.letter_offset);
         Ok(Key::Counters)
     }
 

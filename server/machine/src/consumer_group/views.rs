@@ -90,7 +90,7 @@ impl ConsumerGroup {
                 topic_id: id.topic.0,
                 partition: id.number.0,
                 epoch: partition.stored.epoch,
-                offset: partition.stored.offset,
+                offset: self.committed(*id),
                 metadata: partition.stored.metadata.clone(),
             }
         };
@@ -143,12 +143,13 @@ impl ConsumerGroup {
         self.position_with(id, self.queue.summary(id))
     }
 
-    /// The committed offset of one of its partitions, in the mode LOG.
+    /// The committed offset of one of its partitions, in the mode LOG. Without one, the first offset that it has lost, so that
+    /// the next owner hears of the gap.
     pub fn committed(&self, id: PartitionId) -> Option<i64> {
-        self.partitions[&id]
-            .stored
-            .offset
-            .filter(|_| !self.is_queue())
+        let stored = &self.partitions[&id].stored;
+        let lost_end = stored.lost_end_offset.filter(|_| stored.lost_records > 0);
+        let first_lost = lost_end.map(|end| (end - stored.lost_records).max(0));
+        stored.offset.or(first_lost).filter(|_| !self.is_queue())
     }
 
     pub(super) fn position_with(

@@ -95,20 +95,27 @@ impl GroupsTopic {
         let mut settled = wanted();
         while directory.changed().await.is_ok() {
             let before = std::mem::replace(&mut settled, wanted());
-            while settled > before
-                && let Some(name) = self.lacking_replicas().pop()
-            {
-                let change = UpdateTopicRequest {
-                    name,
-                    replication_factor: self.topics.default_replication_factor(),
-                    ..Default::default()
-                };
-                if let Err(error) = self.topics.update_topic(change).await {
-                    tracing::warn!(%error, "cannot give consumer groups more replicas yet");
-                    sleep(RETRY).await;
-                }
+            while settled > before && !self.add_replicas().await {
+                sleep(RETRY).await;
             }
         }
+    }
+
+    /// Returns whether all topics have taken the change.
+    async fn add_replicas(&self) -> bool {
+        let mut is_done = true;
+        for name in self.lacking_replicas() {
+            let change = UpdateTopicRequest {
+                name,
+                replication_factor: self.topics.default_replication_factor(),
+                ..Default::default()
+            };
+            if let Err(error) = self.topics.update_topic(change).await {
+                tracing::warn!(%error, "cannot give consumer groups more replicas yet");
+                is_done = false;
+            }
+        }
+        is_done
     }
 
     /// The topics of consumer groups that have fewer replicas than a new one would get.

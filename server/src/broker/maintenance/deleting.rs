@@ -17,18 +17,22 @@ use crate::{
         produce::backlog::{BacklogGate, is_filling},
         read::remote::offset,
     },
+    machine::topic_config::Effective,
     storage::Search,
     types::{Offset, lock::Locked as _},
 };
 
 /// A queue gives a long backlog up in rounds of some seconds. After so many, the other logs have their turn.
 const ROUNDS_MAX: usize = 10;
-/// Pause between two checks of the logs that are filling up.
+/// Pause between two checks of the logs that are filling up. It doubles while they free nothing.
 const FILLING_INTERVAL: Duration = Duration::from_millis(100);
+const FILLING_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
 /// A log that this node leads, and the records that it may delete.
 pub(super) struct Candidate<'a> {
     log: &'a Log,
+    /// The configuration that has chosen them.
+    config: Effective,
     deletion: Deletion,
 }
 
@@ -43,6 +47,7 @@ impl<'a> Candidate<'a> {
         let (start, end) = (log.bounds().log_start, by_age.max(by_size));
         (end > start).then(|| Self {
             log,
+            config: topic.config,
             deletion: Deletion {
                 topic: log.topic.clone(),
                 topic_id: topic.topic.id.0,
@@ -70,11 +75,11 @@ impl<'a> Candidate<'a> {
         let trimmed = log.trim(end).await;
         match &trimmed {
             Err(error) => {
-                tracing::warn!(topic = log.topic, partition = log.number.0, %error, "retention failed")
+                tracing::warn!(topic = log.topic, partition = log.number.0, %error, "retention failed");
             }
             Ok(()) if self.deletion.keep_until_settled => {}
             Ok(()) => {
-                tracing::info!(topic = log.topic, partition = log.number.0, log_start = %end, "deleted old records")
+                tracing::info!(topic = log.topic, partition = log.number.0, log_start = %end, "deleted old records");
             }
         }
         trimmed.is_ok()
@@ -94,7 +99,11 @@ pub(super) fn logs(topic: &TopicHandle) -> Vec<&Log> {
 }
 
 /// Trims the logs. The caller purges them.
-pub(super) async fn delete(consumer_groups: &ConsumerGroups, mut candidates: Vec<Candidate<'_>>) {
+pub(super) async fn delete(
+    directory: &watch::Receiver<Arc<Directory>>,
+    consumer_groups: &ConsumerGroups,
+    mut candidates: Vec<Candidate<'_>>,
+) {
     for _ in 0..ROUNDS_MAX {
         if candidates.is_empty() {
             return;
@@ -108,7 +117,19 @@ pub(super) async fn delete(consumer_groups: &ConsumerGroups, mut candidates: Vec
         };
         let mut overtaking = Vec::new();
         for (mut candidate, hold) in std::mem::take(&mut candidates).into_iter().zip(holds) {
-            let Candidate { log, deletion } = &candidate;
+            let Candidate {
+                log,
+                config,
+                deletion,
+            } = &candidate;
+            // An operator may have raised the retention meanwhile.
+            if !directory
+                .borrow()
+                .topic(&log.topic)
+                .is_ok_and(|it| it.config == *config)
+            {
+                continue;
+            }
             let unheld = if deletion.keep_until_settled {
                 deletion.start_offset
             } else {
@@ -125,13 +146,22 @@ pub(super) async fn delete(consumer_groups: &ConsumerGroups, mut candidates: Vec
                     group: hold.map(|it| it.group),
                     start_bytes,
                 };
-            } else if let Some(hold) = hold.filter(|_| has_trimmed) {
+            } else if let Some(hold) = hold.as_ref().filter(|_| has_trimmed) {
                 overtaking.push(Deletion {
                     end_offset,
                     ..deletion.clone()
                 });
                 candidate.deletion.start_offset = end_offset;
                 candidates.extend(hold.is_unfinished.then_some(candidate));
+            } else if let Some(hold) =
+                hold.filter(|it| it.is_unfinished || it.offset < deletion.oversize_end_offset)
+            {
+                tracing::warn!(
+                    topic = log.topic,
+                    partition = log.number.0,
+                    consumer_group = hold.group,
+                    "retention waits for a lease or for dead letters: describe the consumer group, or trim the topic"
+                );
             }
         }
         consumer_groups.count_losses(&overtaking).await;
@@ -156,6 +186,7 @@ pub(in crate::broker) async fn free_backlogs(
     consumer_groups: Arc<ConsumerGroups>,
     gate: Arc<BacklogGate>,
 ) {
+    let mut pause = FILLING_INTERVAL;
     loop {
         gate.wanted.notified().await;
         let (now, started) = (Arc::clone(&directory.borrow()), Instant::now());
@@ -167,12 +198,19 @@ pub(in crate::broker) async fn free_backlogs(
                 .filter(|log| log.may_lead() && is_filling(log, limit));
             candidates.extend(filling.filter_map(|log| Candidate::settled(topic, log)));
         }
-        let logs: Vec<_> = candidates.iter().map(|it| it.log).collect();
-        delete(&consumer_groups, candidates).await;
+        let logs: Vec<_> = candidates
+            .iter()
+            .map(|it| (it.log, it.log.bounds().log_start))
+            .collect();
+        delete(&directory, &consumer_groups, candidates).await;
         gate.checked.notify_waiters();
-        for log in logs {
-            log.purge().await;
+        pause = (pause * 2).min(FILLING_INTERVAL_MAX);
+        for (log, start) in logs {
+            if log.bounds().log_start > start {
+                pause = FILLING_INTERVAL;
+                log.purge().await;
+            }
         }
-        sleep(started.elapsed().max(FILLING_INTERVAL)).await;
+        sleep(started.elapsed().max(pause)).await;
     }
 }

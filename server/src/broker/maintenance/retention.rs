@@ -87,7 +87,7 @@ pub(in crate::broker) async fn run(
                 && known.outlook.left(&clock) > Duration::ZERO
         };
         if !known.is_some_and(is_same) {
-            let outlook = check_all(&now, &catalog, &leaders, &consumer_groups, &clock).await;
+            let outlook = check_all(&directory, &catalog, &leaders, &consumer_groups, &clock).await;
             let before = std::mem::replace(&mut forgotten, raft_groups.sessions_forgotten());
             if forgotten > before {
                 let sessions = forgotten - before;
@@ -127,13 +127,14 @@ async fn wait(
 }
 
 async fn check_all(
-    directory: &Directory,
+    directories: &watch::Receiver<Arc<Directory>>,
     catalog: &CatalogGroup,
     leaders: &Leaders,
     consumer_groups: &ConsumerGroups,
     clock: &AgeClock,
 ) -> Outlook {
     let mut outlook = Outlook::NOTHING;
+    let directory = Arc::clone(&directories.borrow());
     let mut candidates = Vec::new();
     for topic in directory.topics() {
         // What the leader deletes is deleted here too, once it is applied.
@@ -144,7 +145,7 @@ async fn check_all(
         }
     }
     outlook.settled &= candidates.is_empty();
-    deleting::delete(consumer_groups, candidates).await;
+    deleting::delete(directories, consumer_groups, candidates).await;
     for topic in directory.topics() {
         for log in deleting::logs(topic) {
             outlook.settled &= log.purge().await;

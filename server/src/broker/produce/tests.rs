@@ -2,6 +2,7 @@
 
 use super::{pending::Placed, *};
 use crate::types::Offset;
+use kelda_proto::v1;
 
 /// A produce whose partitions have answered so, from partition 0 on.
 fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {

@@ -59,7 +59,7 @@ impl Model {
         if suspect.is_some()
             && !self
                 .draining
-                .is_some_and(|it| it != caller && self.is_busy(it))
+                .is_some_and(|it| it != caller && self.is_busy(it) && !self.has_suspect(it))
         {
             self.draining = Some(caller);
             return None;

@@ -19,11 +19,12 @@ use crate::{
     broker::{
         Error,
         consumer_groups::{
+            dead_letters::topic_name,
             deletions::{LOSSES_MAX, Lowest},
             wire::Header,
         },
     },
-    machine::consumer_group::{Eviction, Outline, PartitionId, Refusal},
+    machine::consumer_group::{Eviction, Found, Outline, PartitionId, Refusal},
 };
 
 /// How long the queues of one call may read their backlog and write dead letters.
@@ -68,7 +69,7 @@ impl Serve for Deletions {
             .collect();
         let mut answers = stream::iter(names)
             .map(|name| round.ask(name).boxed())
-            .buffered(GROUPS_AT_ONCE);
+            .buffer_unordered(GROUPS_AT_ONCE);
         let (mut lowest, mut losses) = (Lowest::default(), Vec::new());
         while let Some(answer) = answers.next().await {
             let answer = answer?;
@@ -95,7 +96,7 @@ impl Round<'_> {
         let working = async {
             let running = self.tenure.run(self.context, &name, false)?;
             running
-                .when_loaded(|| self.carry_out(&running, behind, &mut answer).map(Ok))
+                .when_loaded(|| self.carry_out(&running, &behind, &mut answer).map(Ok))
                 .await
         };
         match working.await {
@@ -108,6 +109,13 @@ impl Round<'_> {
                     ..
                 },
             ) => Ok(answer),
+            // Only its own logs wait for it.
+            Err(Error::Overloaded { .. }) if self.step != DeletionStep::Preview => {
+                answer
+                    .holds
+                    .extend(behind.iter().map(|it| hold(&name, it, it.start_offset)));
+                Ok(answer)
+            }
             Err(error) => Err(error),
         }
     }
@@ -120,7 +128,8 @@ impl Round<'_> {
             return Ok(Vec::new());
         };
         let read = Outline::read_among(rows, &self.topics);
-        if read.is_empty() {
+        let letters = topic_name(name);
+        if read.is_empty() && !self.topics.contains(&letters.as_str()) {
             return Ok(Vec::new());
         }
         let Ok(outline) = Outline::of(rows, wall_ms, &catalog) else {
@@ -136,31 +145,40 @@ impl Round<'_> {
         }
         let has_a_say =
             outline.is_queue() || matches!(self.step, DeletionStep::Preview | DeletionStep::Done);
+        if let Some((id, offset)) = outline.needed_letter()
+            && let Some(deletion) = self.deletions.get(&id).filter(|it| offset < it.end_offset)
+        {
+            holds.push(hold(name, deletion, offset));
+        }
         let mut behind = Vec::new();
         for (id, needed) in outline.needed() {
             let Some(&deletion) = self.deletions.get(&id) else {
                 continue;
             };
+            let must_run = has_a_say || needed.is_none();
             let needed = needed.unwrap_or(deletion.start_offset);
             if deletion.keep_until_settled {
                 holds.push(hold(name, deletion, needed));
             } else if needed < deletion.end_offset {
                 holds.push(hold(name, deletion, deletion.end_offset));
-                behind.extend(has_a_say.then_some(deletion));
+                behind.extend(must_run.then_some(deletion));
             }
         }
         Ok(behind)
     }
 
-    async fn carry_out(&self, running: &Running, behind: Vec<&Deletion>, answer: &mut Holds) {
+    async fn carry_out(&self, running: &Running, behind: &[&Deletion], answer: &mut Holds) {
         let mut loss = GroupLoss {
             group: running.name.clone(),
             ..GroupLoss::default()
         };
-        for deletion in behind {
+        for &deletion in behind {
+            // Without a position, it could not tell afterwards which of the deleted records were its own.
+            let start = deletion.start_offset;
+            running.with_state(|state, _| state.group.observe(deletion.into(), start..start));
             match self.step {
                 DeletionStep::Preview => {
-                    running.with_state(|state, _| state.group.preview(deletion, &mut loss))
+                    running.with_state(|state, _| state.group.preview(deletion, &mut loss));
                 }
                 DeletionStep::Plan | DeletionStep::Unspecified => {
                     let offset = running.with_state(|state, _| state.group.held_from(deletion));
@@ -196,12 +214,15 @@ async fn evict(running: &Running, mut deletion: Deletion) -> Option<i64> {
             Eviction::Wait => running.wait_for_dead_letters().await,
             Eviction::Read(from) => match find(running, id, &deletion.topic, from).await {
                 Ok(found) => {
-                    running.change(|state, _| state.group.evict_unread(&mut deletion, from, &found))
+                    running
+                        .change(|state, _| state.group.evict_unread(&mut deletion, from, &found));
                 }
-                // No reader can have these records, and the log must get rid of them.
-                Err(error) if error.is_corrupt() => {
-                    return Some(running.with_state(|state, _| state.group.held_from(&deletion)));
-                }
+                // No reader can have this record, and the log must get rid of it.
+                Err(error) if error.is_corrupt() => running.change(|state, _| {
+                    state
+                        .group
+                        .evict_unread(&mut deletion, from, &[Found::default()]);
+                }),
                 Err(_) => return None,
             },
         }

@@ -5,7 +5,7 @@ use kelda_proto::{
     internal::v1::{GroupJoin, GroupTerms},
     limits::GROUP_PARTITIONS_MAX,
     v1::{
-        CancelScheduledRequest, ConsumerGroup, GroupMode, ResetOffsetsRequest,
+        CancelScheduledRequest, ConsumerGroup, GroupMode, RecordState, ResetOffsetsRequest,
         ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest, UpdateGroupResponse,
         reset_offsets_request::Target,
     },
@@ -17,7 +17,10 @@ use crate::{
     broker::{
         Error, Start,
         consumer_groups::wire::Header,
-        read::remote::{from_position, position},
+        read::{
+            lag::Source,
+            remote::{from_position, position},
+        },
     },
     machine::consumer_group::{Defaults, PartitionId, Refusal, selected},
 };
@@ -123,6 +126,8 @@ impl Running {
         };
         let partitions = self.call(|group, _| group.to_reset(reset)).await?;
         let targets = self.reader.resolve_each(partitions, start).await?;
+        // Records that are lost must not count as dropped, or not at all.
+        self.observe_logs(Source::Leader).await;
         self.wait_for_dead_letters().await;
         let resets = self.call(|group, _| group.reset(reset, &targets)).await?;
         if !reset.dry_run {
@@ -147,7 +152,12 @@ impl Running {
         let times = self.reader.pick(&cancel.topic, id, &offsets, |it| {
             queue_fields(it.encoded).deliver_at_ms
         });
-        let deliver_at_ms = times.await?.pop().flatten();
+        // The log may no longer have a record that is back from the dead letters.
+        let known = self.with_state(|state, _| state.group.describe_record(id, cancel.offset));
+        let deliver_at_ms = match known {
+            Ok(record) if record.state() == RecordState::Scheduled => record.until_time_ms,
+            _ => times.await?.pop().flatten(),
+        };
         self.call(|group, _| group.cancel(id, cancel.offset, deliver_at_ms))
             .await
     }

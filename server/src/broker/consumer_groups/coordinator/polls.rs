@@ -126,7 +126,7 @@ impl Running {
             state.is_consumed = true;
         });
         let _waiting = OnEnd(self, |state| {
-            state.takers.retain(|it| !Arc::ptr_eq(it, &taker))
+            state.takers.retain(|it| !Arc::ptr_eq(it, &taker));
         });
         loop {
             let taken = self.change(|state, _| state.group.take(member, take, state.takers.len()));

@@ -1,6 +1,6 @@
 //! Measures the consumer groups that this node coordinates, for its metrics. It does so only after a scrape.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{GROUPS_TOPIC, internal::v1::ReadResponse, v1::GroupPosition};
@@ -104,6 +104,7 @@ async fn measure(
     let (wall_ms, catalog) = (context.wall_ms(), context.catalog.view());
     let outline = Outline::of(tenure.table.table().rows(name)?, wall_ms, &catalog).ok()?;
     let (members, positions, logs) = inspect(context, tenure, name, &outline).await?;
+    let needed: BTreeMap<_, _> = outline.needed().collect();
     let lag = positions
         .iter()
         .try_fold(Lag::default(), |lag, (id, position)| {
@@ -113,6 +114,7 @@ async fn measure(
                 oldest_ms: lag.oldest_ms.max(position.lag_ms?),
                 retention_used: lag.retention_used.max(retention_used(
                     position,
+                    needed.get(id)?.unwrap_or(0),
                     logs.get(id)?,
                     &config,
                 )),
@@ -171,11 +173,16 @@ async fn inspect(
 }
 
 /// The part of its topic's retention that the oldest unprocessed record has used, by age or by size.
-fn retention_used(position: &GroupPosition, log: &ReadResponse, config: &Effective) -> f64 {
+fn retention_used(
+    position: &GroupPosition,
+    needed_offset: i64,
+    log: &ReadResponse,
+    config: &Effective,
+) -> f64 {
     let retention_ms = config.retention_ms.filter(|_| !config.keep_until_settled);
     let by_age = retention_ms.map_or(0.0, |it| position.lag_ms() as f64 / it as f64);
     // The records count as equally large.
-    let unprocessed = (log.end_offset - position.offset.max(log.log_start_offset)).max(0);
+    let unprocessed = (log.end_offset - needed_offset.max(log.log_start_offset)).max(0);
     let share = unprocessed as f64 / (log.end_offset - log.log_start_offset).max(1) as f64;
     let by_size = config
         .retention_bytes

@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use futures::{FutureExt as _, future::join_all};
 use kelda_proto::{
     internal::v1::Redriven,
-    v1::{LogRecord, OffsetRange, RedriveDeadLettersRequest, RedriveDeadLettersResponse},
+    v1::{
+        DeadLetterReason, LogRecord, OffsetRange, RedriveDeadLettersRequest,
+        RedriveDeadLettersResponse,
+    },
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -229,7 +232,13 @@ impl Step<'_> {
                 (source, Some(PartitionNumber(message.source_partition)))
             }
         };
+        let is_early = message.reason() == DeadLetterReason::Retention
+            && message.due_time_ms > message.dead_time_ms;
         let (mut record, limits) = (message.record.unwrap_or_default(), &handle.config);
+        // Retention may have taken it before its time.
+        if is_early {
+            record.deliver_at_ms = Some(message.due_time_ms);
+        }
         format::shrink_to_fit(&mut record, message.due_time_ms, limits);
         let (destination, bytes) = ((handle.topic.id, partition), format::batch_bytes(&record));
         // A record that is too large begins a batch, which is then refused: those before it are not held up.
