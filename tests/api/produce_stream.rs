@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use kelda_proto::{
     batch, payload,
     v1::{
-        Acks, Compression, ErrorReason, ProduceAppend, ProduceHello, ProduceRequest,
-        produce_service_client::ProduceServiceClient,
+        Acks, Compression, ErrorReason, ProduceAppend, ProduceHello, ProduceRequest, TopicConfig,
+        UpdateTopicRequest, produce_service_client::ProduceServiceClient,
     },
 };
 use support::{
@@ -234,4 +234,41 @@ async fn a_node_that_stops_gives_every_ack_that_it_owes_and_then_ends_its_stream
     let node = TestNode::start(config(Some(directory.path()))).await;
     let written = node.produce_values("orders", &["last"]).await;
     assert_eq!(written, acknowledged, "what was written was acknowledged");
+}
+
+#[tokio::test]
+async fn a_stream_hears_of_new_partitions_and_limits_only_if_it_asks() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic("orders", 1).await;
+    let asking = ProduceHello {
+        with_updates: true,
+        ..hello("orders")
+    };
+    let mut asking = Appender::open(&node, asking).await.expect("opened");
+    let mut old = Appender::open(&node, hello("orders"))
+        .await
+        .expect("opened");
+    node.create_topic("others", 5).await;
+    let config = TopicConfig {
+        record_bytes_max: Some(500),
+        ..Default::default()
+    };
+    let change = UpdateTopicRequest {
+        name: "orders".to_owned(),
+        config: Some(config),
+        partition_count: 3,
+        ..Default::default()
+    };
+    node.topics().update_topic(change).await.expect("updated");
+    let update = asking.update().await;
+    assert_eq!(
+        (
+            update.partition_count,
+            update.limits.map(|it| it.record_bytes_max)
+        ),
+        (3, Some(500))
+    );
+    for stream in [&mut asking, &mut old] {
+        assert_eq!(stream.ack_of(append(7, "x")).await.correlation_id, 7);
+    }
 }

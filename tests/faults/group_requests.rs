@@ -101,12 +101,31 @@ fn of_operators(call: &str, next: u64) -> Vec<u8> {
             group,
             ..Default::default()
         }),
-        "PeekDeadLetter" => framed(&v1::PeekDeadLetterRequest { group, offset: 0 }),
+        "PeekDeadLetter" => framed(&v1::PeekDeadLetterRequest {
+            topic_id: None,
+            group,
+            offset: 0,
+        }),
+        "DescribeRecord" => framed(&v1::DescribeRecordRequest {
+            group,
+            topic: TOPIC.to_owned(),
+            ..Default::default()
+        }),
+        "PreviewTrim" => framed(&v1::PreviewTrimRequest {
+            topic: TOPIC.to_owned(),
+            partitions: vec![v1::PartitionTrim::before(0, 1)],
+            topic_id: None,
+        }),
+        "RetryDeadLetters" => framed(&v1::RetryDeadLettersRequest {
+            group,
+            ..Default::default()
+        }),
         "RedriveDeadLetters" => framed(&v1::RedriveDeadLettersRequest {
             group,
             ..Default::default()
         }),
         "PurgeDeadLetters" => framed(&v1::PurgeDeadLettersRequest {
+            topic_id: None,
             group,
             end_offset: None,
         }),

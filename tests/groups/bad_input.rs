@@ -28,7 +28,7 @@ const HELLO: [Bounds<v1::SubscribeHello>; 10] = [
     ("client_version", |it, bytes| it.client_version = text(bytes), 0, 100),
     ("session_timeout_ms", |it, value| it.session_timeout_ms = value, 1000, 3_600_000),
     ("processing_timeout_ms", |it, value| it.processing_timeout_ms = value, 1000, 86_400_000),
-    ("revoke_timeout_ms", |it, value| it.revoke_timeout_ms = value, 100, 3_600_000),
+    ("revoke_timeout_ms", |it, value| it.revoke_timeout_ms = value, 100, 86_400_000),
     ("partitions_max", |it, value| it.partitions_max = value, 0, 10_000),
     ("format", |it, value| it.format = value, 0, 2),
 ];
@@ -336,7 +336,7 @@ async fn a_consumer_group_that_does_not_exist_is_unknown_whether_others_exist_or
 }
 
 #[tokio::test]
-async fn a_consumer_group_keeps_its_mode_and_its_topics() {
+async fn a_consumer_group_keeps_its_mode_and_gains_no_topic_from_a_refused_call() {
     let (node, queue) = start(1, 1).await;
     queue.create(Queue, patient()).await;
     let log = Group::new(&node.channel, "log");
@@ -351,7 +351,7 @@ async fn a_consumer_group_keeps_its_mode_and_its_topics() {
     for hello in [
         hello(Log),
         hello(QueueByKey),
-        with(hello(Queue), |it| it.topics = named(&[TOPIC, "other"])),
+        with(hello(Log), |it| it.topics = named(&[TOPIC, "other"])),
     ] {
         assert_reason(&Member::refusal(&node.channel, hello).await, GroupMismatch);
     }
@@ -360,8 +360,7 @@ async fn a_consumer_group_keeps_its_mode_and_its_topics() {
             .receive(with(queue.asking(1), |it| it.set_mode(QueueByKey)))
             .await
             .map(drop),
-        queue
-            .receive(with(queue.asking(1), |it| it.topics = named(&["other"])))
+        log.receive(with(log.asking(1), |it| it.topics = named(&["other"])))
             .await
             .map(drop),
         queue.commit(vec![stored(0, 1)]).await,

@@ -219,6 +219,7 @@ impl Group {
     /// Cancels a record in partition 0 of `TOPIC`.
     pub(super) async fn cancel(&self, offset: i64) -> Result<(), Status> {
         let request = v1::CancelScheduledRequest {
+            topic_id: None,
             group: self.name.clone(),
             topic: TOPIC.to_owned(),
             partition: 0,

@@ -82,6 +82,7 @@ pub(super) async fn listed(group: &Group, filter: Option<DeadLetterFilter>) -> V
 
 pub(super) async fn peek(group: &Group, offset: i64) -> Result<v1::DeadLetter, Status> {
     let request = v1::PeekDeadLetterRequest {
+        topic_id: None,
         group: group.name.clone(),
         offset,
     };
@@ -95,6 +96,7 @@ pub(super) async fn peek(group: &Group, offset: i64) -> Result<v1::DeadLetter, S
 
 pub(super) async fn purge(group: &Group, end_offset: Option<i64>) -> Result<i64, Status> {
     let request = v1::PurgeDeadLettersRequest {
+        topic_id: None,
         group: group.name.clone(),
         end_offset,
     };

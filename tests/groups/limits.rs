@@ -8,7 +8,7 @@ use kelda_proto::{
         GroupMode::{Log, Queue, QueueByKey},
         QuotaKind,
         SettleAction::Ack,
-        ThrottleReason::{Quota, WindowFull},
+        ThrottleReason::{BudgetFull, Quota, WindowFull},
         subscribe_request::Message,
     },
 };
@@ -87,14 +87,16 @@ async fn of_a_million_unsettled_records_most_stay_in_the_log() {
     let first = by_key.take(1).await;
     let mut blocked = 0;
     // Each step has its own patience: this takes long on a busy machine.
-    while by_key.nothing().await != [WindowFull] {
+    while by_key.nothing().await != [BudgetFull] {
         let further = by_key.until("it reads on", |it| {
-            it.partitions[0].blocked_records > blocked || !it.throttles.is_empty()
+            it.partitions[0].blocked_records > blocked
+                || it.throttles.iter().any(|it| it.reason() == BudgetFull)
         });
         blocked = further.await.partitions[0].blocked_records;
     }
     let blocked = by_key.describe().await.partitions[0].blocked_records;
-    assert!((249_000..=260_000).contains(&blocked), "{blocked}");
+    // The budget is 7 MiB, and each takes 21 to 28 bytes.
+    assert!((260_000..=350_000).contains(&blocked), "{blocked}");
     by_key.settle(&first, Ack).await;
     assert_eq!(offsets(&by_key.take(1).await), [1]);
 }

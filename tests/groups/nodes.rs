@@ -14,7 +14,10 @@ use kelda_proto::{
 
 use super::{
     calls::*,
+    dead_letters::{DEAD, kill},
     member::{HOUR_MS, Member, hello},
+    retention::{configure, in_an_hour},
+    retry::retry,
     storage::{PARTITIONS, outgrow_log, purges},
 };
 use support::{
@@ -276,11 +279,19 @@ async fn members_get_the_partitions_that_are_led_in_their_rack_and_wait_for_thos
     let mut cluster = three().await;
     // With one replica, no election moves a leader.
     cluster.create_topic(TOPIC, 6, 1).await;
+    let creating = v1::SubscribeHello {
+        topics: named(&["none"]),
+        ..hello(Log)
+    };
+    join(&through(&cluster, 0).await, creating)
+        .await
+        .leave()
+        .await;
     let mut members = Vec::new();
     for (at, rack) in [(2, ""), (2, "a"), (1, "")] {
         let hello = v1::SubscribeHello {
             rack: rack.to_owned(),
-            topics: named(&["none"]),
+            topics: None,
             ..hello(Log)
         };
         members.push(join(&through(&cluster, at).await, hello).await);
@@ -399,4 +410,33 @@ async fn records_that_cannot_be_read_or_whose_receive_is_cancelled_lose_no_attem
     let mut delivered = deliveries(&group.take(2).await);
     delivered.sort_unstable();
     assert_eq!(delivered, [(1, 1), (2, 1)]);
+}
+
+#[tokio::test]
+async fn dead_letters_gain_replicas_and_retention_asks_a_coordinator_on_another_node() {
+    let flags = [STILL, ["--retention-interval", "200ms"]].concat();
+    let mut cluster = Cluster::start_with(std::slice::from_ref(&flags)).await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    let group = through(&cluster, 0).await;
+    group.create(Queue, patient()).await;
+    kill(&group, 0, numbered(1)).await;
+    cluster.join_with("node2", &flags);
+    cluster.join_with("node3", &flags);
+    cluster.ready().await;
+    eventually("the dead letters get three replicas", async || {
+        (cluster.topic(0, DEAD).await.replication_factor == 3).then_some(())
+    })
+    .await;
+    coordinate(&cluster, 1).await;
+    produce(&group.channel, TOPIC, 0, vec![in_an_hour()]).await;
+    configure(&group.channel, |it| it.retention_ms = Some(1)).await;
+    let described = group
+        .until("the log is trimmed", |it| {
+            it.partitions[0].log_start_offset > Some(0)
+        })
+        .await;
+    assert_eq!(described.partitions[0].log_start_offset, Some(1));
+    let far = through(&cluster, 2).await;
+    eventually("it is retried", async || retry(&far).await.ok()).await;
+    assert_eq!(values(&join(&far, hello(Queue)).await.take(1).await), ["0"]);
 }

@@ -106,6 +106,7 @@ async fn a_description_has_members_owners_and_lag() {
         rack: "east".to_owned(),
         node_id: 1,
         partition_count: 2,
+        topics: named(&[TOPIC]),
         ..Default::default()
     };
     assert_eq!(described.members, [expected]);
@@ -290,6 +291,8 @@ async fn a_reset_goes_to_an_end_an_offset_a_time_or_back_by_a_duration() {
             partition: 0,
             from_offset,
             to_offset,
+            dropped_records: (to_offset - from_offset.unwrap_or(1)).max(0),
+            ..Default::default()
         }];
         assert_eq!(reset(target, true).await.unwrap(), expected);
         assert_eq!(reset(target, false).await.unwrap(), expected);

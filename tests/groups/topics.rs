@@ -138,7 +138,12 @@ async fn an_update_of_topics_reads_new_ones_from_their_start_and_forgets_those_i
     node.create_topic("other", 1).await;
     node.produce_values("other", &["x"]).await;
     group.commit(vec![stored(0, 3)]).await.unwrap();
-    let mut member = Member::join(&node.channel, hello(Log)).await;
+    Member::join(&node.channel, hello(Log)).await.leave().await;
+    let following = v1::SubscribeHello {
+        topics: None,
+        ..hello(Log)
+    };
+    let mut member = Member::join(&node.channel, following).await;
     group
         .update(|it| it.topics = named(&[TOPIC, "other"]))
         .await

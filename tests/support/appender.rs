@@ -2,7 +2,7 @@
 
 use kelda_proto::v1::{
     ErrorReason, ProduceAck, ProduceAppend, ProduceHello, ProduceResponse, ProduceStreamRequest,
-    ProduceStreamResponse, ProduceWelcome, produce_ack,
+    ProduceStreamResponse, ProduceUpdate, ProduceWelcome, produce_ack,
     produce_service_client::ProduceServiceClient, produce_stream_request::Message,
     produce_stream_response::Message as Answer,
 };
@@ -66,6 +66,16 @@ impl Appender {
         soon("room to send", sent)
             .await
             .expect("the stream is open");
+    }
+
+    /// The next message, which must be an update.
+    pub async fn update(&mut self) -> ProduceUpdate {
+        match soon("an update", self.answers.message()).await {
+            Ok(Some(ProduceStreamResponse {
+                message: Some(Answer::Update(update)),
+            })) => update,
+            other => panic!("{other:?} instead of an update"),
+        }
     }
 
     /// Sends an append while no other is under way, and waits for its ack.
