@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -39,6 +40,8 @@ type Client struct {
 	goroutines sync.WaitGroup
 	members    registry[*memberRun]
 	producers  registry[*Producer]
+	// unseen is the first error of a member whose Run had no caller. The log has all.
+	unseen atomic.Pointer[error]
 }
 
 // NewClient returns a client of the cluster that has nodes at these addresses, each "host:port". It connects on first use,

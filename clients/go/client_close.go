@@ -15,8 +15,10 @@ const stopGrace = 5 * time.Second
 // Close cancels the contexts of all handlers, and gives the members 5 seconds to leave. Then it flushes and closes the producers,
 // each within its delivery timeout, ends all calls and readers, and waits for the goroutines of the client.
 //
-// It fails if a record has failed, and no Wait, Flush or Close has returned that error. Go runs no code at the end of a program:
-// one that ends without a flush or a close loses its buffered records.
+// It fails if a record has failed, and no Wait, Flush or Close has returned that error; and with the error of a member that
+// `go member.Run(ctx, handler)` has started.
+//
+// Go runs no code at the end of a program: one that ends without a flush or a close loses its buffered records.
 func (c *Client) Close() error {
 	grace, cancel := context.WithTimeout(context.Background(), c.grace)
 	defer cancel()
@@ -26,7 +28,7 @@ func (c *Client) Close() error {
 	}
 	c.awaitMembers(grace, members)
 	defer c.disconnect()
-	return c.closeProducers(context.Background())
+	return errors.Join(c.closeProducers(context.Background()), c.takeUnseen())
 }
 
 // Shutdown is like [Client.Close], but lets running handlers finish, and has no other limit for them than ctx. When that ends, it
@@ -37,7 +39,14 @@ func (c *Client) Shutdown(ctx context.Context) error {
 		late = contextError(ctx)
 	}
 	defer c.disconnect()
-	return errors.Join(c.closeProducers(ctx), late)
+	return errors.Join(c.closeProducers(ctx), c.takeUnseen(), late)
+}
+
+func (c *Client) takeUnseen() error {
+	if err := c.unseen.Swap(nil); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // stopMembers comes first, because handlers may need producers.

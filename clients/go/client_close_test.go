@@ -3,6 +3,7 @@ package kelda
 import (
 	"context"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -101,4 +102,38 @@ func TestShutdownReportsTheRecordsAndHandlersThatItGivesUp(t *testing.T) {
 		return hang(ctx)
 	})
 	is(t, await(t, result), ErrClosed)
+}
+
+func TestClosingTheClientReturnsTheErrorOfAMemberOnlyIfRunHadNoCaller(t *testing.T) {
+	ctx, batch := t.Context(), func(context.Context, []ConsumedRecord) error { return nil }
+	for _, it := range []struct {
+		start func(*Member)
+		want  error
+	}{
+		{func(m *Member) { go m.Run(ctx, succeed) }, ErrMemberFenced},
+		{func(m *Member) { go m.RunBatch(ctx, 2, batch) }, ErrMemberFenced},
+		{func(m *Member) { background(func() error { return m.Run(ctx, succeed) }) }, nil},
+	} {
+		logged := captureLog(t)
+		client, streams := subscriptions(t)
+		it.start(client.NewMember("g", nil, ModeQueue))
+		await(t, streams).end <- refusal(codes.FailedPrecondition, ErrMemberFenced, 0).Err()
+		until(t, func() bool { return logged.count("MEMBER_FENCED") > 0 })
+		is(t, client.Close(), it.want)
+		is(t, client.Close(), nil)
+	}
+}
+
+func TestShutdownReturnsTheLastErrorOfAMemberWithoutACallerButNotItsOwnStop(t *testing.T) {
+	for _, want := range []error{nil, io.ErrNoProgress} {
+		client, streams := subscriptions(t)
+		calls := make(chan string, 1)
+		save := WithRevokeHandler(func(context.Context, []Assignment) error { return want })
+		go client.NewMember("g", nil, ModeLog, WithAssignHandler(telling(calls, "assign")), save).Run(t.Context(), succeed)
+		s := await(t, streams).welcome()
+		await(t, calls)
+		closed := background(func() error { return client.Shutdown(t.Context()) })
+		equal(t, s.next(), "left")
+		is(t, await(t, closed), want)
+	}
 }

@@ -57,9 +57,11 @@ type received struct {
 
 // open begins to open a stream. After a failure it cancels the present one: to close its side would mean to leave.
 func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure *Error) {
-	timeout := l.client.timeout
+	timeout := l.reconnectTimeout
+	if l.heardAt.IsZero() {
+		timeout = l.client.timeout
+	}
 	if failure != nil {
-		timeout = l.reconnectTimeout
 		asked := *failure
 		asked.RetryAfter = max(asked.RetryAfter, l.stream.drain)
 		failure = l.client.resumeAfter(&asked)

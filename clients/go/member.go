@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"context"
+	"runtime"
 	"slices"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
@@ -37,35 +38,60 @@ func (c *Client) NewMember(group string, topics []string, mode Mode, options ...
 // It fails, and logs that, with a final error of the broker, such as [ErrGroupMismatch] or [ErrMemberFenced]; if it cannot join
 // within the client's timeout, or cannot send its last results; and in [ModeLog] with an error that wraps that of the handler.
 // If the client is closed before ctx ends, the error matches [ErrClosed].
+//
+// After `go member.Run(ctx, handler)`, where no caller gets the error, [Client.Close] returns it.
 func (m *Member) Run(ctx context.Context, handler Handler) error {
-	if handler == nil {
-		return m.RunBatch(ctx, 1, nil)
+	var each BatchHandler
+	if handler != nil {
+		each = func(ctx context.Context, records []ConsumedRecord) error { return handler(ctx, records[0]) }
 	}
-	return m.RunBatch(ctx, 1, func(ctx context.Context, records []ConsumedRecord) error { return handler(ctx, records[0]) })
+	return m.run(ctx, 1, each, hasCaller())
 }
 
 // RunBatch is like [Member.Run], and gives the handler up to recordsMax records at a time: 1 to 10,000. It waits at most 5 ms for
 // a batch to fill.
 func (m *Member) RunBatch(ctx context.Context, recordsMax int, handler BatchHandler) error {
-	err := m.run(ctx, recordsMax, handler)
-	// A program that starts Run in a goroutine may never look at its result.
-	if own, isOwn := err.(*Error); err != nil && (!isOwn || own.cause != ErrClosed) {
-		m.client.logger.Error("kelda: the member has ended", "group", m.config.hello.Group, "error", err)
-	}
-	return err
+	return m.run(ctx, recordsMax, handler, hasCaller())
 }
 
-func (m *Member) run(ctx context.Context, recordsMax int, handler BatchHandler) error {
+func (m *Member) run(ctx context.Context, recordsMax int, handler BatchHandler, isSeen bool) error {
 	limits, err := m.config.sessionLimits()
 	switch {
 	case err != nil:
-		return err
+		return m.report(err, isSeen)
 	case handler == nil:
 		// Its panics would make dead letters of all records.
-		return invalid("the handler is nil")
+		return m.report(invalid("the handler is nil"), isSeen)
 	case recordsMax < 1 || recordsMax > handlerBatchMax:
-		return invalid("a batch has 1 to %d records, not %d", handlerBatchMax, recordsMax)
+		return m.report(invalid("a batch has 1 to %d records, not %d", handlerBatchMax, recordsMax), isSeen)
 	}
 	limits.BatchRecords = recordsMax
-	return m.newRun(ctx, limits, handler).run()
+	r := m.newRun(ctx, limits, handler)
+	defer r.stop(nil)
+	if !m.client.members.add(r) {
+		return closedError("client")
+	}
+	// Both come after the report, so that a close of the client waits for it.
+	defer m.client.members.remove(r)
+	defer close(r.done)
+	return m.report(r.run(), isSeen)
+}
+
+// report logs the error that has ended the member, since a caller may drop it, and returns it.
+func (m *Member) report(err error, isSeen bool) error {
+	if own, isOwn := err.(*Error); err == nil || isOwn && own.cause == ErrClosed {
+		return err
+	}
+	if !isSeen {
+		m.client.unseen.CompareAndSwap(nil, &err)
+	}
+	m.client.logger.Error("kelda: the member has ended", "group", m.config.hello.Group, "error", err)
+	return err
+}
+
+// hasCaller reports false in a function that a go statement has started. Only the stack tells that apart, and Close must not fail
+// with an error that the program has dealt with.
+func hasCaller() bool {
+	// Skips Callers, this function, and the one that asks. The stack of each goroutine ends with one frame of the runtime.
+	return runtime.Callers(3, make([]uintptr, 2)) > 1
 }

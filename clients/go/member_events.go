@@ -8,6 +8,21 @@ import (
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
+// adopt takes the outcome of the attempts to open a stream.
+func (r *memberRun) adopt(streams context.Context, opened opening) *Error {
+	err := r.link.adopt(opened)
+	switch {
+	case err == nil:
+		return r.take(opened.welcome)
+	case err.Reason == ErrGroupMismatch && r.session.ForgetTopics():
+		// An older broker refuses a member's topics after an operator has changed those of the consumer group.
+		r.link.open(streams, r.session.Hello(), nil)
+		return nil
+	default:
+		return err
+	}
+}
+
 // hear takes a message, the end of the stream, or only the passing of time.
 func (r *memberRun) hear(streams context.Context, heard received) *Error {
 	err := r.link.check(heard, time.Now())

@@ -59,12 +59,6 @@ func (m *Member) newRun(ctx context.Context, limits session.Limits, handler Batc
 }
 
 func (r *memberRun) run() error {
-	defer r.stop(nil)
-	if !r.client.members.add(r) {
-		return closedError("client")
-	}
-	defer r.client.members.remove(r)
-	defer close(r.done)
 	// The streams outlive cancelled handlers, to release their records and leave.
 	streams, endStreams := context.WithCancel(context.WithoutCancel(r.life))
 	r.link.open(streams, r.session.Hello(), nil)
@@ -114,9 +108,7 @@ func (r *memberRun) loop(streams context.Context) (err *Error) {
 		case ended := <-r.results:
 			r.finish(ended)
 		case opened := <-r.link.opened:
-			if err = r.link.adopt(opened); err == nil {
-				err = r.take(opened.welcome)
-			}
+			err = r.adopt(streams, opened)
 		case heard := <-r.link.incoming():
 			err = r.hear(streams, heard)
 		case <-timer.C:

@@ -126,3 +126,19 @@ func TestAFullBudgetIsLoggedOnceAndAQuotaIsNot(t *testing.T) {
 	equal(t, s.deliver(0).next(), "ACK")
 	equal(t, [2]int{logged.count("QUOTA"), logged.count("BUDGET_FULL")}, [2]int{0, 1})
 }
+
+func TestAMemberThatHasJoinedFollowsItsConsumerGroupIfAnOlderBrokerRefusesItsTopics(t *testing.T) {
+	mismatch := refusal(codes.FailedPrecondition, ErrGroupMismatch, 0).Err()
+	client, streams := subscriptions(t)
+	_, result := runMember(t, client, ModeQueue, succeed)
+	await(t, streams).end <- mismatch
+	is(t, await(t, result), ErrGroupMismatch)
+
+	_, result = runMember(t, client, ModeQueue, succeed)
+	await(t, streams).welcome().end <- errCut
+	await(t, streams).end <- mismatch
+	s := await(t, streams)
+	equal(t, s.hello.Topics == nil, true)
+	s.end <- mismatch
+	is(t, await(t, result), ErrGroupMismatch)
+}

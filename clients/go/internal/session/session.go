@@ -71,6 +71,15 @@ func New(hello *keldav1.SubscribeHello, limits Limits) *Session {
 // Hello returns the first message of the next stream.
 func (s *Session) Hello() *keldav1.SubscribeHello { return proto.CloneOf(s.hello) }
 
+// ForgetTopics names no topics in later hellos. It reports false if that changes nothing, or before the first join.
+func (s *Session) ForgetTopics() bool {
+	if s.hello.ResumeToken == "" || s.hello.Topics == nil {
+		return false
+	}
+	s.hello.Topics = nil
+	return true
+}
+
 // Take takes a message of the broker. It fails if that breaks the protocol.
 func (s *Session) Take(message *keldav1.SubscribeResponse, now time.Time) error {
 	switch event := message.GetEvent().(type) {
