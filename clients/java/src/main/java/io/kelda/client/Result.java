@@ -179,6 +179,23 @@ final class Result<T> extends CompletableFuture<T> {
     return super.exceptionallyComposeAsync(seenBy(callback), executor);
   }
 
+  @Override
+  public CompletableFuture<T> orTimeout(long timeout, TimeUnit unit) {
+    return limitBy(new CompletableFuture<T>().orTimeout(timeout, unit));
+  }
+
+  @Override
+  public CompletableFuture<T> completeOnTimeout(T value, long timeout, TimeUnit unit) {
+    return limitBy(new CompletableFuture<T>().completeOnTimeout(value, timeout, unit));
+  }
+
+  /** The JDK would cancel its timer through {@code whenComplete}, and so pass for a caller. */
+  private CompletableFuture<T> limitBy(CompletableFuture<T> timer) {
+    timer.handle((value, error) -> error == null ? complete(value) : completeExceptionally(error));
+    peek((value, error) -> timer.complete(null));
+    return this;
+  }
+
   /** A waiting thread and {@code allOf} show only as dependents that are no stages. */
   private boolean isAwaited() {
     List<Result<?>> known = stages == null ? List.of() : stages;

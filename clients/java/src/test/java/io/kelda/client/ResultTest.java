@@ -38,6 +38,16 @@ class ResultTest {
   }
 
   @Test
+  void aTimeLimitHoldsButSeesNoError() {
+    assertFalse(isSeenBy(it -> it.orTimeout(1, TimeUnit.HOURS).thenAccept(value -> {})));
+    assertFalse(isSeenBy(it -> it.completeOnTimeout(null, 1, TimeUnit.HOURS)));
+    assertTrue(isSeenBy(it -> it.orTimeout(1, TimeUnit.HOURS).exceptionally(error -> null)));
+    var late = new Result<Void>(source).orTimeout(1, TimeUnit.MILLISECONDS);
+    assertEquals(TimeoutException.class, late.handle((value, error) -> error.getClass()).join());
+    assertEquals("x", new Result<>(source).completeOnTimeout("x", 1, TimeUnit.MILLISECONDS).join());
+  }
+
+  @Test
   void aLaterWaitTakesBackOnlyItsOwnError() {
     var results = Stream.generate(() -> new Result<Void>(source)).limit(5).toList();
     results.forEach(it -> it.fail(KeldaException.timeout("late")));
