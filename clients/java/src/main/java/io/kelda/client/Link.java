@@ -109,6 +109,12 @@ final class Link<Q, R> implements AutoCloseable {
     prepare(first, startAt);
   }
 
+  /** Begins the next attempt at once, with another message than the one that was refused. */
+  void amend(Q first) {
+    call.close();
+    prepare(first, 0);
+  }
+
   @Override
   public void close() {
     call.close();

@@ -1,6 +1,7 @@
 package io.kelda.client;
 
 import io.kelda.v1.ConsumeServiceGrpc;
+import io.kelda.v1.ErrorReason;
 import io.kelda.v1.GroupThrottle;
 import io.kelda.v1.MemberHeartbeat;
 import io.kelda.v1.SubscribeRequest;
@@ -155,6 +156,12 @@ final class MemberLoop {
       }
       event = link.poll();
     } catch (KeldaException error) {
+      // An older broker refuses its topics after an operator has changed the consumer group's.
+      boolean isMismatch = !wasOpen && error.reason() == ErrorReason.ERROR_REASON_GROUP_MISMATCH;
+      if (isMismatch && welcome != null && session.forgetTopics()) {
+        link.amend(session.hello());
+        return null;
+      }
       link.reopen(session.hello(), error);
       if (Clock.now() >= outageWarningAt) {
         outageWarningAt = Clock.now() + REMINDER_MS;

@@ -77,6 +77,13 @@ final class Session {
     return SubscribeRequest.newBuilder().setHello(hello).build();
   }
 
+  /** Names no topics in later hellos. Returns false if that changes nothing. */
+  boolean forgetTopics() {
+    boolean hadTopics = hello.hasTopics();
+    hello.clearTopics();
+    return hadTopics;
+  }
+
   void take(SubscribeResponse event, long now) {
     switch (event.getEventCase()) {
       case WELCOME -> welcome(event.getWelcome());

@@ -66,6 +66,23 @@ class MemberLifeTest {
   }
 
   @Test
+  void aMemberThatHasJoinedNamesNoTopicsIfAnOlderBrokerRefusesThem() throws Exception {
+    var mismatch = status(Status.Code.FAILED_PRECONDITION, "GROUP_MISMATCH");
+    Member member = builder.start(record -> {});
+    broker.accept().fail(mismatch);
+    assertEquals(ErrorReason.ERROR_REASON_GROUP_MISMATCH, failure(member.ended()).reason());
+
+    member = builder.start(record -> {});
+    join(0).fail(AWAY);
+    for (boolean hasTopics : List.of(true, false)) {
+      var stream = broker.accept();
+      assertEquals(hasTopics, stream.take().getHello().hasTopics());
+      stream.fail(mismatch);
+    }
+    assertEquals(ErrorReason.ERROR_REASON_GROUP_MISMATCH, failure(member.ended()).reason());
+  }
+
+  @Test
   void aReconnectTimeoutEndsAMember() throws Exception {
     Member member = builder.reconnectTimeout(Duration.ofHours(1)).start(record -> {});
     join(0).fail(Fixtures.delayed(AWAY, 86_400));
