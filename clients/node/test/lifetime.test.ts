@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { Client } from "../src/index.js";
+import { Client, NackError } from "../src/index.js";
 import { ConsumeService, RedeliveryCause } from "../src/proto.js";
 import { connect, lease, recorder, refusal, serve, subscribing, welcome } from "./support.js";
 
@@ -89,6 +89,18 @@ test("gaps and failed handlers go to the console, without a flood", async (t) =>
   });
   assert.equal(logger.lines.length, 7);
   assert.match(logger.lines.join(), /gap.*88 records.*offset 0 of t\/0: Error: bug.*15 more/s);
+});
+
+test("a deliberate nack is logged without a stack", async (t) => {
+  const logger = recorder();
+  const broker = subscribing(() => [welcome(), lease({})]);
+  await using client = await connect(t, broker, { logger });
+  const member = client.member(QUEUE);
+  await member.run(() => {
+    void member.close();
+    throw new NackError("busy");
+  });
+  assert.match(logger.lines.join(), /NackError: busy$/);
 });
 
 test("a batch handler sees causes, and the signal of a close", async (t) => {

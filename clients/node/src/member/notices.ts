@@ -1,6 +1,7 @@
-import { type KeldaError, messageOf } from "../errors.js";
+import { type KeldaError, messageOf, RejectError } from "../errors.js";
 import type { Log } from "../log.js";
 import type { ConsumedRecord } from "../record.js";
+import { NackError } from "./handler.js";
 import { placeOf } from "./job.js";
 import type { Notice } from "./options.js";
 
@@ -70,5 +71,7 @@ function nameOf(record: ConsumedRecord): string {
 }
 
 function withStack(error: unknown): string {
+  // These are decisions of the handler, so there is no bug to find.
+  if (error instanceof NackError || error instanceof RejectError) return String(error);
   return messageOf((error instanceof Error && error.stack) || error);
 }
