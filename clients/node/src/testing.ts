@@ -10,7 +10,7 @@ import { spawn } from "node:child_process";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
-import { arrayOf, atLeast, checked, TEXT } from "./check/options.js";
+import { arrayOf, atLeast, strictlyChecked, TEXT } from "./check/options.js";
 import { Client } from "./client.js";
 import { KeldaError } from "./errors.js";
 import { Scope } from "./net/scope.js";
@@ -50,7 +50,7 @@ export async function startBroker(options: TestBrokerOptions = {}): Promise<Test
     binary = process.env.TEST_KELDA_BINARY || "kelda",
     flags = [],
     timeoutMs = 60_000,
-  } = checked("the options of a test broker", options, rules);
+  } = strictlyChecked("the options of a test broker", options, rules);
   // These variables could make it join a real cluster.
   const variables = Object.entries(process.env).filter(([name]) => !name.startsWith("KELDA_"));
   const child = spawn(binary, ["dev", "--ephemeral", "--port", "0", ...flags], {

@@ -48,7 +48,7 @@ export function protobufValue<Schema extends DescMessage>(
   return converting("encode the value as protobuf", () => {
     const { $typeName = schema.typeName } = message;
     if ($typeName !== schema.typeName) throw new Error(`${$typeName} is no ${schema.typeName}`);
-    return toBinary(schema, checkedMessage(schema, message));
+    return toBinary(schema, checkedMessage(schema, message, true));
   });
 }
 

@@ -67,7 +67,7 @@ export class WebClient {
     options: ProduceOptions = {},
   ): Promise<RecordPosition[]> {
     check("records", records, ["an array", Array.isArray]);
-    for (const record of records) checkRecord(record);
+    for (const record of records) checkRecord(record, options);
     const rules = { ...CALL_RULES, partition: PARTITION };
     const { partition, ...call } = checked("the options of a produce", options, rules);
     const payload = { case: "recordSet", value: { records: records.map(toMessage) } } as const;

@@ -27,6 +27,7 @@ test("no way to write takes a record of a wrong shape", async (t) => {
     ...["order", 7, null, undefined, Buffer.from("order"), [], [{ value: "order" }]],
     ...[new Map(), Promise.resolve({}), new (class Order {})()],
     ...[{ messages: [] }, { key: "k", data: "order" }, { value: "order", partition: 0 }],
+    ...[{ id: 7 }, { value: "order", ttl: 5 }, { value: "order", delayMs: 5 }],
     ...[{ value: { id: 7 } }, { value: new Uint16Array(1) }, { key: 7 }, { value: null }],
     ...[{ headers: { a: "b" } }, { headers: [["a", "b"]] }, { headers: [{ key: "a", val: "b" }] }],
     ...[{ deliverAtMs: new Date() }, { timestampMs: 0.5 }, { ttlMs: "5" }],
@@ -64,16 +65,17 @@ test("options of a wrong name or type fail at the call", async (t) => {
   );
   await refuses((it) => new WebClient(it), { servers: `http://${servers}`, tokenFile: "token" });
   await refuses((it) => client.producer(it), { topic: "t" });
-  await refuses((it) => client.producer("t", it), { linger: 5 }, { lingerMs: "5" });
+  await refuses((it) => client.producer("t", it), { linger: 5 }, { lingerMs: "5 ms" });
   await refuses(
     (it) => producer.send({}, it),
     () => {},
     { key: "k" },
     { partition: -1 },
   );
-  await refuses((it) => producer.flush(it), 500, { timeoutMs: 500 });
+  await refuses((it) => producer.flush(it), 500, { singal: AbortSignal.abort() });
   await refuses((it) => producer.close(it), { timeout: 500 });
-  await refuses((it) => client.reader("t", it), { fromBeginning: true }, { follow: "no" });
+  await refuses((it) => client.reader("t", it), { fromBeginning: false }, { follow: "no" });
+  await refuses(member, { concurency: 2 }, { concurrrency: 2 }, { maxAttempts: 2 });
   await refuses(member, { topic: "t" }, { group: undefined }, { leaseMs: 30 }, { onAssign() {} });
   await refuses(
     (it) => member().run(it),
@@ -93,11 +95,18 @@ test("an admin request with a wrong field is not sent", async (t) => {
   await refuses(
     (it) => groups.resetOffsets(it),
     { dry_run: true },
+    { dyrRun: true },
+    { dry: true },
+    { preview: true },
+    { partition: 1 },
     { force: "false" },
     { target: "latest" },
     { target: { case: "latest" } },
     { partitions: 1 },
   );
+  await refuses((it) => topics.create(it), { retentionMs: 1n }, { dryRun: true });
+  await refuses((it) => topics.deleteRecords(it), { dryRun: true });
+  await refuses((it) => groups.purgeDeadLetters(it), { filter: {} }, { before: 5n });
   await refuses((it) => groups.commitOffsets(it), { offsets: [{ topic: 7 }] });
   await refuses((it) => groups.redriveDeadLetters(it), { reason: 1 });
   await refuses((it) => topics.list(it).next(), { startsWith: "a" });

@@ -1,6 +1,7 @@
 // Plain JavaScript may pass anything, and a misspelled option would be ignored in silence.
 
 import { invalid } from "../errors.js";
+import { isMistaken, unknownName, warnOfName } from "./names.js";
 
 /** A description for the error, and a test. */
 export type Rule = readonly [expected: string, accepts: (value: unknown) => boolean];
@@ -11,7 +12,10 @@ export type Rules<T> = Record<keyof T, Rule>;
 export const TEXT: Rule = ["a string", (it) => typeof it === "string"];
 export const BOOLEAN: Rule = ["true or false", (it) => typeof it === "boolean"];
 export const NUMBER: Rule = ["a number", (it) => typeof it === "number" && !Number.isNaN(it)];
-export const OBJECT: Rule = ["an object with named properties", (it) => kindOf(it) === "Object"];
+export const OBJECT: Rule = [
+  "an object with named properties",
+  (it) => /^(Object|Module)$/.test(kindOf(it)),
+];
 export const PARTITION = whole(0, 2 ** 31 - 1);
 /** The call of a generator returns before its body has run. */
 export const FUNCTION: Rule = [
@@ -58,25 +62,58 @@ export function check(name: string, value: unknown, [expected, accepts]: Rule): 
   throw invalid(`${name} must be ${expected}; got ${given}`);
 }
 
-export function unknownName(owner: string, name: string, known: Iterable<string>): Error {
-  return invalid(`unknown property "${name}" in ${owner}; use ${[...known].join(", ")}`);
-}
-
-/** Returns a copy of the options without those that are `null` or `undefined`. */
-export function checked<T extends object>(owner: string, options: T, rules: Rules<T>): T {
+/**
+ * Returns a copy of the known options that are set. `misplaced` has names that belong to another
+ * argument, which lacks them.
+ */
+export function checked<T extends object>(
+  owner: string,
+  options: T,
+  rules: Rules<T>,
+  misplaced: () => string[] = () => [],
+): T {
   check(owner, options, OBJECT);
   for (const [name, value] of Object.entries(options)) {
-    if (value === undefined || Object.hasOwn(rules, name)) continue;
+    if (value === undefined || value === null || Object.hasOwn(rules, name)) continue;
     // One CallOptions for all calls type-checks, also where only its signal counts.
     if (name === "timeoutMs" && "signal" in options) continue;
-    throw unknownName(owner, name, Object.keys(rules));
+    const known = Object.keys(rules);
+    if (isMistaken(name, value, [...unsetIn(options, known), ...misplaced()])) {
+      throw unknownName(owner, name, known);
+    }
+    warnOfName(owner, name);
   }
   const copy = {} as T;
   for (const name in rules) {
-    const value = options[name];
+    const value = converted(options[name], rules[name]);
     if (value === undefined || value === null) continue;
     check(name, value, rules[name]);
-    copy[name] = value;
+    copy[name] = value as T[typeof name];
   }
   return copy;
+}
+
+/** As {@link checked}, for a call that has never ignored a property. */
+export function strictlyChecked<T extends object>(owner: string, options: T, rules: Rules<T>): T {
+  return checked(owner, options, rules, () => Object.keys(options));
+}
+
+export function unsetIn(given: object, names: readonly string[]): string[] {
+  return names.filter((name) => Reflect.get(given, name) === undefined);
+}
+
+/** Takes the forms that have one meaning, as from `process.env` or `condition && option`. */
+export function converted(value: unknown, [, accepts]: Rule): unknown {
+  if (value === undefined || value === null || accepts(value)) return value;
+  if (value === false || value === "") return undefined;
+  const forms = [numberOf(value)];
+  if (value === 0) forms.push(false);
+  if (value === 1 || value === "1" || value === "true") forms.push(true);
+  if (Array.isArray(value)) forms.push(value.map(numberOf));
+  else if (/^Set$|Iterator$/.test(kindOf(value))) forms.push([...(value as Iterable<unknown>)]);
+  return forms.find(accepts) ?? value;
+}
+
+function numberOf(value: unknown): unknown {
+  return typeof value === "string" && value.trim() !== "" ? Number(value) : value;
 }

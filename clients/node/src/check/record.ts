@@ -1,8 +1,16 @@
 import type { NewRecord } from "../record.js";
-import { check, OBJECT, type Rule, unknownName } from "./options.js";
+import { unknownName, warnOfName } from "./names.js";
+import { check, OBJECT, type Rule } from "./options.js";
 
-const FIELDS = ["key", "value", "headers", "timestampMs", "deliverAtMs", "ttlMs"];
+export const FIELDS = ["key", "value", "headers", "timestampMs", "deliverAtMs", "ttlMs"];
 const PLACE = ["topic", "partition", "offset"];
+/** Without these, a record would come too early, too late, out of order or without its headers. */
+const MISTAKES = [
+  ["deliverAtMs", /^(deliver_?at|delay)_?(ms|seconds)?$/i],
+  ["ttlMs", /^ttl_?(ms|seconds)?$/i],
+  ["key", /^(ordering|partition)?_?key$/i],
+  ["headers", /^headers?$/i],
+] as const;
 
 export const BYTES: Rule = [
   "a string or a Uint8Array (jsonValue and protobufValue encode objects)",
@@ -18,11 +26,13 @@ const HEADERS: Rule = [
 const TIME: Rule = ["a whole number of milliseconds", Number.isSafeInteger];
 
 /** All fields are optional, so without this any other shape would be stored as an empty record. */
-export function checkRecord(record: NewRecord): void {
+export function checkRecord(record: NewRecord, options?: { partition?: unknown }): void {
   check("a record", record, RECORD);
   for (const name of Object.keys(record)) {
     if (FIELDS.includes(name) || isForwarded(record, name)) continue;
-    throw unknownName("a record", name, FIELDS);
+    if (Reflect.get(record, name) === undefined) continue;
+    if (isNeeded(record, name, options?.partition)) throw unknownName("a record", name, FIELDS);
+    warnOfName("a record", name);
   }
   const { key, value, headers, timestampMs, deliverAtMs, ttlMs } = record;
   if (key !== undefined) check("key", key, BYTES);
@@ -31,6 +41,15 @@ export function checkRecord(record: NewRecord): void {
   if (timestampMs !== undefined) check("timestampMs", timestampMs, TIME);
   if (deliverAtMs !== undefined) check("deliverAtMs", deliverAtMs, TIME);
   if (ttlMs !== undefined) check("ttlMs", ttlMs, TIME);
+}
+
+/** Whether the record would be stored wrongly without this unknown property. */
+function isNeeded(record: NewRecord, name: string, partition: unknown): boolean {
+  // Beside an offset, it only says where the record came from.
+  if (name === "partition") return partition === undefined && !("offset" in record);
+  const isTombstone = "value" in record && record.key !== undefined;
+  if (record.value === undefined && !isTombstone) return true;
+  return MISTAKES.some(([field, pattern]) => record[field] === undefined && pattern.test(name));
 }
 
 function isRecord(value: unknown): boolean {

@@ -1,4 +1,4 @@
-import { check, checked, TEXT, whole } from "../check/options.js";
+import { check, strictlyChecked, TEXT, whole } from "../check/options.js";
 import type { RedeliveryCause } from "../gen/kelda/v1/record_pb.js";
 import type { ConsumedRecord } from "../record.js";
 
@@ -60,6 +60,6 @@ export class NackError extends Error {
     super(message, options);
     check("the message", message, TEXT);
     const rules = { delayMs: DELAY, cause: ["anything", () => true] } as const;
-    this.delayMs = checked("the options of a nack", options, rules).delayMs;
+    this.delayMs = strictlyChecked("the options of a nack", options, rules).delayMs;
   }
 }

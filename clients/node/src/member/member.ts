@@ -1,4 +1,12 @@
-import { check, checked, FUNCTION, SIGNAL, whole } from "../check/options.js";
+import {
+  check,
+  checked,
+  FUNCTION,
+  SIGNAL,
+  strictlyChecked,
+  unsetIn,
+  whole,
+} from "../check/options.js";
 import { KeldaError } from "../errors.js";
 import { Log, type Logger } from "../log.js";
 import type { Channel } from "../net/channel.js";
@@ -11,6 +19,7 @@ import { Membership } from "./membership.js";
 import { NoticeLog } from "./notices.js";
 import type { BatchOptions, MemberOptions, RunOptions } from "./options.js";
 import { Session } from "./session.js";
+import { OPTION_NAMES } from "./settings.js";
 import type { Failure, Task } from "./task.js";
 import { Watched } from "./watched.js";
 
@@ -32,6 +41,8 @@ type Handle = (task: Task) => unknown;
  */
 export class Member implements AsyncDisposable {
   readonly #timeoutMs: number;
+  /** The options that it was not given. A run must not seem to set them. */
+  readonly #unset: string[];
   readonly #session: Session;
   readonly #membership: Membership;
   readonly #log: NoticeLog;
@@ -52,6 +63,7 @@ export class Member implements AsyncDisposable {
       .sort()
       .join();
     this.#session = new Session(options, cluster, claims);
+    this.#unset = unsetIn(options, OPTION_NAMES);
     this.#log = new NoticeLog(new Log(logger, `member of ${options.group}`));
     this.#membership = new Membership(channel, this.#session, this.#log, () => this.#schedule());
     this.#timeoutMs = channel.timeoutMs;
@@ -73,7 +85,12 @@ export class Member implements AsyncDisposable {
   run(handler: Handler, options: RunOptions = {}): Promise<void> {
     return this.#begin(() => {
       check("the handler", handler, FUNCTION);
-      const { signal } = checked("the options of a run", options, { signal: SIGNAL });
+      const { signal } = checked(
+        "the options of a run",
+        options,
+        { signal: SIGNAL },
+        () => this.#unset,
+      );
       return this.#live((task) => handler(task.jobs[0].record, task.context()), signal);
     });
   }
@@ -83,7 +100,11 @@ export class Member implements AsyncDisposable {
     return this.#begin(() => {
       check("the handler", handler, FUNCTION);
       const rules = { signal: SIGNAL, batchRecords: whole(1, 10_000) };
-      const { signal, batchRecords = 100 } = checked("the options of a run", options, rules);
+      const { signal, batchRecords = 100 } = strictlyChecked(
+        "the options of a run",
+        options,
+        rules,
+      );
       this.#session.work.batchRecords = batchRecords;
       return this.#live((task) => handler(recordsOf(task), task.batchContext()), signal);
     });

@@ -47,6 +47,8 @@ const RULES: Rules<MemberOptions> = {
   onNotice: FUNCTION,
 };
 
+export const OPTION_NAMES = Object.keys(RULES);
+
 export type MemberSettings = ReturnType<typeof memberSettings>;
 
 /** Checks the options, and fills the defaults in. */

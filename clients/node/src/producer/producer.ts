@@ -1,8 +1,8 @@
 import { randomInt, randomUUID } from "node:crypto";
 import { loadCodecs } from "../batch/codec.js";
 import { framedSize, recordSize } from "../batch/writer.js";
-import { CALL_RULES, checked, SIGNAL } from "../check/options.js";
-import { checkRecord } from "../check/record.js";
+import { CALL_RULES, checked, SIGNAL, unsetIn } from "../check/options.js";
+import { checkRecord, FIELDS } from "../check/record.js";
 import { invalid, KeldaError } from "../errors.js";
 import type { Limits } from "../gen/kelda/v1/limits_pb.js";
 import type { Log } from "../log.js";
@@ -131,9 +131,11 @@ export class Producer implements AsyncDisposable {
    * does not exist; FAILED_PRECONDITION after a close.
    */
   async enqueue(record: NewRecord, options?: SendOptions): Promise<Delivery> {
-    checkRecord(record);
+    checkRecord(record, options);
     const { partition, signal } =
-      options === undefined ? {} : checked("the options of a send", options, SEND_RULES);
+      options === undefined
+        ? {}
+        : checked("the options of a send", options, SEND_RULES, () => unsetIn(record, FIELDS));
     if (this.#closing) throw new KeldaError("FAILED_PRECONDITION", "the producer is closed");
     this.#scope.throwIfAborted();
     signal?.throwIfAborted();
