@@ -17,6 +17,8 @@ from kelda.v1.record_pb2 import LogRecord
 PRELUDE = """
 import asyncio, multiprocessing, os, sys, threading, time, kelda
 SERVER = sys.argv[1]
+# A busy machine could miss the real timeouts.
+kelda._net.process._SHUTDOWN_TIMEOUT = kelda.sync._client._EXIT_TIMEOUT = 60
 def start(function):
     child = multiprocessing.get_context("fork").Process(target=function)
     child.start()
@@ -104,6 +106,7 @@ def test_a_child_of_a_connected_parent_is_refused_and_others_are_unharmed(broker
     assert "fork() handlers" not in output
 
 
-def test_gevent_is_refused_at_once(broker: Broker) -> None:
-    patch = "from gevent import monkey; monkey.patch_all()"
+@pytest.mark.parametrize("thread", [True, False])
+def test_gevent_is_refused_at_once(broker: Broker, thread: bool) -> None:
+    patch = f"from gevent import monkey; monkey.patch_all(thread={thread})"
     assert "UnsupportedRuntimeError: gevent" in run(broker, "send()", exit_status=1, first=patch)

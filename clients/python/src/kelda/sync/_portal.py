@@ -2,6 +2,7 @@ import asyncio
 import concurrent.futures
 import inspect
 import os
+import selectors
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
@@ -10,7 +11,7 @@ from typing import Any, ClassVar, Concatenate, Generic, ParamSpec, TypeVar, get_
 
 from kelda._net.process import PROCESS
 from kelda._resource import cancel
-from kelda.errors import ClosedError
+from kelda.errors import ClosedError, UnsupportedRuntimeError
 
 T = TypeVar("T")
 Inner = TypeVar("Inner")
@@ -78,7 +79,7 @@ class Portal:
             if not self._users:
                 raise ClosedError("the client is closed")
             if self._loop is None:
-                loop = asyncio.new_event_loop()
+                loop = _new_loop()
                 self._thread = threading.Thread(target=loop.run_forever, name="kelda", daemon=True)
                 self._thread.start()
                 self._loop = loop
@@ -98,6 +99,18 @@ class Portal:
 
     async def _end_tasks(self) -> None:
         await cancel(*(task for task in asyncio.all_tasks() if task is not asyncio.current_task()))
+
+
+def _new_loop() -> asyncio.AbstractEventLoop:
+    loop = asyncio.new_event_loop()
+    # The selector of gevent belongs to the thread that made it, even if the threads are not patched.
+    is_green = selectors.DefaultSelector.__module__.startswith("gevent")
+    if is_green and isinstance(loop, asyncio.SelectorEventLoop):
+        loop.close()
+        raise UnsupportedRuntimeError(
+            "gevent has replaced the selector that kelda.sync needs: use a worker with real threads"
+        )
+    return loop
 
 
 if hasattr(os, "register_at_fork"):
