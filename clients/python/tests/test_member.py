@@ -134,6 +134,17 @@ async def test_a_member_outlasts_the_timeout_of_its_client_and_keeps_its_topics(
     assert hello.topics.names == ["t"]
 
 
+async def test_a_refused_member_does_not_take_the_topics_of_others(
+    broker: Broker, client: kelda.Client
+) -> None:
+    member = await cut_off(broker, client)
+    broker.failures.clear()
+    broker.failures.extend([status(errors.UnknownTopicError)] * 2)
+    with pytest.raises(errors.UnknownTopicError):
+        await member.wait()
+    assert all(it.topics.names == ["t"] for it in broker.calls if isinstance(it, SubscribeHello))
+
+
 async def test_a_member_ends_at_its_reconnect_timeout(
     broker: Broker, client: kelda.Client, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -11,7 +11,7 @@ from kelda._net.stream import Stream
 from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
 from kelda._resource import logger
-from kelda.errors import GroupMismatchError, KeldaError, UnknownTopicError
+from kelda.errors import KeldaError
 from kelda.errors._base import protocol_error
 from kelda.v1.subscribe_pb2 import SubscribeRequest, SubscribeResponse
 
@@ -56,10 +56,6 @@ class Link:
             try:
                 await self._attempt(await self._transport.nodes.pick(monotonic() + _PICK_TIMEOUT), math.inf)
             except KeldaError as failure:
-                if isinstance(failure, GroupMismatchError | UnknownTopicError) and hello.HasField("topics"):
-                    # An operator has changed the topics, and this broker refuses the former ones.
-                    hello.ClearField("topics")
-                    continue
                 if not failure.retryable:
                     raise
                 self.error, asked = failure, failure.retry_after or 0
