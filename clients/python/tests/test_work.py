@@ -181,3 +181,14 @@ def test_gaps_and_failures_are_logged_without_a_flood(caplog: pytest.LogCaptureF
         finish(session, call, ValueError())
     take(session, gap={"topic": "t", "to_offset": 9})
     assert ["gap" in text for text in caplog.messages] == [False] * 10 + [True]
+
+
+def test_a_handler_that_obeys_its_signal_gets_no_traceback(caplog: pytest.LogCaptureFixture) -> None:
+    session = joined(QUEUE, concurrency=2)
+    deliver(session, range(2))
+    calls = started(session)
+    calls[0].event(threading.Event)
+    session.work.stop()
+    for call in calls:
+        finish(session, call, InterruptedError())
+    assert [bool(it.exc_info) for it in caplog.records] == [False, True]

@@ -41,6 +41,11 @@ class Call:
     """It has stopped its own member, so the stop is not the cause of its failure."""
     events: dict[type, Any] = field(default_factory=dict)
 
+    @property
+    def has_obeyed(self) -> bool:
+        """Whether the signal explains a failure. It cannot if the handler has never asked for it."""
+        return self.is_signalled and bool(self.events) and not self.is_stopper
+
     def signal(self) -> None:
         """Asks the handler to stop."""
         self.is_signalled = True

@@ -132,8 +132,7 @@ class Work:
         self.partitions.finish(call.jobs[-1], is_done=error is None)
         if error is None:
             return
-        # A handler that has never asked for the signal has not failed because of it.
-        if call.is_cancelled or (call.is_signalled and call.events and not call.is_stopper):
+        if call.is_cancelled or call.has_obeyed:
             self.needs_rewind |= self.partitions.give_back(call.jobs[0]) and not self.is_stopped
             self._log(call, error)
         else:
@@ -154,9 +153,15 @@ class Work:
         self.failure = self.failure or error
 
     def _log(self, call: Call, error: BaseException) -> None:
-        if not (call.is_cancelled or isinstance(error, NackError | RejectError)):
-            text, job = "a handler of consumer group %s has failed at offset %d of %s/%d", call.jobs[0]
-            self._failures.log(text, self._group, job.offset, *job.place, error=error)
+        if call.is_cancelled or isinstance(error, NackError | RejectError):
+            return
+        place = (self._group, call.jobs[0].offset, *call.jobs[0].place)
+        if call.has_obeyed:
+            text = "a handler of consumer group %s has stopped at offset %d of %s/%d: %r"
+            self._failures.log(text, *place, error)
+        else:
+            text = "a handler of consumer group %s has failed at offset %d of %s/%d"
+            self._failures.log(text, *place, error=error)
 
     def _limit_extensions(self, now: float) -> float:
         limit = self._settings.extension_limit
