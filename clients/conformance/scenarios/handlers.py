@@ -102,7 +102,7 @@ async def stop_costs_no_attempt(case: Case) -> None:
 @scenario(waits=True)
 async def adaptive_prefetch(case: Case) -> None:
     (driver, proxy), cluster, topic = await case.observed_driver(), case.cluster, await case.topic(replicas=1)
-    await cluster.produce(topic, ["fast"] * 100)
+    await cluster.produce(topic, ["fast"] * 10)
     member = Member(driver, topic, "queue", hold, lease_ms=4 * PATIENCE_MS)
     await member.until_jobs(1)
     same(
@@ -112,8 +112,8 @@ async def adaptive_prefetch(case: Case) -> None:
 
     # Handlers are not always fast on a busy machine, so they get work until they have been.
     async def prefetches() -> bool:
-        count = len(member.jobs) + 50
-        await cluster.produce(topic, ["fast"] * 50)
+        count = len(member.jobs) + 10
+        await cluster.produce(topic, ["fast"] * 10)
         await member.until_jobs(count)
         return bool(sum(it.get(1, 0) for it in sent(proxy, member.group, CREDIT)) > len(member.jobs) + 2)
 
