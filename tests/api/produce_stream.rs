@@ -272,3 +272,39 @@ async fn a_stream_hears_of_new_partitions_and_limits_only_if_it_asks() {
         assert_eq!(stream.ack_of(append(7, "x")).await.correlation_id, 7);
     }
 }
+
+#[tokio::test]
+async fn a_full_backlog_acknowledges_a_repeat_before_it_refuses_the_next_append() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic("orders", 1).await;
+    let config = TopicConfig {
+        keep_until_settled: Some(true),
+        retention_bytes: Some(1),
+        ..Default::default()
+    };
+    let change = UpdateTopicRequest {
+        name: "orders".to_owned(),
+        config: Some(config),
+        ..Default::default()
+    };
+    node.topics().update_topic(change).await.expect("updated");
+    let with_session = ProduceHello {
+        session_id: "s".to_owned(),
+        ..hello("orders")
+    };
+    let mut stream = Appender::open(&node, with_session).await.expect("opened");
+    outcome(stream.ack_of(append(0, "x")).await).expect("stored");
+    for _ in 0..5 {
+        stream.send(append(0, "x")).await;
+        stream
+            .send(ProduceAppend {
+                sequence: 1,
+                ..append(1, "y")
+            })
+            .await;
+        for expected in [Ok(true), Err(ErrorReason::BacklogFull)] {
+            let ack = stream.ack().await.expect("open").expect("an ack");
+            assert_eq!(outcome(ack).map(|it| it.partitions[0].duplicate), expected);
+        }
+    }
+}

@@ -107,6 +107,8 @@ struct Open {
     queueing: Option<Queueing>,
     /// Appends that wait for their commit.
     committing: FuturesUnordered<Committing>,
+    /// A refusal for lack of space, which waits for the acks before it: clients drop the stream when they get it.
+    refusal: Option<ProduceAck>,
     /// Changes of the topic, if the client has asked for them.
     updates: BoxStream<'static, ProduceUpdate>,
 }
@@ -177,6 +179,7 @@ impl Opening {
             closed: None,
             queueing: None,
             committing: FuturesUnordered::new(),
+            refusal: None,
             updates,
         };
         Ok((welcome, open))
@@ -188,10 +191,14 @@ impl Open {
     async fn next(&mut self) -> Result<Option<ProduceStreamResponse>, Status> {
         loop {
             let idle = self.committing.is_empty() && self.queueing.is_none();
+            if idle && let Some(refusal) = self.refusal.take() {
+                return Ok(Some(self.respond(refusal)));
+            }
             if idle && let Some(end) = self.closed.take() {
                 return end.map(|()| None);
             }
-            let reading = self.closed.is_none() && self.queueing.is_none();
+            let reading =
+                self.closed.is_none() && self.queueing.is_none() && self.refusal.is_none();
             // Whichever branch comes first, the others lose nothing: what they wait for is kept in `self`, and
             // `Paced` keeps the part of a message that has arrived.
             let ack = tokio::select! {
@@ -207,6 +214,10 @@ impl Open {
                         Ok(pending) => {
                             let committing = async move { (id, pending.wait().await) };
                             self.committing.push(committing.boxed());
+                            None
+                        }
+                        Err(error @ (Error::BacklogFull { .. } | Error::DiskFull { .. })) => {
+                            self.refusal = Some(ack(id, Err(error)));
                             None
                         }
                         Err(error) => Some(ack(id, Err(error))),
@@ -228,11 +239,16 @@ impl Open {
                     None
                 }
             };
-            if let Some(mut ack) = ack {
-                ack.throttled_ms = self.requests.take_throttled_ms();
-                let message = Some(response::Message::Ack(ack));
-                return Ok(Some(ProduceStreamResponse { message }));
+            if let Some(ack) = ack {
+                return Ok(Some(self.respond(ack)));
             }
+        }
+    }
+
+    fn respond(&mut self, mut ack: ProduceAck) -> ProduceStreamResponse {
+        ack.throttled_ms = self.requests.take_throttled_ms();
+        ProduceStreamResponse {
+            message: Some(response::Message::Ack(ack)),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kelda_proto::internal::v1::SessionStamp;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
@@ -42,7 +43,18 @@ fn bytes(log: &Log) -> u64 {
 
 impl BacklogGate {
     /// Fails if one of these logs is full.
-    pub(super) async fn admit(&self, logs: Vec<&Log>, limit_bytes: u64) -> Result<(), Error> {
+    pub(super) async fn admit(
+        &self,
+        mut logs: Vec<&Log>,
+        limit_bytes: u64,
+        session: Option<&SessionStamp>,
+    ) -> Result<(), Error> {
+        if let Some(session) = session {
+            // A repeat adds no record, and its producer must learn that the first time has succeeded.
+            logs.retain(|log| {
+                log.raft_group.last_sequence(&session.id, session.epoch) < Some(session.sequence)
+            });
+        }
         let deadline = Instant::now() + FRESH;
         loop {
             let checked = self.checked.notified();

@@ -250,7 +250,7 @@ impl Producer {
                 .iter()
                 .filter_map(|(target, _)| target.here())
                 .collect();
-            Box::pin(self.backlog.admit(here, limit)).await?;
+            Box::pin(self.backlog.admit(here, limit, session)).await?;
         }
         let permit = self.capacity.acquire_permit(bytes, origin).await?;
         drop(waiting);
