@@ -103,6 +103,22 @@ async fn a_retried_record_counts_as_lost_if_its_dead_letter_is_deleted() {
     let (node, group) = queue().await;
     kill(&group, 0, numbered(3)).await;
     retry(&group).await.unwrap();
+    let preview = v1::PreviewTrimRequest {
+        topic: DEAD.to_owned(),
+        partitions: vec![v1::PartitionTrim::before(0, 1)],
+        topic_id: None,
+    };
+    assert_eq!(
+        group
+            .service()
+            .preview_trim(preview)
+            .await
+            .unwrap()
+            .into_inner()
+            .losses[0]
+            .records,
+        1
+    );
     trim(&node, DEAD, 1).await.unwrap();
     let mut member = Member::join(&node.channel, hello(Queue)).await;
     let lease = member.take(1).await;

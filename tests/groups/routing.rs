@@ -108,3 +108,26 @@ async fn a_rebalance_waits_for_the_processing_timeout_by_default() {
     let _other = Member::join(&node.channel, hello(Log)).await;
     assert!(slow.revoke().await.timeout_ms > 7_000_000);
 }
+
+#[tokio::test]
+async fn a_member_that_resumes_without_topics_keeps_its_own_even_in_a_new_session() {
+    let (node, group) = start(1, 0).await;
+    let mut member = Member::join(&node.channel, hello(Queue)).await;
+    group
+        .update(|it| it.topics = named(&[TOPIC, "refunds"]))
+        .await
+        .unwrap();
+    for goes_on in [true, false] {
+        member = Member::join(
+            &node.channel,
+            v1::SubscribeHello {
+                topics: None,
+                ..member.resuming()
+            },
+        )
+        .await;
+        assert_eq!(member.welcome.resumed, goes_on);
+        assert_eq!(group.describe().await.members[0].topics, named(&[TOPIC]));
+        group.reset(|it| it.force = true).await.unwrap();
+    }
+}

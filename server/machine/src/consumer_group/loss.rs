@@ -33,6 +33,13 @@ impl ConsumerGroup {
     /// Adds what [`ConsumerGroup::deleted`] would count, and the leased records.
     pub fn preview(&self, deletion: &Deletion, loss: &mut GroupLoss) {
         let id = PartitionId::from(deletion);
+        if id == self.letter_partition() {
+            loss.records += self
+                .queue
+                .letters()
+                .take_while(|(letter, _)| *letter < deletion.end_offset)
+                .count() as i64;
+        }
         let Some(partition) = self.partitions.get(&id) else {
             return;
         };

@@ -164,7 +164,7 @@ impl ConsumerGroups {
     }
 
     /// Fails while a coordinator may lack the calls of protocol version 2.
-    fn check_upgraded(&self) -> Result<(), Error> {
+    pub fn check_upgraded(&self) -> Result<(), Error> {
         if self.catalog.view().protocol() < protocol::SECOND {
             return Err(Error::NotUpgraded {
                 protocol: protocol::SECOND,

@@ -53,7 +53,7 @@ impl Checks {
     }
 
     /// Sorts the names, too.
-    pub(super) fn topics(&mut self, group: &str, topics: &mut Option<GroupTopics>) {
+    pub(in crate::rpc) fn topics(&mut self, group: &str, topics: &mut Option<GroupTopics>) {
         let Some(GroupTopics { names, prefix }) = topics else {
             return;
         };

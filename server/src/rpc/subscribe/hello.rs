@@ -6,10 +6,11 @@ use kelda_proto::{
     internal::v1::{GroupJoin, GroupLeave, GroupTerms, MemberStream, StoredMember},
     limits::{
         GROUP_MEMBERS_MAX, GROUP_PARTITIONS_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX,
+        GROUP_TOPIC_NAMES_MAX,
     },
     v1::{
-        GroupLimits, GroupMember, GroupMode, SubscribeHello, SubscribeRequest, SubscribeWelcome,
-        subscribe_request::Message,
+        GroupLimits, GroupMember, GroupMode, GroupTopics, SubscribeHello, SubscribeRequest,
+        SubscribeWelcome, subscribe_request::Message,
     },
 };
 use tokio::time::timeout;
@@ -47,6 +48,8 @@ struct Token {
     session: u64,
     /// In which the member joined. If it has another now, it was removed in between.
     epoch: u64,
+    /// Those of its first hello: many clients name none when they resume, and the session may have ended by then.
+    topics: Option<GroupTopics>,
 }
 
 pub(super) async fn join(
@@ -81,6 +84,8 @@ async fn join_with(
     let format = checks.take(convert::format(hello.format));
     let terms = terms(&mut checks, &hello, format);
     let mut token = token(&mut checks, &hello)?;
+    checks.topics(&hello.group, &mut token.topics);
+    token.topics = terms.topics.clone().or(token.topics);
     let processing_ms = setting(
         &mut checks,
         "processing_timeout_ms",
@@ -114,8 +119,12 @@ async fn join_with(
     };
     let mut welcome = join_unless_gone(&mut caller, join, sender).await?;
     welcome.resumed &= std::mem::replace(&mut token.epoch, welcome.epoch) == welcome.epoch;
+    // An older node would refuse the longer token.
+    token
+        .topics
+        .take_if(|_| consumer_groups.check_upgraded().is_err());
     let welcome = SubscribeWelcome {
-        resume_token: format!("{}:{:x}:{}", token.member_id, token.session, token.epoch),
+        resume_token: write_token(&token),
         heartbeat_interval_ms: times.heartbeat.as_millis() as i32,
         silence_ms_max: times.silence.as_millis() as i32,
         limits: Some(GroupLimits {
@@ -201,17 +210,42 @@ fn token(checks: &mut Checks, hello: &SubscribeHello) -> Result<Token, Error> {
         member_id,
         session: random()?,
         epoch: 0,
+        topics: None,
     })
+}
+
+fn write_token(token: &Token) -> String {
+    let topics = token
+        .topics
+        .as_ref()
+        .map(|it| format!(":{}:{}", it.names.join(","), it.prefix));
+    format!(
+        "{}:{:x}:{}{}",
+        token.member_id,
+        token.session,
+        token.epoch,
+        topics.unwrap_or_default()
+    )
 }
 
 fn parse_token(text: &str) -> Option<Token> {
     let (member_id, rest) = text.split_once(':')?;
-    let (session, epoch) = rest.split_once(':')?;
+    let (session, rest) = rest.split_once(':')?;
+    let (epoch, topics) = rest.split_once(':').unwrap_or((rest, ""));
+    let topics = topics.split_once(':').map(|(names, prefix)| GroupTopics {
+        names: names
+            .split_terminator(',')
+            .take(GROUP_TOPIC_NAMES_MAX + 1)
+            .map(str::to_owned)
+            .collect(),
+        prefix: prefix.to_owned(),
+    });
     validate_name(member_id).ok()?;
     Some(Token {
         member_id: member_id.to_owned(),
         session: u64::from_str_radix(session, 16).ok()?,
         epoch: epoch.parse().ok()?,
+        topics,
     })
 }
 
@@ -241,6 +275,7 @@ fn member(
             is_static: !hello.instance_id.is_empty(),
             client_version: hello.client_version.clone(),
             rack: hello.rack.clone(),
+            topics: token.topics.clone(),
             ..GroupMember::default()
         }),
         session_timeout_ms: setting(

@@ -101,6 +101,22 @@ fn one_busy_member_drains_for_the_suspects_while_the_other_works_on() {
 }
 
 #[test]
+fn a_slow_suspect_does_not_keep_the_next_from_another_member() {
+    let mut rig = queue_of(9);
+    let [a, b, lost] = ["a", "b", "c"].map(|id| rig.connect(id, 1));
+    for stream in [&lost, &a, &b] {
+        rig.take(stream, 2);
+    }
+    rig.group.leave(&lost, STALLED);
+    rig.pass(1000);
+    for (stream, held, suspect) in [(&a, [2, 3], 0), (&b, [4, 5], 1)] {
+        assert!(rig.take(stream, 1).is_empty());
+        rig.answer(Some(stream), &held, &settlement(0, SettleAction::Ack));
+        assert_eq!(rig.take(stream, 9), [suspect]);
+    }
+}
+
+#[test]
 fn a_stop_costs_no_attempt_and_makes_no_suspect() {
     let mut rig = with_attempts(2, 1);
     let stream = rig.connect("a", 1);

@@ -145,12 +145,14 @@ impl Round<'_> {
         }
         let has_a_say =
             outline.is_queue() || matches!(self.step, DeletionStep::Preview | DeletionStep::Done);
+        let mut behind = Vec::new();
         if let Some((id, offset)) = outline.needed_letter()
             && let Some(deletion) = self.deletions.get(&id).filter(|it| offset < it.end_offset)
         {
             holds.push(hold(name, deletion, offset));
+            behind.push(*deletion);
         }
-        let mut behind = Vec::new();
+
         for (id, needed) in outline.needed() {
             let Some(&deletion) = self.deletions.get(&id) else {
                 continue;

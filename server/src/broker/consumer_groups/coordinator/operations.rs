@@ -64,11 +64,14 @@ impl Running {
     pub(super) async fn join(&self, join: &GroupJoin) -> Result<SubscribeWelcome, Error> {
         let mut terms = join.terms.clone().unwrap_or_default();
         let mut member = join.member.clone().unwrap_or_default();
-        member
-            .description
-            .get_or_insert_default()
-            .topics
-            .clone_from(&terms.topics);
+        // An older gateway names them only in the terms.
+        if terms.topics.is_some() {
+            member
+                .description
+                .get_or_insert_default()
+                .topics
+                .clone_from(&terms.topics);
+        }
         // An operator may have changed them since the member joined.
         if join.resumes && self.with_state(|state, _| state.group.has_topics()) {
             (terms.topics, terms.config) = (None, None);
