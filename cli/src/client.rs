@@ -1,16 +1,23 @@
 //! The connection that a command's options ask for, and what the client's errors mean to a command.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use kelda_client::{Client, Error, Options};
 use kelda_proto::v1::ErrorReason;
+use tokio::time::sleep;
 use tonic::Status;
 
 use crate::{
     failure::{Exit, Failure},
+    output::write_stderr,
     parse::duration::duration,
 };
+
+/// Pause between two attempts of a command that waits for a broker.
+const CONNECT_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between its notes.
+const NOTE_PAUSE: Duration = Duration::from_secs(60);
 
 /// How to reach a broker.
 #[derive(Clone, Debug, Args)]
@@ -47,6 +54,29 @@ impl ClientOptions {
     /// Connects to the first broker that can serve.
     pub(crate) async fn connect(&self) -> Result<Client, Failure> {
         Ok(Client::try_connect(self.options()).await?)
+    }
+
+    /// Waits until a broker serves, however long that takes.
+    pub(crate) async fn wait_for_broker(&self) -> Result<Client, Failure> {
+        let mut noted_at: Option<Instant> = None;
+        loop {
+            let attempt = async {
+                let client = Client::try_connect(self.options()).await?;
+                // A node takes connections before its cluster serves. The prefix keeps the answer short.
+                client.topics().list("__").await?;
+                Ok::<Client, Error>(client)
+            };
+            let error = match Box::pin(attempt).await {
+                Err(error) if error.retryable() => error,
+                result => return Ok(result?),
+            };
+            if noted_at.is_none_or(|at| at.elapsed() >= NOTE_PAUSE) {
+                noted_at = Some(Instant::now());
+                let failure = Failure::from(error);
+                write_stderr(&format!("note: waiting for a broker: {failure}"));
+            }
+            sleep(CONNECT_PAUSE).await;
+        }
     }
 
     /// The same for the client.

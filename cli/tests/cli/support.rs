@@ -216,7 +216,8 @@ pub(crate) fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-fn command(address: &str, arguments: &[&str]) -> Command {
+/// A client's command against an address, with pipes for its input and outputs.
+pub(crate) fn command(address: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(KELDA);
     command
         .args(arguments)

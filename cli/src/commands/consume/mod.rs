@@ -101,7 +101,12 @@ enum Form {
 impl Consume {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let form = self.form()?;
-        let client = options.connect().await?;
+        // A worker may well start during an outage, or before its broker.
+        let client = if self.follow && self.member.exec.is_some() {
+            options.wait_for_broker().await?
+        } else {
+            options.connect().await?
+        };
         if let Some(group) = &self.member.group {
             return Box::pin(self.run_member(&client, group, form)).await;
         }

@@ -45,29 +45,38 @@ impl Startable {
         status: ExitStatus,
         attempt: u32,
     ) -> io::Result<()> {
+        // Shells exit with 2 after a syntax error, but so do many programs.
+        if status.code() == Some(2)
+            && !self.has_started.load(Relaxed)
+            && !succeeds(&["-n", "-c", command], Vec::new()).await?
+        {
+            return Err(unstartable("syntax error", status));
+        }
         let Some(cause) = cause(status) else {
             self.has_started.store(true, Relaxed);
             return Ok(());
         };
         let counts = attempt == 1 && !self.has_started.load(Relaxed);
         let is_hopeless = counts && self.failures.fetch_add(1, Relaxed) + 1 >= FAILURES_MAX;
-        let mut probe = Command::new("/bin/sh");
-        probe
-            .args(["-c", PROBE, "sh"])
-            .args(programs(command))
-            .stdin(Stdio::null());
-        if !is_hopeless
-            && spawn_blocking(move || probe.output())
-                .await??
-                .status
-                .success()
-        {
+        if !is_hopeless && succeeds(&["-c", PROBE, "sh"], programs(command)).await? {
             return Ok(());
         }
-        Err(io::Error::other(format!(
-            "{cause} ({status}): check --exec; this attempt does not count"
-        )))
+        Err(unstartable(cause, status))
     }
+}
+
+/// Whether a shell with these options and arguments exits with 0.
+async fn succeeds(options: &[&str], arguments: Vec<String>) -> io::Result<bool> {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(options).args(arguments).stdin(Stdio::null());
+    let output = spawn_blocking(move || shell.output()).await??;
+    Ok(output.status.success())
+}
+
+fn unstartable(cause: &str, status: ExitStatus) -> io::Error {
+    io::Error::other(format!(
+        "{cause} ({status}): check --exec; this attempt does not count"
+    ))
 }
 
 /// Why a shell could not start a program, if the status says so.

@@ -82,6 +82,11 @@ fn announcement(group: &str, resets: &[OffsetReset]) -> String {
     let (mut skipped, mut repeated, mut unread) = (0, 0, 0);
     for reset in resets {
         match reset.from_offset {
+            // A queue's `from` is its oldest unsettled record, and later ones may be done.
+            Some(_) if reset.kept_records > 0 || reset.dropped_records > 0 => {
+                skipped += reset.dropped_records;
+            }
+            // An older broker counts neither.
             Some(from) if from < reset.to_offset => skipped += reset.to_offset - from,
             Some(from) => repeated += from - reset.to_offset,
             None => unread += 1,
@@ -105,10 +110,17 @@ fn announcement(group: &str, resets: &[OffsetReset]) -> String {
             counted(count, "scheduled or delayed record")
         ),
     };
+    let reads = match resets.iter().map(|it| it.kept_records).sum::<i64>() {
+        0 => format!(" and reads {} again", counted::<i64>(repeated, "record")),
+        // The answer does not say how far such a queue had read.
+        kept => format!(
+            ", keeps {}, and reads again from the new position",
+            counted(kept, "earlier unsettled record")
+        ),
+    };
     format!(
-        "note: about to move consumer group {group}: it skips {} and reads {} again{unread}{waiting}",
-        counted::<i64>(skipped, "record"),
-        counted::<i64>(repeated, "record")
+        "note: about to move consumer group {group}: it skips {}{reads}{unread}{waiting}",
+        counted::<i64>(skipped, "record")
     )
 }
 

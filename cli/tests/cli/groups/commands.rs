@@ -10,7 +10,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use super::{asked, assert_shows, fails, letters, notes, ok, with_jobs, words};
-use crate::support::{Broker, eventually, wait};
+use crate::support::{Broker, command, eventually, wait};
 
 /// Prints a line, and `survived` unless all its processes are killed. One is an orphan, and `timeout` leaves the process group.
 const HANGS: &str = "((sleep 40; echo survived) &); timeout 50 sh -c 'echo $$; sleep 40; echo survived'; echo survived";
@@ -108,6 +108,7 @@ fn a_command_that_never_starts_stops_the_worker() {
     );
     for (command, delayed) in [
         (&*format!("{script:?}"), 0),
+        ("echo 'no end", 0),
         ("cat | no-such-tool-here", 0),
         ("sh -c no-such-tool-here", 9),
     ] {
@@ -139,7 +140,8 @@ fn one_bad_record_of_a_batch_makes_one_dead_letter() {
 #[test]
 fn a_command_learns_why_its_record_comes_again() {
     let broker = with_jobs("a\n");
-    let command = "echo ${RECORD_LAST_CAUSE-none} ${RECORD_EPOCH-none}; [ $RECORD_ATTEMPT = 2 ]";
+    let command =
+        "echo ${RECORD_LAST_CAUSE-none} ${RECORD_EPOCH-none}; [ $RECORD_ATTEMPT = 2 ] || exit 2";
     assert_eq!(
         ok(&broker, &format!("{QUEUE} --exec {command}")),
         "none none\nnacked none\n"
@@ -172,7 +174,16 @@ fn only_a_worker_that_follows_outlasts_an_outage() {
         asked(&broker, "group describe f")["partitions"][0]["position"]["offset"] == 1
     });
     let port = broker.address.rsplit(':').next().unwrap().to_owned();
+    let address = broker.address.clone();
     broker.kill();
+    let mut late = command(&address, &words("consume jobs -g late -f -n 1 --exec cat"))
+        .spawn()
+        .unwrap();
+    let mut note = String::new();
+    BufReader::new(late.stderr.as_mut().unwrap())
+        .read_line(&mut note)
+        .unwrap();
+    assert_shows(&note, "waiting for a broker");
     // No call reveals that the timeout has passed for both.
     sleep(Duration::from_secs(4));
     assert_eq!(wait(other).code, 3);
@@ -185,4 +196,5 @@ fn only_a_worker_that_follows_outlasts_an_outage() {
     broker.produce(&["jobs"], "b\n");
     let ended = wait(following);
     assert_eq!((ended.code, ended.stdout.as_str()), (0, "b\n"), "{ended:?}");
+    assert_eq!(wait(late).stdout, "a\n");
 }

@@ -94,10 +94,19 @@ fn a_reset_says_what_it_keeps_and_drops() {
     );
     assert_shows(
         &notes(&broker, "group reset g --to latest"),
-        "it drops 1 scheduled or delayed record",
+        "it skips 1 record and reads 0 records again; it drops 1 scheduled or delayed record",
     );
     assert_shows(&ok(&broker, "group describe g"), "total dropped: 1");
     assert_eq!(asked(&broker, "group record g jobs 0")["state"], "dropped");
+}
+
+#[test]
+fn a_reset_back_does_not_call_a_kept_record_skipped() {
+    let broker = with_scheduled_record(Broker::ephemeral());
+    assert_shows(
+        &notes(&broker, "group reset g --to 1"),
+        "it skips 0 records, keeps 1 earlier unsettled record, and reads again",
+    );
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub struct JobRecord {
 /// A handler's decision about all records of its job.
 ///
 /// LOG mode cannot pass a record. There, `Nack` and `Reject` end the member with [`Error::Unprocessed`], and the next
-/// owner of the partition gets the records again. After the stop signal, a `Nack` only returns the records: see
+/// owner of the partition gets the records again. If the handler has had a stop signal, a `Nack` only returns the records: see
 /// [`crate::JobContext::stopped`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {

@@ -143,13 +143,14 @@ impl Member {
     /// A final error of the broker, such as `GroupMismatch` or `MemberFenced`; the last error if no server could be
     /// reached in time for the first join or the last verdicts; [`Error::Unprocessed`]; [`Error::ClientClosed`].
     pub async fn run<F>(
-        self,
+        mut self,
         mut handler: impl FnMut(Job) -> F,
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), Error>
     where
         F: Future<Output = Verdict> + Send + 'static,
     {
+        self.session.shows_signal = false;
         self.run_with(move |job, _| handler(job), shutdown).await
     }
 

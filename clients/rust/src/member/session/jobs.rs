@@ -33,8 +33,11 @@ impl Session {
         let reason = ticket.context.stop_reason();
         let is_hung = reason == Some(StopReason::ExtensionLimit);
         self.hung_count -= usize::from(is_hung);
+        // In a queue the doubt costs one more delivery. In LOG mode it would hide the error of a handler that saw no signal.
+        let is_told =
+            reason.is_some() && (self.shows_signal || self.hello.mode() != GroupMode::Log);
         // The handler has given up as it was told to, which is no fault of its records.
-        let is_excused = matches!(verdict, Verdict::Nack { .. }) && reason.is_some() && !is_hung;
+        let is_excused = matches!(verdict, Verdict::Nack { .. }) && is_told && !is_hung;
         match &verdict {
             Verdict::Stop => self.stop(),
             Verdict::Nack { detail, .. } | Verdict::Reject { detail } if !is_excused => {

@@ -63,6 +63,8 @@ pub(super) struct Session {
     pub(super) extension_limit: Option<Duration>,
     /// How many of the running jobs have reached it. They are the oldest.
     hung_count: usize,
+    /// Whether the handler gets the stop signal.
+    pub(super) shows_signal: bool,
     /// When the broker's last event came.
     heard_at: Option<Instant>,
     /// Without a stream: when the broker may end the session.
@@ -109,6 +111,7 @@ impl Session {
             last_repeats: 0,
             extension_limit: Some(extension_limit),
             hung_count: 0,
+            shows_signal: true,
             heard_at: None,
             expires_at: None,
             needs_new_stream: false,

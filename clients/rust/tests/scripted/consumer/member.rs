@@ -271,3 +271,34 @@ async fn a_client_raises_the_error_of_a_member_unless_its_close_has() {
         assert_eq!(client.close().await, Ok(()));
     }
 }
+
+#[tokio::test]
+async fn a_log_handler_without_a_context_that_fails_during_the_shutdown_is_reported() {
+    let shared = Shared::new(1);
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let member = client.member(SubscribeHello::default(), MemberOptions::default());
+    let stop = Arc::new(Notify::new());
+    let stopped = Arc::clone(&stop);
+    let handler = move |_| {
+        stop.notify_one();
+        async { Verdict::nack("no stock") }
+    };
+    let member = tokio::spawn(member.run(handler, async move { stopped.notified().await }));
+    Subscription::called(&shared).await;
+    let mut stream = shared.lock().subscriptions.pop_front().unwrap();
+    stream.say(Event::Welcome(SubscribeWelcome {
+        mode: GroupMode::Log.into(),
+        heartbeat_interval_ms: NEVER_MS,
+        silence_ms_max: NEVER_MS,
+        ..Default::default()
+    }));
+    stream.say(Event::Assign(SubscribeAssign {
+        partitions: vec![AssignedPartition::default()],
+    }));
+    stream.deliver(0);
+    assert_eq!(stream.find(|_| false).await, None);
+    drop(stream);
+    let ended = member.await.unwrap();
+    assert!(matches!(ended, Err(Error::Unprocessed { .. })), "{ended:?}");
+}
