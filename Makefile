@@ -89,9 +89,10 @@ install-all:
 build: tools
 	$(BUILD)
 
-# The build of the next version takes the name of the binary, and the last build gives it back.
+# The build of the next version takes the name of the binary, and the last build gives it back. Optimising it would take longer
+# than its tests.
 build-all: tools
-	cargo test --workspace --locked --no-run --quiet --test cli --features kelda-cli/tomorrow
+	cargo test --workspace --locked --no-run --quiet --test cli --features kelda-cli/tomorrow --config profile.dev.package.kelda-server.opt-level=0
 	cp target/debug/kelda target/debug/kelda-tomorrow
 	cargo test --workspace --locked --no-run --quiet
 
