@@ -87,7 +87,7 @@ async def frozen_member(case):
         await sleeper.close()
 
 
-@scenario(slow=True, waits=True)
+@scenario(slow=True)
 async def lease_extension(case):
     """Handlers run for more than two leases, and further records wait."""
     driver, cluster, topic = await case.common_driver(), case.cluster, await case.topic()

@@ -60,12 +60,12 @@ async def lost_session(case: Case) -> None:
     await all_of(play("log"), play("queue"))
 
 
-@scenario(slow=True, waits=True)
+@scenario(waits=True)
 async def extension_limit(case: Case) -> None:
     driver, cluster, topic = await case.common_driver(), case.cluster, await case.topic(replicas=1)
     await cluster.produce(topic, numbered(0, 6))
 
-    patient = Member(driver, topic, "queue", hold, group=f"{topic}-patient", prefetch_records=3)
+    patient = Member(driver, topic, "queue", hold, group=f"{topic}-patient", prefetch_records=3, lease_ms=PATIENCE_MS)
     await patient.until_jobs(1)
     await cluster.until_group(
         patient.group, "three records wait", lambda it: it["partitions"][0]["leased_records"] == 4
