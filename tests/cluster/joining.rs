@@ -39,7 +39,7 @@ fn ghost(name: &str) -> CatalogNode {
         address: "127.0.0.1:1".to_owned(),
         peer_address: format!("{name}.invalid:1"),
         version: "0.1.0".to_owned(),
-        protocol: 1,
+        protocol: kelda_server::machine::protocol::PROTOCOL,
         ..Default::default()
     }
 }

@@ -211,7 +211,7 @@ fn settle(lease: &v1::GroupRecords, action: SettleAction) -> v1::SettleRequest {
     }
 }
 
-/// Offset 0 is there: DeleteRecords comes later in the contract.
+/// Offset 0 is there: DeleteRecords comes later.
 fn commit(note: u64) -> v1::CommitOffsetsRequest {
     let offset = v1::GroupOffset {
         topic: TOPIC.to_owned(),

@@ -35,6 +35,8 @@ pub(super) fn calls() -> Vec<String> {
             calls.extend(service.method.iter().map(|method| of(method.name())));
         }
     }
+    // The requests about consumer groups name the first record.
+    calls.sort_by_key(|it| it.ends_with("/DeleteRecords") || it.starts_with(BETWEEN_NODES));
     calls
 }
 
@@ -167,7 +169,7 @@ fn between_nodes(call: &str, next: u64, topic_id: u64) -> Vec<u8> {
                 address: "127.0.0.1:1".to_owned(),
                 peer_address: "127.0.0.1:2".to_owned(),
                 version: "1".to_owned(),
-                protocol: 1,
+                protocol: kelda_server::machine::protocol::PROTOCOL,
                 ..Default::default()
             }),
             ..Default::default()

@@ -4,7 +4,9 @@ use std::{pin::pin, sync::atomic::Ordering};
 
 use kelda_proto::internal::v1::{
     CatalogCommand, MachineKind, ReplicaSet,
-    catalog_command::{AddPartitions, Command, CreateTopic, DeleteTopic, OpenTopic, RegisterNode},
+    catalog_command::{
+        AddPartitions, Command, CreateTopic, DeleteTopic, OpenTopic, RaiseProtocol, RegisterNode,
+    },
 };
 use prost::Message as _;
 use tokio::task::JoinSet;
@@ -12,6 +14,7 @@ use tokio::task::JoinSet;
 use super::*;
 use crate::{
     consensus::{self, Reply},
+    machine::protocol::PROTOCOL,
     peers::Peers,
     storage::{self, Hooks},
     types::{NodeId, PartitionNumber, RaftGroupId},
@@ -39,10 +42,16 @@ async fn broker() -> (Broker, JoinSet<()>) {
             id,
             name: "node".to_owned(),
             address: "host:1".to_owned(),
+            protocol: PROTOCOL,
             ..RegisterNode::default()
         };
         commit(&catalog, Command::RegisterNode(register)).await;
     }
+    commit(
+        &catalog,
+        Command::RaiseProtocol(RaiseProtocol { protocol: PROTOCOL }),
+    )
+    .await;
     let thread = Handle::current();
     let resources = Resources {
         storage,

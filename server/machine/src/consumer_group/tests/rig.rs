@@ -206,7 +206,7 @@ impl Rig {
         for ((id, needed), (_, position)) in outline.needed().zip(outline.positions()) {
             let unsettled = records
                 .iter()
-                .filter(|(at, _)| at.0 == id)
+                .filter(|(at, it)| at.0 == id && it.needs_log())
                 .map(|(at, _)| at.1);
             assert_eq!(
                 needed,

@@ -6,7 +6,7 @@ use kelda_proto::internal::v1::{
 };
 
 use super::*;
-use crate::machine::catalog::Catalog;
+use crate::machine::{catalog::Catalog, protocol::PROTOCOL};
 use crate::{
     consensus::{self, CatalogGroup, Reply},
     peers::Peers,
@@ -40,8 +40,12 @@ impl Fixture {
             .apply(RegisterNode(command::RegisterNode {
                 name: "node1".to_owned(),
                 address: "host:1".to_owned(),
+                protocol: PROTOCOL,
                 ..Default::default()
             }))
+            .await;
+        fixture
+            .apply(RaiseProtocol(command::RaiseProtocol { protocol: PROTOCOL }))
             .await;
         fixture
     }
