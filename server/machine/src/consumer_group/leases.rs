@@ -7,7 +7,7 @@ use kelda_proto::{
 
 use super::{
     ConsumerGroup, Refusal,
-    queue::{At, Lease, Record, State},
+    queue::{At, Lease, State},
     routing::Offer,
 };
 
@@ -110,7 +110,7 @@ impl ConsumerGroup {
                     },
                     bytes: left.bytes - size_bytes,
                 };
-                self.deliver(at, State::Leased { lease, until_ms });
+                self.deliver(at, lease, until_ms);
                 if self.lease_id != lease.id {
                     self.lease_id = lease.id;
                     self.note_turn(choice, at.0);
@@ -125,11 +125,12 @@ impl ConsumerGroup {
         self.counts_mut().expired += 1;
     }
 
-    fn deliver(&mut self, at: At, state: State) {
-        let record = self.queue.take(at);
+    fn deliver(&mut self, at: At, lease: Lease, until_ms: i64) {
+        let record = self.queue.lease(at, lease, until_ms);
+        let (attempts, cause) = (record.attempts, record.past().cause);
         let counts = self.counts_mut();
-        counts.redeliveries += i64::from(record.attempts > 0);
-        match record.past().cause {
+        counts.redeliveries += i64::from(attempts > 1);
+        match cause {
             RedeliveryCause::Unspecified => {}
             RedeliveryCause::Nacked => counts.redeliveries_nacked += 1,
             RedeliveryCause::LeaseExpired => counts.redeliveries_lease_expired += 1,
@@ -137,15 +138,6 @@ impl ConsumerGroup {
             RedeliveryCause::Released => counts.redeliveries_released += 1,
             RedeliveryCause::Redriven => counts.redeliveries_redriven += 1,
         }
-        let attempts = record.attempts.saturating_add(1);
-        self.queue.insert(
-            at,
-            Record {
-                state,
-                attempts,
-                ..record
-            },
-        );
     }
 
     /// The leases of a holder after the lease `after`: whole ones, until the credit is used.

@@ -258,6 +258,26 @@ impl Queue {
         self.insert(at, Record { state, ..record });
     }
 
+    /// Leases a ready record, and counts the attempt. Every record takes this step, so it spares the indexes that do not change.
+    pub(super) fn lease(&mut self, at: At, lease: Lease, until_ms: i64) -> &Record {
+        let record = self.records.get_mut(&at).expect("the caller has found it");
+        let class = record.class();
+        assert!(
+            self.ready.remove(&(at.0, class, at.1)),
+            "the record is ready"
+        );
+        self.suspects -= usize::from(class.is_suspect);
+        let tally = self.tallies.entry(at.0).or_default();
+        (tally.ready, tally.leased) = (tally.ready - 1, tally.leased + 1);
+        tally.ready_bytes -= i64::from(record.size_bytes);
+        self.leased.insert((lease, at));
+        self.timers.insert((until_ms, at));
+        self.changed.insert(chunk_of(at));
+        record.state = State::Leased { lease, until_ms };
+        record.attempts = record.attempts.saturating_add(1);
+        record
+    }
+
     /// Adds a record that is due.
     pub(super) fn line_up(&mut self, at: At, mut record: Record) {
         let is_held = record
