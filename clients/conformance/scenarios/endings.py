@@ -145,7 +145,6 @@ async def default_log(case: Case) -> None:
     await cluster.produce(topic, ["first"])
     failing = Member(driver, topic, "queue", lambda _: "fail", attempts_max=1)
     ending = Member(driver, topic, "log", lambda _: "fail", unwatched=True)
-    overtaken = Member(driver, topic, "log", group=f"{topic}-overtaken")
 
     await failing.until("stderr names the consumer group of a failed handler", lambda: logged(driver, failing.group))
     await failing.close()
@@ -154,6 +153,10 @@ async def default_log(case: Case) -> None:
     await cluster.until_group(ending.group, "the member has ended", lambda it: not it["members"])
     require(await driver.error("close", name=ending.name), "the close of a member hid the error that had ended it")
 
+    # The queue would read ahead, and a node without a replica serves cached records for a second after a trim.
+    topic = await case.topic(replicas=1, suffix="-trimmed")
+    await cluster.produce(topic, ["first"])
+    overtaken = Member(driver, topic, "log")
     await overtaken.until_jobs(1)
     await overtaken.close()
     await cluster.produce(topic, ["lost", "kept"])
