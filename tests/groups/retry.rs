@@ -230,3 +230,18 @@ async fn a_queue_says_why_a_record_came_again_and_what_became_of_each() {
         (1, 1)
     );
 }
+
+#[tokio::test]
+async fn a_record_that_is_described_as_a_dead_letter_can_be_retried_at_once() {
+    let (node, group) = queue().await;
+    produce(&node.channel, TOPIC, 0, numbered(1)).await;
+    group.settle(&group.take(1).await, Reject).await;
+    assert!(
+        describe_record(&group, 0)
+            .await
+            .unwrap()
+            .dead_letter
+            .is_some()
+    );
+    assert_eq!(retry(&group).await.unwrap(), 1);
+}

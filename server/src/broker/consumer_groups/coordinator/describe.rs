@@ -7,7 +7,7 @@ use kelda_proto::{
     internal::v1::read_request::Question,
     v1::{
         DescribeGroupResponse, DescribeRecordRequest, DescribeRecordResponse, GroupPosition,
-        StartPosition,
+        RecordState, StartPosition,
     },
 };
 
@@ -77,11 +77,17 @@ impl Running {
             });
         }
         let logs = Logs::from([(id, log)]);
-        self.call(|group, _| {
-            observe(group, &logs);
-            group.describe_record(id, record.offset)
-        })
-        .await
+        let described = self
+            .call(|group, _| {
+                observe(group, &logs);
+                group.describe_record(id, record.offset)
+            })
+            .await?;
+        // The caller may go on to list or retry it.
+        if described.state() == RecordState::DeadLetter {
+            self.wait_for_dead_letters().await;
+        }
+        Ok(described)
     }
 
     /// Asks all its logs, and counts the records that it has lost.
