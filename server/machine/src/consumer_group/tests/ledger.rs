@@ -11,6 +11,8 @@ pub(super) struct Ledger {
     pub(super) retried: BTreeSet<usize>,
     /// The lost records that no caller has heard of.
     pub(super) gaps: BTreeSet<i64>,
+    /// Where the last reset went, if it kept records: its repeat keeps them, too.
+    pub(super) kept_at: i64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -409,7 +409,8 @@ impl Run {
         };
         let group = &mut self.rig.group;
         let next = group.partitions[&partition(0)].next().unwrap();
-        let repeats = (to..next).any(|it| self.ledger.entries[it as usize].ending.is_some());
+        let repeats = to == self.ledger.kept_at
+            || (to..next).any(|it| self.ledger.entries[it as usize].ending.is_some());
         let is_back = boundary.map_or(repeats || to <= group.position(partition(0)).offset, |it| {
             it == Boundary::Earliest
         });
@@ -441,6 +442,7 @@ impl Run {
         }
         assert_eq!((done.kept_records, done.dropped_records), (kept, dropped));
         self.ledger.counts.dropped += dropped;
+        self.ledger.kept_at = if kept > 0 { to } else { 0 };
     }
 
     /// A healthy worker must bring every record to an end.
