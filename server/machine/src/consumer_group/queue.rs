@@ -39,6 +39,8 @@ pub(super) struct Queue {
     ready: BTreeSet<(PartitionId, Class, i64)>,
     /// Number of ready suspects.
     suspects: usize,
+    /// Number of ready records outside the default class.
+    retries: usize,
     /// Number of those that are cancelled or unread.
     ahead: usize,
     /// Those that were dead letters, by their offset in that topic.
@@ -224,6 +226,9 @@ impl Queue {
                 tally.ready_bytes += one * i64::from(record.size_bytes);
                 let class = record.class();
                 mark(&mut self.ready, (at.0, class, at.1), is_in);
+                if class != Class::default() {
+                    self.retries = self.retries.saturating_add_signed(one as isize);
+                }
                 if class.is_suspect {
                     self.suspects = self.suspects.saturating_add_signed(one as isize);
                 }
@@ -267,6 +272,7 @@ impl Queue {
             "the record is ready"
         );
         self.suspects -= usize::from(class.is_suspect);
+        self.retries -= usize::from(class != Class::default());
         let tally = self.tallies.entry(at.0).or_default();
         (tally.ready, tally.leased) = (tally.ready - 1, tally.leased + 1);
         tally.ready_bytes -= i64::from(record.size_bytes);
@@ -395,7 +401,8 @@ impl Queue {
             (*partition == id).then_some((*class, *offset))
         };
         std::iter::successors(after(Class::default(), 0), move |(class, _)| {
-            after(*class, i64::MAX)
+            // Each lease of a record asks, and mostly there is no other class.
+            (self.retries > 0).then(|| after(*class, i64::MAX))?
         })
     }
 
