@@ -29,18 +29,27 @@ impl Groups {
         Groups { client }
     }
 
-    /// Lists all consumer groups whose names start with `prefix`, in ascending order of name.
+    /// Lists all consumer groups whose names start with `prefix`, in ascending order of name. Those in a damaged
+    /// partition of `__groups` are missing: see [`Groups::list_with_damage`].
     pub async fn list(&self, prefix: &str) -> Result<Vec<v1::ConsumerGroup>, Error> {
-        let mut groups = Vec::new();
+        Ok(self.list_with_damage(prefix).await?.groups)
+    }
+
+    /// As [`Groups::list`], with the partitions of `__groups` that could not be listed.
+    pub async fn list_with_damage(&self, prefix: &str) -> Result<v1::ListGroupsResponse, Error> {
+        let mut all = v1::ListGroupsResponse::default();
         let mut request = v1::ListGroupsRequest {
             prefix: prefix.to_owned(),
             ..Default::default()
         };
         loop {
             let page = call!(self.list_groups(request)).await.result?;
-            groups.extend(page.groups);
+            all.groups.extend(page.groups);
+            all.damaged_partitions.extend(page.damaged_partitions);
             if page.next_page_token.is_empty() {
-                return Ok(groups);
+                all.damaged_partitions.sort_unstable();
+                all.damaged_partitions.dedup();
+                return Ok(all);
             }
             request.page_token = page.next_page_token;
         }
@@ -91,6 +100,15 @@ impl Groups {
             Err(error) if unsure && error.reason() == Some(ErrorReason::UnknownGroup) => Ok(()),
             result => result.map(drop),
         }
+    }
+
+    /// Replaces a damaged partition of `__groups` by an empty one, which deletes its consumer groups.
+    pub async fn reset_partition(&self, partition: i32) -> Result<(), Error> {
+        let request = v1::ResetGroupsPartitionRequest {
+            partition: Some(partition),
+        };
+        let called = call!(self.reset_groups_partition(request), Repeat::IfRefused);
+        called.await.result.map(drop)
     }
 
     /// Stores offsets, all or none, for readers that assign partitions themselves.

@@ -199,6 +199,14 @@ pub enum Error {
         partition: PartitionNumber,
         damage: Damage,
     },
+    #[error(
+        "partition {partition} of topic __groups is damaged, so its consumer groups cannot be used: `kelda storage salvage` on the stopped node keeps what can be read (see docs/recovery.md); `kelda group reset-partition {partition}` deletes these consumer groups, which then start over"
+    )]
+    GroupsDamaged { partition: PartitionNumber },
+    #[error(
+        "partition {partition} of topic __groups is not reset, because it works or its other replicas can repair it: check its number, and start any node that kelda cluster nodes shows as silent"
+    )]
+    NotDamaged { partition: PartitionNumber },
     #[error("the limit of {limit} topics or partitions is reached: delete some first")]
     LimitReached { limit: usize },
     #[error("the limit of {limit} quotas is reached: delete some first")]
@@ -351,6 +359,7 @@ impl Error {
     pub(super) fn is_corrupt(&self) -> bool {
         match self {
             Self::Remote(status) => ErrorReason::of(status) == ErrorReason::CorruptData,
+            Self::GroupsDamaged { .. } => true,
             other => matches!(other, Self::CorruptData { .. }),
         }
     }

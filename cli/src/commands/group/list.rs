@@ -4,7 +4,10 @@ use clap::Args;
 use kelda_client::Groups;
 
 use super::view;
-use crate::{failure::Failure, output::OutputOption};
+use crate::{
+    failure::Failure,
+    output::{OutputOption, write_stderr},
+};
 
 /// List consumer groups, sorted by name
 ///
@@ -21,7 +24,14 @@ pub(crate) struct List {
 
 impl List {
     pub(super) async fn run(self, groups: &Groups) -> Result<(), Failure> {
-        let listed = groups.list(&self.prefix).await?;
-        self.output.output.print(&listed, |all| view::table(all))
+        let listed = groups.list_with_damage(&self.prefix).await?;
+        for partition in &listed.damaged_partitions {
+            write_stderr(&format!(
+                "warning: partition {partition} of __groups is damaged, and its consumer groups are not listed: see `kelda group reset-partition --help`"
+            ));
+        }
+        self.output
+            .output
+            .print(&listed.groups, |all| view::table(all))
     }
 }

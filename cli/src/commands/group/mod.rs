@@ -9,6 +9,7 @@ mod pause;
 mod queue;
 mod record;
 mod reset;
+mod reset_partition;
 mod view;
 mod watch;
 
@@ -38,6 +39,7 @@ pub(crate) enum Group {
     Resume(pause::Pause),
     Cancel(cancel::Cancel),
     Delete(delete::Delete),
+    ResetPartition(reset_partition::ResetPartition),
 }
 
 impl Group {
@@ -56,6 +58,7 @@ impl Group {
             Self::Resume(command) => command.run(&groups, false).await,
             Self::Cancel(command) => command.run(&groups).await,
             Self::Delete(command) => command.run(&client).await,
+            Self::ResetPartition(command) => command.run(&groups).await,
         }
     }
 }

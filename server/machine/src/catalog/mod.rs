@@ -151,6 +151,8 @@ pub enum Change {
     },
     /// A topic has more partitions.
     PartitionsAdded,
+    /// A partition has a new, empty Raft group.
+    PartitionReset,
     /// Partitions are to be on other nodes.
     ReplicasMoved,
     /// A node is to be drained, or no more.
@@ -378,6 +380,7 @@ impl Catalog {
             Some(Command::UpdateTopic(update)) => self.update(update),
             Some(Command::DeleteTopic(delete)) => self.delete(delete),
             Some(Command::AddPartitions(add)) => self.add_partitions(add),
+            Some(Command::ResetPartition(reset)) => self.reset_partition(RaftGroupId(reset.group)),
             Some(Command::MoveReplicas(moves)) => self.move_replicas(moves),
             Some(Command::DrainNode(drain)) => self.drain(drain),
             Some(Command::RemoveNode(remove)) => self.remove(remove),

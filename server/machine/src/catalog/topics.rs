@@ -122,6 +122,27 @@ impl Catalog {
         Ok(Change::PartitionsAdded)
     }
 
+    /// The partition gets another Raft group, so that no vote or entry of the `old` one can count for it.
+    pub(super) fn reset_partition(&mut self, old: RaftGroupId) -> Result<Change, Rejection> {
+        let Some((name, number)) = self.groups.get(&old).cloned() else {
+            return Ok(Change::Unchanged);
+        };
+        let mut topic = self.topic(&name).ok_or(Rejection::UnknownTopic)?.clone();
+        if topic.has_records() {
+            return Err(Rejection::Malformed("reset of a partition of records"));
+        }
+        let group = self.next_group();
+        self.next_group_id += 1;
+        self.groups.remove_mut(&old);
+        self.groups.insert_mut(group, (Arc::clone(&name), number));
+        let partition = &mut topic.partitions[number.index()];
+        partition.group = group;
+        partition.founders.clone_from(&partition.replicas);
+        self.give(&partition.replicas);
+        self.put_topic(name, topic);
+        Ok(Change::PartitionReset)
+    }
+
     /// The topic that a command means, and not another one that was given its name since.
     pub(super) fn find(&self, name: &str, id: u64) -> Result<(&Arc<str>, &Arc<Topic>), Rejection> {
         let found = self.topics.get_key_value(name);

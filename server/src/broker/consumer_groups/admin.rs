@@ -20,16 +20,28 @@ impl ConsumerGroups {
             return Ok(ListGroupsResponse::default());
         }
         let asking = (0..PARTITIONS.cast_signed()).map(|partition| async move {
-            self.call(
-                Header {
-                    partition,
-                    ..Header::default()
-                },
-                list,
-            )
-            .await
+            match self.list_partition(partition, list).await {
+                Err(error) if error.is_corrupt() => Ok(ListGroupsResponse {
+                    damaged_partitions: vec![partition],
+                    ..ListGroupsResponse::default()
+                }),
+                page => page,
+            }
         });
         Ok(merge(try_join_all(asking).await?, list.page_size as usize))
+    }
+
+    /// The page of one coordinator.
+    pub(super) async fn list_partition(
+        &self,
+        partition: i32,
+        list: &ListGroupsRequest,
+    ) -> Result<ListGroupsResponse, Error> {
+        let header = Header {
+            partition,
+            ..Header::default()
+        };
+        self.call(header, list).await
     }
 }
 
@@ -37,6 +49,8 @@ impl ConsumerGroups {
 fn merge(pages: Vec<ListGroupsResponse>, size: usize) -> ListGroupsResponse {
     let tokens = pages.iter().map(|page| &page.next_page_token);
     let last = tokens.filter(|token| !token.is_empty()).min().cloned();
+    let damaged = pages.iter().flat_map(|page| &page.damaged_partitions);
+    let damaged_partitions = damaged.copied().collect();
     let mut groups: Vec<ConsumerGroup> = pages.into_iter().flat_map(|page| page.groups).collect();
     groups.retain(|group| last.as_ref().is_none_or(|last| group.name <= *last));
     groups.sort_unstable_by(|a, b| a.name.cmp(&b.name));
@@ -49,6 +63,7 @@ fn merge(pages: Vec<ListGroupsResponse>, size: usize) -> ListGroupsResponse {
     ListGroupsResponse {
         groups,
         next_page_token: next.unwrap_or_default(),
+        damaged_partitions,
     }
 }
 
@@ -157,6 +172,7 @@ mod tests {
         ListGroupsResponse {
             groups: names.chars().map(group).collect(),
             next_page_token: next.to_owned(),
+            ..Default::default()
         }
     }
 

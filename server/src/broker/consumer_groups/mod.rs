@@ -11,6 +11,7 @@ mod deletions;
 mod deliver;
 mod member;
 mod release;
+mod reset_partition;
 mod routed;
 mod topic;
 mod wire;
@@ -174,9 +175,13 @@ impl ConsumerGroups {
     }
 
     async fn call<C: Serve>(&self, header: Header<'_>, call: &C) -> Result<C::Response, Error> {
-        self.router
-            .call_leader(&self.coordinators, &Routed { header, call })
-            .await
+        let routed = Routed { header, call };
+        let error = match self.router.call_leader(&self.coordinators, &routed).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        // Boxed, as idle members wait in this function all the time.
+        Err(self.explain(error).boxed().await)
     }
 }
 

@@ -207,6 +207,9 @@ impl TopicHandle {
     ) -> Result<&Arc<Partition>, Error> {
         let topic = &self.topic.name;
         self.slot(number)?.as_ref().map_err(|reason| match reason {
+            NotOpen::Corrupt(_) if !self.topic.has_records() => {
+                Error::GroupsDamaged { partition: number }
+            }
             NotOpen::Corrupt(damage) => Error::CorruptData {
                 topic: topic.clone(),
                 partition: number,
@@ -217,6 +220,17 @@ impl TopicHandle {
                 partition: number,
             },
         })
+    }
+
+    /// The slot of a partition, if it belongs to this Raft group. A reset gives the partition another one.
+    pub(in crate::broker) fn slot_of(
+        &self,
+        number: PartitionNumber,
+        raft_group: RaftGroupId,
+    ) -> Option<&Slot> {
+        let placed = self.topic.partition(number)?;
+        let slot = self.slot(number).ok();
+        slot.filter(|_| placed.group == raft_group)
     }
 
     /// Whether a partition is, or is to be, on a node.

@@ -48,6 +48,25 @@ impl TopicAdmin {
         partitions
     }
 
+    /// Whether so many replicas of a partition have reported damage that the others are no majority.
+    pub(in crate::broker) async fn is_beyond_repair(
+        &self,
+        topic: &str,
+        number: PartitionNumber,
+    ) -> bool {
+        let handle = self.named(topic, None).ok();
+        // A node that is cut off must not wait for the catalog's leader.
+        let Some(handle) = handle.filter(|it| !self.router.is_out_of_reach(it, number)) else {
+            return false;
+        };
+        let overview = self.placement.overviews().overview_soon().await;
+        let all = replicas(number, &handle, &overview.unwrap_or_default());
+        let others = all
+            .iter()
+            .filter(|it| it.state() != v1::ReplicaState::Damaged);
+        others.count() * 2 <= all.len()
+    }
+
     /// What the leaders of partitions without a replica here say in time.
     async fn query_leaders(&self, handle: &TopicHandle) -> HashMap<PartitionNumber, RemoteState> {
         let slots = (0..).map(PartitionNumber).zip(handle.slots());

@@ -124,6 +124,15 @@ impl GroupService for ConsumerGroupService {
         respond(caller.delete().await.map(|()| v1::DeleteGroupResponse {}))
     }
 
+    async fn reset_groups_partition(
+        &self,
+        request: Request<v1::ResetGroupsPartitionRequest>,
+    ) -> Answered<v1::ResetGroupsPartitionResponse> {
+        let partition = request.into_inner().partition;
+        let reset = self.consumer_groups.reset_partition(partition).await;
+        respond(reset.map(|()| v1::ResetGroupsPartitionResponse {}))
+    }
+
     async fn commit_offsets(
         &self,
         request: Request<v1::CommitOffsetsRequest>,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kelda_legacy::old_form;
-use kelda_proto::{rpc, v1::ErrorReason};
+use kelda_proto::{GROUPS_TOPIC, rpc, v1::ErrorReason};
 use tonic::Status;
 
 use crate::{
@@ -235,6 +235,12 @@ fn reply(error: &Error) -> Reply {
             topic, partition, ..
         } => say(ErrorReason::CorruptData)
             .with("topic", topic)
+            .with("partition", partition),
+        Error::GroupsDamaged { partition } => say(ErrorReason::CorruptData)
+            .with("topic", GROUPS_TOPIC)
+            .with("partition", partition),
+        Error::NotDamaged { partition } => say(ErrorReason::NotDamaged)
+            .with("topic", GROUPS_TOPIC)
             .with("partition", partition),
         Error::QuotaExceeded(exceeded) => exceeded.reply(),
         Error::TooManyQuotas { limit } => say(ErrorReason::LimitReached)

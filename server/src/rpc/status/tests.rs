@@ -100,6 +100,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "the deadline passed: allow more time, or ask for less"),
         (Error::CorruptData { topic: topic(), partition: PartitionNumber(1), damage: Damage::Missing },
             "stored data of partition 1 of topic orders is missing and is not served: replace this replica, or restore the topic if there is no other"),
+        (Error::NotDamaged { partition: PartitionNumber(1) },
+            "partition 1 of topic __groups is not reset, because it works or its other replicas can repair it: check its number, and start any node that kelda cluster nodes shows as silent"),
         (Error::LimitReached { limit: 50_000 },
             "the limit of 50000 topics or partitions is reached: delete some first"),
         (Error::TooManyQuotas { limit: 2000 },
@@ -200,7 +202,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 50);
+    assert_eq!(reasons.len(), 51);
 }
 
 #[test]

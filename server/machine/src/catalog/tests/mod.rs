@@ -6,6 +6,7 @@ mod properties;
 mod quotas;
 mod raising;
 mod recent;
+mod reset;
 
 use kelda_proto::internal::v1::{
     CatalogPartition, CatalogState, ReplicaSet,

@@ -66,9 +66,10 @@ impl Opener {
         busy: impl Fn(&RaftGroupId) -> bool,
     ) -> Vec<Closed> {
         let me = self.raft_groups.node();
-        let known = old.same_topic(topic).map_or(&[][..], |it| it.slots());
+        let before = old.same_topic(topic);
+        let known = |number, raft_group| before?.slot_of(number, raft_group);
         let partitions = (0..).map(PartitionNumber).zip(&topic.partitions);
-        let new = partitions.filter(|(number, placed)| match known.get(number.index()) {
+        let new = partitions.filter(|(number, placed)| match known(*number, placed.group) {
             Some(Err(NotOpen::Elsewhere)) => placed.replicas.contains(&me) && !busy(&placed.group),
             Some(_) => false,
             None => true,

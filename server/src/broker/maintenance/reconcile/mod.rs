@@ -216,7 +216,7 @@ struct Reconciler {
     damaged: Vec<(Closed, Slot)>,
     /// Those of them that the log has told of.
     condemned: HashSet<RaftGroupId>,
-    /// Changes when damage was found.
+    /// Changes when damage was found, or is gone.
     damages: watch::Receiver<u64>,
     /// Those of them that copy their log anew.
     healing: HashMap<RaftGroupId, Closed>,
@@ -323,13 +323,14 @@ impl Reconciler {
         let new = self.opener.build((&view, &changed), &old, busy).await;
         let mut gone = Vec::new();
         for handle in changed.iter().filter_map(|name| old.topics.get(name)) {
-            if new.same_topic(&handle.topic).is_none() {
-                let raft_groups = handle.raft_groups();
+            let now = new.same_topic(&handle.topic);
+            for (number, (raft_group, slot)) in (0..).map(PartitionNumber).zip(handle.raft_groups())
+            {
+                let stays = now.is_some_and(|it| it.slot_of(number, raft_group).is_some());
                 // Those that are being opened, or leave, are deleted by `settle`.
-                let free = raft_groups.filter(|(raft_group, _)| !busy(raft_group));
-                gone.extend(
-                    free.map(|(raft_group, slot)| (raft_group, slot.as_ref().ok().cloned())),
-                );
+                if !stays && !busy(&raft_group) {
+                    gone.push((raft_group, slot.as_ref().ok().cloned()));
+                }
             }
         }
         self.publish(new, &changed);
@@ -412,7 +413,9 @@ impl Reconciler {
         let mut directory = Directory::clone(&self.directory.borrow());
         let (mut changed, mut gone) = (Names::new(), Vec::new());
         for (closed, slot) in reopened {
-            let Some(handle) = directory.same_topic(&closed.topic) else {
+            let handle = directory.same_topic(&closed.topic);
+            let handle = handle.filter(|it| it.slot_of(closed.number, closed.raft_group).is_some());
+            let Some(handle) = handle else {
                 gone.push((closed.raft_group, slot.ok()));
                 continue;
             };

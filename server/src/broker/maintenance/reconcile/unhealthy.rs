@@ -11,6 +11,7 @@ use crate::{
         directory::{Directory, NotOpen, Slot},
         partition::Partition,
     },
+    storage::Damage,
     types::{PartitionNumber, RaftGroupId},
 };
 
@@ -85,12 +86,15 @@ impl Reconciler {
                     self.surplus.push((closed(), slot.clone()));
                 } else if is_damaged && placed.replicas.len() > 1 {
                     self.damaged.push((closed(), slot.clone()));
+                } else if matches!(slot, Err(NotOpen::Corrupt(it)) if *it != Damage::Changed) {
+                    // There is no other copy, and a read error may pass.
+                    self.failed.push(closed());
                 }
             }
         }
     }
 
-    /// Damage was found: everybody is told of it.
+    /// Damage was found, or is gone: everybody is told of it.
     pub(super) fn note_damage(&mut self) {
         let directory = Directory::clone(&self.directory.borrow());
         let all = directory.topics.keys().cloned().collect();
@@ -185,8 +189,14 @@ impl Reconciler {
 }
 
 /// Stops what is left of a group that has ended. If it is damaged it is replaced once it runs again: until then its vote may
-/// be needed.
+/// be needed. A damaged table cannot run again, since it applies its log each time that it is opened.
 async fn close(closed: Closed, partition: Arc<Partition>) -> (Closed, Slot) {
     partition.move_away().await;
-    (closed, Err(NotOpen::Failed))
+    let error = partition.raft_group.store().damage();
+    let damage = error.and_then(|error| error.damage());
+    let damage = damage.filter(|_| !closed.topic.has_records());
+    (
+        closed,
+        Err(damage.map_or(NotOpen::Failed, NotOpen::Corrupt)),
+    )
 }
