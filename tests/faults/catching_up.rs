@@ -70,6 +70,7 @@ pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
         tail_bytes: 1 << 20,
         cache_bytes: 1 << 20,
         volume_bytes: 16 << 20,
+        allows_damage: false,
     };
     let storage = Storage::open(config, Hooks::default()).expect("opened");
     let metrics = Metrics::new("test");

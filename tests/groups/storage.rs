@@ -43,6 +43,7 @@ async fn purged(node: &mut Node) -> Option<u64> {
         tail_bytes: 1 << 20,
         cache_bytes: 1 << 20,
         volume_bytes: 16 << 20,
+        allows_damage: false,
     };
     let storage = Storage::open(config, Hooks::default()).ok()?;
     let mut count = 0;

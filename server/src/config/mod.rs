@@ -102,6 +102,11 @@ pub struct Config {
     /// Keep all data in memory; it is lost when the process ends
     #[arg(long)]
     pub ephemeral: bool,
+    /// Start although a storage file is missing, unreadable or from another node, and serve the rest
+    ///
+    /// Run `kelda storage check` first, and see docs/recovery.md. Damaged replicas are replaced from other nodes that have them.
+    #[arg(long)]
+    pub allow_damaged_storage: bool,
     /// Start only if the data directory belongs to this cluster
     #[arg(long, value_name = "ID")]
     pub cluster_id: Option<String>,
@@ -333,6 +338,7 @@ impl Config {
             tail_bytes: self.tail_bytes,
             cache_bytes: self.cache_bytes,
             volume_bytes: self.volume_bytes,
+            allows_damage: self.allow_damaged_storage,
         }
     }
 

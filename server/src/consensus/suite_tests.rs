@@ -66,6 +66,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             tail_bytes: 1 << 20,
             cache_bytes: 1 << 20,
             volume_bytes: 16 << 20,
+            allows_damage: false,
         };
         // The suite deletes the directory under the writer. Failures before that reach it as errors.
         let hooks = Hooks {

@@ -34,7 +34,7 @@ const YOUNG: Duration = Duration::from_secs(300);
 pub enum Disowned {
     /// Its storage is older than it was.
     #[error(
-        "data directory {path} is an old copy: node {witness} has seen promises of this node that are not in it. The other replicas have its records: empty the directory, start with --seeds to join as a new node, and remove the old one with `kelda cluster remove {node} --force`"
+        "data directory {path} is an old copy: node {witness} has seen promises of this node that are not in it. Records of topics with one replica are only here: save them with `kelda storage dump` or `kelda storage salvage` (see docs/recovery.md). Then start with a new --data-dir and --seeds to join as a new node, and remove the old one with `kelda cluster remove {node} --force`"
     )]
     WentBack {
         /// This node.
@@ -46,7 +46,7 @@ pub enum Disowned {
     },
     /// Another process runs as this node.
     #[error(
-        "another process runs as node {node} on a copy of data directory {path}, as node {witness} reports: stop one of the two, and give it an empty --data-dir and another --node-id"
+        "another process runs as node {node} on a copy of data directory {path}, as node {witness} reports: stop one of the two, keep its directory, and give it a new --data-dir and another --node-id"
     )]
     Rival {
         /// This node.
@@ -58,7 +58,7 @@ pub enum Disowned {
     },
     /// It has founded a second cluster in the place of its first.
     #[error(
-        "cluster {elder} has a node at this address, and this one has just founded another cluster: its data directory {path} was empty, and it has no --seeds. Empty the directory again, and start with the --seeds that the other nodes have. To keep the new cluster and its records instead, remove the key `retired` from its kelda.marker, and start it on other ports"
+        "cluster {elder} has a node at this address, and this one has just founded another cluster: its data directory {path} was empty, and it has no --seeds. To keep the new cluster and its records, remove the key `retired` from its kelda.marker, and start it on other ports; `kelda storage dump` prints the records. To join the old cluster, start with a new --data-dir and the --seeds that the other nodes have"
     )]
     Founded {
         /// The older cluster.

@@ -188,7 +188,7 @@ impl Stream {
             if !self.asides.said_removed.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     %node,
-                    "another node does not know this one: if it was removed from the cluster, stop it; to add it again as a new node, empty its --data-dir and start it with --seeds"
+                    "another node does not know this one: if it was removed from the cluster, stop it; to add it again as a new node, start it with a new --data-dir and with --seeds; `kelda storage dump` prints the records in the old one"
                 );
             }
         } else if self.lane == Lane::Control && !self.said {

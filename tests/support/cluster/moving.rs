@@ -152,6 +152,7 @@ impl Node {
             tail_bytes: 1 << 20,
             cache_bytes: 1 << 20,
             volume_bytes: 16 << 20,
+            allows_damage: false,
         };
         let storage = Storage::open(config, Hooks::default()).expect("it opens");
         let mut held = Vec::new();

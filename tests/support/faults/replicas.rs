@@ -45,6 +45,7 @@ async fn node(directory: &Path) -> Vec<Dump> {
         tail_bytes: 0,
         cache_bytes: 16 << 20,
         volume_bytes: 16 << 20,
+        allows_damage: false,
     };
     let storage = Storage::open(config, Hooks::default()).expect("the node has stopped");
     let name = directory.file_name().unwrap_or_default();

@@ -217,7 +217,7 @@ pub(in crate::broker) async fn notice_removal(catalog: CatalogGroup, me: NodeId)
     {
         tracing::error!(
             node = %me,
-            "this node was removed from the cluster, and the other nodes ignore it: stop it; to add it again, start it with an empty --data-dir and with --seeds"
+            "this node was removed from the cluster, and the other nodes ignore it: stop it; to add it again, start it with a new --data-dir and with --seeds; `kelda storage dump` prints the records in the old one"
         );
     }
 }

@@ -175,7 +175,7 @@ impl Step {
             ),
             Self::Refuse { founder, agreed } => tracing::warn!(
                 founder,
-                "this node has agreed that only {agreed} may found the cluster: start {agreed}, and no more nodes than --bootstrap-expect says; if {agreed} is gone for good and no node belongs to a cluster, stop this node and delete its data directory"
+                "this node has agreed that only {agreed} may found the cluster: start {agreed}, and no more nodes than --bootstrap-expect says; if {agreed} is gone for good and no node belongs to a cluster, stop this node, which has no records to save yet, and delete its data directory"
             ),
             _ => {}
         }
