@@ -57,6 +57,11 @@ impl StateMachine {
         }
     }
 
+    /// The last applied entry, and the members as of it.
+    pub(super) fn position(&self) -> (Option<LogId>, StoredMembership) {
+        (self.applied, self.membership.clone())
+    }
+
     fn set_snapshot(&self, snapshot: Bytes) {
         *self.snapshot.locked() = Some(snapshot);
     }
@@ -105,6 +110,8 @@ impl StateMachine {
                 }
             };
             self.applied = Some(entry.log_id);
+            self.machine
+                .after_entry(entry.log_id, &self.membership, &mut applied);
             replies.push((responder, reply));
         }
         // Readers find the rows before anybody hears of them.
@@ -125,7 +132,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        Ok((self.applied, self.membership.clone()))
+        Ok(self.position())
     }
 
     async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>

@@ -13,7 +13,7 @@ use openraft::{
 };
 use tokio::{
     runtime::Handle,
-    sync::{oneshot, watch},
+    sync::{Semaphore, oneshot, watch},
 };
 
 use super::life::Life;
@@ -249,6 +249,7 @@ impl Group {
             observer.clone(),
         )?;
         let left = log.left();
+        let partition = machine.as_partition();
         let machine =
             StateMachine::new(store.clone(), machine, applied, snapshot, observer.clone());
         let config = config()
@@ -259,6 +260,7 @@ impl Group {
             group: id,
             observer,
             log: log.clone(),
+            partition: partition.clone(),
             in_flight: home.in_flight.clone(),
             stir: Arc::clone(home.inbox.stir()),
         };
@@ -271,6 +273,7 @@ impl Group {
             store.clone(),
             raft.clone(),
             left,
+            partition,
             Arc::clone(home.inbox.stir()),
         ));
         home.inbox.add(Arc::clone(&seat));
@@ -330,7 +333,9 @@ fn config() -> Config {
 #[derive(Clone)]
 pub struct PartitionGroup {
     pub(super) group: Group,
-    pub(super) machine: Arc<PartitionMachine>,
+    pub(in crate::consensus) machine: Arc<PartitionMachine>,
+    /// Shared by all partitions of the node.
+    pub(in crate::consensus) purge_reads: Arc<Semaphore>,
 }
 
 impl PartitionGroup {
@@ -378,7 +383,7 @@ impl PartitionGroup {
 
     /// What readers may see, now.
     pub fn view(&self) -> PartitionView {
-        *self.machine.watch().borrow()
+        self.machine.view()
     }
 
     /// What readers may see, as it changes.
@@ -406,10 +411,11 @@ impl PartitionGroup {
         self.machine.sessions().bytes_max()
     }
 
-    /// Bytes of the batches that are stored, trimmed ones included until they are purged.
+    /// Bytes of the batches that are stored, trimmed ones included until the next purge.
     pub fn stored_bytes(&self) -> u64 {
-        let purged = self.machine.retention_point().partition.end_bytes();
-        self.view().end_bytes.saturating_sub(purged)
+        self.view()
+            .end_bytes
+            .saturating_sub(self.machine.start_bytes())
     }
 
     pub(in crate::consensus) fn machine(&self) -> &PartitionMachine {

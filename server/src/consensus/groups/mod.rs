@@ -22,6 +22,7 @@ use super::{
     inbox::Inbox,
     machines::{Machine, PartitionMachine},
     observer::Traces,
+    purge,
     session_memory::SessionMemory,
 };
 use crate::{
@@ -37,6 +38,7 @@ pub struct Groups {
     pub(super) home: Home,
     /// Carry the groups of partitions, whoever opens them. At least one.
     runtimes: Arc<[Handle]>,
+    purge_reads: Arc<Semaphore>,
     beat: Beat,
     /// Whether those who look after the groups do so also while all of them sleep.
     look_while_asleep: bool,
@@ -59,6 +61,7 @@ impl Groups {
                 founding: Arc::new(Semaphore::new(FOUNDED_AT_ONCE)),
             },
             runtimes: Arc::new([Handle::current()]),
+            purge_reads: Arc::new(Semaphore::new(purge::READS_AT_ONCE)),
             beat: Beat::begin(),
             look_while_asleep: false,
         }
@@ -139,7 +142,11 @@ impl Groups {
     ) -> Result<PartitionGroup, OpenError> {
         let reader = Arc::<PartitionMachine>::clone;
         let (group, machine) = self.open(id, founders, reader).await?;
-        Ok(PartitionGroup { group, machine })
+        Ok(PartitionGroup {
+            group,
+            machine,
+            purge_reads: Arc::clone(&self.purge_reads),
+        })
     }
 
     /// As [`Groups::open_partition`], with any machine: see [`Group::open`].

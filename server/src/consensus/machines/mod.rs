@@ -4,18 +4,20 @@
 
 mod catalog;
 mod partition;
+mod saved_states;
 mod table;
 #[cfg(test)]
 mod tests;
 
-use std::fmt::Debug;
+use std::{fmt::Debug, sync::Arc};
 
 use bytes::Bytes;
 
 pub(super) use catalog::CatalogMachine;
 pub use catalog::CatalogView;
 pub use partition::PartitionView;
-pub(super) use partition::{Extent, PartitionMachine, RetentionPoint};
+pub(super) use partition::{Extent, PartitionMachine};
+pub(super) use saved_states::RetentionPoint;
 pub use table::TableGroup;
 
 use super::{
@@ -48,6 +50,14 @@ pub(super) trait Machine: Debug + Send + Sync + 'static {
         command: &Command,
         applied: &mut Applied,
     ) -> Result<Reply, Invalid>;
+
+    /// Called after each entry, whether it is a command or not.
+    fn after_entry(&mut self, _at: LogId, _membership: &StoredMembership, _applied: &mut Applied) {}
+
+    /// The machine, if its log holds records: replication must know where they start.
+    fn as_partition(&self) -> Option<Arc<PartitionMachine>> {
+        None
+    }
 
     /// State to store now that entries were applied; `None`: later. A machine with rows always returns
     /// some, since they are stored with it.

@@ -1,17 +1,23 @@
 //! The machine of a partition: offsets, sessions, and where its retained records begin.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{
+    Arc, Mutex, MutexGuard,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use bytes::Bytes;
 use kelda_proto::internal::v1 as stored;
 use prost::Message;
 use tokio::sync::watch;
 
-use super::{Home, Machine};
+use super::{
+    Home, Machine, RetentionPoint,
+    saved_states::{KEY_PREFIX, SavedStates},
+};
 use crate::{
     consensus::{
         Command, LogId, Reply, StoredMembership,
-        encode::{self, AppliedState, Invalid, whole},
+        encode::{AppliedState, Invalid, whole},
         half_installed,
         session_memory::SessionShare,
     },
@@ -33,22 +39,13 @@ pub struct PartitionView {
     pub append_time_ms: i64,
 }
 
-/// A partition's state at its retention point: the last entry that no reader needs any more.
-///
-/// A snapshot is of this point and not of the newest entry, because a replica that starts from a snapshot must still
-/// get every retained record from the log behind it.
-#[derive(Clone, Debug, Default)]
-pub(in crate::consensus) struct RetentionPoint {
-    pub(in crate::consensus) at: Option<LogId>,
-    pub(in crate::consensus) membership: StoredMembership,
-    pub(in crate::consensus) partition: Partition,
-}
-
 /// All that decides up to where a partition's log is to be deleted. As long as it is the same, so is the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::consensus) struct Extent {
     pub(in crate::consensus) view: PartitionView,
     pub(in crate::consensus) applied: Option<LogIndex>,
+    /// Whether no trimmed entry may stay.
+    pub(in crate::consensus) is_urgent: bool,
 }
 
 /// A partition's machine, shared between the group's worker, which applies, and readers of its sessions.
@@ -56,8 +53,11 @@ pub(in crate::consensus) struct Extent {
 pub(in crate::consensus) struct PartitionMachine {
     partition: Mutex<Partition>,
     retention_point: Mutex<RetentionPoint>,
-    /// Where the log was when there was nothing to delete.
-    purging: tokio::sync::Mutex<Option<Extent>>,
+    saved: Mutex<SavedStates>,
+    /// Bytes of all batches before the log start, as of the last purge.
+    start_bytes: AtomicU64,
+    /// Where the log was at the last purge. Each purge holds it.
+    pub(in crate::consensus) purging: tokio::sync::Mutex<Option<Extent>>,
     view: watch::Sender<PartitionView>,
     sessions: SessionShare,
     /// What there was when the group was opened.
@@ -75,6 +75,8 @@ impl PartitionMachine {
         Arc::new(Self {
             opened_with: view_of(&partition),
             partition: Mutex::new(partition),
+            saved: Mutex::default(),
+            start_bytes: retention_point.partition.end_bytes().into(),
             retention_point: Mutex::new(retention_point),
             purging: tokio::sync::Mutex::default(),
             view,
@@ -90,11 +92,51 @@ impl PartitionMachine {
         self.retention_point.locked()
     }
 
-    /// Held by whoever moves the retention point, or finds that it is where it is to be.
-    pub(in crate::consensus) async fn purging(
-        &self,
-    ) -> tokio::sync::MutexGuard<'_, Option<Extent>> {
-        self.purging.lock().await
+    /// Moves the retention point, but never back: a snapshot may have been installed meanwhile.
+    pub(in crate::consensus) fn advance(&self, to: RetentionPoint) {
+        let mut point = self.retention_point();
+        if to.at > point.at {
+            *point = to;
+        }
+    }
+
+    /// See [`SavedStates::before`].
+    pub(in crate::consensus) fn saved_before(&self, offset: Offset) -> Option<RetentionPoint> {
+        self.saved.locked().before(offset)
+    }
+
+    /// See [`SavedStates::after`].
+    pub(in crate::consensus) fn saved_after(&self, offset: Offset) -> Option<RetentionPoint> {
+        self.saved.locked().after(offset)
+    }
+
+    /// A snapshot of this entry is stored, and the log starts after so many bytes.
+    pub(in crate::consensus) fn note_purge(&self, snapshot: Option<LogId>, start_bytes: u64) {
+        self.saved.locked().forget(snapshot);
+        self.start_bytes.store(start_bytes, Relaxed);
+    }
+
+    pub(in crate::consensus) fn start_bytes(&self) -> u64 {
+        self.start_bytes.load(Relaxed)
+    }
+
+    /// The end of the retention point, if that includes visible records. A replica that started from it would lack them.
+    pub(in crate::consensus) fn point_ahead(&self) -> Option<Offset> {
+        let end = self.retention_point().partition.next_offset();
+        let applied_start = self.partition().log_start();
+        (end > applied_start.max(self.view().log_start)).then_some(end)
+    }
+
+    /// Takes records out of sight for a trim that is committed, but not applied here yet. The replicated state stays as it is.
+    pub(in crate::consensus) fn hide_before(&self, log_start: Offset) {
+        self.view.send_if_modified(|view| {
+            let start = log_start.min(view.end).max(view.log_start);
+            std::mem::replace(&mut view.log_start, start) != start
+        });
+    }
+
+    pub(in crate::consensus) fn view(&self) -> PartitionView {
+        *self.view.borrow()
     }
 
     pub(in crate::consensus) fn watch(&self) -> watch::Receiver<PartitionView> {
@@ -121,23 +163,13 @@ fn saved_partition(state: &RaftGroupState, applied: &AppliedState) -> Result<Par
     let sessions = state
         .state_rows
         .iter()
+        .filter(|(key, _)| !key.starts_with(KEY_PREFIX))
         .map(|(id, row)| {
             let id = String::from_utf8(id.to_vec()).map_err(|_| invalid())?;
             Ok((id, whole(row, "session")?))
         })
         .collect::<Result<Vec<_>, Invalid>>()?;
     Partition::restore(partition, sessions).map_err(|_| invalid())
-}
-
-fn saved_retention_point(snapshot: &Bytes) -> Result<RetentionPoint, Invalid> {
-    let (meta, machine) = encode::decode_snapshot(snapshot)?;
-    let machine: stored::PartitionSnapshot = whole(&machine, "partition snapshot")?;
-    Ok(RetentionPoint {
-        at: meta.last_log_id,
-        membership: meta.last_membership,
-        partition: Partition::from_snapshot(machine)
-            .map_err(|_| Invalid::new("partition snapshot"))?,
-    })
 }
 
 impl Machine for Arc<PartitionMachine> {
@@ -155,11 +187,19 @@ impl Machine for Arc<PartitionMachine> {
                 partition: partition.clone(),
             }
         } else {
-            let saved = state.snapshot.as_ref().map(saved_retention_point);
+            let saved = state.snapshot.as_ref().map(RetentionPoint::decode);
             saved.transpose()?.unwrap_or_default()
         };
         let sessions = SessionShare::of(Arc::clone(&home.sessions));
-        Ok(PartitionMachine::new(partition, point, sessions))
+        let (at, end) = (point.at, point.partition.next_offset());
+        let machine = PartitionMachine::new(partition, point, sessions);
+        let mut saved = SavedStates::restore(&state.state_rows);
+        saved.forget(at);
+        *machine.saved.locked() = saved;
+        if at.map(|id| id.index) <= state.purged.map(|id| id.index.0) {
+            machine.hide_before(end);
+        }
+        Ok(machine)
     }
 
     fn apply(
@@ -183,18 +223,40 @@ impl Machine for Arc<PartitionMachine> {
         Ok(Reply::Partition(effects.outcomes))
     }
 
+    fn after_entry(&mut self, at: LogId, membership: &StoredMembership, applied: &mut Applied) {
+        let partition = self.partition();
+        let end = partition.next_offset();
+        // A trim has left nothing. The next record may come before the purge.
+        if partition.log_start() == end && self.retention_point().partition.next_offset() < end {
+            self.advance(RetentionPoint {
+                at: Some(at),
+                membership: membership.clone(),
+                partition: partition.clone(),
+            });
+        }
+        self.saved
+            .locked()
+            .offer((at, membership), &partition, self.start_bytes(), applied);
+    }
+
+    fn as_partition(&self) -> Option<Self> {
+        Some(Self::clone(self))
+    }
+
     fn state_to_save(&mut self) -> Option<Bytes> {
         Some(self.partition().state().encode_to_vec().into())
     }
 
     fn publish(&self) {
-        let view = {
+        let mut view = {
             let partition = self.partition();
             self.sessions.set(partition.session_bytes());
             view_of(&partition)
         };
-        self.view
-            .send_if_modified(|old| std::mem::replace(old, view) != view);
+        self.view.send_if_modified(|old| {
+            view.log_start = view.log_start.max(old.log_start);
+            std::mem::replace(old, view) != view
+        });
     }
 
     fn snapshot(
@@ -238,6 +300,12 @@ impl Machine for Arc<PartitionMachine> {
             Partition::from_snapshot(snapshot).map_err(|_| Invalid::new("partition snapshot"))?;
         let state = partition.state().encode_to_vec().into();
         *self.partition() = partition.clone();
+        self.note_purge(at.copied(), partition.end_bytes());
+        // Its sender has applied a trim of all these records.
+        self.view.send_replace(PartitionView {
+            log_start: partition.next_offset(),
+            ..view_of(&partition)
+        });
         *self.retention_point() = RetentionPoint {
             at: at.copied(),
             membership: membership.clone(),

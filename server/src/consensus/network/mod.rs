@@ -36,6 +36,7 @@ use tokio::time::sleep;
 use super::{
     LogId, Member, TypeConfig, Vote, encode,
     log_store::LogStore,
+    machines::PartitionMachine,
     observer::Observer,
     quiet::stir::Stir,
     timing::HEARTBEAT_TIMEOUT,
@@ -54,6 +55,8 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause before a follower is sent records again that has no room for them.
 const ROOM_PAUSE: Duration = Duration::from_secs(2);
+/// Pause before a snapshot is considered again that had to be held back.
+const HELD_BACK_PAUSE: Duration = Duration::from_secs(5);
 /// Committed entries that a replica must lack for its appends to go by the bulk lane.
 const FAR_BEHIND: u64 = 1000;
 
@@ -68,6 +71,7 @@ pub(super) struct Network {
     pub(super) stir: Arc<Stir>,
     pub(super) observer: Observer,
     pub(super) log: LogStore,
+    pub(super) partition: Option<Arc<PartitionMachine>>,
     pub(super) in_flight: InFlight,
 }
 
@@ -78,6 +82,7 @@ pub(super) struct Way {
     stir: Arc<Stir>,
     observer: Observer,
     log: LogStore,
+    partition: Option<Arc<PartitionMachine>>,
     to: NodeId,
     in_flight: Arc<AtomicUsize>,
     /// Entries before this index are not traced again: they have failed, and are retried for as long as the member is away.
@@ -94,6 +99,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             stir: Arc::clone(&self.stir),
             observer: self.observer.clone(),
             log: self.log.clone(),
+            partition: self.partition.clone(),
             to,
             in_flight: self.in_flight.to(to),
             traced_from: AtomicU64::new(0),
@@ -109,6 +115,22 @@ impl Way {
         timeout: Duration,
     ) -> Result<response::Message, RpcError> {
         self.send_traced(lane, message, &[], timeout).await
+    }
+
+    /// Sends a snapshot, unless a purge has passed damage with it: see `purge.rs`.
+    async fn send_snapshot(
+        &self,
+        message: request::Message,
+    ) -> Result<response::Message, RpcError> {
+        let Some(offset) = self.partition.as_ref().and_then(|it| it.point_ahead()) else {
+            return self.ask(Lane::Bulk, message, SNAPSHOT_TIMEOUT).await;
+        };
+        tracing::warn!(raft_group = %self.group, node = %self.to, %offset, "a new replica waits until the records before this offset are deleted, because the log was damaged: trim them, or wait for retention");
+        sleep(HELD_BACK_PAUSE).await;
+        Err(unreachable(&PeerError::Unreachable {
+            node: self.to,
+            detail: "its snapshot is held back".to_owned(),
+        }))
     }
 
     /// A span for each entry that is traced, with its index.
@@ -271,7 +293,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
             snapshot: Some(encode::stored_snapshot(&snapshot.meta, &snapshot.snapshot)),
         });
         let answer = tokio::select! {
-            answer = self.ask(Lane::Bulk, message, SNAPSHOT_TIMEOUT) => answer,
+            answer = self.send_snapshot(message) => answer,
             // Dropping the call only stops the waiting.
             closed = closed => return Err(closed.into()),
         };

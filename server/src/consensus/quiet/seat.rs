@@ -12,6 +12,7 @@ use crate::{
     consensus::{
         Raft, Vote,
         groups::leaving,
+        machines::PartitionMachine,
         timing::{GRACE, LEASE},
     },
     storage::RaftGroupStore,
@@ -22,6 +23,8 @@ use crate::{
 pub(in crate::consensus) struct Seat {
     pub(in crate::consensus) id: RaftGroupId,
     pub(in crate::consensus) raft: Raft,
+    /// Its machine, if its log holds records.
+    pub(in crate::consensus) partition: Option<Arc<PartitionMachine>>,
     store: RaftGroupStore,
     /// The entry that once left this node out of the group.
     left: Option<LogIndex>,
@@ -52,11 +55,13 @@ impl Seat {
         store: RaftGroupStore,
         raft: Raft,
         left: Option<LogIndex>,
+        partition: Option<Arc<PartitionMachine>>,
         stir: Arc<Stir>,
     ) -> Self {
         Self {
             id: store.id(),
             raft,
+            partition,
             store,
             left,
             followed: Mutex::new(None),
