@@ -18,7 +18,7 @@ use openraft::{
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    CatalogView, Raft, TypeConfig, encode,
+    CatalogView, Groups, Raft, TypeConfig, encode,
     leadership::loss::{Loss, Losses},
     observer::Traces,
     quiet::{seat::Seat, signs::Signs, stir::Stir},
@@ -29,11 +29,13 @@ use crate::{
         catalog::Rejection,
         protocol::{self, FIRST, PROTOCOL},
     },
-    types::{AHEAD_MAX, CATALOG_GROUP, NodeId, RaftGroupId, lock::Shared as _},
+    types::{AHEAD_MAX, CATALOG_GROUP, NodeId, Offset, RaftGroupId, lock::Shared as _},
 };
 
 /// How long a founder waits for a group that is not open yet: it may be quicker than this node.
 const OPENING_PATIENCE: Duration = Duration::from_secs(1);
+
+const NO_ROOM: response::Message = response::Message::NoRoom(response::NoRoom {});
 
 /// Why a message did not reach its group.
 #[derive(Debug, thiserror::Error)]
@@ -138,6 +140,7 @@ impl Inbox {
     /// Delivers a message to its group.
     pub(super) async fn receive(
         &self,
+        groups: &Groups,
         from: NodeId,
         request: RaftRequest,
         traces: Traces,
@@ -154,7 +157,10 @@ impl Inbox {
             return response::Message::Pulse(response::Pulse {});
         }
         self.signs.hear(from);
-        match self.deliver(from, group, request.message, traces).await {
+        match self
+            .deliver(groups, from, group, request.message, traces)
+            .await
+        {
             Ok(answer) => answer,
             Err(refusal) => {
                 self.log(from, group, &refusal);
@@ -199,6 +205,7 @@ impl Inbox {
 
     async fn deliver(
         &self,
+        groups: &Groups,
         from: NodeId,
         group: RaftGroupId,
         message: Option<request::Message>,
@@ -231,7 +238,7 @@ impl Inbox {
         if asks {
             seat.touch();
         }
-        let answer = self.carry_out(from, &seat, message, traces).await;
+        let answer = self.carry_out(groups, from, &seat, message, traces).await;
         if elects {
             // The group may be without a leader now.
             self.stir.stir();
@@ -255,6 +262,7 @@ impl Inbox {
 
     async fn carry_out(
         &self,
+        groups: &Groups,
         from: NodeId,
         seat: &Seat,
         message: request::Message,
@@ -285,13 +293,18 @@ impl Inbox {
                 Ok(wire::vote_response(&answer))
             }
             request::Message::Append(append) => {
+                let log_start = Offset(append.log_start_offset);
                 let mut append = wire::from_append_request(append, known)?;
                 traces.give_to(&mut append.entries);
                 speaks_for_itself(from, append.vote.leader_id().node_id)?;
                 self.losses.check_append(seat, &append).await?;
+                if !groups.takes_entries(seat, &append) {
+                    return follow_without_room(from, seat, append, log_start).await;
+                }
                 let answer = follow(from, seat, append).await?;
                 Ok(wire::append_response(&answer))
             }
+            request::Message::Snapshot(_) if !groups.takes_snapshot(seat) => Ok(NO_ROOM),
             request::Message::Snapshot(snapshot) => {
                 let (vote, snapshot) = wire::from_snapshot_request(snapshot, known)?;
                 speaks_for_itself(from, vote.leader_id().node_id)?;
@@ -406,6 +419,25 @@ async fn follow(
     }
     let answer = seat.raft.append_entries(append).await;
     answer.map_err(|error| Refusal::Group(error.to_string()))
+}
+
+/// Takes all of an append but its entries: the leader, what is committed, and where the log starts.
+async fn follow_without_room(
+    from: NodeId,
+    seat: &Seat,
+    mut append: AppendEntriesRequest<TypeConfig>,
+    log_start: Offset,
+) -> Result<response::Message, Refusal> {
+    append.entries.clear();
+    let answer = follow(from, seat, append).await?;
+    // By a conflict, the leader learns that it must send a snapshot.
+    if !matches!(answer, AppendEntriesResponse::Success) {
+        return Ok(wire::append_response(&answer));
+    }
+    if let Some(partition) = &seat.partition {
+        partition.hide_before(log_start);
+    }
+    Ok(NO_ROOM)
 }
 
 /// Says whether this node leads. If it does, all members hear of it, not only the one that asks.

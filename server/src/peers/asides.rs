@@ -37,6 +37,7 @@ impl Asides {
         Aside {
             time_ms: clock::now_ms(),
             lacks_room: self.rooms.lacks_here(),
+            is_full: self.rooms.is_full(self.here),
             age: self.roll.age(),
             round_trip_ms: self.links.told(self.here),
         }
@@ -46,6 +47,7 @@ impl Asides {
     pub fn hear(&self, node: NodeId, aside: Option<Aside>) {
         if let Some(aside) = aside {
             self.rooms.note(node, aside.lacks_room);
+            self.rooms.note_full(node, aside.is_full);
             self.clocks.note(node, aside.time_ms);
             self.links.note(node, aside.round_trip_ms);
         }

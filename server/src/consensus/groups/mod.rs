@@ -6,10 +6,14 @@ pub(super) mod healing;
 pub(super) mod leaving;
 pub(super) mod life;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use founding::FOUNDED_AT_ONCE;
-use kelda_proto::internal::v1::{RaftRequest, RaftResponse, raft_response as response};
+use kelda_proto::internal::v1::{RaftRequest, RaftResponse};
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},
@@ -39,6 +43,8 @@ pub struct Groups {
     /// Carry the groups of partitions, whoever opens them. At least one.
     runtimes: Arc<[Handle]>,
     purge_reads: Arc<Semaphore>,
+    /// Bytes that majorities have needed this disk to take since it is full: see `room.rs`.
+    pub(super) overdraft_bytes: Arc<AtomicU64>,
     beat: Beat,
     /// Whether those who look after the groups do so also while all of them sleep.
     look_while_asleep: bool,
@@ -62,6 +68,7 @@ impl Groups {
             },
             runtimes: Arc::new([Handle::current()]),
             purge_reads: Arc::new(Semaphore::new(purge::READS_AT_ONCE)),
+            overdraft_bytes: Arc::default(),
             beat: Beat::begin(),
             look_while_asleep: false,
         }
@@ -258,12 +265,8 @@ impl Groups {
         let call = request.call;
         let asides = self.peers().asides();
         asides.hear(from, request.aside);
-        let message = if self.lacks_room_for(&request) {
-            response::Message::NoRoom(response::NoRoom {})
-        } else {
-            let traces = Traces::of(&request, self.peers().metrics().trace_root());
-            self.home.inbox.receive(from, request, traces).await
-        };
+        let traces = Traces::of(&request, self.peers().metrics().trace_root());
+        let message = self.home.inbox.receive(self, from, request, traces).await;
         RaftResponse {
             call,
             message: Some(message),

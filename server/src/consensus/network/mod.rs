@@ -214,7 +214,13 @@ impl Link for Way {
             Lane::Pulse | Lane::Control => HEARTBEAT_TIMEOUT,
             Lane::Append | Lane::Bulk => APPEND_TIMEOUT,
         };
-        let message = request::Message::Append(wire::append_request(append));
+        let message = request::Message::Append(request::AppendRequest {
+            log_start_offset: self
+                .partition
+                .as_ref()
+                .map_or(0, |it| it.view().log_start.0),
+            ..wire::append_request(append)
+        });
         let (spans, known) = (self.spans(append), Known::of(&append.vote));
         let answer = self.send_traced(lane, message, &spans, timeout);
         let answer = answer.map(move |answer| {

@@ -122,6 +122,7 @@ pub(super) fn append_request(append: &AppendEntriesRequest<TypeConfig>) -> reque
         previous: log_id(append.prev_log_id.as_ref()),
         entries: append.entries.iter().map(replicated).collect(),
         commit: log_id(append.leader_commit.as_ref()),
+        log_start_offset: 0,
     }
 }
 
