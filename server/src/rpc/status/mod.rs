@@ -237,10 +237,10 @@ fn reply(error: &Error) -> Reply {
             .with("topic", topic)
             .with("partition", partition),
         Error::GroupsDamaged { partition } => say(ErrorReason::CorruptData)
-            .with("topic", GROUPS_TOPIC)
+            .with("topic", &GROUPS_TOPIC)
             .with("partition", partition),
         Error::NotDamaged { partition } => say(ErrorReason::NotDamaged)
-            .with("topic", GROUPS_TOPIC)
+            .with("topic", &GROUPS_TOPIC)
             .with("partition", partition),
         Error::QuotaExceeded(exceeded) => exceeded.reply(),
         Error::TooManyQuotas { limit } => say(ErrorReason::LimitReached)

@@ -35,6 +35,7 @@ impl Model {
             Command::FoundCluster(_)
             | Command::Format2RegisterNode(_)
             | Command::Format2CreateTopic(_)
+            | Command::ResetPartition(_)
             | Command::RaiseProtocol(_) => false,
             Command::RegisterNode(register) if register.id == 0 => {
                 self.nodes.push(Some((register.address.clone(), false, 0)));
