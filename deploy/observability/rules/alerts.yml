@@ -50,6 +50,20 @@ groups:
           summary: "Replicas on {{ $labels.instance }} are damaged or fail to run."
           runbook: docs/alerts.md#keldareplicasclosed
 
+      - alert: KeldaScrubFoundDamage
+        expr: increase(kelda_scrub_errors_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The scrub has found damaged data on {{ $labels.instance }}."
+          runbook: docs/alerts.md#keldascrubfounddamage
+
+      - alert: KeldaScrubOverdue
+        expr: kelda_scrub_age_seconds > 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The scrub has not finished a pass on {{ $labels.instance }} for 30 days."
+          runbook: docs/alerts.md#keldascruboverdue
+
       - alert: KeldaHighCpu
         expr: instance:kelda_cpu:ratio_rate5m > 0.8
         for: 15m

@@ -83,6 +83,10 @@ pub struct Config {
     pub load_report_interval: Duration,
     /// How often the members of groups are compared with what they are to be although nothing changed.
     pub members_interval: Duration,
+    /// How fast the scrub reads; 0: there is none.
+    pub scrub_bytes_per_second: u64,
+    /// Pause between two passes of the scrub.
+    pub scrub_interval: Duration,
     /// Whether clients are told the id of the cluster. Nodes without keys know each other by nothing else.
     pub tells_cluster_id: bool,
     /// Quotas that count where the catalog has none with the same key.
@@ -97,6 +101,8 @@ impl Default for Config {
             rebalance_interval: Duration::from_secs(30),
             load_report_interval: Duration::from_secs(60),
             members_interval: Duration::from_secs(30),
+            scrub_bytes_per_second: 1 << 20,
+            scrub_interval: Duration::from_secs(24 * 3600),
             tells_cluster_id: true,
             quotas: Vec::new(),
         }

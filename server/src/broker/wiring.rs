@@ -53,6 +53,8 @@ impl Broker {
         let leaders = Arc::new(Leaders::default());
         let broker = Self::build(&resources, directory.clone(), Arc::clone(&leaders));
         gauges::register(&broker.status, &resources.metrics);
+        let scrubber = maintenance::scrub::Scrubber::new(&resources, directory.clone());
+        tasks.spawn_on(scrubber.run(), &threads.background);
         let freeing = maintenance::deleting::free_backlogs(
             directory.clone(),
             Arc::clone(&broker.consumer_groups),

@@ -224,6 +224,10 @@ impl Config {
             !self.members_interval.is_zero(),
             "--members-interval must not be 0",
         );
+        require(
+            !self.scrub_interval.is_zero(),
+            "--scrub-interval must not be 0: --scrub-bytes-per-second 0 turns the scrub off",
+        );
         require(self.connections_max > 0, "--connections-max must not be 0");
         require(self.calls_max > 0, "--calls-max must not be 0");
         require(self.streams_max > 0, "--streams-max must not be 0");

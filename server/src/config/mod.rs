@@ -227,6 +227,14 @@ pub struct Config {
     /// Interval of the membership check, which gives each partition its intended replicas; a change also starts it at once
     #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "30s", help_heading = BACKGROUND)]
     pub members_interval: Duration,
+    /// Read rate of the scrub, which verifies all stored data in the background; 0: no scrub
+    ///
+    /// At 1MiB a pass takes 17 minutes for each GiB, and 12 days for each TiB. See docs/recovery.md.
+    #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "1MiB", help_heading = BACKGROUND)]
+    pub scrub_bytes_per_second: u64,
+    /// Pause between two passes of the scrub
+    #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "24h", help_heading = BACKGROUND)]
+    pub scrub_interval: Duration,
     /// Run the retention, balance and membership checks even while all partitions are idle
     ///
     /// Changes start the checks without it. Use it only to measure what they cost.
@@ -349,6 +357,8 @@ impl Config {
             rebalance_interval: self.rebalance_interval,
             load_report_interval: self.load_report_interval,
             members_interval: self.members_interval,
+            scrub_bytes_per_second: self.scrub_bytes_per_second,
+            scrub_interval: self.scrub_interval,
             quotas: self.quotas.clone(),
             tells_cluster_id: self.cluster_port == 0 || self.gossip_key_file.is_some(),
         }

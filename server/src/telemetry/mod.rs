@@ -20,6 +20,7 @@ mod process;
 #[cfg(feature = "node")]
 pub mod profile;
 mod rpc_metrics;
+mod scrub_metrics;
 mod stream_trace;
 mod thread;
 mod topic_metrics;
@@ -37,6 +38,7 @@ pub use log_metrics::LogMetrics;
 pub use metrics::{Metrics, NamedMax};
 pub use network::{Counted, Plane, Traffic};
 pub use rpc_metrics::{RpcMetrics, Shed};
+pub use scrub_metrics::ScrubMetrics;
 pub use stream_trace::StreamTrace;
 pub use thread::Thread;
 pub use topic_metrics::{Direction, TopicMetrics};

@@ -6,6 +6,7 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 
 use super::Error;
 use super::keys::Place;
+use super::known_damage::KnownDamage;
 use super::types::{BatchRead, Entry, Search};
 
 /// Memory of an entry beside its bytes, about.
@@ -35,9 +37,7 @@ pub(super) struct RaftGroup {
     tail: Mutex<Tail>,
     /// Memory of the tails of all groups.
     used: Arc<AtomicUsize>,
-    /// What was found damaged first.
-    damage: OnceLock<Error>,
-    /// Counts the groups of which something was.
+    /// Counts how many times a group became damaged, or sound again.
     damages: watch::Sender<u64>,
     /// Why nothing more is written, unless it is deleted.
     refusal: OnceLock<Error>,
@@ -57,7 +57,6 @@ impl RaftGroup {
             place,
             tail: Mutex::default(),
             used,
-            damage: OnceLock::new(),
             damages,
             refusal: OnceLock::new(),
             gone: AtomicBool::new(false),
@@ -89,14 +88,17 @@ impl RaftGroup {
 
     /// Notes damage, if the error is that.
     pub(super) fn note(&self, error: &Error) {
-        if error.is_corrupt() && self.damage.set(error.clone()).is_ok() {
-            self.damages.send_modify(|count| *count += 1);
+        if error.is_corrupt() {
+            self.with(|tail| tail.damage.note(error, tail.end));
         }
     }
 
     /// What was found damaged first, as long as it is there.
-    pub(super) fn damage_now(&self) -> Option<&Error> {
-        self.damage.get().filter(|_| !self.is_gone())
+    pub(super) fn damage_now(&self) -> Option<Error> {
+        let found = self.with(|tail| tail.damage.error().cloned());
+        // Reads that succeed say nothing about the damage that has stopped a write.
+        let refusal = || self.refusal().filter(|it| it.is_corrupt()).cloned();
+        found.or_else(refusal).filter(|_| !self.is_gone())
     }
 
     /// Takes no more writes: one of them could not be made.
@@ -114,7 +116,11 @@ impl RaftGroup {
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut Tail) -> T) -> T {
         let mut tail = self.tail.locked();
         let before = tail.bytes;
+        let was_damaged = tail.damage.error().is_some();
         let result = work(&mut tail);
+        if tail.damage.error().is_some() != was_damaged {
+            self.damages.send_modify(|count| *count += 1);
+        }
         if tail.bytes >= before {
             self.used.fetch_add(tail.bytes - before, Ordering::Relaxed);
         } else {
@@ -165,6 +171,7 @@ pub(super) struct Tail {
     end: Option<LogIndex>,
     purged: Option<LogIndex>,
     deleted: bool,
+    pub(super) damage: KnownDamage,
     bytes: usize,
     /// Number of the operation submitted last.
     submitted: u64,
@@ -196,6 +203,11 @@ impl Tail {
     pub(super) fn loaded(&mut self, purged: Option<LogIndex>, end: LogIndex) {
         self.purged = self.purged.max(purged);
         self.end.get_or_insert(end);
+    }
+
+    /// The indexes of the entries that the log has; none before it is loaded.
+    pub(super) fn indexes(&self) -> Range<u64> {
+        self.purged.map_or(0, |it| it.0 + 1)..self.end.map_or(0, |it| it.0)
     }
 
     /// Whether entries from `first` on continue the log, as far as that is known. An empty log may start anywhere.
@@ -268,6 +280,7 @@ impl Tail {
             self.rows.pop_front();
         }
         self.purged = self.purged.max(Some(upto));
+        self.damage.purge(upto);
         self.end = self.end.map(|end| end.max(LogIndex(upto.0 + 1)));
     }
 

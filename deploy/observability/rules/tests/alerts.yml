@@ -110,6 +110,35 @@ tests:
               summary: Replicas on node1 are damaged or fail to run.
               runbook: docs/alerts.md#keldareplicasclosed
 
+  - name: damage that the scrub finds is reported for an hour
+    interval: 1m
+    input_series:
+      - {series: 'kelda_scrub_errors_total{job="kelda", instance="node1"}', values: 0x9 1x70}
+    alert_rule_test:
+      - {alertname: KeldaScrubFoundDamage, eval_time: 9m}
+      - alertname: KeldaScrubFoundDamage
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: The scrub has found damaged data on node1.
+              runbook: docs/alerts.md#keldascrubfounddamage
+      - {alertname: KeldaScrubFoundDamage, eval_time: 75m}
+
+  - name: a pass of the scrub takes more than 30 days
+    interval: 1m
+    input_series:
+      - {series: 'kelda_scrub_age_seconds{job="kelda", instance="node1"}', values: 2591700+60x10}
+    alert_rule_test:
+      - {alertname: KeldaScrubOverdue, eval_time: 5m}
+      - alertname: KeldaScrubOverdue
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kelda, instance: node1}
+            exp_annotations:
+              summary: The scrub has not finished a pass on node1 for 30 days.
+              runbook: docs/alerts.md#keldascruboverdue
+
   - name: the same load is high for two cores and not for three
     interval: 1m
     input_series:

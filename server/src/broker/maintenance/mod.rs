@@ -9,3 +9,4 @@ pub(super) mod members;
 pub(super) mod readiness;
 pub(super) mod reconcile;
 pub(super) mod retention;
+pub(super) mod scrub;

@@ -1,8 +1,9 @@
-//! Leaves a member out whose replica is damaged, so that it can come back with nothing: see `leaving.rs`.
+//! Repairs damaged replicas. A member is left out, so that it can come back with nothing: see `leaving.rs`. A machine
+//! that is all in memory can replace its log instead.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, io};
 
-use openraft::ChangeMembers;
+use openraft::{ChangeMembers, async_runtime::WatchReceiver as _};
 
 use crate::{
     consensus::Group,
@@ -10,6 +11,18 @@ use crate::{
 };
 
 impl Group {
+    /// Replaces the applied entries of the catalog or of a table by a snapshot. It reads none of them.
+    ///
+    /// # Errors
+    /// Says why they are still there.
+    pub async fn replace_log(&self) -> Result<(), io::Error> {
+        let applied = self.raft.data_metrics().borrow_watched().last_applied;
+        match applied {
+            Some(applied) => self.purge(applied).await,
+            None => Ok(()),
+        }
+    }
+
     /// Leaves a member out whose replica is damaged, if this node leads the group and the others can do without it. Returns
     /// the entry that did: what the member stored up to then is needed no more, and when it is added again it is as if it
     /// had never been there.
