@@ -27,6 +27,7 @@ mod refusals;
 mod releases;
 mod rolling;
 mod room;
+mod scrub;
 mod sessions;
 mod strangers;
 mod survival;

@@ -14,6 +14,7 @@ mod nodes;
 mod operators;
 mod poison;
 mod redrive;
+mod reset_partition;
 mod retention;
 mod retry;
 mod routing;

@@ -16,6 +16,7 @@ pub mod queue;
 pub mod reader;
 pub mod refusals;
 pub mod releases;
+pub mod rot;
 pub mod wait;
 
 use std::{net::SocketAddr, path::Path, time::Duration};

@@ -5,6 +5,7 @@ mod dead_letters;
 mod losses;
 mod members;
 mod operators;
+mod reset_partition;
 
 use serde_json::Value;
 
