@@ -77,13 +77,14 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 22] = [
+const JSON: [&str; 23] = [
     ".kelda.v1.AssignmentMove",
     ".kelda.v1.ConsumerGroup",
     ".kelda.v1.DescribeGroupResponse",
     ".kelda.v1.GetAssignmentPlanResponse",
     ".kelda.v1.GetStatusResponse",
     ".kelda.v1.GroupCounts",
+    ".kelda.v1.GroupGap",
     ".kelda.v1.GroupMember",
     ".kelda.v1.GroupPartition",
     ".kelda.v1.GroupPosition",

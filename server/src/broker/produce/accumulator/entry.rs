@@ -122,6 +122,7 @@ impl Open {
                 max_timestamp_ms: 0,
                 session: first.session.clone(),
                 expected_offset: first.expected_offset,
+                lost: false,
             },
             parts: Vec::new(),
             bytes: 0,
