@@ -79,7 +79,8 @@ impl Client {
 }
 
 impl Reader {
-    /// Calls `listener` with each gap, instead of logging it. There are gaps only if `on_out_of_range` of the request allows them.
+    /// Calls `listener` with each gap, instead of logging it. There are gaps only if `on_out_of_range` or `skip_damaged` of the
+    /// request allows them.
     #[must_use]
     pub fn on_gap(mut self, listener: impl FnMut(Gap) + Send + 'static) -> Self {
         self.on_gap = Box::new(listener);

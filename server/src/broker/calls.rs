@@ -140,6 +140,8 @@ pub struct Fetch {
     pub bytes_min: usize,
     /// Bytes after which to stop.
     pub bytes_max: usize,
+    /// Whether damaged records are a gap instead of an error.
+    pub skip_damaged: bool,
     /// Id that the topic must have.
     pub topic_id: Option<TopicId>,
 }
@@ -205,6 +207,8 @@ pub struct ReadBatch {
 pub struct Fetched {
     /// Offset of the first record wanted.
     pub from: Offset,
+    /// The damaged records before it that were skipped.
+    pub gap: Option<v1::ConsumeGap>,
     /// Batches from the one that holds the wanted offset.
     pub batches: Vec<ReadBatch>,
     /// Memory that is reserved for the response.

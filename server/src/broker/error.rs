@@ -207,6 +207,16 @@ pub enum Error {
         "partition {partition} of topic __groups is not reset, because it works or its other replicas can repair it: check its number, and start any node that kelda cluster nodes shows as silent"
     )]
     NotDamaged { partition: PartitionNumber },
+    #[error(
+        "the data at offsets {} to {} in partition {partition} of topic {topic} {damage}, and no other replica has it: continue at offset {}, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter)",
+        .offsets.start, .offsets.end - 1, .offsets.end
+    )]
+    DamagedRecords {
+        topic: String,
+        partition: PartitionNumber,
+        offsets: Range<i64>,
+        damage: Damage,
+    },
     #[error("the limit of {limit} topics or partitions is reached: delete some first")]
     LimitReached { limit: usize },
     #[error("the limit of {limit} quotas is reached: delete some first")]
@@ -359,8 +369,22 @@ impl Error {
     pub(super) fn is_corrupt(&self) -> bool {
         match self {
             Self::Remote(status) => ErrorReason::of(status) == ErrorReason::CorruptData,
+            Self::DamagedRecords { .. } => true,
             Self::GroupsDamaged { .. } => true,
             other => matches!(other, Self::CorruptData { .. }),
+        }
+    }
+
+    /// If a read has failed because its records are damaged: their offsets, which may begin before the wanted one.
+    pub fn damaged(&self) -> Option<Range<i64>> {
+        match self {
+            Self::DamagedRecords { offsets, .. } => Some(offsets.clone()),
+            Self::Remote(status) if self.is_corrupt() => {
+                let metadata = kelda_proto::errors::metadata(status);
+                let offset = |key: &str| metadata.get(key)?.parse::<i64>().ok();
+                Some(offset("from_offset")?..offset("to_offset")?)
+            }
+            _ => None,
         }
     }
 

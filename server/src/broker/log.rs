@@ -1,6 +1,7 @@
 //! The log of a partition: the state machine that takes records and serves them.
 
 use std::{
+    ops::Range,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -18,7 +19,7 @@ use super::{
 use crate::{
     consensus::{PartitionGroup, PartitionView, ProposeError},
     storage::{self, Damage},
-    types::{Offset, PartitionNumber},
+    types::{Offset, PartitionNumber, lock::Locked as _},
 };
 
 /// How long a trim may take: a replica that is needed for it may have no free space for the records in front of it.
@@ -31,6 +32,8 @@ pub(super) struct Log {
     pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
     pub(super) backlog: Mutex<Backlog>,
+    /// The damaged records that were logged last. Consumer groups try them again and again.
+    logged_damage: Mutex<Range<i64>>,
     stopped: watch::Sender<Stopped>,
 }
 
@@ -67,6 +70,7 @@ impl Log {
             topic: key.topic.clone(),
             number: key.number,
             backlog: Mutex::default(),
+            logged_damage: Mutex::default(),
             accumulator: Accumulator::new(raft_group.clone(), key),
             raft_group,
             stopped,
@@ -99,17 +103,31 @@ impl Log {
         }
     }
 
-    /// The error for records that are damaged on this disk. If there are other replicas, one of them answers, and this one is
-    /// replaced.
-    pub(super) fn condemn(&self, damage: Damage) -> Error {
+    /// Marks this replica as damaged. Fails if there are other replicas: one of them answers, and this one is replaced.
+    pub(super) fn condemn(&self) -> Result<(), Error> {
         self.raft_group.store().blame();
-        if self.raft_group.group().members().voters.len() > 1 {
-            return Error::NotLeader {
+        let raft_group = self.raft_group.group();
+        // After a move, the one voter is another node.
+        if raft_group.members().voters.len() > 1 || raft_group.led().is_none() {
+            return Err(Error::NotLeader {
                 leader: None,
                 address: None,
-            };
+            });
         }
-        self.corrupt(damage)
+        Ok(())
+    }
+
+    /// As [`Log::corrupt`], for records that a reader can skip.
+    pub(super) fn damaged(&self, offsets: Range<i64>, damage: Damage) -> Error {
+        if std::mem::replace(&mut *self.logged_damage.locked(), offsets.clone()) != offsets {
+            tracing::error!(topic = self.topic, partition = self.number.0, from_offset = offsets.start, to_offset = offsets.end, %damage, "stored records are damaged");
+        }
+        Error::DamagedRecords {
+            topic: self.topic.clone(),
+            partition: self.number,
+            offsets,
+            damage,
+        }
     }
 
     /// The error for records that no replica can give.
@@ -130,7 +148,7 @@ impl Log {
                 address: None,
             },
             _ => match error.damage() {
-                Some(damage) => self.condemn(damage),
+                Some(damage) => self.condemn().err().unwrap_or_else(|| self.corrupt(damage)),
                 None => Error::NotReady,
             },
         }

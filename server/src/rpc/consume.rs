@@ -239,6 +239,7 @@ impl ClientConsume {
                 log_start_offset: convert::offset(bounds.log_start),
                 end_offset: convert::offset(bounds.end),
                 topic_id: topic_id.0,
+                gap: fetched.gap,
             },
             records: outgoing.records,
         })
@@ -257,6 +258,7 @@ impl ClientConsume {
             bytes_min: 1,
             // One record is read however large it is.
             bytes_max: 0,
+            skip_damaged: false,
             topic_id: request.topic_id.map(TopicId),
         };
         let (fetched, outgoing) = self.read(call, Format::Records, answer).await?;

@@ -43,6 +43,7 @@ pub struct Metrics {
     produce_duration: Histogram<f64>,
     fetch_records: Arc<AtomicU64>,
     fetch_bytes: Arc<AtomicU64>,
+    fetch_damaged: Arc<AtomicU64>,
     fetch_duration: Histogram<f64>,
     peer_messages: Arc<AtomicU64>,
     traffic: [Traffic; 3],
@@ -97,6 +98,10 @@ impl Metrics {
                 "Number of records sent to consumers.",
             ),
             fetch_bytes: tally("kelda.fetch.bytes", "Payload bytes sent to consumers."),
+            fetch_damaged: tally(
+                "kelda.fetch.damaged_records",
+                "Number of damaged records that readers have skipped.",
+            ),
             fetch_duration: instruments.histogram(
                 "kelda.fetch.duration_seconds",
                 "Time to answer a fetch, including the wait for records.",
@@ -137,6 +142,11 @@ impl Metrics {
     pub fn fetched(&self, records: u64, bytes: u64) {
         self.fetch_records.fetch_add(records, Relaxed);
         self.fetch_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    /// A fetch or a stream has skipped damaged records.
+    pub fn skipped_damaged(&self, records: u64) {
+        self.fetch_damaged.fetch_add(records, Relaxed);
     }
 
     /// A fetch was answered after `elapsed`.

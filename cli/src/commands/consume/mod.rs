@@ -71,6 +71,10 @@ pub(crate) struct Consume {
     /// What to do if the position to read is not in the log, for instance because retention deleted it
     #[arg(long, value_enum, default_value_t = OutOfRange::Fail, value_name = "ACTION")]
     on_out_of_range: OutOfRange,
+    /// Continue after damaged records that no replica has, and name them on standard error; a consumer group has this as a
+    /// setting of `kelda group alter`
+    #[arg(long)]
+    skip_damaged: bool,
     /// Fail if the topic has another id: it was deleted and created again, so old offsets mean nothing
     #[arg(long, value_name = "ID")]
     topic_id: Option<u64>,
@@ -101,6 +105,12 @@ enum Form {
 impl Consume {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let form = self.form()?;
+        if let Some(group) = self.member.group.as_ref().filter(|_| self.skip_damaged) {
+            let message = format!(
+                "--skip-damaged is a setting of the whole consumer group: run kelda group alter {group} --skip-damaged"
+            );
+            return Err(Failure::new(Exit::Usage, message));
+        }
         // A worker may well start during an outage, or before its broker.
         let client = if self.follow && self.member.exec.is_some() {
             options.wait_for_broker().await?
@@ -159,6 +169,7 @@ impl Consume {
             start: self.from,
             follow: self.follow,
             on_out_of_range: policy.into(),
+            skip_damaged: self.skip_damaged,
             topic_id: self.topic_id,
             ..Default::default()
         }
@@ -204,8 +215,13 @@ impl Consume {
                     from_offset,
                     to_offset,
                 } => {
+                    let cause = match (self.skip_damaged, self.on_out_of_range) {
+                        (false, _) => "",
+                        (true, OutOfRange::Fail) => ": the records in between are damaged",
+                        (true, _) => ": the records in between are damaged or deleted",
+                    };
                     write_stderr(&format!(
-                        "note: partition {partition} continues at offset {to_offset} instead of {from_offset}"
+                        "note: partition {partition} continues at offset {to_offset} instead of {from_offset}{cause}"
                     ));
                 }
                 Event::Heartbeat { .. } | Event::PartitionsAdded { .. } | Event::End { .. } => {}

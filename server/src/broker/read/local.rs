@@ -1,8 +1,9 @@
 //! Reads committed batches of a partition from this node's replica, waiting at its end.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use kelda_proto::{
     batch,
     internal::v1::{BatchHeader, PartitionCommand, partition_command},
@@ -20,7 +21,7 @@ use crate::{
     },
     consensus::PartitionView,
     middleware::Client,
-    storage::{BatchRead, Damage, EntryHead, EntryKind, Search},
+    storage::{BatchRead, Bracket, Damage, EntryHead, EntryKind, Search},
     types::{LogIndex, Offset, OffsetRow},
 };
 
@@ -30,11 +31,21 @@ const SEARCH_HEADS: usize = 64;
 /// Reads one partition from its replica on this node. Clones are independent readers.
 #[derive(Clone)]
 pub(in crate::broker) struct LocalReader {
-    log: Arc<Log>,
+    pub(super) log: Arc<Log>,
     view: watch::Receiver<PartitionView>,
     stopped: watch::Receiver<Stopped>,
     decompression: Decompression,
     client: Arc<Client>,
+}
+
+/// What one read of the storage has found at an offset.
+pub(super) enum Attempt {
+    /// Batches, up to the first that is damaged or lost.
+    Read(Vec<ReadBatch>),
+    /// A lost batch. Every replica has it so, and none is damaged for that.
+    Lost(Range<Offset>),
+    /// Damage on the disk of the only replica.
+    Failed(Damage),
 }
 
 impl LocalReader {
@@ -87,33 +98,49 @@ impl LocalReader {
         to: Offset,
         bytes_max: usize,
     ) -> Result<Vec<ReadBatch>, Error> {
+        match self.attempt(from, to, bytes_max).await? {
+            Attempt::Read(batches) => Ok(batches),
+            // Boxed, so that it does not make every read larger.
+            Attempt::Lost(_) | Attempt::Failed(_) => self.read_at_damage(from).boxed().await,
+        }
+    }
+
+    pub(super) async fn attempt(
+        &self,
+        from: Offset,
+        to: Offset,
+        bytes_max: usize,
+    ) -> Result<Attempt, Error> {
         let bounds = self.bounds();
         if from < bounds.log_start {
             return Err(self.out_of_range(from.into()));
         }
         let to = to.min(bounds.end);
         if from >= to {
-            return Ok(Vec::new());
+            return Ok(Attempt::Read(Vec::new()));
         }
         let store = self.log.raft_group.store();
-        let batches = store
-            .read_batches(from, to, bytes_max)
-            .await
-            .map_err(|error| self.log.storage_error(&error))?;
-        let gap = batches
-            .first()
-            .is_none_or(|first| first.row.base_offset > from);
-        if gap && self.bounds().log_start > from {
-            // Retention has overtaken the read.
+        let damage = match store.read_batches(from, to, bytes_max).await {
+            Ok(batches) if continuous(from, &batches) => {
+                // Their checksums are right, so all replicas have the same.
+                return decode(batches).ok_or_else(|| self.log.corrupt(Damage::Changed));
+            }
+            Ok(_) => Damage::Missing,
+            Err(error) => error
+                .damage()
+                .ok_or_else(|| self.log.storage_error(&error))?,
+        };
+        self.check_retained(from)?;
+        self.log.condemn()?;
+        Ok(Attempt::Failed(damage))
+    }
+
+    /// Fails if retention has overtaken a read, or the replica is being deleted: then missing records are no damage.
+    pub(super) fn check_retained(&self, from: Offset) -> Result<(), Error> {
+        if self.bounds().log_start > from {
             return Err(self.out_of_range(from.into()));
         }
-        if !continuous(from, &batches) {
-            // What is being deleted may be half there.
-            let missing = || self.log.condemn(Damage::Missing);
-            return Err(self.log.gone().unwrap_or_else(missing));
-        }
-        // Their checksums are right, so all replicas have the same.
-        decode(batches).ok_or_else(|| self.log.corrupt(Damage::Changed))
+        self.log.gone().map_or(Ok(()), Err)
     }
 
     /// Waits until there is more. Safe to cancel.
@@ -143,10 +170,7 @@ impl LocalReader {
     async fn offset_at_time(&self, timestamp_ms: i64) -> Result<Offset, Error> {
         let bounds = self.bounds();
         let since = self.log.raft_group.timestamp_since(timestamp_ms);
-        let Some(row) = self.find(since).await? else {
-            return Ok(bounds.end);
-        };
-        let mut from = row.base_offset.max(bounds.log_start);
+        let mut from = self.first_possible(since).await?;
         while from < bounds.end {
             // One batch.
             let behind = Offset(from.0.saturating_add(1));
@@ -172,22 +196,31 @@ impl LocalReader {
         Ok(bounds.end)
     }
 
-    /// Where the first batch begins, from offset `from` on, whose header says that a record of it is late enough.
+    /// Where the first batch begins, from offset `from` on, whose header says that a record of it is late enough. It
+    /// stops before headers and rows that cannot be read, so that the caller meets their damage.
     async fn next_batch_at_time(
         &self,
         from: Offset,
         timestamp_ms: i64,
     ) -> Result<Option<Offset>, Error> {
-        let Some(row) = self.find(Search::Contains(from)).await? else {
-            return Ok(None);
+        let row = self.find(Search::Contains(from)).await?;
+        let Some(row) = row.filter(|row| row.base_offset <= from) else {
+            return Ok(Some(from));
         };
         let store = self.log.raft_group.store();
         let mut next = (row.index, row.part);
         loop {
-            let heads = store
+            let heads = match store
                 .read_heads(next.0, LogIndex(u64::MAX), SEARCH_HEADS)
                 .await
-                .map_err(|error| self.log.storage_error(&error))?;
+            {
+                Err(error) if error.is_corrupt() => {
+                    let (index, part) = next;
+                    let unread = self.first_possible(Search::Part { index, part }).await?;
+                    return Ok(Some(unread.max(from)));
+                }
+                heads => heads.map_err(|error| self.log.storage_error(&error))?,
+            };
             if heads.is_empty() {
                 // Behind the end of the log, or overtaken by retention: the batch that is first now will do.
                 return Ok(self
@@ -203,8 +236,9 @@ impl LocalReader {
                     if (index, part) < next {
                         continue;
                     }
-                    let Some(row) = self.find(Search::Part { index, part }).await? else {
-                        return Ok(None);
+                    let search = Search::Part { index, part };
+                    let Some(row) = self.find(search).await? else {
+                        return Ok(Some(self.first_possible(search).await?.max(from)));
                     };
                     next = (row.index, row.part);
                     if next == (index, part) {
@@ -226,14 +260,33 @@ impl LocalReader {
         if from.max(log_start) >= end {
             return Ok(None);
         }
-        let row = self.find(Search::Contains(from.max(log_start))).await?;
-        Ok(row.map(|row| row.append_time_ms))
+        let search = Search::Contains(from.max(log_start));
+        if let Some(row) = self.find(search).await? {
+            return Ok(Some(row.append_time_ms));
+        }
+        // A consumer group that stands at damage must still show its lag.
+        let Bracket { before, after } = self.bracket(search).await?;
+        Ok(after.or(before).map(|row| row.append_time_ms))
     }
 
+    /// `None` also if the row is damaged.
     async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
-        let store = self.log.raft_group.store();
-        let found = store.find(search).await;
+        match self.log.raft_group.store().find(search).await {
+            Err(error) if error.is_corrupt() => Ok(None),
+            found => found.map_err(|error| self.log.storage_error(&error)),
+        }
+    }
+
+    pub(super) async fn bracket(&self, search: Search) -> Result<Bracket, Error> {
+        let found = self.log.raft_group.store().bracket(search).await;
         found.map_err(|error| self.log.storage_error(&error))
+    }
+
+    /// Offset of the first batch that matches, or whose row is lost and may have matched; otherwise the end.
+    async fn first_possible(&self, search: Search) -> Result<Offset, Error> {
+        let before = self.bracket(search).await?.before;
+        let offset = before.map_or(Offset(0), |row| row.end_offset());
+        Ok(offset.max(self.bounds().log_start))
     }
 
     /// Offset of the first record that is late enough. The first batch may begin before `from`, with records that
@@ -310,7 +363,7 @@ fn continuous(from: Offset, batches: &[BatchRead]) -> bool {
 }
 
 /// Joins each batch with its description in the header of its entry, which batches of one entry share.
-fn decode(reads: Vec<BatchRead>) -> Option<Vec<ReadBatch>> {
+fn decode(reads: Vec<BatchRead>) -> Option<Attempt> {
     let mut entry: Option<(LogIndex, Vec<BatchHeader>)> = None;
     let mut batches = Vec::with_capacity(reads.len());
     for BatchRead { row, header, part } in reads {
@@ -328,6 +381,12 @@ fn decode(reads: Vec<BatchRead>) -> Option<Vec<ReadBatch>> {
             _ => batch_headers(header)?,
         };
         let described = headers.get(position as usize)?;
+        if described.lost && batches.is_empty() {
+            return Some(Attempt::Lost(base_offset..row.end_offset()));
+        }
+        if described.lost {
+            break;
+        }
         batches.push(ReadBatch {
             base_offset,
             append_time_ms,
@@ -338,7 +397,7 @@ fn decode(reads: Vec<BatchRead>) -> Option<Vec<ReadBatch>> {
         });
         entry = Some((index, headers));
     }
-    Some(batches)
+    Some(Attempt::Read(batches))
 }
 
 /// The batches of an entry whose headers say that they have a record at or behind a time.

@@ -1,5 +1,6 @@
 //! Readers of partitions, wherever they are led: from the replica here, or from the leader.
 
+mod damage;
 pub(super) mod each;
 pub(super) mod lag;
 pub(super) mod local;
@@ -258,7 +259,7 @@ impl Reader {
         let from = match (reader.source(), call.start) {
             // Its leader checks it when it is asked for records.
             (Source::There(_), Start::Offset(offset @ 0..)) => Offset(offset.cast_unsigned()),
-            _ => reader.resolve(call.start).await?,
+            _ => reader.find_start(call.start, call.skip_damaged).await?,
         };
         drop(finding);
         let deadline = started + call.wait_max;
@@ -267,18 +268,23 @@ impl Reader {
             let permit = budget.reserve(reader.memory_for(call.bytes_max)).await;
             let known = reader.bounds();
             let bytes_max = permit.limit(call.bytes_max);
-            let batches = trace
-                .span("read")
-                .around(reader.read(from, known.end, bytes_max))
-                .await?;
+            let reading = reader.read(from, known.end, bytes_max);
+            let (batches, gap) = match trace.span("read").around(reading).await {
+                Err(error) if call.skip_damaged => {
+                    let gap = reader.skip_damaged(from..Offset(u64::MAX), error)?;
+                    (Vec::new(), Some(gap))
+                }
+                read => (read?, None),
+            };
             let bytes: usize = batches.iter().map(|batch| batch.records.len()).sum();
             // A read that stopped before the end was full, even if the last batch did not fit.
             let is_all = batches.last().map_or(from, ReadBatch::end_offset) >= known.end;
             let wanted = call.bytes_min.clamp(1, call.bytes_max.max(1));
             let left = deadline.saturating_duration_since(Instant::now());
-            if waited || !is_all || bytes >= wanted || left.is_zero() {
+            if waited || gap.is_some() || !is_all || bytes >= wanted || left.is_zero() {
                 return Ok(Fetched {
-                    from,
+                    from: gap.map_or(from, |gap| remote::offset(gap.to_offset)),
+                    gap,
                     batches,
                     permit,
                     bounds: reader.bounds(),

@@ -8,6 +8,7 @@
 mod plan;
 mod read;
 mod share;
+mod skip;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -92,9 +93,10 @@ pub(super) async fn events(
         let start = stream.plan.partitions.get(&reader.partition()).copied();
         (start.unwrap_or(stream.plan.start), reader)
     });
+    let skips = stream.plan.skip_damaged;
     // Each future takes kilobytes, so it is made only when its turn comes.
     let mut starts = futures::stream::iter(starts.collect::<Vec<_>>())
-        .map(|(start, reader)| async move { (reader.resolve(start).await, reader) })
+        .map(|(start, reader)| async move { (reader.find_start(start, skips).await, reader) })
         .buffered(STARTS_AT_ONCE);
     while let Some((start, reader)) = starts.next().await {
         stream.add(reader, start)?;
@@ -214,6 +216,7 @@ impl Stream {
                     partition: reader.partition().0,
                     from_offset: offset,
                     to_offset: convert::offset(position),
+                    damaged: false,
                 });
                 position
             }
@@ -370,10 +373,11 @@ impl Stream {
         };
         drop(reading);
         let outgoing = match outgoing {
-            Err(error @ Error::OffsetOutOfRange { .. }) => {
-                return self.skip(index, error).await;
+            Ok(outgoing) => outgoing,
+            Err(error) => {
+                let gap = self.partitions[index].skip(&self.plan, error)?;
+                return self.send(Event::Gap(gap)).await;
             }
-            outgoing => outgoing?,
         };
         let count = outgoing.iter().map(|it| it.amount.records).sum();
         let _span = span.with_number("messaging.batch.message_count", count);
@@ -401,23 +405,6 @@ impl Stream {
             end_age_ms: convert::milliseconds(partition.reader.age()),
         };
         self.deliver(Event::Records(records), message.records).await
-    }
-
-    /// Retention has overtaken the position: goes on inside the log and tells of the gap, or fails, as the client asked.
-    async fn skip(&mut self, index: usize, error: Error) -> Result<(), Stopped> {
-        let partition = &mut self.partitions[index];
-        let from = partition.position;
-        let bounds = partition.reader.bounds();
-        partition.position = self
-            .plan
-            .when_out_of_range(bounds.log_start, bounds.end, error)?;
-        partition.end = bounds.end;
-        let gap = ConsumeGap {
-            partition: partition.reader.partition().0,
-            from_offset: convert::offset(from),
-            to_offset: convert::offset(partition.position),
-        };
-        self.send(Event::Gap(gap)).await
     }
 
     async fn heartbeat(&mut self) -> Result<(), Stopped> {

@@ -31,6 +31,7 @@ pub(super) struct Plan {
     pub(super) follow: bool,
     pub(super) format: Format,
     pub(super) policy: OutOfRangePolicy,
+    pub(super) skip_damaged: bool,
     pub(super) heartbeat: Duration,
     pub(super) bytes_max: usize,
 }
@@ -90,6 +91,7 @@ impl Plan {
             follow: request.follow,
             format,
             policy,
+            skip_damaged: request.skip_damaged,
             heartbeat: Duration::from_millis(u64::from(heartbeat_ms.unsigned_abs())),
             bytes_max: convert::size(bytes_max),
         })

@@ -242,6 +242,16 @@ fn reply(error: &Error) -> Reply {
         Error::NotDamaged { partition } => say(ErrorReason::NotDamaged)
             .with("topic", &GROUPS_TOPIC)
             .with("partition", partition),
+        Error::DamagedRecords {
+            topic,
+            partition,
+            offsets,
+            ..
+        } => say(ErrorReason::CorruptData)
+            .with("topic", topic)
+            .with("partition", partition)
+            .with("from_offset", &offsets.start)
+            .with("to_offset", &offsets.end),
         Error::QuotaExceeded(exceeded) => exceeded.reply(),
         Error::TooManyQuotas { limit } => say(ErrorReason::LimitReached)
             .with("limit", limit)

@@ -102,6 +102,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "stored data of partition 1 of topic orders is missing and is not served: replace this replica, or restore the topic if there is no other"),
         (Error::NotDamaged { partition: PartitionNumber(1) },
             "partition 1 of topic __groups is not reset, because it works or its other replicas can repair it: check its number, and start any node that kelda cluster nodes shows as silent"),
+        (Error::DamagedRecords { topic: topic(), partition: PartitionNumber(1), offsets: 5..8, damage: Damage::Changed },
+            "the data at offsets 5 to 7 in partition 1 of topic orders fails its checksum, and no other replica has it: continue at offset 8, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter)"),
         (Error::LimitReached { limit: 50_000 },
             "the limit of 50000 topics or partitions is reached: delete some first"),
         (Error::TooManyQuotas { limit: 2000 },
@@ -191,13 +193,21 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         let info = status.get_details_error_info().unwrap();
         let keys: BTreeSet<_> = info.metadata.keys().map(|key| &**key).collect();
         let reason = ErrorReason::of_name(&info.reason).unwrap();
-        let promised = reason.meaning().metadata.iter().copied().collect();
+        let mut promised: BTreeSet<_> = reason.meaning().metadata.iter().copied().collect();
+        // Damage to a whole partition has no offsets.
+        if reason == ErrorReason::CorruptData && error.damaged().is_none() {
+            promised.retain(|key| !key.ends_with("_offset"));
+        }
         assert_eq!(keys, promised, "{error:?}");
         reasons.insert(info.reason);
         // An error inside a stream says as much as a call, also when another node forwards it.
         let item = item(&error);
         let call = rpc::Status::decode(status.details()).unwrap();
         assert_eq!(told(&item), told(&call));
+        assert_eq!(
+            Error::Remote(Box::new(item.clone())).damaged(),
+            error.damaged()
+        );
         let forwarded = super::item(&Error::Remote(Box::new(item)));
         assert_eq!(told(&forwarded), told(&call));
     }
