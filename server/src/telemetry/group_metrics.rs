@@ -18,7 +18,7 @@ use crate::types::{PartitionNumber, lock::Locked as _};
 /// Name, help, and how its value is read.
 type Metric<From, Value> = (&'static str, &'static str, fn(&From) -> Value);
 
-const COUNTERS: [Metric<GroupCounts, i64>; 7] = [
+const COUNTERS: [Metric<GroupCounts, i64>; 8] = [
     (
         "kelda.group.rebalances",
         "Number of changes of members or topics that moved partitions.",
@@ -53,6 +53,11 @@ const COUNTERS: [Metric<GroupCounts, i64>; 7] = [
         "kelda.group.dropped_records",
         "Number of unprocessed records that resets have passed over.",
         |it| it.dropped,
+    ),
+    (
+        "kelda.group.damaged_records",
+        "Number of damaged records that a consumer group has skipped.",
+        |it| it.damaged,
     ),
 ];
 /// The values of the label `cause`, in the order of [`by_cause`].

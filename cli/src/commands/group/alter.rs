@@ -15,7 +15,7 @@ use crate::{
     output::OutputOption,
 };
 
-/// Replace the topics of a consumer group, or change the settings of a queue
+/// Replace the topics of a consumer group, or change its settings
 ///
 /// --topic and --topic-prefix replace all topics; the position in a topic that is left out is forgotten. JSON: the consumer
 /// group, as in `kelda group list`.
@@ -32,6 +32,9 @@ pub(crate) struct Alter {
     /// Forget the position in topics that are left out, and accept topics that do not exist yet
     #[arg(long)]
     force: bool,
+    /// Drop and count damaged records that no replica has, instead of waiting for them; --skip-damaged=false ends this
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    skip_damaged: Option<bool>,
     #[command(flatten)]
     output: OutputOption,
     #[command(flatten)]
@@ -49,8 +52,9 @@ impl Alter {
             topics: (topics != GroupTopics::default()).then_some(topics),
             config: self.queue.config(),
             paused: None,
+            skip_damaged: self.skip_damaged,
         };
-        if request.topics.is_none() && request.config.is_none() {
+        if request.topics.is_none() && request.config.is_none() && request.skip_damaged.is_none() {
             let message = "nothing to change: see kelda group alter --help";
             return Err(Failure::new(Exit::Usage, message));
         }

@@ -13,8 +13,8 @@ use crate::{failure::Failure, output::OutputOption};
 /// lag_records, lag_ms}, member_id, epoch, revoking, leased_records, delayed_records, scheduled_records, blocked_records,
 /// lost_records, log_start_offset, topic_id}], counts {rebalances, acked, redeliveries, dead_letters, expired, skipped (lost),
 /// dropped, redeliveries_nacked, redeliveries_lease_expired, redeliveries_member_lost, redeliveries_released,
-/// redeliveries_redriven}, throttles [{reason, message}], coordinator_partition, coordinator_id. The state is active,
-/// disconnected or stalled.
+/// redeliveries_redriven, damaged}, throttles [{reason, message, damage {topic, partition, from_offset, to_offset, damaged}}],
+/// coordinator_partition, coordinator_id. The state is active, disconnected or stalled.
 #[derive(Debug, Args)]
 pub(crate) struct Describe {
     /// Name of the consumer group

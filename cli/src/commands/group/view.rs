@@ -60,6 +60,10 @@ pub(super) fn description(described: &DescribeGroupResponse, missing: &[&str]) -
     };
     facts.push(("total skipped", counts.skipped.to_string()));
     facts.push(("total dropped", counts.dropped.to_string()));
+    if group.skip_damaged || counts.damaged > 0 {
+        facts.push(("skip damaged", group.skip_damaged.to_string()));
+        facts.push(("total damaged", counts.damaged.to_string()));
+    }
     if group.mode() != GroupMode::Log {
         facts.push(("redelivered after", causes(&counts)));
     }

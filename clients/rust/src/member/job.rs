@@ -132,8 +132,12 @@ impl fmt::Display for Notice {
             Notice::Refused(error) => write!(f, "records may be delivered again: {error}"),
             Notice::Gap(gap) => write!(
                 f,
-                "partition {} of {} continues at offset {} instead of {}: the records in this gap were deleted",
-                gap.partition, gap.topic, gap.to_offset, gap.from_offset
+                "partition {} of {} continues at offset {} instead of {}: the records in this gap were {}",
+                gap.partition,
+                gap.topic,
+                gap.to_offset,
+                gap.from_offset,
+                if gap.damaged { "damaged" } else { "deleted" }
             ),
             Notice::Throttled(throttle) => f.write_str(&throttle.message),
             Notice::Failed {

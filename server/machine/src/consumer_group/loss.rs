@@ -1,4 +1,6 @@
 //! Lost records: a log has deleted them before the consumer group was done with them. Each is counted once.
+//!
+//! Damaged records leave the same way. Their `cause` is `Damaged` instead of `Lost`.
 
 use std::ops::Range;
 
@@ -72,14 +74,14 @@ impl ConsumerGroup {
                 it.needs_log() && !matches!(it.state, State::Leased { .. } | State::Unread)
             });
             for at in gone.map(|(at, _)| at).collect::<Vec<_>>() {
-                self.lose_record(at);
+                self.lose_record(at, RecordState::Lost);
             }
-            self.skip_to(id, log_start);
+            self.skip_to(id, log_start, RecordState::Lost);
         } else if self.settings.is_version_2 {
             // The committed offset stays, so that its reader hears of the gap.
             match self.partitions[&id].next() {
                 Some(next) if next >= log_start => return,
-                Some(next) => self.lose(id, next..log_start),
+                Some(next) => self.lose(id, next..log_start, RecordState::Lost),
                 None => self.position_mut(id).history_offset = log_start,
             }
             self.position_mut(id).lost_end_offset = Some(log_start);
@@ -87,21 +89,21 @@ impl ConsumerGroup {
     }
 
     /// Lets a queue go on at this offset, if it has not read so far.
-    pub(super) fn skip_to(&mut self, id: PartitionId, end: i64) {
+    pub(super) fn skip_to(&mut self, id: PartitionId, end: i64, cause: RecordState) {
         let Some(mut next) = self.partitions[&id].next().filter(|it| *it < end) else {
             return;
         };
         for at in self.queue.offsets(id, next..end) {
-            self.lose(id, next..at.1);
+            self.lose(id, next..at.1, cause);
             next = at.1 + 1;
             match self.queue.record(at).state {
                 State::Cancelled => self.end(at, RecordState::Cancelled),
-                State::Unread => self.lose_record(at),
+                State::Unread => self.lose_record(at, cause),
                 // It is back from the dead letters.
                 _ => {}
             }
         }
-        self.lose(id, next..end);
+        self.lose(id, next..end, cause);
         self.position_mut(id).offset = Some(end);
         self.note_unread(id);
     }
@@ -113,36 +115,41 @@ impl ConsumerGroup {
             .letters()
             .take_while(|(letter, _)| *letter < log_start);
         for (_, at) in gone.collect::<Vec<_>>() {
-            self.lose_record(at);
+            self.lose_record(at, RecordState::Lost);
         }
     }
 
-    pub(super) fn lose_record(&mut self, at: At) {
+    pub(super) fn lose_record(&mut self, at: At, cause: RecordState) {
         self.queue.finish(at);
-        self.lose(at.0, at.1..at.1 + 1);
+        self.lose(at.0, at.1..at.1 + 1, cause);
     }
 
-    fn lose(&mut self, id: PartitionId, offsets: Range<i64>) {
+    pub(super) fn lose(&mut self, id: PartitionId, offsets: Range<i64>, cause: RecordState) {
         if offsets.is_empty() {
             return;
         }
         let count = offsets.end - offsets.start;
-        add_to_counter(&mut self.counts_mut().skipped, count);
-        add_to_counter(&mut self.position_mut(id).lost_records, count);
-        self.remember(id, offsets.clone(), RecordState::Lost);
+        let damaged = cause == RecordState::Damaged;
+        if damaged {
+            add_to_counter(&mut self.counts_mut().damaged, count);
+        } else {
+            add_to_counter(&mut self.counts_mut().skipped, count);
+            add_to_counter(&mut self.position_mut(id).lost_records, count);
+        }
+        self.remember(id, offsets.clone(), cause);
         if self.is_queue() {
-            self.add_gap(id, offsets);
+            self.add_gap(id, offsets, damaged);
         }
     }
 
     /// A gap names only lost records, not the dead letters between them, until many wait for a member.
-    fn add_gap(&mut self, id: PartitionId, offsets: Range<i64>) {
+    fn add_gap(&mut self, id: PartitionId, offsets: Range<i64>, damaged: bool) {
         let (topic, partition) = (&self.partitions[&id].topic, id.number.0);
         let are_many = self.gaps.len() >= GAPS_MAX / 2;
         if let Some(gap) = self
             .gaps
             .iter_mut()
-            .rfind(|it| it.partition == partition && it.topic == *topic)
+            .rfind(|it| it.partition == partition && it.topic == *topic && it.damaged == damaged)
             .filter(|it| are_many || it.to_offset == offsets.start)
         {
             gap.from_offset = gap.from_offset.min(offsets.start);
@@ -153,6 +160,7 @@ impl ConsumerGroup {
                 partition,
                 from_offset: offsets.start,
                 to_offset: offsets.end,
+                damaged,
             });
         }
     }

@@ -9,6 +9,7 @@
 mod assign;
 mod budget;
 mod chunks;
+mod damage;
 mod dead;
 mod failures;
 mod history;
@@ -34,6 +35,7 @@ mod views;
 use std::collections::{BTreeMap, BTreeSet};
 
 use budget::Usage;
+pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
 pub use intake::Found;
 use kelda_proto::{
@@ -92,6 +94,8 @@ pub struct ConsumerGroup {
     deaths: u128,
     /// Why dead letters cannot be written.
     dead_letter_failure: Option<String>,
+    /// The damaged records that it has met and not skipped: the end of each range by its start. Reads find them again.
+    damage: BTreeMap<queue::At, i64>,
     redriven: Redriven,
     history: GroupHistory,
     /// These two as in their row.

@@ -153,6 +153,7 @@ impl ConsumerGroup {
         let position = self.position_mut(id);
         position.history_offset =
             next.map_or(to_offset, |_| position.history_offset.min(to_offset));
+        position.damaged_end_offset = position.damaged_end_offset.min(to_offset);
         position.reset_offset = if has_kept { to_offset } else { 0 };
         self.note_unread(id);
     }

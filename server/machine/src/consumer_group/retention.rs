@@ -3,7 +3,10 @@
 //! A record that the queue has made wait ages from the end of that wait, and the log keeps it meanwhile. If it must go all the
 //! same, it becomes a dead letter first. A leased record stays until it is settled. The rest of the backlog is lost.
 
-use kelda_proto::{internal::v1::Deletion, v1::DeadLetterReason};
+use kelda_proto::{
+    internal::v1::Deletion,
+    v1::{DeadLetterReason, RecordState},
+};
 
 use super::{
     ConsumerGroup, Found, PartitionId,
@@ -31,7 +34,8 @@ impl ConsumerGroup {
         let mut records = self
             .queue
             .range(deletion.into(), start..deletion.end_offset);
-        let held = records.find(|(_, record)| self.is_held(record, deletion));
+        // Each failed read of a damaged record makes it wait anew.
+        let held = records.find(|(at, it)| self.is_held(it, deletion) && !self.is_damaged(*at));
         held.map_or(deletion.end_offset, |(at, _)| at.1)
     }
 
@@ -110,19 +114,23 @@ impl ConsumerGroup {
                 self.queue.insert(at, record);
             }
             if self.queue.state(at).is_some() && self.queue.record(at).needs_log() {
-                self.skip_to(id, offset);
+                self.skip_to(id, offset, RecordState::Lost);
                 self.position_mut(id).offset = Some(offset + 1);
                 self.evict_record(at);
             }
             end = offset + 1;
         }
-        self.skip_to(id, end);
+        self.skip_to(id, end, RecordState::Lost);
         self.note_unread(id);
     }
 
     fn evict_record(&mut self, at: At) {
         let record = self.queue.record(at);
         if matches!(record.state, State::Dead(_)) {
+            // Its dead letter cannot be written, and the log would wait for ever.
+            if self.is_damaged(at) {
+                self.lose_record(at, RecordState::Lost);
+            }
             return;
         }
         if record.has_expired(self.now.wall_ms) {
@@ -137,7 +145,7 @@ impl ConsumerGroup {
             };
             self.queue.insert(at, record);
         } else {
-            self.lose_record(at);
+            self.lose_record(at, RecordState::Lost);
         }
     }
 }

@@ -281,6 +281,7 @@ impl ConsumerGroup {
             redeliveries_member_lost,
             redeliveries_released,
             redeliveries_redriven,
+            damaged,
         } = counts;
         let numbers = [
             rebalances,
@@ -295,6 +296,7 @@ impl ConsumerGroup {
             redeliveries_member_lost,
             redeliveries_released,
             redeliveries_redriven,
+            damaged,
         ];
         let is_sound = numbers.into_iter().all(is_counter)
             && counters.epoch.max(counters.lease_id) <= COUNTER_MAX;

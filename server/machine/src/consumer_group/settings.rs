@@ -141,6 +141,10 @@ impl ConsumerGroup {
             self.set_topics(topics.clone(), catalog);
         }
         self.configure(config);
+        if let Some(skips) = change.skip_damaged {
+            self.settings.skip_damaged = skips;
+            self.changed.insert(Key::Settings);
+        }
         match change.paused {
             Some(true) => self.set_paused(ThrottleReason::Paused),
             Some(false) => self.set_paused(ThrottleReason::Unspecified),

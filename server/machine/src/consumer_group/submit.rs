@@ -100,6 +100,9 @@ impl ConsumerGroup {
             let id = PartitionId::new(start.topic_id, start.partition);
             self.observe(id, start.offset..start.offset);
         }
+        for damaged in &submit.damaged {
+            self.report_damage(damaged)?;
+        }
         Ok(outcomes)
     }
 

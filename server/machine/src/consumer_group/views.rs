@@ -42,6 +42,7 @@ pub(super) fn summary(settings: &GroupSettings, members: usize) -> v1::ConsumerG
         config: settings.config,
         added_prefixes: settings.added_prefixes.clone(),
         member_count: members as i32,
+        skip_damaged: settings.skip_damaged,
         paused: settings.paused() != ThrottleReason::Unspecified,
     }
 }
@@ -102,6 +103,9 @@ impl ConsumerGroup {
         };
         // Those that were revoked earlier, the member has heard of.
         let until_ms = revoking().map(|(_, until_ms)| *until_ms).max();
+        // The stream that meets damage tells its member, and knows when that is over.
+        let mut throttles = self.throttles();
+        throttles.retain(|it| it.reason() != ThrottleReason::Damaged);
         GroupNews {
             revision: member.revision,
             assign: Some(SubscribeAssign {
@@ -112,7 +116,7 @@ impl ConsumerGroup {
                 timeout_ms: (until_ms - self.now.steady_ms).max(0),
             }),
             heartbeat: None,
-            throttles: self.throttles(),
+            throttles,
         }
     }
 
@@ -230,8 +234,10 @@ impl ConsumerGroup {
                 Some(GroupThrottle {
                     reason: reason.into(),
                     message: message?,
+                    damage: None,
                 })
             })
+            .chain(self.first_damage())
             .collect()
     }
 

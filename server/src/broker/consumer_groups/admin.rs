@@ -75,6 +75,9 @@ impl ConsumerGroupCaller {
 
     /// Changes topics or configuration, pauses or resumes.
     pub async fn update(&self, change: UpdateGroupRequest) -> Result<UpdateGroupResponse, Error> {
+        if change.skip_damaged.is_some() {
+            self.gateway.check_upgraded()?;
+        }
         self.call(&change).await
     }
 

@@ -5,7 +5,8 @@ use std::{future::ready, time::Duration};
 use futures::{StreamExt as _, stream};
 use kelda_proto::{
     internal::v1::{
-        GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch, read_request::Question,
+        DamagedRange, GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch,
+        read_request::Question,
     },
     v1::{
         GroupOffset, GroupOutcome, SubscribeRequest, SubscribeWelcome, subscribe_request::Message,
@@ -73,6 +74,15 @@ impl ConsumerGroupCaller {
     /// Ends the member's stream.
     pub async fn leave(&self, leave: GroupLeave) -> Result<(), Error> {
         self.call(&leave).await
+    }
+
+    /// Tells the coordinator of damaged records. Returns whether the consumer group skips them, and has counted them.
+    pub async fn report_damage(&self, damaged: DamagedRange) -> Result<bool, Error> {
+        let submit = GroupSubmit {
+            damaged: vec![damaged],
+            ..GroupSubmit::default()
+        };
+        Ok(self.call(&submit).await?.skips_damaged)
     }
 
     /// When a heartbeat is due next. Those of all streams are sent together, which costs an idle node least.

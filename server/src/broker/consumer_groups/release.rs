@@ -1,7 +1,7 @@
 //! Leased records that a gateway cannot send, and gives back to their queue.
 
 use kelda_proto::{
-    internal::v1::{GroupLease, LogStart, MemberStream},
+    internal::v1::{DamagedRange, GroupLease, LogStart, MemberStream},
     v1::{GroupRecords, GroupThrottle, OffsetRange, SettleAction, Settlement, ThrottleReason},
 };
 
@@ -15,6 +15,7 @@ const UNREAD_DELAY_MS: i64 = 1000;
 pub(super) struct Release {
     pub(super) settlements: Vec<Settlement>,
     pub(super) log_starts: Vec<LogStart>,
+    pub(super) damaged: Vec<DamagedRange>,
 }
 
 impl Release {
@@ -68,11 +69,28 @@ impl Release {
 
     /// A lease whose records cannot be read. Returns what to tell the client, unless the coordinator will.
     pub(super) fn unread(&mut self, lease: &GroupLease, error: &Error) -> Option<GroupThrottle> {
+        let (topic_id, partition, offsets) = match lease.letter_topic_id {
+            0 => (lease.topic_id, lease.partition, &lease.offsets),
+            id => (id, 0, &lease.letter_offsets),
+        };
+        if let Some(damaged) = error.damaged() {
+            // The records after the damage go back at once. With one delay for all, they would share every later lease with it.
+            let count = offsets
+                .iter()
+                .take_while(|it| damaged.contains(*it))
+                .count();
+            self.add(lease, count.max(1), 0);
+            self.add(lease, 0, UNREAD_DELAY_MS);
+            self.damaged.push(DamagedRange {
+                topic_id,
+                partition,
+                start_offset: damaged.start,
+                end_offset: damaged.end,
+                are_dead_letters: false,
+            });
+            return None;
+        }
         if let Some(deleted) = error.deleted() {
-            let (topic_id, partition) = match lease.letter_topic_id {
-                0 => (lease.topic_id, lease.partition),
-                id => (id, 0),
-            };
             self.log_starts.push(LogStart {
                 topic_id,
                 partition,
@@ -84,6 +102,7 @@ impl Release {
         self.add(lease, 0, UNREAD_DELAY_MS);
         Some(GroupThrottle {
             reason: ThrottleReason::Unavailable.into(),
+            damage: None,
             message: format!(
                 "partition {} of topic {} cannot be read within the lease: {error}",
                 lease.partition, lease.topic

@@ -126,6 +126,7 @@ impl From<Release> for GroupSubmit {
         Self {
             requests: vec![v1::SubscribeRequest { message }],
             log_starts: release.log_starts,
+            damaged: release.damaged,
         }
     }
 }

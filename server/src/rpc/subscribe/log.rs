@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ops::Range,
     time::Duration,
 };
 
@@ -11,17 +12,20 @@ use futures::{
     future::{AbortHandle, Abortable, BoxFuture, abortable},
     stream::FuturesUnordered,
 };
-use kelda_proto::v1::{
-    AssignedPartition, Credit, GroupGap, GroupOffset, GroupPosition, GroupRecords, GroupThrottle,
-    SubscribeAssign, SubscribeHeartbeat, SubscribeRevoke, ThrottleReason,
-    subscribe_response::Event,
+use kelda_proto::{
+    internal::v1::DamagedRange,
+    v1::{
+        AssignedPartition, Credit, GroupGap, GroupOffset, GroupPosition, GroupRecords,
+        GroupThrottle, SubscribeAssign, SubscribeHeartbeat, SubscribeRevoke, ThrottleReason,
+        subscribe_response::Event,
+    },
 };
 use tokio::time::sleep;
 
 use super::{Context, Slot, outbox::Outbox};
 use crate::{
-    broker::{Cost, Error, More, PartitionReader},
-    machine::consumer_group::{PartitionId, most_lagging},
+    broker::{ConsumerGroupCaller, Cost, Error, More, PartitionReader},
+    machine::consumer_group::{PartitionId, damage_throttle, most_lagging},
     rpc::{
         consume_stream::{Read, Share},
         convert::{Format, READ_BYTES_DEFAULT},
@@ -33,6 +37,8 @@ use crate::{
 
 /// Pause before a partition is opened again.
 const RETRY: Duration = Duration::from_millis(250);
+/// Pause before damaged records are tried again.
+const DAMAGE_RETRY: Duration = Duration::from_secs(1);
 /// How long a heartbeat waits to hear how old the unread records are.
 const LAG_PATIENCE: Duration = Duration::from_millis(200);
 /// A partition's turn may take so many records of any credit: smaller reads cost more per record.
@@ -40,17 +46,25 @@ const TURN_RECORDS_MIN: u64 = 500;
 
 /// A partition in the epoch of its assignment.
 type Key = (PartitionId, u64);
-type Opened = (Key, Result<PartitionReader, Error>);
+type Waiting = BoxFuture<'static, (Key, Woken)>;
+
+enum Woken {
+    /// The partition is open or has more records, or why not.
+    Opened(Result<PartitionReader, Error>),
+    /// The consumer group skips these damaged records.
+    Skipped(Range<i64>),
+}
 
 pub(super) struct LogFeed {
     context: Context,
+    caller: Box<ConsumerGroupCaller>,
     format: Format,
     share: Share,
     /// `None` until the member is told its first assignment.
     topic_ids: Option<BTreeMap<String, u64>>,
     partitions: BTreeMap<Key, Partition>,
     /// A partition that is not revoked is in one of these three.
-    waiting: FuturesUnordered<Abortable<BoxFuture<'static, Opened>>>,
+    waiting: FuturesUnordered<Abortable<Waiting>>,
     ready: VecDeque<(Key, PartitionReader)>,
     reading: Slot<(Key, Result<Vec<Outgoing>, Error>)>,
 }
@@ -103,9 +117,15 @@ impl Partition {
 }
 
 impl LogFeed {
-    pub(super) fn new(context: Context, format: Format, share: Share) -> Self {
+    pub(super) fn new(
+        context: Context,
+        caller: ConsumerGroupCaller,
+        format: Format,
+        share: Share,
+    ) -> Self {
         Self {
             context,
+            caller: Box::new(caller),
             format,
             share,
             topic_ids: None,
@@ -179,8 +199,11 @@ impl LogFeed {
                     return self.ready.push_back((key, reader));
                 }
                 partition.failure = None;
-                async move { (key, reader.wait(More::behind(behind)).await.map(|_| reader)) }
-                    .boxed()
+                async move {
+                    let more = reader.wait(More::behind(behind)).await;
+                    (key, Woken::Opened(more.map(|_| reader)))
+                }
+                .boxed()
             }
             _ => {
                 let (topic, has_failed) = (partition.topic.clone(), partition.failure.is_some());
@@ -188,7 +211,7 @@ impl LogFeed {
                     if has_failed {
                         sleep(RETRY).await;
                     }
-                    (key, opener.reader_of(&topic, key.0).await)
+                    (key, Woken::Opened(opener.reader_of(&topic, key.0).await))
                 }
                 .boxed()
             }
@@ -196,7 +219,7 @@ impl LogFeed {
         self.wait_for(key, waiting);
     }
 
-    fn wait_for(&mut self, key: Key, waiting: BoxFuture<'static, Opened>) {
+    fn wait_for(&mut self, key: Key, waiting: Waiting) {
         if let Some(partition) = self.active(key) {
             let (waiting, handle) = abortable(waiting);
             partition.waiting = Some(AbortOnDrop(handle));
@@ -217,7 +240,12 @@ impl LogFeed {
             });
             match (&mut pacing).now_or_never() {
                 Some(reader) => return Some((key, reader)),
-                None => self.wait_for(key, pacing.map(move |reader| (key, Ok(reader))).boxed()),
+                None => self.wait_for(
+                    key,
+                    pacing
+                        .map(move |reader| (key, Woken::Opened(Ok(reader))))
+                        .boxed(),
+                ),
             }
         }
     }
@@ -261,27 +289,62 @@ impl LogFeed {
     pub(super) async fn next(&mut self, outbox: &mut Outbox) {
         // The futures stay where they are.
         let (key, done) = tokio::select! {
-            Some(opened) = self.waiting.next() => {
-                let Ok((key, reader)) = opened else { return };
-                (key, reader.map(|reader| self.opened(key, reader)))
-            }
+            Some(woken) = self.waiting.next() => match woken {
+                Ok((key, Woken::Opened(reader))) => (key, reader.map(|reader| self.opened(key, reader))),
+                Ok((key, Woken::Skipped(damaged))) => return self.skip(key, damaged, true, outbox),
+                Err(_) => return,
+            },
             (key, read) = self.reading.done() => (key, read.map(|read| self.send(key, read, outbox))),
         };
         if let (Err(error), Some(partition)) = (done, self.active(key)) {
-            match error.deleted() {
-                Some(deleted) => {
-                    partition.position = Some(Offset(deleted.end.unsigned_abs()));
-                    outbox.add(Event::Gap(GroupGap {
-                        topic: partition.topic.clone(),
-                        partition: key.0.number.0,
-                        from_offset: deleted.start,
-                        to_offset: deleted.end,
-                    }));
-                }
-                None => (partition.is_open, partition.failure) = (false, Some(error)),
+            if let Some(deleted) = error.deleted() {
+                return self.skip(key, deleted, false, outbox);
             }
+            if let Some(damaged) = error.damaged() {
+                let from = partition.position.map_or(damaged.start, i64::from);
+                partition.failure = Some(error);
+                return self.wait_at_damage(key, from..damaged.end);
+            }
+            (partition.is_open, partition.failure) = (false, Some(error));
         }
         self.wait(key);
+    }
+
+    /// Goes on after these records, and tells the member.
+    fn skip(&mut self, key: Key, offsets: Range<i64>, damaged: bool, outbox: &mut Outbox) {
+        if let Some(partition) = self.active(key) {
+            partition.position = Some(Offset(offsets.end.unsigned_abs()));
+            partition.failure = None;
+            outbox.add(Event::Gap(GroupGap {
+                topic: partition.topic.clone(),
+                partition: key.0.number.0,
+                from_offset: offsets.start,
+                to_offset: offsets.end,
+                damaged,
+            }));
+        }
+        self.wait(key);
+    }
+
+    /// Asks the coordinator whether to skip. If not, or without an answer, the records are read again after a pause.
+    fn wait_at_damage(&mut self, key: Key, offsets: Range<i64>) {
+        let (caller, opener) = (self.caller.clone(), self.context.reader.clone());
+        let topic = self.partitions[&key].topic.clone();
+        let damaged = DamagedRange {
+            topic_id: key.0.topic.0,
+            partition: key.0.number.0,
+            start_offset: offsets.start,
+            end_offset: offsets.end,
+            are_dead_letters: false,
+        };
+        let waiting = async move {
+            if caller.report_damage(damaged).await == Ok(true) {
+                return (key, Woken::Skipped(offsets));
+            }
+            sleep(DAMAGE_RETRY).await;
+            (key, Woken::Opened(opener.reader_of(&topic, key.0).await))
+        };
+        self.wait_for(key, waiting.boxed());
     }
 
     fn opened(&mut self, key: Key, reader: PartitionReader) {
@@ -342,6 +405,9 @@ impl LogFeed {
 
     pub(super) fn failure(&self) -> Option<GroupThrottle> {
         self.partitions.iter().find_map(|((id, _), it)| {
+            if let Some(damaged) = it.failure.as_ref()?.damaged() {
+                return Some(damage_throttle(&it.topic, id.number.0, damaged));
+            }
             let message = format!(
                 "partition {} of topic {} cannot be read: {}",
                 id.number,
@@ -351,6 +417,7 @@ impl LogFeed {
             Some(GroupThrottle {
                 reason: ThrottleReason::Unavailable.into(),
                 message,
+                damage: None,
             })
         })
     }

@@ -91,7 +91,12 @@ impl Feed {
 impl Stream {
     pub(super) fn new(context: Context, joined: Joined, requests: Requests, share: Share) -> Self {
         let feed = match joined.welcome.mode() {
-            GroupMode::Log => Feed::Log(LogFeed::new(context.clone(), joined.format, share)),
+            GroupMode::Log => Feed::Log(LogFeed::new(
+                context.clone(),
+                joined.caller.clone(),
+                joined.format,
+                share,
+            )),
             _ => Feed::Queue(QueueFeed::new(joined.last_lease_id)),
         };
         let mut outbox = Outbox::default();
@@ -317,6 +322,7 @@ impl Stream {
             .map(|_| GroupThrottle {
                 reason: ThrottleReason::Quota.into(),
                 message: "the stream waits for a quota: read less, or raise the quota".to_owned(),
+                damage: None,
             });
         for throttle in self.throttles.iter().cloned().chain(failure).chain(quota) {
             self.outbox.add(Event::Throttled(throttle));

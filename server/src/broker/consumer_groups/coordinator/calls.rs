@@ -61,10 +61,14 @@ impl ConsumerGroupCall for GroupTake {
 
 impl ConsumerGroupCall for GroupSubmit {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
-        let outcomes = running
-            .call(|group, _| group.submit(header.member, self))
-            .await?;
-        Ok(GroupSubmitted { outcomes })
+        running
+            .call(|group, _| {
+                Ok(GroupSubmitted {
+                    outcomes: group.submit(header.member, self)?,
+                    skips_damaged: group.skips_damaged(),
+                })
+            })
+            .await
     }
 }
 

@@ -31,6 +31,8 @@ use crate::{
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(4);
 /// Consumer groups that work on a call at a time.
 const GROUPS_AT_ONCE: usize = 16;
+/// Damaged records that one step of an eviction passes.
+const DAMAGED_AT_ONCE: i64 = 16_384;
 
 /// One call.
 struct Round<'a> {
@@ -219,11 +221,11 @@ async fn evict(running: &Running, mut deletion: Deletion) -> Option<i64> {
                     running
                         .change(|state, _| state.group.evict_unread(&mut deletion, from, &found));
                 }
-                // No reader can have this record, and the log must get rid of it.
+                // No reader can have these records, and the log must get rid of them.
                 Err(error) if error.is_corrupt() => running.change(|state, _| {
-                    state
-                        .group
-                        .evict_unread(&mut deletion, from, &[Found::default()]);
+                    let count = error.damaged().map_or(1, |it| it.end - from);
+                    let unknown = vec![Found::default(); count.clamp(1, DAMAGED_AT_ONCE) as usize];
+                    state.group.evict_unread(&mut deletion, from, &unknown);
                 }),
                 Err(_) => return None,
             },

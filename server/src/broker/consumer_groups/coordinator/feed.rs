@@ -218,6 +218,11 @@ pub(super) async fn find(
 async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
     let found = find(running, id, &topic, from).await;
     let has_succeeded = tell(running, |group| {
+        if let Some(damaged) = found.as_ref().err().and_then(Error::damaged) {
+            group.note_damage(id, damaged);
+            group.set_failure(id, None);
+            return group.skips_damaged();
+        }
         let failure = match found {
             Ok(found) => {
                 group.admit(id, from, &found);
@@ -266,16 +271,11 @@ fn unless_deleted(group: &mut ConsumerGroup, id: PartitionId, error: &Error) -> 
     None
 }
 
-async fn write_dead_letters(running: &Running, id: PartitionId, dead: Vec<Dead>) {
+async fn write_dead_letters(running: &Running, id: PartitionId, mut dead: Vec<Dead>) {
     // Otherwise the next coordinator could deliver a record that has a dead letter.
     running.commit().await;
-    let writer = &running.context.dead_letters;
-    match writer
-        .write(&running.reader, &running.name, &dead, || {
-            running.context.wall_ms()
-        })
-        .await
-    {
+    let count = dead.len();
+    match write_readable(running, id, &mut dead).await {
         Ok(()) => {
             let evicted = dead
                 .iter()
@@ -290,6 +290,9 @@ async fn write_dead_letters(running: &Running, id: PartitionId, dead: Vec<Dead>)
             }
             tell(running, |group| group.dead_letters_written(Ok(&dead)));
             running.commit().await;
+            if dead.len() < count && !tell(running, |group| group.skips_damaged()) {
+                sleep(RETRY).await;
+            }
         }
         Err(error) => {
             if let Some(failure) = tell(running, |group| unless_deleted(group, id, &error)) {
@@ -297,5 +300,29 @@ async fn write_dead_letters(running: &Running, id: PartitionId, dead: Vec<Dead>)
                 sleep(RETRY).await;
             }
         }
+    }
+}
+
+/// Takes damaged records out of `dead`, so that they do not hold up the dead letters of the others.
+async fn write_readable(
+    running: &Running,
+    id: PartitionId,
+    dead: &mut Vec<Dead>,
+) -> Result<(), Error> {
+    let writer = &running.context.dead_letters;
+    loop {
+        let now_ms = || running.context.wall_ms();
+        let written = writer
+            .write(&running.reader, &running.name, dead, now_ms)
+            .await;
+        let Some(damaged) = written.as_ref().err().and_then(Error::damaged) else {
+            return written;
+        };
+        let count = dead.len();
+        dead.retain(|it| !damaged.contains(&it.letter.map_or(it.offset, |letter| letter.1)));
+        if dead.len() == count {
+            return written;
+        }
+        tell(running, |group| group.note_damage(id, damaged));
     }
 }

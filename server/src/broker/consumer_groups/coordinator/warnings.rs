@@ -16,6 +16,7 @@ const BUDGET_INTERVAL: Duration = Duration::from_secs(300);
 pub(super) struct Warnings {
     paused: Option<ThrottleReason>,
     lost: i64,
+    damaged: i64,
     next_loss: Option<Instant>,
     next_budget: Option<Instant>,
 }
@@ -25,6 +26,7 @@ impl Warnings {
         Self {
             paused: group.paused(),
             lost: group.counts().skipped,
+            damaged: group.counts().damaged,
             next_loss: None,
             next_budget: None,
         }
@@ -50,6 +52,11 @@ impl Warnings {
         {
             tracing::warn!(consumer_group, "{message}");
             self.next_budget = Some(now + BUDGET_INTERVAL);
+        }
+        let damaged = group.counts().damaged;
+        let records = damaged - std::mem::replace(&mut self.damaged, damaged);
+        if records > 0 {
+            tracing::warn!(consumer_group, records, "damaged records were skipped");
         }
         let records = group.counts().skipped - self.lost;
         if records > 0 {

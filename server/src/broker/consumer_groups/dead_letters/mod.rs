@@ -98,7 +98,10 @@ impl ConsumerGroupCaller {
             return Ok(PurgeDeadLettersResponse::default());
         };
         // The first dead letter that stays keeps its detached headers.
-        let end = store.get(end).await?.map_or(end, |it| it.first_offset);
+        let end = match store.get(end).await {
+            Err(error) if error.is_corrupt() => end,
+            kept => kept?.map_or(end, |it| it.first_offset),
+        };
         let (start, end) = (store.log.start, end.min(store.log.end).max(store.log.start));
         let overlap =
             |it: &OffsetRange| (it.end_offset.min(end) - it.start_offset.max(start)).max(0);

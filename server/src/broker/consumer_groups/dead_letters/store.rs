@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc};
 
 use futures::FutureExt as _;
 use kelda_proto::{
-    internal::v1::{Redriven, read_request::Question},
+    internal::v1::{DamagedRange, Redriven, read_request::Question},
     v1::{DeadLetter, DeadLetterFilter, DeadLetterReason, LogRecord, OffsetRange, StartPosition},
 };
 use prost::Message as _;
@@ -32,7 +32,7 @@ const READ_RECORDS_MAX: usize = 256;
 
 /// See the module.
 pub(super) struct Store<'a> {
-    reader: &'a Reader,
+    caller: &'a ConsumerGroupCaller,
     topics: &'a TopicAdmin,
     pub(super) topic: Arc<Topic>,
     /// Start and end of the log.
@@ -88,7 +88,7 @@ impl ConsumerGroupCaller {
             .await?;
         Ok(Some(Store {
             topics: &self.gateway.topics,
-            reader: &self.reader,
+            caller: self,
             topic,
             log: log.log_start_offset..log.end_offset,
             redriven,
@@ -175,19 +175,36 @@ impl Store<'_> {
                 break;
             }
             match self
+                .caller
                 .reader
                 .page(&self.topic.name, partition(&self.topic), scan.rest.start)
                 .await
             {
                 Ok(page) => is_full = self.read(&page, wanted, &mut scan),
-                Err(error) => {
-                    scan.rest.start = self.pending_from(error.deleted().ok_or(error)?.end);
-                }
+                // The dead letters before the damage come first.
+                Err(error) if error.is_corrupt() && !scan.letters.is_empty() => break,
+                Err(error) => scan.rest.start = self.pending_from(self.pass(error).boxed().await?),
             }
             // Pages from the cache never wait, and Raft runs on the same threads.
             yield_now().await;
         }
         Ok(scan)
+    }
+
+    /// Where a scan goes on after deleted records, or after damaged ones that the consumer group skips.
+    async fn pass(&self, error: Error) -> Result<i64, Error> {
+        let Some(offsets) = error.damaged() else {
+            return Ok(error.deleted().ok_or(error)?.end);
+        };
+        let damaged = DamagedRange {
+            topic_id: self.topic.id.0,
+            partition: PARTITION.0,
+            start_offset: offsets.start,
+            end_offset: offsets.end,
+            are_dead_letters: true,
+        };
+        let is_skipped = self.caller.report_damage(damaged).await?;
+        is_skipped.then_some(offsets.end).ok_or(error)
     }
 
     /// Goes on with a scan, and says whether it is full.

@@ -215,6 +215,7 @@ final class MemberLoop {
   private void log(GroupThrottle throttle) {
     boolean isTrouble =
         throttle.getReason() == ThrottleReason.THROTTLE_REASON_BUDGET_FULL
+            || throttle.getReason() == ThrottleReason.THROTTLE_REASON_DAMAGED
             || throttle.getReason() == ThrottleReason.THROTTLE_REASON_MEMBER_FAILING;
     if (isTrouble && Clock.now() >= throttleWarningAt) {
       throttleWarningAt = Clock.now() + REMINDER_MS;
