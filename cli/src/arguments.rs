@@ -22,6 +22,7 @@ use crate::{
         produce::Produce,
         profile::Profile,
         quota::Quotas,
+        storage::Storage,
         top::Top,
         topic::Topic,
     },
@@ -67,6 +68,9 @@ enum Command {
     Top(Top),
     Health(Health),
     Doctor(Doctor),
+    /// Check, salvage and dump the data directory of a stopped node
+    #[command(subcommand)]
+    Storage(Storage),
     /// Benchmark a broker
     #[command(subcommand)]
     Bench(Bench),
@@ -124,6 +128,7 @@ impl Arguments {
             Command::Top(command) => block_on(command.run(&options)),
             Command::Health(command) => block_on(command.run(&options)),
             Command::Doctor(command) => block_on(command.run(&options)),
+            Command::Storage(command) => command.run(),
             Command::Quota(command) => block_on(command.run(&options)),
             Command::Bench(command) => command.run(&options),
             Command::Profile(command) => block_on(command.run(&options)),
@@ -153,7 +158,7 @@ fn option_without_use(matches: &ArgMatches) -> Option<String> {
 fn blank_server(typed: &ArgMatches) -> Option<String> {
     let needs_no_broker = matches!(
         typed.subcommand_name()?,
-        "serve" | "dev" | "doctor" | "completions" | "man-pages"
+        "serve" | "dev" | "doctor" | "storage" | "completions" | "man-pages"
     );
     let is_ignored = std::env::var_os("KELDA_SERVER").is_some()
         && typed.value_source("server") == Some(ValueSource::DefaultValue);

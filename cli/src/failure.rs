@@ -16,6 +16,8 @@ pub(crate) enum Exit {
     NotFound = 4,
     /// `produce` or `bench`: not every record was acknowledged.
     Unacknowledged = 5,
+    /// `storage`: the command has done its work, and has found damage or losses.
+    Damaged = 6,
     /// The command was interrupted.
     Interrupted = 130,
 }
@@ -29,6 +31,7 @@ Exit codes:
     3  no broker can be reached, or none answers
     4  the topic, partition, consumer group or node does not exist
     5  not every record was acknowledged
+    6  kelda storage has found damaged or lost data
    74  a node could not write to its disk, and ended
   130  interrupted by Ctrl-C";
 

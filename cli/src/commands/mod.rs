@@ -17,5 +17,6 @@ pub(crate) mod profile;
 pub(crate) mod quota;
 mod reading;
 mod replica;
+pub(crate) mod storage;
 pub(crate) mod top;
 pub(crate) mod topic;

@@ -7,9 +7,10 @@ use super::tokens::Token;
 const SHIPPED: [&str; 4] = ["server/", "cli/", "clients/", "proto/"];
 
 /// The sources of the server's crates.
-const SERVER: [&str; 4] = [
+const SERVER: [&str; 5] = [
     "server/src",
     "server/machine",
+    "server/salvage",
     "server/storage",
     "server/types",
 ];

@@ -23,7 +23,7 @@ pub enum Build {
 }
 
 impl Build {
-    pub(super) fn path(self) -> PathBuf {
+    pub fn path(self) -> PathBuf {
         match self {
             Self::This => env::var_os(BINARY)
                 .map_or_else(|| built("kelda", "run `make build`"), PathBuf::from),

@@ -20,7 +20,7 @@ struct Record<'a> {
 
 /// How a consumer group has delivered a record.
 #[derive(Debug, Serialize)]
-pub(super) struct Delivery {
+pub(crate) struct Delivery {
     pub(super) attempt: u32,
     pub(super) last_cause: Option<String>,
 }
@@ -58,7 +58,7 @@ pub(crate) fn cause_name(cause: v1::RedeliveryCause) -> Option<String> {
 }
 
 /// Appends the record as one line of JSON.
-pub(super) fn write(located: &Located<'_>, delivery: Option<Delivery>, out: &mut Vec<u8>) {
+pub(crate) fn write(located: &Located<'_>, delivery: Option<Delivery>, out: &mut Vec<u8>) {
     let record = Record {
         topic: located.topic,
         partition: located.partition,

@@ -1,0 +1,75 @@
+//! `kelda storage`: commands on the files of a stopped node. The crate `kelda_salvage` does the work.
+
+mod check;
+mod dump;
+mod progress;
+mod salvage;
+mod view;
+
+use std::path::PathBuf;
+
+use clap::{Arg, Args, Subcommand};
+use kelda_salvage::Source;
+use kelda_server::{
+    config::{self, CLUSTER_PORT},
+    storage::Writers,
+};
+
+use crate::{commands::broker, failure::Failure};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Storage {
+    Check(check::Check),
+    Salvage(salvage::Salvage),
+    Dump(dump::Dump),
+}
+
+/// The settings of the node. They come first in a command, or its own options would be hidden with them.
+#[derive(Debug, Args)]
+#[command(mut_args(hide_setting))]
+struct NodeOptions {
+    #[command(flatten)]
+    settings: config::Flags,
+    /// TOML file with the settings of the node
+    #[arg(long, env = "KELDA_CONFIG", value_name = "FILE", help_heading = None)]
+    config: Option<PathBuf>,
+}
+
+impl Storage {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        match self {
+            Self::Check(command) => command.run(),
+            Self::Salvage(command) => command.run(),
+            Self::Dump(command) => command.run(),
+        }
+    }
+}
+
+impl NodeOptions {
+    fn open(&mut self) -> Result<Source, Failure> {
+        self.settings.set_default("cluster-port", CLUSTER_PORT);
+        let config = broker::load(self.config.as_deref(), &self.settings)?;
+        let writers = Writers {
+            count: (config.storage_writers > 0).then_some(config.storage_writers),
+            more_dirs: config.data_dir.iter().skip(1).cloned().collect(),
+        };
+        Ok(Source::open(config.first_dir(), &writers, &config.node_id)?)
+    }
+}
+
+impl From<kelda_salvage::Error> for Failure {
+    fn from(error: kelda_salvage::Error) -> Self {
+        Self::failed(error.to_string())
+    }
+}
+
+/// The help of `serve` has the other settings.
+fn hide_setting(flag: Arg) -> Arg {
+    match flag.get_id().as_str() {
+        "config" => flag,
+        "data_dir" => flag
+            .long_help(None)
+            .help("Data directory of the stopped node; give several as to `kelda serve`"),
+        _ => flag.hide(true),
+    }
+}

@@ -1,0 +1,77 @@
+//! A report for people: a line for each problem, and a summary.
+
+use kelda_proto::GROUPS_TOPIC;
+use kelda_salvage::{Cause, GroupsReport, OffsetRange, Report};
+
+use crate::output::counted;
+
+pub(super) const CATALOG_DAMAGED: &str = "the catalog is damaged: topics, settings and consumer groups may be missing, and a partition without a topic is named salvaged-N";
+pub(super) const NO_REPLICA: &str = "this node has no replica";
+
+pub(super) fn text(report: &Report) -> String {
+    let files = report.files.iter();
+    let mut lines: Vec<_> = files
+        .map(|it| format!("{} {}", it.path, it.problem))
+        .collect();
+    lines.extend(report.catalog_damaged.then(|| CATALOG_DAMAGED.to_owned()));
+    for it in &report.partitions {
+        let mut problems: Vec<_> = it.ranges.iter().map(range).collect();
+        if !it.has_replica {
+            problems.push(NO_REPLICA.to_owned());
+        } else if it.damaged && it.ranges.iter().all(|it| it.cause == Cause::LostBefore) {
+            problems.push("damaged, but no record is affected".to_owned());
+        }
+        lines.extend(
+            problems
+                .iter()
+                .map(|text| located(&it.topic, it.partition, text)),
+        );
+    }
+    let tables = report.consumer_groups.iter();
+    lines.extend(tables.map(|it| located(GROUPS_TOPIC, it.partition, &groups(it))));
+    let readable: u64 = report.partitions.iter().map(|it| it.records).sum();
+    let ranges = report.partitions.iter().flat_map(|it| &it.ranges);
+    let lost = ranges.filter(|it| it.cause == Cause::Lost);
+    let lost: u64 = lost.map(|it| it.end_offset - it.start_offset).sum();
+    let verdict = match report.damaged {
+        true => format!("{lost} known to be lost"),
+        false => "no damage".to_owned(),
+    };
+    let partitions = counted(report.partitions.len(), "partition");
+    lines.push(format!(
+        "{} in {partitions}, {verdict}",
+        counted(readable, "readable record")
+    ));
+    lines.join("\n")
+}
+
+pub(super) fn located(topic: &str, partition: u32, problem: &str) -> String {
+    format!("topic {topic}, partition {partition}: {problem}")
+}
+
+pub(super) fn range(range: &OffsetRange) -> String {
+    let state = match range.cause {
+        Cause::Lost => "are lost",
+        Cause::UnknownEnd => "may have been used: the end of the log is not known",
+        Cause::LostBefore => "were marked as lost before",
+        Cause::Recoverable => "have lost their index, which salvage rebuilds",
+    };
+    format!(
+        "offsets {} to {} {state}",
+        range.start_offset,
+        range.end_offset - 1
+    )
+}
+
+fn groups(report: &GroupsReport) -> String {
+    if !report.has_replica {
+        return NO_REPLICA.to_owned();
+    }
+    let mut text = "changes of consumer groups may be lost".to_owned();
+    for (label, names) in [("kept", &report.kept), ("lost", &report.lost)] {
+        if !names.is_empty() {
+            text += &format!("; {label}: {}", names.join(", "));
+        }
+    }
+    text
+}

@@ -1,0 +1,163 @@
+//! Writes a partition's pieces as a new log. A machine applies it, so a later replica gets the same offsets.
+
+use bytes::Bytes;
+use kelda_machine::{Invalid, partition::Partition};
+use kelda_proto::{
+    batch::crc32c,
+    internal::v1::{
+        BatchHeader, PartitionCommand, PartitionState,
+        partition_command::{Append, Command, Trim},
+    },
+};
+use kelda_storage::{Applied, Entry, EntryKind, Part, RaftGroupStore};
+use prost::Message as _;
+
+use crate::{
+    Error, Piece,
+    records::GAP_RECORDS,
+    target::{SNAPSHOT_INDEX, Target, applied_state, entry_id},
+};
+
+/// See the module. Each batch gets an entry of its own.
+pub(crate) struct PartitionCopy<'a> {
+    target: &'a Target,
+    group: u64,
+    log_start: u64,
+    /// The offset after the last piece. Holes are written with the batch after them, whose time they get.
+    end: u64,
+    /// `None` until the first offset is known.
+    log: Option<NewLog<'a>>,
+}
+
+struct NewLog<'a> {
+    target: &'a Target,
+    store: RaftGroupStore,
+    machine: Partition,
+    last_index: u64,
+}
+
+impl<'a> PartitionCopy<'a> {
+    pub(crate) fn new(target: &'a Target, group: u64, log_start: u64) -> Self {
+        Self {
+            target,
+            group,
+            log_start,
+            end: log_start,
+            log: None,
+        }
+    }
+
+    pub(crate) fn write(&mut self, piece: Piece) -> Result<(), Error> {
+        match piece {
+            Piece::Hole(range) => self.end = range.end_offset,
+            Piece::Batch(batch) => {
+                self.end = batch.end_offset();
+                let log = self.log(batch.base_offset.min(self.log_start))?;
+                log.fill(batch.base_offset, batch.append_time_ms)?;
+                let header = BatchHeader {
+                    // After a hole, its session would refuse it.
+                    session: None,
+                    expected_offset: Some(batch.base_offset.cast_signed()),
+                    ..batch.header
+                };
+                log.append(header, batch.part, batch.append_time_ms)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finish(mut self) -> Result<(), Error> {
+        let (start, end) = (self.log_start, self.end);
+        if end == 0 {
+            // The node founds the Raft group of an empty partition.
+            return Ok(());
+        }
+        let log = self.log(start)?;
+        log.fill(end, log.machine.append_time_ms())?;
+        log.trim(start)
+    }
+
+    fn log(&mut self, first_offset: u64) -> Result<&mut NewLog<'a>, Error> {
+        let log = match self.log.take() {
+            Some(log) => log,
+            None => NewLog::begin(self.target, self.group, first_offset)?,
+        };
+        Ok(self.log.insert(log))
+    }
+}
+
+impl<'a> NewLog<'a> {
+    fn begin(target: &'a Target, group: u64, first_offset: u64) -> Result<Self, Error> {
+        let state = PartitionState {
+            next_offset: first_offset.cast_signed(),
+            log_start_offset: first_offset.cast_signed(),
+            ..PartitionState::default()
+        };
+        let machine = Partition::restore(state, [])?;
+        let mut log = Self {
+            target,
+            store: target.begin_group(group, &machine.snapshot(), &machine.state(), Vec::new())?,
+            machine,
+            last_index: SNAPSHOT_INDEX,
+        };
+        // A node takes a leader's first entry for one without records, if it cannot read it.
+        log.trim(first_offset).map(|()| log)
+    }
+
+    fn trim(&mut self, log_start: u64) -> Result<(), Error> {
+        let log_start_offset = log_start.cast_signed();
+        self.commit(Command::Trim(Trim { log_start_offset }), Vec::new())
+    }
+
+    /// Appends lost batches up to an offset.
+    fn fill(&mut self, end: u64, time_ms: i64) -> Result<(), Error> {
+        while let left @ 1.. = end.saturating_sub(self.machine.next_offset().0) {
+            let header = BatchHeader {
+                record_count: left.min(GAP_RECORDS.into()) as u32,
+                lost: true,
+                ..BatchHeader::default()
+            };
+            let (bytes, crc32c) = (Bytes::new(), crc32c(&[]));
+            self.append(header, Part { bytes, crc32c }, time_ms)?;
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, header: BatchHeader, part: Part, time_ms: i64) -> Result<(), Error> {
+        let append = Append {
+            append_time_ms: time_ms,
+            batches: vec![header],
+            ..Append::default()
+        };
+        self.commit(Command::Append(append), vec![part])
+    }
+
+    fn commit(&mut self, command: Command, parts: Vec<Part>) -> Result<(), Error> {
+        self.last_index += 1;
+        let id = entry_id(self.last_index);
+        let command = PartitionCommand {
+            command: Some(command),
+        };
+        let lengths: Vec<_> = parts.iter().map(|it| it.bytes.len() as u64).collect();
+        let rows = self.machine.apply(id.index, &command, &lengths).rows;
+        if rows.len() != parts.len() {
+            return Err(Invalid("a batch does not continue its partition").into());
+        }
+        let applied = Applied {
+            state: applied_state(self.last_index, &self.machine.state()),
+            rows,
+            ..Applied::default()
+        };
+        let (kind, header) = (EntryKind::Command, command.encode_to_vec().into());
+        self.target.append(
+            &self.store,
+            Entry {
+                id,
+                kind,
+                header,
+                parts,
+            },
+            applied,
+        )
+    }
+}

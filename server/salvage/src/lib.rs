@@ -1,0 +1,23 @@
+//! Checks, reads and salvages the data directory of a stopped node: the work behind `kelda storage`.
+//!
+//! Storage returns the entries and rows that pass their checksums. This crate gives them their meaning: `catalog` finds the
+//! topics, `records` the batches and holes of a partition, and `table` the consumer groups. `target` writes them into a new
+//! directory. Nothing here writes to the old one, and every call blocks. Start reading at [`Source`].
+
+mod catalog;
+mod copy;
+mod error;
+mod offsets;
+mod records;
+mod report;
+mod saved;
+mod source;
+mod survey;
+mod table;
+mod target;
+
+pub use error::Error;
+pub use records::{Batch, Piece, Records};
+pub use report::{Cause, FileReport, GroupsReport, OffsetRange, PartitionReport, Report};
+pub use source::Source;
+pub use survey::{check, salvage};

@@ -1,0 +1,129 @@
+//! The data directory that is read.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use kelda_proto::internal::v1::{CatalogPartition, CatalogState, CatalogTopic, MachineKind};
+use kelda_storage::{
+    Marker, Writers, read_marker,
+    salvage::{Log, Remains},
+};
+use kelda_types::RaftGroupId;
+
+use crate::{Error, FileReport, Records, catalog};
+
+/// The data of a stopped node. No node can start on them while this is open.
+pub struct Source {
+    remains: Remains,
+    /// The data directories; at least one.
+    pub(crate) dirs: Vec<PathBuf>,
+    pub(crate) catalog: CatalogState,
+    is_catalog_whole: bool,
+    pub(crate) node_name: String,
+    node_id: Option<u64>,
+    marker_problem: Option<&'static str>,
+}
+
+impl Source {
+    /// Opens a node's directories, and reads its catalog. `node_name` counts only if the files have lost the name.
+    ///
+    /// # Errors
+    /// If a node runs there, or none ever did.
+    pub fn open(dir: &Path, writers: &Writers, node_name: &str) -> Result<Self, Error> {
+        if lacks_data(dir) {
+            return Err(Error::NoData(dir.to_owned()));
+        }
+        let remains = Remains::open(dir, writers)?;
+        let (catalog, is_catalog_whole) = catalog::recover(&remains)?;
+        let marker = read_marker(dir);
+        // The catalog has checksums, and the marker has none.
+        let marker_problem = match &marker {
+            Ok(Some(it)) if contradicts(it, &catalog) => Some("contradicts the catalog"),
+            Ok(Some(_)) => None,
+            Ok(None) => Some("is missing"),
+            Err(_) => Some("cannot be read"),
+        };
+        let marker = marker.ok().flatten();
+        let node = match (&catalog.nodes[..], &marker) {
+            ([only], _) if is_catalog_whole || marker.is_none() => Some(only),
+            (nodes, Some(marker)) => nodes.iter().find(|it| it.id == marker.node_id.0),
+            (_, None) => None,
+        };
+        let name = node
+            .map(|it| it.name.clone())
+            .or(marker.map(|it| it.node_name));
+        Ok(Self {
+            remains,
+            dirs: [&[dir.to_owned()], &writers.more_dirs[..]].concat(),
+            node_name: name.unwrap_or_else(|| node_name.to_owned()),
+            node_id: node.map(|it| it.id),
+            catalog,
+            is_catalog_whole,
+            marker_problem,
+        })
+    }
+
+    /// The topics of records, by name.
+    pub fn topics(&self) -> impl Iterator<Item = &CatalogTopic> {
+        self.catalog
+            .topics
+            .iter()
+            .filter(|it| it.machine() != MachineKind::Table)
+    }
+
+    /// Whether [`Source::topics`] certainly has all topics.
+    pub fn is_catalog_whole(&self) -> bool {
+        self.is_catalog_whole
+    }
+
+    /// Reads a partition; `None` if only other nodes have it.
+    pub fn records(&self, partition: &CatalogPartition) -> Result<Option<Records<'_>>, Error> {
+        self.log(partition)?.map(Records::new).transpose()
+    }
+
+    pub(crate) fn log(&self, partition: &CatalogPartition) -> Result<Option<Log<'_>>, Error> {
+        let log = self.remains.log(RaftGroupId(partition.group))?;
+        let is_assigned = self
+            .node_id
+            .is_some_and(|id| partition.replicas.contains(&id));
+        Ok((is_assigned || !log.has_metadata || log.state.last.is_some()).then_some(log))
+    }
+
+    pub(crate) fn damaged_files(&self) -> Vec<FileReport> {
+        let findings = self.remains.findings().into_iter();
+        let mut files: Vec<_> = findings
+            .map(|it| (it.path, it.problem.to_string()))
+            .collect();
+        let marker = self.dirs[0].join("kelda.marker");
+        if !files.iter().any(|(path, _)| *path == marker) {
+            files.extend(self.marker_problem.map(|it| (marker, it.to_owned())));
+        }
+        let files = files.into_iter().map(|(path, problem)| FileReport {
+            path: path.display().to_string(),
+            problem,
+        });
+        files.collect()
+    }
+}
+
+fn lacks_data(dir: &Path) -> bool {
+    let is_data = |path: PathBuf| {
+        path.extension()
+            .is_some_and(|it| it == "redb" || it == "wal")
+    };
+    match fs::read_dir(dir) {
+        Ok(files) => !files.flatten().map(|file| file.path()).any(is_data),
+        // Storage explains other errors.
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
+}
+
+fn contradicts(marker: &Marker, catalog: &CatalogState) -> bool {
+    let mut nodes = catalog.nodes.iter();
+    let is_known = nodes.any(|it| it.id == marker.node_id.0 && it.name == marker.node_name);
+    // A removed node is not in the catalog, and a new one may not have it yet.
+    let must_be_known = marker.retired.is_none() && !catalog.nodes.is_empty();
+    must_be_known && (!is_known || marker.cluster_id != catalog.cluster_id)
+}

@@ -1,0 +1,162 @@
+//! Reads everything once. `salvage` is a `check` that also writes what it reads.
+
+use std::{collections::BTreeMap, path::Path};
+
+use kelda_proto::internal::v1::{CatalogPartition, MachineKind};
+
+use crate::{
+    Cause, Error, GroupsReport, PartitionReport, Piece, Records, Report, Source,
+    copy::PartitionCopy, table, target::Target,
+};
+
+/// Verifies every record and every consumer group. Calls `progress` with the bytes of each batch.
+pub fn check(source: &Source, progress: &mut dyn FnMut(u64)) -> Result<Report, Error> {
+    Survey {
+        source,
+        target: None,
+        progress,
+    }
+    .run()
+}
+
+/// As [`check`], and writes all that is readable into `dir`, as a new cluster of one node.
+///
+/// # Errors
+/// If `dir` is not empty, or cannot be written. No node starts on what a failure leaves there.
+pub fn salvage(
+    source: &Source,
+    dir: &Path,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Report, Error> {
+    let target = Target::create(dir, source)?;
+    target.write_catalog(source.catalog.clone())?;
+    let report = Survey {
+        source,
+        target: Some(&target),
+        progress,
+    }
+    .run()?;
+    target.finish().map(|()| report)
+}
+
+struct Survey<'a> {
+    source: &'a Source,
+    target: Option<&'a Target>,
+    progress: &'a mut dyn FnMut(u64),
+}
+
+/// The highest offset that a consumer group has reached, by topic id and partition.
+type Consumed = BTreeMap<(u64, u32), u64>;
+
+impl Survey<'_> {
+    fn run(mut self) -> Result<Report, Error> {
+        let mut report = Report {
+            node_name: self.source.node_name.clone(),
+            catalog_damaged: !self.source.is_catalog_whole(),
+            ..Report::default()
+        };
+        let consumed = self.tables(&mut report.consumer_groups)?;
+        for topic in self.source.topics() {
+            for (number, partition) in (0..).zip(&topic.partitions) {
+                let consumed = consumed.get(&(topic.id, number)).copied();
+                report.partitions.push(PartitionReport {
+                    topic: topic.name.clone(),
+                    partition: number,
+                    ..self.partition(partition, consumed.unwrap_or_default())?
+                });
+            }
+        }
+        report.files = self.source.damaged_files();
+        let (partitions, tables) = (&report.partitions, &report.consumer_groups);
+        let mut ranges = partitions.iter().flat_map(|it| &it.ranges);
+        report.lost = report.catalog_damaged
+            || tables.iter().any(|it| it.has_replica)
+            || ranges.any(|it| it.cause.is_loss());
+        report.damaged =
+            report.lost || !report.files.is_empty() || partitions.iter().any(|it| it.damaged);
+        // Replicas on other nodes are no damage, but the new cluster lacks them.
+        let is_partial = !tables.is_empty() || partitions.iter().any(|it| !it.has_replica);
+        report.lost |= self.target.is_some() && is_partial;
+        Ok(report)
+    }
+
+    fn tables(&self, reports: &mut Vec<GroupsReport>) -> Result<Consumed, Error> {
+        let mut consumed = Consumed::new();
+        let topics = self.source.catalog.topics.iter();
+        let topics = topics.filter(|it| it.machine() == MachineKind::Table);
+        for (number, partition) in topics.flat_map(|it| (0..).zip(&it.partitions)) {
+            let log = self.source.log(partition)?;
+            let (table, losses) = match &log {
+                Some(log) => table::recover(log)?,
+                None => (Default::default(), Some(GroupsReport::default())),
+            };
+            reports.extend(losses.map(|losses| GroupsReport {
+                partition: number,
+                has_replica: log.is_some(),
+                ..losses
+            }));
+            for it in table::positions(&table) {
+                let highest = consumed
+                    .entry((it.topic_id, it.partition.cast_unsigned()))
+                    .or_default();
+                *highest = it.offset().cast_unsigned().max(*highest);
+            }
+            if let Some(target) = self.target.filter(|_| !table.writes.is_empty()) {
+                target.begin_group(partition.group, &table, &table, Vec::new())?;
+            }
+        }
+        Ok(consumed)
+    }
+
+    fn partition(
+        &mut self,
+        partition: &CatalogPartition,
+        consumed: u64,
+    ) -> Result<PartitionReport, Error> {
+        let mut records = self.source.records(partition)?;
+        let log_start = records.as_ref().map_or(0, Records::log_start);
+        let mut report = PartitionReport {
+            has_replica: records.is_some(),
+            log_start_offset: log_start,
+            end_offset: log_start,
+            ..PartitionReport::default()
+        };
+        let mut copy = self
+            .target
+            .map(|it| PartitionCopy::new(it, partition.group, log_start));
+        while let Some(records) = &mut records
+            && let Some(piece) = records.read()?
+        {
+            self.count(&piece, &mut report);
+            copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))?;
+        }
+        report.damaged |= records.is_some_and(|it| it.has_met_damage());
+        let Some(mut copy) = copy else {
+            return Ok(report);
+        };
+        // Other replicas were ahead. A consumer group would skip new records at the offsets that it has seen.
+        if consumed > report.end_offset && self.source.catalog.nodes.len() > 1 {
+            let hole = Piece::Hole(Cause::Lost.of(report.end_offset..consumed));
+            self.count(&hole, &mut report);
+            copy.write(hole)?;
+        }
+        copy.finish().map(|()| report)
+    }
+
+    fn count(&mut self, piece: &Piece, report: &mut PartitionReport) {
+        report.end_offset = match piece {
+            Piece::Hole(range) => {
+                report.note(*range);
+                range.end_offset
+            }
+            Piece::Batch(batch) => {
+                (self.progress)(batch.bytes());
+                report.records += batch.end_offset() - report.end_offset;
+                if batch.has_lost_row {
+                    report.note(Cause::Recoverable.of(report.end_offset..batch.end_offset()));
+                }
+                batch.end_offset()
+            }
+        };
+    }
+}

@@ -1,0 +1,260 @@
+//! The new data directory: a cluster of one node, with a new id, so that it can never rejoin the old one (ADR 0018).
+//!
+//! Its first file is a marker that lets no node start. Storage is built in a subdirectory, since it does not create itself
+//! beside a marker, and is then moved up. The last step replaces the marker.
+
+use std::{
+    cell::Cell,
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{self, Path, PathBuf},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use kelda_machine::{catalog::Catalog, protocol::PROTOCOL};
+use kelda_proto::internal::v1::{
+    AppliedState, CatalogNode, CatalogState, LogId, Member, Membership, Snapshot, StoredVote,
+    Voters,
+};
+use kelda_storage::{
+    Applied, Config, Entry, EntryId, FORMAT_VERSION, Hooks, Marker, RaftGroupStore, Storage,
+    write_marker,
+};
+use kelda_types::{CATALOG_GROUP, LogIndex, NodeId, RaftGroupId};
+use prost::Message;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::{Error, Source};
+
+/// Each new Raft group begins with a snapshot at this index.
+pub(crate) const SNAPSHOT_INDEX: u64 = 1;
+/// The id of a cluster's founder.
+const NODE: u64 = 1;
+const TERM: u64 = 1;
+const STAGING: &str = "salvage.new";
+const UNFINISHED: &str =
+    "kelda storage salvage did not finish this directory: delete it, and run the salvage again";
+const VOLUME_BYTES: u64 = 256 << 20;
+/// Bytes between two looks at the free space. On a full disk, storage would wait for ever.
+const STEP_BYTES: usize = 8 << 20;
+const FREE_BYTES_MIN: u64 = 48 << 20;
+/// What an entry takes beside its parts, about.
+const ENTRY_BYTES: usize = 256;
+
+/// See the module.
+pub(crate) struct Target {
+    dir: PathBuf,
+    marker: Marker,
+    storage: Storage,
+    runtime: Runtime,
+    step_bytes: Cell<usize>,
+}
+
+impl Target {
+    pub(crate) fn create(dir: &Path, source: &Source) -> Result<Self, Error> {
+        claim(dir, &source.dirs)?;
+        check_room(dir, 0)?;
+        let mut id = [0; 16];
+        getrandom::fill(&mut id).map_err(|it| failed(dir)(io::Error::other(it.to_string())))?;
+        let marker = Marker {
+            format_version: FORMAT_VERSION,
+            cluster_id: format!("{:032x}", u128::from_be_bytes(id)),
+            node_id: NodeId(NODE),
+            node_name: source.node_name.clone(),
+            retired: Some(UNFINISHED.to_owned()),
+        };
+        write_marker(dir, &marker)?;
+        let config = Config {
+            data_dir: Some(dir.join(STAGING)),
+            volume_bytes: VOLUME_BYTES,
+            ..Config::in_memory()
+        };
+        // A failed write fails the calls after it.
+        let hooks = Hooks {
+            on_fatal: Arc::new(|_| {}),
+            ..Hooks::default()
+        };
+        Ok(Self {
+            dir: dir.to_owned(),
+            marker,
+            storage: Storage::open(config, hooks)?,
+            runtime: Builder::new_current_thread()
+                .enable_time()
+                .build()
+                .map_err(failed(dir))?,
+            step_bytes: Cell::new(0),
+        })
+    }
+
+    /// Writes the old catalog with all replicas on the new node, which adds its addresses at its start.
+    pub(crate) fn write_catalog(&self, mut state: CatalogState) -> Result<(), Error> {
+        state.cluster_id.clone_from(&self.marker.cluster_id);
+        (state.next_node_id, state.protocol) = (NODE + 1, PROTOCOL);
+        state.nodes = vec![CatalogNode {
+            id: NODE,
+            name: self.marker.node_name.clone(),
+            protocol: PROTOCOL,
+            ..CatalogNode::default()
+        }];
+        let mut rows = Vec::new();
+        for topic in &mut state.topics {
+            (topic.replication_factor, topic.unopened) = (1, false);
+            for partition in &mut topic.partitions {
+                (partition.replicas, partition.founders) = (vec![NODE], Vec::new());
+            }
+            rows.push((topic.name.clone().into(), Some(encode(topic))));
+        }
+        let catalog = Catalog::restore(state)?;
+        let (snapshot, applied) = (catalog.state(), catalog.state_without_topics());
+        self.begin_group(CATALOG_GROUP.0, &snapshot, &applied, rows)
+            .map(drop)
+    }
+
+    /// Creates a Raft group from one state of its machine, in the forms of a snapshot and of an applied state.
+    pub(crate) fn begin_group(
+        &self,
+        group: u64,
+        snapshot: &impl Message,
+        applied: &impl Message,
+        state_rows: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Result<RaftGroupStore, Error> {
+        // Both forms go into the write-ahead log, and into both copies of the metadata.
+        check_room(&self.dir, 6 * snapshot.encoded_len())?;
+        let snapshot = encode(&Snapshot {
+            last: Some(log_id(SNAPSHOT_INDEX)),
+            membership: Some(membership()),
+            machine: encode(snapshot),
+        });
+        let applied = Applied {
+            state: applied_state(SNAPSHOT_INDEX, applied),
+            state_rows,
+            ..Applied::default()
+        };
+        let vote = StoredVote {
+            term: TERM + 1,
+            node: NODE,
+            ..StoredVote::default()
+        };
+        let store = self.storage.group(RaftGroupId(group));
+        self.runtime.block_on(async {
+            store.load().await?;
+            store.save_vote(encode(&vote)).await?;
+            store
+                .install(applied, entry_id(SNAPSHOT_INDEX), snapshot)
+                .await
+        })?;
+        Ok(store)
+    }
+
+    pub(crate) fn append(
+        &self,
+        store: &RaftGroupStore,
+        entry: Entry,
+        applied: Applied,
+    ) -> Result<(), Error> {
+        let bytes: usize = entry.parts.iter().map(|part| part.bytes.len()).sum();
+        self.step_bytes.update(|sum| sum + bytes + ENTRY_BYTES);
+        if self.step_bytes.get() > STEP_BYTES {
+            self.runtime.block_on(self.storage.flush())?;
+            check_room(&self.dir, self.step_bytes.take())?;
+        }
+        Ok(self.runtime.block_on(async {
+            store.append(vec![entry], Box::new(|_| {})).await?;
+            store.apply(applied).await
+        })?)
+    }
+
+    /// Makes everything durable, and then lets a node start.
+    pub(crate) fn finish(mut self) -> Result<(), Error> {
+        self.runtime.block_on(self.storage.flush())?;
+        self.runtime.block_on(self.storage.close())?;
+        move_up(&self.dir).map_err(failed(&self.dir))?;
+        self.marker.retired = None;
+        Ok(write_marker(&self.dir, &self.marker)?)
+    }
+}
+
+pub(crate) fn entry_id(index: u64) -> EntryId {
+    EntryId {
+        term: TERM,
+        leader: NodeId(NODE),
+        index: LogIndex(index),
+    }
+}
+
+pub(crate) fn applied_state(index: u64, machine: &impl Message) -> Bytes {
+    encode(&AppliedState {
+        applied: Some(log_id(index)),
+        membership: Some(membership()),
+        machine: encode(machine),
+    })
+}
+
+fn log_id(index: u64) -> LogId {
+    LogId {
+        term: TERM,
+        node: NODE,
+        index,
+    }
+}
+
+fn membership() -> Membership {
+    Membership {
+        configs: vec![Voters { nodes: vec![NODE] }],
+        members: vec![Member {
+            node: NODE,
+            address: String::new(),
+        }],
+        log_id: Some(log_id(SNAPSHOT_INDEX)),
+    }
+}
+
+fn encode(message: &impl Message) -> Bytes {
+    message.encode_to_vec().into()
+}
+
+/// Makes the directory, unless it is there and empty.
+fn claim(dir: &Path, sources: &[PathBuf]) -> Result<(), Error> {
+    let absolute = path::absolute(dir).map_err(failed(dir))?;
+    let existing = absolute.ancestors().find_map(|it| it.canonicalize().ok());
+    let mut sources = sources.iter().filter_map(|it| it.canonicalize().ok());
+    if existing.is_some_and(|it| sources.any(|source| it.starts_with(source))) {
+        return Err(Error::TargetInSource(dir.to_owned()));
+    }
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    let mut files = made.and_then(|()| fs::read_dir(dir)).map_err(failed(dir))?;
+    if !files.all(|file| file.is_ok_and(|it| it.file_name() == "lost+found")) {
+        return Err(Error::TargetNotEmpty(dir.to_owned()));
+    }
+    Ok(())
+}
+
+fn check_room(dir: &Path, bytes: usize) -> Result<(), Error> {
+    let disk = rustix::fs::statvfs(dir).map_err(|errno| failed(dir)(errno.into()))?;
+    if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN + bytes as u64 {
+        return Err(Error::NoRoom(dir.to_owned()));
+    }
+    Ok(())
+}
+
+fn move_up(dir: &Path) -> io::Result<()> {
+    let staging = dir.join(STAGING);
+    for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {
+        fs::rename(file.path(), dir.join(file.file_name()))?;
+    }
+    fs::remove_dir(staging)?;
+    // The name of the directory may be new, too.
+    if let Ok(parent) = File::open(dir.join("..")) {
+        parent.sync_all()?;
+    }
+    File::open(dir)?.sync_all()
+}
+
+fn failed(dir: &Path) -> impl Fn(io::Error) -> Error {
+    |source| Error::Target {
+        path: dir.to_owned(),
+        source,
+    }
+}

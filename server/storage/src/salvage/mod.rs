@@ -1,0 +1,95 @@
+//! Reads what remains of a stopped node's Raft groups, past any damage.
+//!
+//! `reader` stops in front of damage; this module steps over it. It returns only bytes that pass their checksum, and knows
+//! nothing of their meaning. A Raft group whose metadata is lost is read from the leaves of the volumes (`scan`). Every call
+//! blocks, and fails only for errors that say nothing about the content of a file, such as its permissions.
+
+mod entry;
+mod log;
+mod scan;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use kelda_types::RaftGroupId;
+
+use crate::{Error, Finding, OpenError, Problem, Storage, Writers, reader};
+pub use entry::FoundEntry;
+pub use log::Log;
+use scan::Scan;
+
+/// The files of a stopped node. No node can start on them while this is open.
+pub struct Remains {
+    storage: Storage,
+    writers: Vec<Writer>,
+}
+
+struct Writer {
+    scan: Scan,
+    has_metadata: bool,
+    has_lost_commits: bool,
+}
+
+impl Remains {
+    /// Opens the files as [`Storage::inspect`] does.
+    pub fn open(dir: &Path, writers: &Writers) -> Result<Self, OpenError> {
+        let storage = Storage::inspect(dir, writers)?;
+        let findings = storage.findings();
+        let writers = storage.handles.iter().map(|handle| {
+            let own_dir = handle.shared.config.data_dir.as_deref();
+            Writer::new(own_dir.unwrap_or(dir), &findings)
+        });
+        let writers = writers.collect();
+        Ok(Self { storage, writers })
+    }
+
+    /// The damaged files.
+    pub fn findings(&self) -> Vec<Finding> {
+        self.storage.findings()
+    }
+
+    /// Every Raft group of which anything is left. Without metadata, deleted ones may be among them.
+    pub fn groups(&self) -> Result<BTreeSet<RaftGroupId>, Error> {
+        let mut groups = BTreeSet::new();
+        for (handle, writer) in self.storage.handles.iter().zip(&self.writers) {
+            let places = readable(handle.shared.backend.read(reader::places))?;
+            if places.is_none() || !writer.has_metadata {
+                groups.extend(writer.scan.spans()?.keys());
+            }
+            groups.extend(places.into_iter().flatten().map(|place| place.group()));
+        }
+        Ok(groups)
+    }
+
+    /// What remains of one Raft group, which may be nothing.
+    pub fn log(&self, group: RaftGroupId) -> Result<Log<'_>, Error> {
+        let number = group.among(self.writers.len());
+        let shared = &self.storage.handles[number].shared;
+        let place = shared.group(group).place;
+        Log::open(&shared.backend, &self.writers[number], place)
+    }
+}
+
+impl Writer {
+    fn new(dir: &Path, findings: &[Finding]) -> Self {
+        let own = || findings.iter().filter(|it| it.path.parent() == Some(dir));
+        let foreign = own().filter(|it| matches!(it.problem, Problem::Foreign));
+        Self {
+            scan: Scan::new(dir, foreign.map(|it| it.path.clone()).collect()),
+            has_metadata: !own().any(|it| matches!(it.problem, Problem::NoMetadata)),
+            has_lost_commits: own().any(|it| match it.problem {
+                Problem::LostTransactions(_) => true,
+                Problem::Repairable(_) => false,
+                _ => it.path.ends_with("kelda.wal"),
+            }),
+        }
+    }
+}
+
+/// Turns damage into `None`.
+fn readable<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(error) if error.is_corrupt() => Ok(None),
+        read => read.map(Some),
+    }
+}
