@@ -7,7 +7,8 @@ import (
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
-// ListGroups yields the consumer groups whose name starts with prefix, in order of name.
+// ListGroups yields the consumer groups whose name starts with prefix, in order of name. Those in a damaged partition of
+// __groups are missing.
 func (a Admin) ListGroups(ctx context.Context, prefix string) iter.Seq2[*keldav1.ConsumerGroup, error] {
 	return paged(func(token string) ([]*keldav1.ConsumerGroup, string, error) {
 		request := &keldav1.ListGroupsRequest{Prefix: prefix, PageToken: token}
@@ -32,6 +33,13 @@ func (a Admin) UpdateGroup(ctx context.Context, request *keldav1.UpdateGroupRequ
 func (a Admin) DeleteGroup(ctx context.Context, group string) error {
 	request := &keldav1.DeleteGroupRequest{Group: group}
 	_, err := atMostOnce[keldav1.DeleteGroupResponse](ctx, a, keldav1.GroupService_DeleteGroup_FullMethodName, request)
+	return err
+}
+
+// ResetGroupsPartition replaces a damaged partition of __groups by an empty one, which deletes its consumer groups.
+func (a Admin) ResetGroupsPartition(ctx context.Context, partition int32) error {
+	request := &keldav1.ResetGroupsPartitionRequest{Partition: &partition}
+	_, err := atMostOnce[keldav1.ResetGroupsPartitionResponse](ctx, a, keldav1.GroupService_ResetGroupsPartition_FullMethodName, request)
 	return err
 }
 

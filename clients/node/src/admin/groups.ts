@@ -25,6 +25,7 @@ import {
   ListGroupsRequestSchema,
   type OffsetReset,
   type PreviewTrimRequestSchema,
+  type ResetGroupsPartitionRequestSchema,
   type ResetOffsetsRequestSchema,
   type UpdateGroupRequestSchema,
 } from "../gen/kelda/v1/group_service_pb.js";
@@ -41,7 +42,7 @@ export class Groups {
     this.#channel = channel;
   }
 
-  /** Yields the consumer groups of all pages in order of name. */
+  /** Yields the consumer groups of all pages in order of name, except damaged ones. */
   async *list(
     request: MessageInitShape<typeof ListGroupsRequestSchema> = {},
     options?: CallOptions,
@@ -93,6 +94,14 @@ export class Groups {
     options?: CallOptions,
   ): Promise<void> {
     await this.#channel.callOnce(method.deleteGroup, request, options);
+  }
+
+  /** Replaces a damaged partition of `__groups` by an empty one, without its consumer groups. */
+  async resetPartition(
+    request: MessageInitShape<typeof ResetGroupsPartitionRequestSchema>,
+    options?: CallOptions,
+  ): Promise<void> {
+    await this.#channel.callOnce(method.resetGroupsPartition, request, options);
   }
 
   /** Stores offsets of a log that has no members. */

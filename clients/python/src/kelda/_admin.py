@@ -89,7 +89,7 @@ class Admin:
         return list((await self._call(lambda node: node.groups.PreviewTrim, preview)).losses)
 
     async def list_groups(self, prefix: str = "") -> list[groups.ConsumerGroup]:
-        """Returns the consumer groups of all pages."""
+        """Returns the consumer groups of all pages, except those in a damaged partition of `__groups`."""
         request = groups.ListGroupsRequest(prefix=prefix)
         found: list[groups.ConsumerGroup] = []
         while True:
@@ -123,6 +123,11 @@ class Admin:
         """Deletes a consumer group, but not its dead letters. Not idempotent."""
         request = groups.DeleteGroupRequest(group=group)
         await self._call(lambda node: node.groups.DeleteGroup, request, idempotent=False)
+
+    async def reset_groups_partition(self, partition: int) -> None:
+        """Empties a damaged partition of `__groups`, which deletes its consumer groups. Not idempotent."""
+        request = groups.ResetGroupsPartitionRequest(partition=partition)
+        await self._call(lambda node: node.groups.ResetGroupsPartition, request, idempotent=False)
 
     async def commit_offsets(self, group: str, offsets: Iterable[GroupOffset]) -> None:
         """Stores offsets for a consumer group in LOG mode that has no members."""

@@ -16,6 +16,7 @@ class Admin(Face[AsyncAdmin]):
     describe_group = blocking(AsyncAdmin.describe_group)
     update_group = blocking(AsyncAdmin.update_group)
     delete_group = blocking(AsyncAdmin.delete_group)
+    reset_groups_partition = blocking(AsyncAdmin.reset_groups_partition)
     commit_offsets = blocking(AsyncAdmin.commit_offsets)
     fetch_offsets = blocking(AsyncAdmin.fetch_offsets)
     reset_offsets = blocking(AsyncAdmin.reset_offsets)
