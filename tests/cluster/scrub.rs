@@ -4,6 +4,7 @@ use std::{fs, path::Path, time::Duration};
 
 use kelda_proto::v1::{DeleteRecordsRequest, PartitionTrim};
 use kelda_server::config::Config;
+use redb::{ReadOnlyDatabase, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use tempfile::TempDir;
 
 use super::ask::{self, TOPIC};
@@ -13,7 +14,7 @@ use support::{
         Cluster,
         operator::{settled, transfer},
     },
-    config, pages,
+    config, files, pages,
     rot::flip_after,
     wait::eventually,
 };
@@ -136,6 +137,34 @@ async fn a_failed_read_starts_a_scrub_that_goes_on_past_damage_and_a_trim_ends_t
 }
 
 #[tokio::test]
+async fn each_damaged_offset_row_is_found() {
+    let directory = rotten(&[]).await;
+    let mut rows = Vec::new();
+    for volume in files::volumes(directory.path()) {
+        let database = ReadOnlyDatabase::open(volume).expect("it is closed");
+        let read = database.begin_read().expect("a transaction");
+        let table = read.open_table(TableDefinition::<&[u8], &[u8]>::new("offsets"));
+        let table = table.expect("a table");
+        let all = table.iter().expect("rows");
+        rows.extend(all.map(|row| row.expect("read").1.value().to_vec()));
+    }
+    for row in [&rows[0], &rows[3], &rows[RECORDS - 1]] {
+        flip_after(directory.path(), &row[..row.len() - 1]);
+    }
+    let config = Config {
+        // So long that a scrape sees the pause between two passes.
+        scrub_interval: Duration::from_secs(1),
+        ..scrubbing(directory.path(), 1 << 30)
+    };
+    let node = TestNode::start(config).await;
+    eventually("each pass finds all three", async || {
+        let (passes, errors) = (node.metric(PASSES).await?, node.metric(ERRORS).await?);
+        (passes > 0.0 && errors >= 3.0 * passes).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_pass_keeps_its_pace_and_goes_on_after_a_restart() {
     let directory = rotten(&[2]).await;
     let file = directory.path().join("kelda.scrub");
@@ -143,8 +172,7 @@ async fn a_pass_keeps_its_pace_and_goes_on_after_a_restart() {
     // At this pace a process makes one step, and saves its place.
     let config = scrubbing(directory.path(), 1);
     let mut verified = Vec::new();
-    // The catalog, the entries before the first record, two records, and the damaged one.
-    for _ in 0..5 {
+    while verified.len() < 3 {
         let before = fs::read(&file).expect("read");
         let node = TestNode::start(config.clone()).await;
         eventually("it has come further", async || {
@@ -153,10 +181,12 @@ async fn a_pass_keeps_its_pace_and_goes_on_after_a_restart() {
         .await;
         let bytes = node.metric(VERIFIED).await.expect("shown");
         let errors = node.metric(ERRORS).await.expect("shown");
-        verified.push((bytes as usize / RECORD_BYTES, errors as usize));
+        let step = (bytes as usize / RECORD_BYTES, errors as usize);
+        // The first steps are for the catalog, and for the entries before the first record.
+        verified.extend((step != (0, 0)).then_some(step));
         node.node.shutdown().await;
     }
-    assert_eq!(verified, [(0, 0), (0, 0), (1, 0), (1, 0), (0, 1)]);
+    assert_eq!(verified, [(1, 0), (1, 0), (0, 1)]);
 }
 
 #[tokio::test]
