@@ -22,6 +22,7 @@ mod quotas;
 mod read;
 mod readiness;
 mod route;
+mod space;
 mod timing;
 mod to_the_end;
 #[cfg(feature = "tomorrow")]

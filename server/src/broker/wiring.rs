@@ -112,7 +112,7 @@ impl Broker {
             catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
         ));
         let topics = shared(TopicAdmin::new(
-            catalog(), lookup(), router(), placement(), reader.clone(), readiness(),
+            catalog(), raft_groups(), lookup(), router(), placement(), reader.clone(), readiness(),
             changes.clone(),
         ));
         let consumer_groups = ConsumerGroups::new(

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use kelda_proto::internal::v1::partition_command::{Append, Command};
 use kelda_proto::internal::v1::partition_state::Fall;
 use kelda_proto::internal::v1::{
-    BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend, SessionState,
+    BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, RecentAppend, SessionStamp,
+    SessionState,
 };
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
 
@@ -219,6 +220,11 @@ impl Partition {
             .get(session)
             .filter(|state| state.epoch == epoch)
             .map(|state| state.last_sequence)
+    }
+
+    /// Where an append was put, if this is a repeat of one that is remembered.
+    pub fn first_append(&self, stamp: &SessionStamp) -> Option<RecentAppend> {
+        self.sessions.check(stamp).ok()?
     }
 
     /// The epoch that a session has reached.

@@ -2,15 +2,19 @@
 
 use std::sync::Arc;
 
+use kelda_proto::DEAD_LETTER_SUFFIX;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::pending::Origin;
 use crate::{
-    broker::{Error, log::Log},
+    broker::{Error, log::Log, space},
     consensus::Groups,
     storage::Storage,
     telemetry::{Budget, Metrics},
 };
+
+/// Dead letters leave half of the floor free, or this much. Retention waits for them before it frees space.
+const DEAD_LETTER_FLOOR_MAX: u64 = 512 << 20;
 
 /// Decides whether this node can take more records.
 pub(in crate::broker) struct Capacity {
@@ -63,37 +67,28 @@ impl Capacity {
         bytes: u64,
     ) -> Result<(), Error> {
         let mut partitions = partitions.peekable();
-        if partitions.peek().is_none() {
+        let Some(first) = partitions.peek() else {
             return Ok(());
-        }
+        };
+        let has_dead_letters = first.topic.ends_with(DEAD_LETTER_SUFFIX);
         let status = self.storage.free_space_after(bytes);
         let status = status.map_err(|error| Error::Internal {
             detail: error.to_string(),
         })?;
-        if !self.storage.takes_records() {
-            return Err(Error::DiskFull {
-                free_bytes: status.free_bytes,
-                reusable_bytes: status.reusable_bytes,
-                floor_bytes: status.floor_bytes,
-            });
+        let floor_bytes = (status.floor_bytes / 2).min(DEAD_LETTER_FLOOR_MAX);
+        let has_room =
+            self.storage.takes_records() || has_dead_letters && status.free_bytes >= floor_bytes;
+        if !has_room || self.storage.is_full() {
+            return Err(space::disk_full(status));
         }
-        let mut full = self.raft_groups.peers().rooms().watch().borrow().clone();
-        full.remove(&self.raft_groups.node());
-        if full.is_empty() {
-            return Ok(());
+        let rooms = self.raft_groups.peers().rooms();
+        let mut full = rooms.full();
+        if !has_dead_letters {
+            full.extend(rooms.watch().borrow().iter());
         }
-        let silent = self.raft_groups.silent().borrow().clone();
-        let lost = full.union(&silent).copied().collect();
-        for partition in partitions {
-            let raft_group = partition.raft_group.group();
-            // Without a quorum there is another reason.
-            if !raft_group.has_quorum_without(&lost) && raft_group.has_quorum_without(&silent) {
-                let voters = raft_group.members().voters;
-                let nodes = full.intersection(&voters).copied().collect();
-                return Err(Error::ReplicasFull { nodes });
-            }
-        }
-        Ok(())
+        partitions.try_for_each(|it| {
+            space::check_majority(&self.raft_groups, it.raft_group.group(), full.clone())
+        })
     }
 }
 

@@ -6,6 +6,7 @@ pub(super) mod capacity;
 mod fields;
 pub(super) mod forward;
 pub(super) mod pending;
+mod repeat;
 mod streams;
 mod traced;
 pub(super) mod validate;
@@ -256,7 +257,9 @@ impl Producer {
         drop(waiting);
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
         let here = targets.iter().filter_map(|(target, _)| target.here());
-        self.capacity.check_free_space(here, bytes.into())?;
+        if let Err(error) = self.capacity.check_free_space(here, bytes.into()) {
+            return repeat::answer(topic, &targets, session).ok_or(error);
+        }
         let permit = Arc::new(permit);
         let pace = self.pacer.pace(targets.len());
         let queue_batch = |(target, partition_batch): (Target, PartitionBatch), trace: Trace| {

@@ -21,9 +21,10 @@ use crate::{
         directory::{TopicHandle, check_name, lookup::TopicLookup},
         readiness::Readiness,
         route::Router,
+        space,
         to_the_end::ChangeRunner,
     },
-    consensus::{CatalogGroup, ChangeError},
+    consensus::{CatalogGroup, ChangeError, Groups},
     machine::{
         catalog::{Rejection, Topic, TopicRange},
         topic_config,
@@ -39,6 +40,7 @@ const REPLICATION_FACTOR_DEFAULT: i32 = 3;
 /// Creates, describes, changes and deletes topics, and deletes their oldest records.
 pub struct TopicAdmin {
     catalog: CatalogGroup,
+    raft_groups: Groups,
     lookup: Arc<TopicLookup>,
     router: Arc<Router>,
     placement: Arc<Placement>,
@@ -48,8 +50,13 @@ pub struct TopicAdmin {
 }
 
 impl TopicAdmin {
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "it names each part that it depends on"
+    )]
     pub(in crate::broker) fn new(
         catalog: CatalogGroup,
+        raft_groups: Groups,
         lookup: Arc<TopicLookup>,
         router: Arc<Router>,
         placement: Arc<Placement>,
@@ -59,6 +66,7 @@ impl TopicAdmin {
     ) -> Self {
         Self {
             catalog,
+            raft_groups,
             lookup,
             router,
             placement,
@@ -315,6 +323,14 @@ impl TopicAdmin {
 
     /// Commits a change of the catalog and waits until this node has carried it out.
     pub(super) async fn change(&self, name: &str, command: command::Command) -> Result<(), Error> {
+        let added: &[ReplicaSet] = match &command {
+            // A program that creates its topics at each start must still hear that they exist.
+            command::Command::CreateTopic(it) if !self.catalog.has_topic(name) => &it.partitions,
+            command::Command::UpdateTopic(it) => &it.partitions,
+            command::Command::AddPartitions(it) => &it.partitions,
+            _ => &[],
+        };
+        space::check_partitions(&self.raft_groups, self.catalog.group(), added)?;
         let changed = match catalog::commit(&self.catalog, command).await {
             // Whoever hears that a topic is there must find it there.
             Err(ChangeError::Rejected(rejection)) => Err(rejected(name, rejection)),

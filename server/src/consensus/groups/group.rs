@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use kelda_proto::internal::v1::PartitionCommand;
+use kelda_proto::internal::v1::{PartitionCommand, RecentAppend, SessionStamp};
 use openraft::{
     Config, SnapshotPolicy,
     errors::ClientWriteError,
@@ -394,6 +394,11 @@ impl PartitionGroup {
     /// Newest sequence that a session appended.
     pub fn last_sequence(&self, session: &str, epoch: i32) -> Option<i64> {
         self.machine.partition().last_sequence(session, epoch)
+    }
+
+    /// Where an append was committed, if this is a repeat of one that is remembered.
+    pub fn first_append(&self, stamp: &SessionStamp) -> Option<RecentAppend> {
+        self.machine.partition().first_append(stamp)
     }
 
     /// Number of producer sessions.

@@ -12,6 +12,7 @@ use super::{Coordinator, calls::ConsumerGroupCall, context::CoordinatorContext};
 use crate::broker::{
     Error,
     consumer_groups::wire::{CoordinatorCall, Header},
+    space,
 };
 
 /// A call that a coordinator serves. A call about one consumer group implements `ConsumerGroupCall` instead.
@@ -34,6 +35,11 @@ impl<C: ConsumerGroupCall> Serve for C {
         header: Header<'_>,
     ) -> Result<C::Response, Error> {
         let tenure = coordinator.tenure().await?;
+        if let Err(error) = space::check_write(&context.raft_groups, tenure.table.group())
+            && needs_space(&self.to_wire())
+        {
+            return Err(error);
+        }
         let running = tenure.run(
             context,
             header.consumer_group,
@@ -41,6 +47,19 @@ impl<C: ConsumerGroupCall> Serve for C {
         )?;
         running.when_loaded(|| self.apply(&running, header)).await
     }
+}
+
+/// The other calls read, or let records go.
+fn needs_space(call: &Call) -> bool {
+    matches!(
+        call,
+        Call::Join(_)
+            | Call::Take(_)
+            | Call::Submit(_)
+            | Call::Commit(_)
+            | Call::Update(_)
+            | Call::Retry(_)
+    )
 }
 
 impl Serve for ListGroupsRequest {
