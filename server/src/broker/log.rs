@@ -32,6 +32,8 @@ pub(super) struct Log {
     pub(super) raft_group: PartitionGroup,
     pub(super) accumulator: Accumulator,
     pub(super) backlog: Mutex<Backlog>,
+    /// Held while retention deletes records. It has the term, and the time since which a coordinator has not answered in it.
+    pub(super) deleting: Arc<tokio::sync::Mutex<Option<(u64, Instant)>>>,
     /// The damaged records that were logged last. Consumer groups try them again and again.
     logged_damage: Mutex<Range<i64>>,
     stopped: watch::Sender<Stopped>,
@@ -70,6 +72,7 @@ impl Log {
             topic: key.topic.clone(),
             number: key.number,
             backlog: Mutex::default(),
+            deleting: Arc::default(),
             logged_damage: Mutex::default(),
             accumulator: Accumulator::new(raft_group.clone(), key),
             raft_group,
@@ -187,24 +190,23 @@ impl Log {
         applied.map(drop).map_err(unavailable)
     }
 
-    /// Frees the space of records that are out of sight. What fails here is tried again by retention.
-    /// Whether that went well.
-    pub(super) async fn purge(&self) -> bool {
-        let purged = self.raft_group.purge().await;
-        if let Err(error) = &purged
-            && *self.stopped.borrow() == Stopped::No
-        {
-            tracing::warn!(topic = self.topic, partition = self.number.0, %error, "cannot delete old records yet");
-        }
-        purged.is_ok()
-    }
-
-    /// As [`Log::purge`], in the background: away from the threads that serve connections. It ends with the
-    /// group.
+    /// Frees the space of records that are out of sight, in a task that ends with the group. Retention repeats it if it fails.
     pub(super) fn purge_soon(self: &Arc<Self>) {
         let log = Arc::clone(self);
-        let runtime = self.raft_group.group().runtime();
-        runtime.spawn(async move { log.purge().await });
+        self.raft_group.group().runtime().spawn(async move {
+            if let Err(error) = log.raft_group.purge().await && *log.stopped.borrow() == Stopped::No {
+                tracing::warn!(topic = log.topic, partition = log.number.0, %error, "cannot delete old records yet");
+            }
+        });
+    }
+
+    /// Starts a purge if the log has changed since the last one. Returns whether none is needed.
+    pub(super) fn check_purged(self: &Arc<Self>) -> bool {
+        let is_due = self.raft_group.is_purge_due();
+        if is_due == Some(true) {
+            self.purge_soon();
+        }
+        is_due == Some(false)
     }
 }
 

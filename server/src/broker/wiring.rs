@@ -15,6 +15,7 @@ use super::{
     directory::{Directory, lookup::TopicLookup},
     maintenance::{
         self,
+        deleting::Deleter,
         reconcile::{self, Opener},
     },
     produce::{capacity::Capacity, forward::Forwarder},
@@ -55,21 +56,23 @@ impl Broker {
         gauges::register(&broker.status, &resources.metrics);
         let scrubber = maintenance::scrub::Scrubber::new(&resources, directory.clone());
         tasks.spawn_on(scrubber.run(), &threads.background);
-        let freeing = maintenance::deleting::free_backlogs(
-            directory.clone(),
-            Arc::clone(&broker.consumer_groups),
-            Arc::clone(&broker.producer.backlog),
-        );
+        let deleter = Deleter {
+            directory: directory.clone(),
+            consumer_groups: Arc::clone(&broker.consumer_groups),
+            storage: storage.clone(),
+        };
+        let freeing = deleter
+            .clone()
+            .free_backlogs(Arc::clone(&broker.producer.backlog));
         tasks.spawn_on(freeing, &threads.background);
         let retention = maintenance::retention::run(
-            directory,
+            deleter,
             (raft_groups.clone(), catalog.clone()),
             leaders,
-            Arc::clone(&broker.consumer_groups),
             config.retention_interval,
         );
         tasks.spawn_on(retention, &threads.background);
-        let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone());
+        let disk = maintenance::disk::watch(storage.clone(), raft_groups.clone(), directory);
         tasks.spawn_on(disk, &threads.background);
         broker.spawn_tasks(&mut tasks, raft_groups, threads, config);
         (broker, tasks)

@@ -5,7 +5,7 @@ use std::io;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 
-use super::{CatalogView, Group, OpenError, home::Home, machines::CatalogMachine};
+use super::{CatalogView, Group, LogId, OpenError, home::Home, machines::CatalogMachine};
 use crate::{peers::Peers, storage::RaftGroupStore, types::NodeId};
 
 /// Entries of the catalog's log that are worth a purge. A snapshot holds the whole catalog, so a large one waits for
@@ -36,16 +36,28 @@ impl CatalogGroup {
     /// # Errors
     /// Says why the log is still there; the next call tries again.
     pub async fn purge(&self) -> Result<bool, io::Error> {
-        let applied = self.group.raft.data_metrics().borrow_watched().last_applied;
-        let Some(applied) = applied else {
+        let Some(applied) = self.purge_target() else {
             return Ok(false);
         };
-        let first = self.group.purged().map_or(0, |purged| purged.0 + 1);
-        if applied.index + 1 - first < PURGE_ENTRIES.max(self.view().topic_count() as u64) {
-            return Ok(false);
-        }
         self.group.purge(applied).await?;
         Ok(true)
+    }
+
+    /// Whether the log has grown enough for [`CatalogGroup::purge`].
+    pub fn is_purge_due(&self) -> bool {
+        self.purge_target().is_some()
+    }
+
+    fn purge_target(&self) -> Option<LogId> {
+        let applied = self
+            .group
+            .raft
+            .data_metrics()
+            .borrow_watched()
+            .last_applied?;
+        let first = self.group.purged().map_or(0, |purged| purged.0 + 1);
+        let entries = (applied.index + 1).saturating_sub(first);
+        (entries >= PURGE_ENTRIES.max(self.view().topic_count() as u64)).then_some(applied)
     }
 
     /// The group.

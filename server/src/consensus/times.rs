@@ -29,6 +29,11 @@ impl PartitionGroup {
         Search::TimestampFrom(since)
     }
 
+    /// When the newest batch was appended at the latest, as it seems at `now_ms`.
+    pub fn last_appended_at(&self, now_ms: i64) -> i64 {
+        self.machine().partition().last_appended_at(now_ms)
+    }
+
     /// When a batch was appended, as it seems at `now_ms`.
     pub fn appended_at(&self, row: &OffsetRow, now_ms: i64) -> i64 {
         self.machine().partition().appended_at(row, now_ms)

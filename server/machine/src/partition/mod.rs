@@ -189,6 +189,17 @@ impl Partition {
         )
     }
 
+    /// When the newest batch was appended at the latest, as it seems at `now_ms`.
+    pub fn last_appended_at(&self, now_ms: i64) -> i64 {
+        let state = &self.state;
+        times::appended_at(
+            &state.falls,
+            self.next_offset(),
+            state.append_time_ms,
+            now_ms,
+        )
+    }
+
     /// Offset that the next record gets.
     pub fn next_offset(&self) -> Offset {
         offset(self.state.next_offset)

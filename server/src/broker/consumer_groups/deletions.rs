@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::{FutureExt as _, future::join_all};
 use kelda_proto::{
-    internal::v1::{Deletion, DeletionStep, Deletions, Hold, Holds},
+    internal::v1::{Deletion, DeletionStep, Deletions, Hold},
     v1::GroupLoss,
 };
 use tokio::time::timeout;
@@ -25,9 +25,44 @@ const ANSWER_MS_MAX: u32 = 10_000;
 /// How long a trim waits until its losses are counted.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How far the consumer groups let logs delete.
+#[derive(Clone, Default)]
+pub(in crate::broker) struct Plan {
+    lowest: Lowest,
+    losses: Vec<GroupLoss>,
+    /// The partitions of `__groups` that have not answered. Later steps do not ask them.
+    failed: BTreeMap<i32, Error>,
+}
+
 /// The hold of each partition that lets its log delete least.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Lowest(pub(super) BTreeMap<PartitionId, Hold>);
+
+impl Plan {
+    /// `None` if the deletion concerns no consumer group.
+    pub(in crate::broker) fn hold(&self, deletion: &Deletion) -> Option<&Hold> {
+        self.lowest.0.get(&deletion.into())
+    }
+
+    /// The part of a deletion that consumer groups must give up first.
+    pub(in crate::broker) fn eviction(&self, deletion: &Deletion) -> Option<Deletion> {
+        let end_offset = self.hold(deletion)?.offset.min(deletion.end_offset);
+        (!deletion.keep_until_settled && end_offset > deletion.start_offset).then(|| Deletion {
+            end_offset,
+            ..deletion.clone()
+        })
+    }
+
+    /// The error of a coordinator that may answer later.
+    pub(in crate::broker) fn unreached(&self) -> Option<&Error> {
+        self.failed.values().find(|error| !error.is_corrupt())
+    }
+
+    /// The error of a coordinator whose table is damaged.
+    pub(in crate::broker) fn damaged(&self) -> Option<&Error> {
+        self.failed.values().find(|error| error.is_corrupt())
+    }
+}
 
 impl Lowest {
     pub(super) fn add(&mut self, hold: Hold) {
@@ -43,39 +78,41 @@ impl Lowest {
 }
 
 impl ConsumerGroups {
-    /// Lets the queues give records up, and says for each deletion how far it may go. `None`: it concerns no consumer group.
-    pub(in crate::broker) async fn release(
+    /// Asks which records must stay.
+    pub(in crate::broker) async fn plan(&self, deletions: &[Deletion]) -> Plan {
+        self.ask_all(DeletionStep::Plan, deletions, Plan::default())
+            .await
+    }
+
+    /// Lets the queues give up the other records. Fails if a coordinator that took part in the plan does not answer.
+    pub(in crate::broker) async fn evict(
         &self,
+        plan: &Plan,
         deletions: &[Deletion],
-    ) -> Result<Vec<Option<Hold>>, Error> {
-        let mut lowest = Lowest::default();
-        // First, so that no queue gives up a record that the log keeps for another.
-        let planned = self.ask_all(DeletionStep::Plan, deletions).await?;
-        planned.holds.into_iter().for_each(|hold| lowest.add(hold));
-        let evictions = deletions
+    ) -> Result<Plan, Error> {
+        let evictions: Vec<_> = deletions
             .iter()
-            .filter(|it| !it.keep_until_settled)
-            .filter_map(|it| {
-                let end_offset = lowest.0.get(&it.into())?.offset;
-                (end_offset > it.start_offset).then(|| Deletion {
-                    end_offset,
-                    ..it.clone()
-                })
-            });
-        let evictions: Vec<_> = evictions.collect();
-        let evicted = self.ask_all(DeletionStep::Evict, &evictions).await?;
-        evicted.holds.into_iter().for_each(|hold| lowest.add(hold));
-        Ok(deletions
+            .filter_map(|it| plan.eviction(it))
+            .collect();
+        let evicted = self
+            .ask_all(DeletionStep::Evict, &evictions, plan.clone())
+            .await;
+        match evicted
+            .failed
             .iter()
-            .map(|it| lowest.0.remove(&it.into()))
-            .collect())
+            .find(|(partition, _)| !plan.failed.contains_key(partition))
+        {
+            Some((_, error)) => Err(error.clone()),
+            None => Ok(evicted),
+        }
     }
 
     /// Lets the consumer groups count what they have lost. One that does not hear of it counts when it is next looked at.
     pub async fn count_losses(&self, deleted: &[Deletion]) {
         let _ = timeout(
             COUNT_TIMEOUT,
-            self.ask_all(DeletionStep::Done, deleted).boxed(),
+            self.ask_all(DeletionStep::Done, deleted, Plan::default())
+                .boxed(),
         )
         .await;
     }
@@ -91,11 +128,14 @@ impl ConsumerGroups {
         self.check_upgraded()?;
         let topic = self.lookup.find_topic(topic, topic_id).await?;
         let deletions = self.topics.check_trims(&topic.topic, trims).boxed().await?;
-        let mut losses = self
-            .ask_all(DeletionStep::Preview, &deletions)
+        let plan = self
+            .ask_all(DeletionStep::Preview, &deletions, Plan::default())
             .boxed()
-            .await?
-            .losses;
+            .await;
+        if let Some(error) = plan.unreached() {
+            return Err(error.clone());
+        }
+        let mut losses = plan.losses;
         losses.sort_unstable_by(|a, b| a.group.cmp(&b.group));
         losses.dedup_by(|next, sum| {
             let is_same = next.group == sum.group;
@@ -109,14 +149,18 @@ impl ConsumerGroups {
         Ok(losses)
     }
 
-    /// Nobody answers while the cluster has no consumer groups, or nodes that lack this call.
-    async fn ask_all(&self, step: DeletionStep, deletions: &[Deletion]) -> Result<Holds, Error> {
-        let mut all = Holds::default();
-        if deletions.is_empty()
-            || self.check_upgraded().is_err()
-            || !self.topic.exists(false).await?
-        {
-            return Ok(all);
+    /// Adds the answers to a plan. Nobody is asked while the cluster has no consumer groups, or nodes that lack this call.
+    async fn ask_all(&self, step: DeletionStep, deletions: &[Deletion], mut plan: Plan) -> Plan {
+        if deletions.is_empty() || self.check_upgraded().is_err() {
+            return plan;
+        }
+        let partitions = 0..PARTITIONS.cast_signed();
+        match self.topic.exists(false).await {
+            Ok(true) => {}
+            Ok(false) => return plan,
+            Err(error) => plan
+                .failed
+                .extend(partitions.clone().map(|it| (it, error.clone()))),
         }
         for some in deletions.chunks(DELETIONS_AT_ONCE) {
             let call = &Deletions {
@@ -124,7 +168,11 @@ impl ConsumerGroups {
                 deletions: some.to_vec(),
             };
             let catalog_version = self.catalog.view().version();
-            let asking = (0..PARTITIONS.cast_signed()).map(|partition| async move {
+            let asked: Vec<_> = partitions
+                .clone()
+                .filter(|it| !plan.failed.contains_key(it))
+                .collect();
+            let asking = asked.into_iter().map(|partition| async move {
                 let header = Header {
                     partition,
                     catalog_version,
@@ -132,16 +180,21 @@ impl ConsumerGroups {
                     ..Header::default()
                 };
                 let limit = 2 * header.wait_max();
-                timeout(limit, self.call(header, call))
-                    .await
-                    .unwrap_or(Err(Error::DeadlineExceeded))
+                let answer = timeout(limit, self.call(header, call)).await;
+                (partition, answer.unwrap_or(Err(Error::DeadlineExceeded)))
             });
-            for answer in join_all(asking).await {
-                let answer = answer?;
-                all.holds.extend(answer.holds);
-                all.losses.extend(answer.losses);
+            for (partition, answer) in join_all(asking).await {
+                match answer {
+                    Ok(answer) => {
+                        answer.holds.into_iter().for_each(|it| plan.lowest.add(it));
+                        plan.losses.extend(answer.losses);
+                    }
+                    Err(error) => {
+                        plan.failed.insert(partition, error);
+                    }
+                }
             }
         }
-        Ok(all)
+        plan
     }
 }

@@ -7,7 +7,7 @@
 mod admin;
 pub(super) mod coordinator;
 mod dead_letters;
-mod deletions;
+pub(super) mod deletions;
 mod deliver;
 mod member;
 mod release;

@@ -2,215 +2,203 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::FutureExt as _;
-use kelda_proto::internal::v1::Deletion;
+use futures::{FutureExt as _, StreamExt as _, future::join, stream};
+use kelda_proto::internal::v1::{Deletion, Hold};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
+use super::candidate::Candidate;
 use crate::{
     broker::{
         ConsumerGroups,
+        consumer_groups::deletions::Plan,
         directory::{Directory, TopicHandle},
         log::{Backlog, Log, Stopped},
         produce::backlog::{BacklogGate, is_filling},
         read::remote::offset,
     },
-    machine::topic_config::Effective,
-    storage::Search,
-    types::{Offset, lock::Locked as _},
+    storage::{Search, Storage},
+    types::lock::Locked as _,
 };
 
-/// A queue gives a long backlog up in rounds of some seconds. After so many, the other logs have their turn.
+/// A queue gives a long backlog up in rounds of some seconds. After so many, retention chooses the records anew.
 const ROUNDS_MAX: usize = 10;
+/// Trims that wait for their commit at a time.
+const TRIMS_AT_ONCE: usize = 256;
 /// Pause between two checks of the logs that are filling up. It doubles while they free nothing.
 const FILLING_INTERVAL: Duration = Duration::from_millis(100);
 const FILLING_INTERVAL_MAX: Duration = Duration::from_millis(800);
 
-/// A log that this node leads, and the records that it may delete.
-pub(super) struct Candidate<'a> {
-    log: &'a Log,
-    /// The configuration that has chosen them.
-    config: Effective,
-    deletion: Deletion,
+/// Trims and purges logs. Each task has a clone.
+#[derive(Clone)]
+pub(in crate::broker) struct Deleter {
+    pub(in crate::broker) directory: watch::Receiver<Arc<Directory>>,
+    pub(in crate::broker) consumer_groups: Arc<ConsumerGroups>,
+    pub(in crate::broker) storage: Storage,
 }
 
-impl<'a> Candidate<'a> {
-    /// The records before either offset, if there are any.
-    pub(super) fn expired(
-        topic: &TopicHandle,
-        log: &'a Log,
-        by_age: Offset,
-        by_size: Offset,
-    ) -> Option<Self> {
-        let (start, end) = (log.bounds().log_start, by_age.max(by_size));
-        (end > start).then(|| Self {
-            log,
-            config: topic.config,
-            deletion: Deletion {
-                topic: log.topic.clone(),
-                topic_id: topic.topic.id.0,
-                partition: log.number.0,
-                start_offset: start.into(),
-                end_offset: end.into(),
-                oversize_end_offset: by_size.into(),
-                retention_ms: topic.config.retention_ms.unwrap_or(i64::MAX),
-                keep_until_settled: topic.config.keep_until_settled,
-            },
-        })
-    }
-
-    /// All records of a topic that keeps them until they are settled: its consumer groups decide.
-    pub(super) fn settled(topic: &TopicHandle, log: &'a Log) -> Option<Self> {
-        Self::expired(topic, log, log.bounds().end, Offset(0))
-    }
-
-    /// Returns whether it has deleted records.
-    async fn trim(&self, end: Offset) -> bool {
-        let log = self.log;
-        if end <= log.bounds().log_start {
-            return false;
-        }
-        let trimmed = log.trim(end).await;
-        match &trimmed {
-            Err(error) => {
-                tracing::warn!(topic = log.topic, partition = log.number.0, %error, "retention failed");
-            }
-            Ok(()) if self.deletion.keep_until_settled => {}
-            Ok(()) => {
-                tracing::info!(topic = log.topic, partition = log.number.0, log_start = %end, "deleted old records");
-            }
-        }
-        trimmed.is_ok()
-    }
-}
+/// A trim that has overtaken a consumer group, and its candidate if that is unfinished.
+type Overtaken = (Deletion, Option<Candidate>);
 
 /// The logs of a topic that run on this node.
-pub(super) fn logs(topic: &TopicHandle) -> Vec<&Log> {
+pub(super) fn logs(topic: &TopicHandle) -> Vec<&Arc<Log>> {
     let logs = topic
         .slots()
         .iter()
         .flatten()
         .filter_map(|partition| partition.log().ok());
     logs.filter(|log| *log.stopped().borrow() == Stopped::No)
-        .map(|log| &**log)
         .collect()
 }
 
-/// Trims the logs. The caller purges them.
-pub(super) async fn delete(
-    directory: &watch::Receiver<Arc<Directory>>,
-    consumer_groups: &ConsumerGroups,
-    mut candidates: Vec<Candidate<'_>>,
-) {
-    for _ in 0..ROUNDS_MAX {
-        if candidates.is_empty() {
-            return;
-        }
-        let deletions: Vec<_> = candidates.iter().map(|it| it.deletion.clone()).collect();
-        let holds = match consumer_groups.release(&deletions).boxed().await {
-            Ok(holds) => holds,
-            Err(error) => {
-                return tracing::warn!(%error, "retention waits, since not all consumer groups can be asked");
+impl Deleter {
+    /// Trims the logs, and starts their purges.
+    pub(super) async fn delete(&self, mut candidates: Vec<Candidate>) {
+        for _ in 0..ROUNDS_MAX {
+            if candidates.is_empty() {
+                return;
             }
-        };
-        let mut overtaking = Vec::new();
-        for (mut candidate, hold) in std::mem::take(&mut candidates).into_iter().zip(holds) {
-            let Candidate {
-                log,
-                config,
-                deletion,
-            } = &candidate;
-            // An operator may have raised the retention meanwhile.
-            if !directory
-                .borrow()
-                .topic(&log.topic)
-                .is_ok_and(|it| it.config == *config)
-            {
-                continue;
-            }
-            let unheld = if deletion.keep_until_settled {
-                deletion.start_offset
-            } else {
-                deletion.end_offset
+            // First, so that no queue gives up a record that the log keeps for another.
+            let plan = self
+                .consumer_groups
+                .plan(&deletions(&candidates))
+                .boxed()
+                .await;
+            self.narrow(&plan, &mut candidates);
+            let (queued, free): (Vec<_>, Vec<_>) = candidates
+                .into_iter()
+                .partition(|it| plan.eviction(&it.deletion).is_some());
+            let evicting = async {
+                let deletions = deletions(&queued);
+                match self.consumer_groups.evict(&plan, &deletions).boxed().await {
+                    Ok(plan) => self.trim_all(&plan, queued).await,
+                    Err(error) => {
+                        tracing::warn!(%error, "retention waits, since a queue cannot give its records up");
+                        Vec::new()
+                    }
+                }
             };
-            let end_offset = hold
-                .as_ref()
-                .map_or(unheld, |it| it.offset.min(deletion.end_offset));
-            let has_trimmed = candidate.trim(offset(end_offset)).await;
-            if deletion.keep_until_settled {
-                let start_bytes = start_bytes(log).await.unwrap_or(0);
-                *log.backlog.locked() = Backlog {
-                    checked: Some(Instant::now()),
-                    group: hold.map(|it| it.group),
-                    start_bytes,
-                };
-            } else if let Some(hold) = hold.as_ref().filter(|_| has_trimmed) {
-                overtaking.push(Deletion {
-                    end_offset,
-                    ..deletion.clone()
-                });
-                candidate.deletion.start_offset = end_offset;
-                candidates.extend(hold.is_unfinished.then_some(candidate));
-            } else if let Some(hold) =
-                hold.filter(|it| it.is_unfinished || it.offset < deletion.oversize_end_offset)
-            {
-                tracing::warn!(
-                    topic = log.topic,
-                    partition = log.number.0,
-                    consumer_group = hold.group,
-                    "retention waits for a lease or for dead letters: describe the consumer group, or trim the topic"
-                );
-            }
+            // No consumer group is overtaken in the others.
+            let (overtaken, _) = join(evicting, self.trim_all(&plan, free)).await;
+            let (deleted, unfinished): (Vec<_>, Vec<_>) = overtaken.into_iter().unzip();
+            self.consumer_groups.count_losses(&deleted).await;
+            candidates = unfinished.into_iter().flatten().collect();
         }
-        consumer_groups.count_losses(&overtaking).await;
     }
+
+    /// Decides what may be deleted without the coordinators that have not answered.
+    fn narrow(&self, plan: &Plan, candidates: &mut Vec<Candidate>) {
+        let count = candidates.len();
+        if plan.unreached().is_some() {
+            candidates.retain_mut(|it| it.narrow(!self.storage.takes_records()));
+        } else {
+            candidates.iter_mut().for_each(Candidate::note_answers);
+        }
+        let Some(error) = plan.unreached().or(plan.damaged()) else {
+            return;
+        };
+        candidates.retain(|it| !it.deletion.keep_until_settled);
+        if candidates.len() < count {
+            let partitions = count - candidates.len();
+            tracing::warn!(partitions, %error, "retention waits, since not all consumer groups can be asked");
+        }
+        if !candidates.is_empty() {
+            let partitions = candidates.len();
+            tracing::warn!(partitions, %error, "retention goes on without the consumer groups that cannot be asked: their waiting records may be lost");
+        }
+    }
+
+    async fn trim_all(&self, plan: &Plan, candidates: Vec<Candidate>) -> Vec<Overtaken> {
+        let trims =
+            stream::iter(candidates).map(|it| self.trim(plan.hold(&it.deletion), it).boxed());
+        let trimmed: Vec<_> = trims.buffer_unordered(TRIMS_AT_ONCE).collect().await;
+        trimmed.into_iter().flatten().collect()
+    }
+
+    async fn trim(&self, hold: Option<&Hold>, mut candidate: Candidate) -> Option<Overtaken> {
+        let (log, deletion) = (&candidate.log, &candidate.deletion);
+        // An operator may have raised the retention meanwhile.
+        if self.directory.borrow().topic(&log.topic).ok()?.config != candidate.config {
+            return None;
+        }
+        let unheld = if deletion.keep_until_settled {
+            deletion.start_offset
+        } else {
+            deletion.end_offset
+        };
+        let end_offset = hold.map_or(unheld, |it| it.offset.min(deletion.end_offset));
+        let has_trimmed = candidate.trim(offset(end_offset)).await;
+        if deletion.keep_until_settled {
+            let start_bytes = start_bytes(log).await.unwrap_or(0);
+            *log.backlog.locked() = Backlog {
+                checked: Some(Instant::now()),
+                group: hold.map(|it| it.group.clone()),
+                start_bytes,
+            };
+        }
+        if has_trimmed {
+            log.purge_soon();
+        }
+        let hold = hold.filter(|_| !deletion.keep_until_settled)?;
+        if has_trimmed {
+            let deleted = Deletion {
+                end_offset,
+                ..deletion.clone()
+            };
+            candidate.deletion.start_offset = end_offset;
+            return Some((deleted, hold.is_unfinished.then_some(candidate)));
+        }
+        if hold.is_unfinished || hold.offset < deletion.oversize_end_offset {
+            tracing::warn!(
+                topic = log.topic,
+                partition = log.number.0,
+                consumer_group = hold.group,
+                "retention waits for a lease or for dead letters: describe the consumer group, or trim the topic"
+            );
+        }
+        None
+    }
+
+    /// Deletes settled records whenever producers need their space.
+    pub(in crate::broker) async fn free_backlogs(self, gate: Arc<BacklogGate>) {
+        let mut pause = FILLING_INTERVAL;
+        loop {
+            gate.wanted.notified().await;
+            let (now, started) = (Arc::clone(&self.directory.borrow()), Instant::now());
+            let (mut candidates, mut starts) = (Vec::new(), Vec::new());
+            for topic in now.topics().filter(|it| it.config.keep_until_settled) {
+                let limit = topic.config.retention_bytes.unwrap_or(u64::MAX);
+                for log in logs(topic) {
+                    if log.may_lead() && is_filling(log, limit) {
+                        starts.push((log, log.bounds().log_start));
+                        candidates.extend(Candidate::settled(topic, log));
+                    }
+                }
+            }
+            self.delete(candidates).await;
+            gate.checked.notify_waiters();
+            let has_freed = starts
+                .iter()
+                .any(|(log, start)| log.bounds().log_start > *start);
+            pause = if has_freed {
+                FILLING_INTERVAL
+            } else {
+                (pause * 2).min(FILLING_INTERVAL_MAX)
+            };
+            sleep(started.elapsed().max(pause)).await;
+        }
+    }
+}
+
+fn deletions(candidates: &[Candidate]) -> Vec<Deletion> {
+    candidates.iter().map(|it| it.deletion.clone()).collect()
 }
 
 /// See [`Backlog::start_bytes`]. `None` if they are purged.
 async fn start_bytes(log: &Log) -> Option<u64> {
-    let (store, start) = (log.raft_group.store(), log.bounds().log_start);
-    let first = store.find(Search::Contains(start)).await.ok()?;
-    let before = first
-        .map_or(start, |row| row.base_offset)
-        .0
-        .checked_sub(1)?;
-    let last = store.find(Search::Contains(Offset(before))).await.ok()??;
-    (last.end_offset() <= start).then_some(last.end_bytes)
-}
-
-/// Deletes settled records whenever producers need their space.
-pub(in crate::broker) async fn free_backlogs(
-    directory: watch::Receiver<Arc<Directory>>,
-    consumer_groups: Arc<ConsumerGroups>,
-    gate: Arc<BacklogGate>,
-) {
-    let mut pause = FILLING_INTERVAL;
-    loop {
-        gate.wanted.notified().await;
-        let (now, started) = (Arc::clone(&directory.borrow()), Instant::now());
-        let mut candidates = Vec::new();
-        for topic in now.topics().filter(|it| it.config.keep_until_settled) {
-            let limit = topic.config.retention_bytes.unwrap_or(u64::MAX);
-            let filling = logs(topic)
-                .into_iter()
-                .filter(|log| log.may_lead() && is_filling(log, limit));
-            candidates.extend(filling.filter_map(|log| Candidate::settled(topic, log)));
-        }
-        let logs: Vec<_> = candidates
-            .iter()
-            .map(|it| (it.log, it.log.bounds().log_start))
-            .collect();
-        delete(&directory, &consumer_groups, candidates).await;
-        gate.checked.notify_waiters();
-        pause = (pause * 2).min(FILLING_INTERVAL_MAX);
-        for (log, start) in logs {
-            if log.bounds().log_start > start {
-                pause = FILLING_INTERVAL;
-                log.purge().await;
-            }
-        }
-        sleep(started.elapsed().max(pause)).await;
-    }
+    let first = Search::Contains(log.bounds().log_start);
+    let rows = log.raft_group.store().bracket(first).await.ok()?;
+    rows.before.map(|row| row.end_bytes)
 }

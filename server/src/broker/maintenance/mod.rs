@@ -2,6 +2,7 @@
 //! should have, deletes old records, and keeps an eye on the clock and the disk.
 
 pub(super) mod age;
+mod candidate;
 pub(super) mod deleting;
 pub(super) mod disk;
 pub(super) mod leaving;

@@ -1,20 +1,21 @@
 //! Retention: deletes the oldest batches of each partition by age and size, as its topic says. `deleting.rs` asks the consumer
-//! groups first.
+//! groups first. The check only reads offset rows: trims and purges run beside it, so that no log waits for another.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::{
     sync::watch,
+    task::JoinSet,
     time::{sleep, sleep_until},
 };
 
 use super::{
     age::AgeClock,
-    deleting::{self, Candidate},
+    candidate::Candidate,
+    deleting::{self, Deleter},
 };
 use crate::{
     broker::{
-        ConsumerGroups,
         directory::{Directory, TopicHandle},
         log::Log,
         route::Leaders,
@@ -22,7 +23,7 @@ use crate::{
     consensus::{CatalogGroup, Groups, Sleep},
     machine::topic_config::Effective,
     storage::{self, Search},
-    types::Offset,
+    types::{Offset, OffsetRow},
 };
 
 /// How often the clock is checked while nothing else changes.
@@ -68,13 +69,14 @@ struct Known {
 /// Checks for old records, and for a catalog whose log has grown, every `interval`. While all groups of this node are asleep
 /// nothing changes but the time, and until that makes a batch too old nothing is checked twice.
 pub(in crate::broker) async fn run(
-    mut directory: watch::Receiver<Arc<Directory>>,
+    deleter: Deleter,
     (raft_groups, catalog): (Groups, CatalogGroup),
     leaders: Arc<Leaders>,
-    consumer_groups: Arc<ConsumerGroups>,
     interval: Duration,
 ) {
     let clock = AgeClock::new(raft_groups.peers().clocks().clone());
+    let mut directory = deleter.directory.clone();
+    let (mut jobs, mut catalog_purge) = (JoinSet::new(), JoinSet::new());
     let mut known = None;
     let mut forgotten = 0;
     loop {
@@ -87,7 +89,10 @@ pub(in crate::broker) async fn run(
                 && known.outlook.left(&clock) > Duration::ZERO
         };
         if !known.is_some_and(is_same) {
-            let outlook = check_all(&directory, &catalog, &leaders, &consumer_groups, &clock).await;
+            let mut outlook = check_all(&now, &deleter, &clock, &mut jobs).await;
+            outlook.settled &= check_catalog(&catalog, &mut catalog_purge);
+            let view = catalog.view();
+            leaders.retain(|raft_group| view.partition_of_group(raft_group).is_some());
             let before = std::mem::replace(&mut forgotten, raft_groups.sessions_forgotten());
             if forgotten > before {
                 let sessions = forgotten - before;
@@ -127,53 +132,68 @@ async fn wait(
 }
 
 async fn check_all(
-    directories: &watch::Receiver<Arc<Directory>>,
-    catalog: &CatalogGroup,
-    leaders: &Leaders,
-    consumer_groups: &ConsumerGroups,
+    directory: &Directory,
+    deleter: &Deleter,
     clock: &AgeClock,
+    jobs: &mut JoinSet<()>,
 ) -> Outlook {
+    while jobs.try_join_next().is_some() {}
     let mut outlook = Outlook::NOTHING;
-    let directory = Arc::clone(&directories.borrow());
-    let mut candidates = Vec::new();
+    let (mut candidates, mut crowded) = (Vec::new(), Vec::new());
     for topic in directory.topics() {
-        // What the leader deletes is deleted here too, once it is applied.
         for log in deleting::logs(topic) {
+            // What the leader deletes is deleted here too, once it is applied.
+            outlook.settled &= log.check_purged();
             if log.may_lead() {
+                crowded.extend(log.raft_group.session_bytes_max().map(|_| Arc::clone(log)));
                 outlook = outlook.and(check(topic, log, clock, &mut candidates).await);
             }
         }
     }
-    outlook.settled &= candidates.is_empty();
-    deleting::delete(directories, consumer_groups, candidates).await;
-    for topic in directory.topics() {
-        for log in deleting::logs(topic) {
-            outlook.settled &= log.purge().await;
-        }
+    if !crowded.is_empty() {
+        jobs.spawn(forget_sessions(crowded));
     }
-    let view = catalog.view();
-    leaders.retain(|raft_group| view.partition_of_group(raft_group).is_some());
-    if let Err(error) = catalog.purge().await {
-        tracing::warn!(%error, "cannot delete the old log of the catalog yet");
-        outlook.settled = false;
+    if !candidates.is_empty() {
+        let deleter = deleter.clone();
+        jobs.spawn(async move { deleter.delete(candidates).await });
     }
+    outlook.settled &= jobs.is_empty();
     outlook
 }
 
-/// Adds a log to the candidates if it has records to delete.
-async fn check<'a>(
-    topic: &TopicHandle,
-    log: &'a Log,
-    clock: &AgeClock,
-    candidates: &mut Vec<Candidate<'a>>,
-) -> Outlook {
-    let mut outlook = Outlook::NOTHING;
-    if let Some(bytes_max) = log.raft_group.session_bytes_max() {
-        outlook.settled = false;
-        if let Err(error) = log.forget_sessions(bytes_max).await {
-            tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
+/// Starts a purge of the catalog's log if it has grown. Returns whether none is needed.
+fn check_catalog(catalog: &CatalogGroup, purge: &mut JoinSet<()>) -> bool {
+    let _ = purge.try_join_next();
+    if purge.is_empty() && catalog.is_purge_due() {
+        let catalog = catalog.clone();
+        purge.spawn(async move {
+            if let Err(error) = catalog.purge().await {
+                tracing::warn!(%error, "cannot delete the old log of the catalog yet");
+            }
+        });
+    }
+    purge.is_empty()
+}
+
+/// One log after the other, since each may free enough memory for the rest. After a failure, the next check starts again.
+async fn forget_sessions(logs: Vec<Arc<Log>>) {
+    for log in logs {
+        if let Some(bytes_max) = log.raft_group.session_bytes_max()
+            && let Err(error) = log.forget_sessions(bytes_max).await
+        {
+            return tracing::warn!(topic = log.topic, partition = log.number.0, %error, "producer sessions still take too much memory");
         }
     }
+}
+
+/// Adds a log to the candidates if it has records to delete.
+async fn check(
+    topic: &TopicHandle,
+    log: &Arc<Log>,
+    clock: &AgeClock,
+    candidates: &mut Vec<Candidate>,
+) -> Outlook {
+    let mut outlook = Outlook::NOTHING;
     if topic.config.keep_until_settled {
         candidates.extend(Candidate::settled(topic, log));
         return outlook;
@@ -191,7 +211,8 @@ async fn check<'a>(
     outlook
 }
 
-/// The offset of the first batch that each limit keeps: it deletes whole batches.
+/// The offset of the first batch that each limit keeps: it deletes whole batches. Batches whose offset rows are lost go with
+/// the next batch that has one, or as the newest batch of the log.
 struct Kept {
     by_age: Offset,
     by_size: Offset,
@@ -214,19 +235,26 @@ async fn first_kept(
         return Ok(kept);
     }
     let store = log.raft_group.store();
+    let after =
+        |row: Option<OffsetRow>| row.map_or(view.log_start, |row| row.end_offset().min(view.end));
     if let Some(retention_ms) = config.retention_ms {
         let opened_with = log.raft_group.opened_with();
         let now_ms = clock.now_since(opened_with.append_time_ms);
         let oldest = now_ms.saturating_sub(retention_ms);
         let raft_group = &log.raft_group;
-        let row = store
-            .find(raft_group.appended_since(oldest, now_ms))
+        let rows = store
+            .bracket(raft_group.appended_since(oldest, now_ms))
             .await?;
-        if let Some(row) = &row {
-            let appended_ms = raft_group.appended_at(row, now_ms);
+        let appended_ms = match rows.after {
+            Some(row) => raft_group.appended_at(&row, now_ms),
+            None => raft_group.last_appended_at(now_ms),
+        };
+        let mut young = after(rows.before);
+        if rows.after.is_none() && appended_ms < oldest {
+            young = view.end;
+        } else {
             kept.expires_ms = appended_ms.saturating_add(retention_ms);
         }
-        let mut young = row.map_or(view.end, |row| row.base_offset);
         if let Some(age_max) = clock.age_max()
             && young > opened_with.end
         {
@@ -241,8 +269,8 @@ async fn first_kept(
     }
     if let Some(retention_bytes) = config.retention_bytes {
         let deletable = view.end_bytes.saturating_sub(retention_bytes);
-        let row = store.find(Search::EndBytesAbove(deletable)).await?;
-        kept.by_size = row.map_or(view.end, |row| row.base_offset.min(view.end));
+        let rows = store.bracket(Search::EndBytesAbove(deletable)).await?;
+        kept.by_size = after(rows.before);
     }
     Ok(kept)
 }
