@@ -15,6 +15,7 @@ mod idle_streams;
 mod overload;
 mod receiving;
 mod requests;
+mod salvage;
 mod storage_files;
 mod successors;
 mod syncs;

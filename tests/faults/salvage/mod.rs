@@ -1,0 +1,8 @@
+//! `kelda storage`, and the proof that damage costs only what was damaged. Everything runs the real binary.
+
+mod commands;
+mod image;
+mod proof;
+mod ruins;
+mod site;
+mod workload;

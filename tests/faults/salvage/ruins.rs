@@ -1,0 +1,168 @@
+//! Salvage after more damage than a node can take.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::{
+    image::{Image, Page},
+    site::{CHECK, DAMAGED, SALVAGE, Site},
+    workload::{self, Batch, Names, images, missing, missing_batches},
+};
+
+const METADATA: [&str; 2] = ["kelda.redb", "kelda.mirror.redb"];
+
+async fn missing_after_salvage(site: &Site) -> Names {
+    let saved = site.serve("saved").await.expect("it starts");
+    missing(&saved).await.expect("it serves")
+}
+
+fn causes(report: &Value) -> Vec<&Value> {
+    let ranges = report["partitions"][0]["ranges"].as_array();
+    ranges
+        .expect("a list")
+        .iter()
+        .map(|it| &it["cause"])
+        .collect()
+}
+
+/// The pages with the offset row of a batch of partition 0, whose offset is above all indexes.
+fn offset_row<'a>(image: &'a Image, batch: &Batch) -> Vec<(&'a Page, usize)> {
+    let key = [1, batch.offsets.start].map(i64::to_be_bytes).concat();
+    let pages = image.find(&key).into_iter();
+    pages
+        .map(|it| (it, it.find(&key).expect("found")))
+        .collect()
+}
+
+#[tokio::test]
+async fn a_database_the_marker_and_the_label_may_be_ruined_or_gone_at_no_cost() {
+    const FILES: [&str; 3] = ["data/kelda.redb", "data/kelda.marker", "data/kelda.writer"];
+    for is_gone in [false, true] {
+        let site = Site::with(&images().await.killed);
+        for file in FILES.map(|it| site.path(it)) {
+            let ruined = if is_gone {
+                fs::remove_file(file)
+            } else {
+                fs::write(file, [0xa5; 9000])
+            };
+            ruined.expect("ruined");
+        }
+        let files = site.json(CHECK, DAMAGED)["files"].to_string();
+        assert!(FILES.iter().all(|it| files.contains(it)), "{files}");
+        site.run(SALVAGE, 0);
+        assert_eq!(missing_after_salvage(&site).await, Names::new());
+    }
+}
+
+#[tokio::test]
+async fn without_any_metadata_the_records_come_back_under_made_up_names() {
+    for image in [&images().await.stopped, &images().await.killed] {
+        let site = Site::with(image);
+        for file in METADATA {
+            fs::remove_file(site.path("data").join(file)).expect("deleted");
+        }
+        let report = site.json(SALVAGE, DAMAGED);
+        assert_eq!(report["catalog_damaged"], true);
+        assert_eq!(report["partitions"].as_array().map(Vec::len), Some(3));
+        assert_eq!(
+            report["partitions"][2]["log_start_offset"],
+            workload::LOG_STARTS[2]
+        );
+        let saved = site.serve("saved").await.expect("it starts");
+        for partition in 0..3 {
+            let mut batches = workload::visible(partition);
+            for it in &mut batches {
+                (it.topic, it.partition) = (format!("salvaged-{}", partition + 1), 0);
+            }
+            assert_eq!(
+                missing_batches(&saved, &batches).await.expect("it serves"),
+                Names::new()
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn databases_that_cannot_be_opened_still_tell_the_names_of_topics() {
+    let image = &images().await.stopped;
+    let site = Site::with(image);
+    let headers = image.pages.iter().filter(|it| it.at == 0);
+    for page in headers.filter(|it| METADATA.iter().any(|name| it.file.ends_with(name))) {
+        page.zero(&site.path("data"));
+    }
+    assert_eq!(causes(&site.json(SALVAGE, DAMAGED)), ["unknown_end"]);
+    assert_eq!(missing_after_salvage(&site).await, Names::new());
+}
+
+#[tokio::test]
+async fn the_offsets_in_a_lost_write_ahead_log_are_not_given_out_again() {
+    let site = Site::with(&images().await.killed);
+    fs::remove_file(site.path("data/kelda.wal")).expect("deleted");
+    assert_eq!(causes(&site.json(SALVAGE, DAMAGED)), ["unknown_end"]);
+    let (missing, batches) = (missing_after_salvage(&site).await, workload::batches());
+    assert!(missing.contains(&batches[149].name), "{missing:?}");
+    assert!(
+        !batches[..50].iter().any(|it| missing.contains(&it.name)),
+        "{missing:?}"
+    );
+}
+
+#[tokio::test]
+async fn lost_offset_rows_are_rebuilt_past_repeated_batches() {
+    let image = &images().await.stopped;
+    let site = Site::with(image);
+    for (page, _) in offset_row(image, &workload::batches()[69]) {
+        page.zero(&site.path("data"));
+    }
+    assert_eq!(causes(&site.json(CHECK, DAMAGED)), ["recoverable"]);
+    site.run(SALVAGE, 0);
+    assert_eq!(missing_after_salvage(&site).await, Names::new());
+}
+
+#[tokio::test]
+async fn after_a_lost_head_only_certain_offsets_are_rebuilt() {
+    let image = &images().await.stopped;
+    let (site, batches) = (Site::with(image), workload::batches());
+    let heads = image.find(batches[0].name.as_bytes());
+    heads.iter().for_each(|page| page.zero(&site.path("data")));
+    // Batch 69 was repeated, and the sessions that would tell which entry counts are unknown. Batch 90 fills its gap.
+    for (page, key) in [69, 90]
+        .into_iter()
+        .flat_map(|it| offset_row(image, &batches[it]))
+    {
+        page.flip(&site.path("data"), key + 15, 0);
+    }
+    assert_eq!(
+        causes(&site.json(SALVAGE, DAMAGED)),
+        ["lost", "lost", "recoverable"]
+    );
+    let mut missing = missing_after_salvage(&site).await;
+    missing.retain(|name| {
+        heads
+            .iter()
+            .all(|page| page.find(name.as_bytes()).is_none())
+    });
+    assert_eq!(missing, [batches[69].name.clone()].into());
+}
+
+#[tokio::test]
+async fn a_damaged_commit_costs_at_most_its_consumer_group() {
+    let image = &images().await.stopped;
+    let site = Site::with(image);
+    // Its first entry, which has its settings.
+    let pages = image.find(b"group-02");
+    for page in pages.iter().filter(|it| it.file == pages[0].file) {
+        page.flip(
+            &site.path("data"),
+            page.find(b"group-02").expect("found"),
+            0,
+        );
+    }
+    let report = site.json(SALVAGE, DAMAGED);
+    assert_eq!(report["consumer_groups"][0]["lost"], json!(["group-02"]));
+    assert_eq!(
+        missing_after_salvage(&site).await,
+        ["group-02".to_owned()].into()
+    );
+}
