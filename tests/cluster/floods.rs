@@ -128,7 +128,7 @@ fn old_append(from: u64) -> RaftRequest {
             }),
             previous: Some(id(0)),
             entries: vec![entry],
-            commit: None,
+            ..Default::default()
         })),
         ..Default::default()
     }

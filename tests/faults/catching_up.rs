@@ -1,7 +1,7 @@
 //! A member that copies a log over a slow network: while it lacks much it neither votes nor leads, since all that is
 //! committed would wait for it. And it is sent entries without waiting for its answers.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use kelda_proto::internal::v1::{
     BatchHeader, CatalogCommand, PartitionCommand,
@@ -60,12 +60,21 @@ pub(super) async fn keep_pulse(groups: &Groups, nodes: &[NodeId]) {
 pub(super) struct Node {
     pub(super) groups: Groups,
     pub(super) address: SocketAddr,
+    pub(super) storage: Storage,
     _server: rpc::Server,
 }
 
 pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
+    node_in(None, id, book)
+}
+
+pub(super) fn node_in(
+    directory: Option<&Path>,
+    id: NodeId,
+    book: watch::Receiver<AddressBook>,
+) -> Node {
     let config = Config {
-        data_dir: None,
+        data_dir: directory.map(Path::to_owned),
         free_floor_bytes: 0,
         tail_bytes: 1 << 20,
         cache_bytes: 1 << 20,
@@ -80,7 +89,7 @@ pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
         book,
         Arc::clone(&metrics),
     );
-    let groups = Groups::new(storage, peers);
+    let groups = Groups::new(storage.clone(), peers);
     let listener = rpc::Listener::bind(SocketAddr::from(([127, 0, 0, 1], 0)), "--port");
     let listener = listener.expect("a port");
     let address = listener.address();
@@ -100,6 +109,7 @@ pub(super) fn node(id: NodeId, book: watch::Receiver<AddressBook>) -> Node {
     Node {
         groups,
         address,
+        storage,
         _server: server.expect("started"),
     }
 }

@@ -48,7 +48,11 @@ impl SmallDisk {
 
     /// Leaves no room, as a program would that fills it.
     pub fn fill(&self) {
-        let mut file = fs::File::create(self.path.join(FILLING)).expect("created");
+        let mut file = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.path.join(FILLING))
+            .expect("created");
         for bytes in [1 << 20, 4096, 1] {
             while file.write_all(&vec![1; bytes]).is_ok() {}
         }
