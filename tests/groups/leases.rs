@@ -293,6 +293,7 @@ async fn a_queue_tells_of_records_that_were_deleted_before_they_were_settled() {
         partition: 0,
         from_offset: 2,
         to_offset: 7,
+        damaged: false,
     };
     let hello = v1::SubscribeHello {
         group: streaming.name.clone(),

@@ -319,7 +319,8 @@ async fn an_owner_is_told_of_records_that_were_deleted_before_it_read_them() {
             topic: TOPIC.to_owned(),
             partition: 0,
             from_offset: 2,
-            to_offset: 7
+            to_offset: 7,
+            damaged: false
         }
     );
 }

@@ -302,6 +302,7 @@ async fn a_start_outside_of_the_log_fails_or_goes_where_it_is_told() {
             partition: 0,
             from_offset: from,
             to_offset: to,
+            damaged: false,
         };
         assert_eq!(reader.news().await.expect("open"), Some(Event::Gap(gap)));
         if to < 4 {

@@ -12,7 +12,8 @@ use crate::{
 /// List consumer groups, sorted by name
 ///
 /// JSON: an array of objects with name, mode (log, queue or queue_by_key), topics {names, prefix}, config {lease_ms,
-/// attempts_max, retry_delay_ms, retry_delay_ms_max, window_records, breaker_percent}, member_count, paused, added_prefixes, skip_damaged.
+/// attempts_max, retry_delay_ms, retry_delay_ms_max, window_records, breaker_percent}, member_count, paused, added_prefixes,
+/// skip_damaged.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     /// List only consumer groups whose name starts with this

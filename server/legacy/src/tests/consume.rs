@@ -93,6 +93,7 @@ fn fetched_batches_have_the_old_compressions() {
         log_start_offset: 2,
         end_offset: 3,
         topic_id: 7,
+        gap: None,
     };
     let expected = old::FetchResponse {
         records: records().1,

@@ -3,6 +3,8 @@
 //! A record that the queue has made wait ages from the end of that wait, and the log keeps it meanwhile. If it must go all the
 //! same, it becomes a dead letter first. A leased record stays until it is settled. The rest of the backlog is lost.
 
+use std::ops::Range;
+
 use kelda_proto::{
     internal::v1::Deletion,
     v1::{DeadLetterReason, RecordState},
@@ -122,6 +124,16 @@ impl ConsumerGroup {
         }
         self.skip_to(id, end, RecordState::Lost);
         self.note_unread(id);
+    }
+
+    /// As [`ConsumerGroup::evict_unread`], for any number of records that cannot be read.
+    pub fn evict_damaged(&mut self, deletion: &Deletion, offsets: Range<i64>) {
+        let id = PartitionId::from(deletion);
+        let next = self.partitions.get(&id).and_then(|it| it.next());
+        if self.is_queue() && next == Some(offsets.start) {
+            let end = offsets.end.min(self.held_from(deletion));
+            self.skip_to(id, end, RecordState::Lost);
+        }
     }
 
     fn evict_record(&mut self, at: At) {

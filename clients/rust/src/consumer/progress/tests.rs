@@ -143,6 +143,7 @@ fn a_gap_moves_the_reader_either_way() {
     for to_offset in [20, 2] {
         let mut progress = started(true, vec![at(0, 7, 100)]);
         let gap = Message::Gap(ConsumeGap {
+            damaged: false,
             partition: 0,
             from_offset: 7,
             to_offset,

@@ -120,7 +120,7 @@ impl Rig {
             requests: vec![SubscribeRequest {
                 message: Some(message),
             }],
-            log_starts: Vec::new(),
+            ..GroupSubmit::default()
         };
         Ok(self.group.submit(stream, &submit)?.remove(0))
     }
@@ -134,6 +134,7 @@ impl Rig {
                 partition: 0,
                 offset,
             }],
+            damaged: Vec::new(),
         };
         self.group.submit(None, &submit).unwrap();
     }

@@ -243,6 +243,7 @@ fn any_batch() -> impl Strategy<Value = BatchHeader> {
                 max_timestamp_ms,
                 session,
                 expected_offset,
+                lost: false,
             },
         )
 }

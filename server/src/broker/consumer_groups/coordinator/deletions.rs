@@ -24,15 +24,13 @@ use crate::{
             wire::Header,
         },
     },
-    machine::consumer_group::{Eviction, Found, Outline, PartitionId, Refusal},
+    machine::consumer_group::{Eviction, Outline, PartitionId, Refusal},
 };
 
 /// How long the queues of one call may read their backlog and write dead letters.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(4);
 /// Consumer groups that work on a call at a time.
 const GROUPS_AT_ONCE: usize = 16;
-/// Damaged records that one step of an eviction passes.
-const DAMAGED_AT_ONCE: i64 = 16_384;
 
 /// One call.
 struct Round<'a> {
@@ -223,9 +221,8 @@ async fn evict(running: &Running, mut deletion: Deletion) -> Option<i64> {
                 }
                 // No reader can have these records, and the log must get rid of them.
                 Err(error) if error.is_corrupt() => running.change(|state, _| {
-                    let count = error.damaged().map_or(1, |it| it.end - from);
-                    let unknown = vec![Found::default(); count.clamp(1, DAMAGED_AT_ONCE) as usize];
-                    state.group.evict_unread(&mut deletion, from, &unknown);
+                    let end = error.damaged().map_or(from + 1, |it| it.end);
+                    state.group.evict_damaged(&deletion, from..end);
                 }),
                 Err(_) => return None,
             },
