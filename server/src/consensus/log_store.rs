@@ -9,13 +9,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
 use tokio::sync::Notify;
 
-use super::{LogId, RaftEntry, TypeConfig, Vote, encode, observer::Observer};
+use super::{LogId, RaftEntry, TypeConfig, Vote, encode, observer::Observer, stand_ins::StandIns};
 use crate::{
     storage::{self, RaftGroupState, RaftGroupStore},
     types::{LogIndex, lock::Locked as _},
@@ -47,6 +48,14 @@ pub(super) struct LogStore {
     grown: Arc<Notify>,
     snapshot: SnapshotSlot,
     observer: Observer,
+    stand_ins: Option<Arc<StandIns>>,
+}
+
+/// Who gets the entries of a read.
+#[derive(Clone, Copy)]
+enum Recipient {
+    ThisReplica,
+    OtherReplica,
 }
 
 impl LogStore {
@@ -70,7 +79,28 @@ impl LogStore {
             grown: Arc::default(),
             snapshot,
             observer,
+            stand_ins: None,
         })
+    }
+
+    /// Without them, every damaged entry fails its read.
+    pub(super) fn with_stand_ins(mut self, stand_ins: StandIns) -> Self {
+        self.stand_ins = Some(Arc::new(stand_ins));
+        self
+    }
+
+    /// Whether replication has just got no entries after this one, because the next is damaged.
+    pub(super) fn take_withheld(&self, after: Option<LogId>) -> bool {
+        let next = after.map_or(0, |id| id.index + 1);
+        self.stand_ins
+            .as_ref()
+            .is_some_and(|it| it.take_withheld(next))
+    }
+
+    fn see(&self, entry: &RaftEntry) {
+        if let Some(stand_ins) = &self.stand_ins {
+            stand_ins.see(entry);
+        }
     }
 
     fn ends(&self) -> MutexGuard<'_, Ends> {
@@ -104,17 +134,49 @@ impl LogStore {
         &self,
         from: u64,
         to: u64,
-        bytes_max: usize,
+        recipient: Recipient,
     ) -> Result<Vec<RaftEntry>, io::Error> {
         let from = from.max(self.first_index());
-        let entries = self
+        let entries = match self
             .store
-            .read(LogIndex(from), LogIndex(to), bytes_max)
-            .await?;
-        entries
-            .into_iter()
-            .map(|entry| encode::decode_entry(entry).map_err(io::Error::from))
-            .collect()
+            .read(LogIndex(from), LogIndex(to), STEP_BYTES)
+            .await
+        {
+            // Boxed, so that it does not make the tasks of every group larger.
+            Err(damage) if damage.is_corrupt() => {
+                Vec::from_iter(self.stand_in(from, recipient, damage).boxed().await?)
+            }
+            entries => entries?,
+        };
+        let decode = |entry| Ok(encode::decode_entry(entry).inspect(|entry| self.see(entry))?);
+        entries.into_iter().map(decode).collect()
+    }
+
+    /// Fails with `damage` where other replicas can heal this one. `None`: the entry is withheld from the other replica.
+    async fn stand_in(
+        &self,
+        index: u64,
+        recipient: Recipient,
+        damage: storage::Error,
+    ) -> Result<Option<storage::Entry>, io::Error> {
+        let last = self.ends().last.as_ref().map(encode::entry_id);
+        let (Some(stand_ins), Some(last)) = (&self.stand_ins, last) else {
+            return Err(damage.into());
+        };
+        if !stand_ins.is_sole_voter().await? {
+            return Err(damage.into());
+        }
+        match recipient {
+            Recipient::OtherReplica => stand_ins.for_new_replica(index, last).await,
+            Recipient::ThisReplica => {
+                let entry = stand_ins
+                    .for_this_replica(index, last)
+                    .await?
+                    .ok_or(damage)?;
+                tracing::error!(raft_group = %self.store.id(), index, "the only replica goes on past a damaged entry: kelda storage check names its records");
+                Ok(Some(entry))
+            }
+        }
     }
 }
 
@@ -135,7 +197,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         };
         let mut entries = Vec::new();
         while from < to {
-            let step = self.read(from, to, STEP_BYTES).await?;
+            let step = self.read(from, to, Recipient::ThisReplica).await?;
             let Some(last) = step.last() else { break };
             from = last.log_id.index + 1;
             entries.extend(step);
@@ -143,6 +205,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(entries)
     }
 
+    /// openraft calls this one for replication, and for nothing else.
     async fn limited_get_log_entries(
         &mut self,
         from: u64,
@@ -151,7 +214,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if from >= to {
             return Ok(Vec::new());
         }
-        self.read(from, to, STEP_BYTES).await
+        self.read(from, to, Recipient::OtherReplica).await
     }
 
     /// The last entry of each leader. openraft would search for them, at each start and in many volumes.
@@ -208,6 +271,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries: Vec<_> = entries
             .into_iter()
             .inspect(|entry| last = Some(entry.log_id))
+            .inspect(|entry| self.see(entry))
             .inspect(|entry| spans.extend(self.observer.appended(entry)))
             .map(|entry| encode::encode_entry(&entry))
             .collect();

@@ -23,6 +23,7 @@ mod quiet;
 mod room;
 mod runtime;
 mod session_memory;
+mod stand_ins;
 mod state_machine;
 #[cfg(test)]
 mod suite_tests;

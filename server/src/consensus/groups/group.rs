@@ -29,6 +29,7 @@ use crate::{
         network::Network,
         observer::Observer,
         quiet::seat::Seat,
+        stand_ins::StandIns,
         state_machine::StateMachine,
         timing::{HEARTBEAT_TIMEOUT, VOTE_TIMEOUT, WRITE_LEASE},
     },
@@ -250,6 +251,8 @@ impl Group {
         )?;
         let left = log.left();
         let partition = machine.as_partition();
+        let stand_ins = StandIns::new(home, store.clone(), state, applied, partition.is_some());
+        let log = log.with_stand_ins(stand_ins);
         let machine =
             StateMachine::new(store.clone(), machine, applied, snapshot, observer.clone());
         let config = config()

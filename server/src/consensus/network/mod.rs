@@ -57,6 +57,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 const ROOM_PAUSE: Duration = Duration::from_secs(2);
 /// Pause before a snapshot is considered again that had to be held back.
 const HELD_BACK_PAUSE: Duration = Duration::from_secs(5);
+/// Pause before an entry is read again that is withheld, see `stand_ins.rs`.
+const WITHHELD_PAUSE: Duration = Duration::from_secs(1);
 /// Committed entries that a replica must lack for its appends to go by the bulk lane.
 const FAR_BEHIND: u64 = 1000;
 
@@ -209,6 +211,14 @@ fn lane_of(append: &Append) -> Lane {
 
 impl Link for Way {
     fn send(&self, append: &Append) -> BoxFuture<'_, Answer> {
+        if append.entries.is_empty() && self.log.take_withheld(append.prev_log_id) {
+            // It has to fail: openraft purges nothing while a replication is under way.
+            let error = unreachable(&PeerError::Unreachable {
+                node: self.to,
+                detail: "its next entry is damaged".to_owned(),
+            });
+            return sleep(WITHHELD_PAUSE).map(|()| Err(error)).boxed();
+        }
         let lane = lane_of(append);
         let timeout = match lane {
             Lane::Pulse | Lane::Control => HEARTBEAT_TIMEOUT,
