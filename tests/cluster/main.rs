@@ -29,5 +29,6 @@ mod rolling;
 mod room;
 mod scrub;
 mod sessions;
+mod sole_replica;
 mod strangers;
 mod survival;

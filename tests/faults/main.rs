@@ -7,6 +7,7 @@ mod beside;
 mod cancelled;
 mod catching_up;
 mod crashes;
+mod damaged_reads;
 mod directory;
 mod disk;
 mod full_cluster;

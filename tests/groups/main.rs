@@ -4,6 +4,7 @@ mod assignment;
 mod bad_input;
 mod calls;
 mod client;
+mod damaged_records;
 mod dead_letters;
 mod keys;
 mod leases;

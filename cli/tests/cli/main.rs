@@ -17,6 +17,7 @@ mod proxy;
 mod quotas;
 mod readme;
 mod settings;
+mod skip_damaged;
 mod support;
 mod terminal;
 mod times;
