@@ -9,7 +9,7 @@ use std::{
 };
 
 use kelda_client::{Client, Notice};
-use kelda_proto::v1::{GroupPartition, GroupTopics};
+use kelda_proto::v1::{DescribeGroupResponse, GroupPartition, GroupTopics};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::Notify,
@@ -55,13 +55,13 @@ impl Consume {
         // Ctrl-C waits for commands, but not for a reader that stands still.
         let _deadline = prints.then(interrupt::listen).transpose()?;
         let (joined, signalled) = (Arc::new(Notify::new()), Notify::new());
-        let is_interrupted = Cell::new(false);
+        let (is_interrupted, outcome) = (Cell::new(false), Cell::new(Ok(())));
         let shutdown = async {
             tokio::select! {
                 // They only wait and look.
                 () = signalled.notified() => {}
                 () = closed_stdout() => {}
-                () = caught_up(client, group, topics.as_ref(), &joined), if !self.follow => {}
+                ended = caught_up(client, group, topics.as_ref(), &joined), if !self.follow => outcome.set(ended),
             }
         };
         let attempts = Attempts::new(client.groups(), group);
@@ -103,7 +103,7 @@ impl Consume {
         if is_interrupted.get() {
             return Err(Failure::new(Exit::Interrupted, "interrupted"));
         }
-        Ok(())
+        outcome.into_inner()
     }
 }
 
@@ -136,8 +136,14 @@ async fn two_signals(
     Ok(())
 }
 
-/// Waits until no record of `topics` is left for any member of the consumer group. None: all its topics.
-async fn caught_up(client: &Client, group: &str, topics: Option<&GroupTopics>, joined: &Notify) {
+/// Waits until no record of `topics` is left for any member of the consumer group. None: all its topics. Fails if
+/// damaged records keep it from getting there.
+async fn caught_up(
+    client: &Client,
+    group: &str,
+    topics: Option<&GroupTopics>,
+    joined: &Notify,
+) -> Result<(), Failure> {
     let is_done = |partition: &GroupPartition| {
         // Without lag_ms, the lag may be too low.
         let position = partition.position.as_ref();
@@ -147,14 +153,36 @@ async fn caught_up(client: &Client, group: &str, topics: Option<&GroupTopics>, j
         })
     };
     joined.notified().await;
+    let mut last_lag = None;
     loop {
         // A lasting error ends the member, too.
-        let described = client.groups().describe(group).await;
-        if described.is_ok_and(|it| it.partitions.iter().all(is_done)) {
-            return;
+        if let Ok(mut described) = client.groups().describe(group).await {
+            described.partitions.retain(|it| !is_done(it));
+            if described.partitions.is_empty() {
+                return Ok(());
+            }
+            let positions = described.partitions.iter().flat_map(|it| &it.position);
+            let lag: i64 = positions.map(|it| it.lag_records).sum();
+            // Other partitions go on first.
+            if last_lag.replace(lag) == Some(lag)
+                && let Some(message) = reached_damage(&described)
+            {
+                return Err(Failure::new(Exit::Failed, message));
+            }
         }
         sleep(LOOK_AGAIN).await;
     }
+}
+
+/// What the broker says of damaged records, once all before them in their partition are done.
+fn reached_damage(described: &DescribeGroupResponse) -> Option<String> {
+    described.throttles.iter().find_map(|throttle| {
+        let damage = throttle.damage.as_ref()?;
+        let mut positions = described.partitions.iter().flat_map(|it| &it.position);
+        let position =
+            positions.find(|it| it.topic == damage.topic && it.partition == damage.partition)?;
+        (position.offset >= damage.from_offset).then(|| throttle.message.clone())
+    })
 }
 
 /// Writes notices to standard error, and `at_join` after the first join.
