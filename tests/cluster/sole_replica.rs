@@ -1,4 +1,4 @@
-//! A partition's only replica is damaged, and then has to move.
+//! A partition's only replica is damaged, and then has to move. Its records may be skipped only while it is the only one.
 
 use kelda_proto::v1::{self, topic_service_client::TopicServiceClient};
 
@@ -7,9 +7,9 @@ use support::{
     calls,
     cluster::{
         Cluster,
-        operator::{drain, places},
+        operator::{drain, places, settled, transfer},
     },
-    connect, files,
+    connect, consume_service, files,
     rot::{damaged_range, flip_head, flip_payload},
     wait::eventually,
 };
@@ -68,7 +68,7 @@ async fn names_the_damage(cluster: &Cluster) {
 async fn moved(cluster: &Cluster) {
     eventually("it has moved, and is sound", async || {
         let place = places(cluster, 1).await?.pop()?;
-        (place.voter_ids == [2] && place.unwell.is_empty()).then_some(())
+        (place.settled && place.replica_ids == [2] && place.unwell.is_empty()).then_some(())
     })
     .await;
     assert!(!cluster[0].log().contains("ended unexpectedly"));
@@ -135,4 +135,46 @@ async fn a_move_waits_at_a_damaged_head_until_that_is_trimmed() {
         ask::produce_once(cluster[1].address(), "last").await.ok()
     });
     assert_eq!(produced.await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_skips_nothing_that_another_replica_has() {
+    let mut cluster = Cluster::start(2).await;
+    cluster.create_topic(TOPIC, 1, 2).await;
+    settled(&cluster, 0, 2).await;
+    let marked = format!("{MARK}.");
+    eventually("it is produced", async || {
+        ask::produce(cluster[0].address(), &marked).await.ok()
+    })
+    .await;
+    // It has applied the record, and so finds the damage only for a reader.
+    let lead = async |cluster: &Cluster| {
+        eventually("it leads", async || {
+            transfer(cluster, 0, TOPIC, 2).await.ok()
+        })
+        .await;
+        eventually("it serves", async || {
+            ask::end(cluster[1].address()).await.ok()
+        })
+        .await;
+    };
+    lead(&cluster).await;
+    cluster[1].terminate().await;
+    flip_payload(cluster[1].directory(), MARK);
+    cluster[1].start();
+    cluster.ready().await;
+    lead(&cluster).await;
+    let channel = connect(cluster[1].address()).await;
+    let request = v1::FetchRequest {
+        topic: TOPIC.to_owned(),
+        skip_damaged: true,
+        ..Default::default()
+    };
+    let fetched = eventually("it is read", async || {
+        consume_service(&channel).fetch(request.clone()).await.ok()
+    });
+    assert_eq!(
+        ask::values(fetched.await.into_inner()).first(),
+        Some(&marked)
+    );
 }

@@ -2,6 +2,7 @@
 //! each commit that the rows say all that the next coordinator needs.
 
 mod budget;
+mod damage;
 mod history;
 mod ledger;
 mod limits;
