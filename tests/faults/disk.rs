@@ -1,5 +1,7 @@
 //! A disk that fills up: records are refused while there is still room for the broker itself, everything else goes
-//! on, and if the disk is full after all the node lives on, and loses nothing that it has acknowledged.
+//! on, and without a floor the process ends without having lost what it acknowledged.
+
+use std::{fs, path::Path};
 
 use kelda_proto::{
     payload,
@@ -215,33 +217,41 @@ async fn a_disk_that_fills_up_is_never_full_and_has_room_again_once_records_are_
     panics::assert_none();
 }
 
+/// Copies a data directory to a disk with more room.
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("created");
+    for file in fs::read_dir(from).expect("listed") {
+        let file = file.expect("a file");
+        fs::copy(file.path(), to.join(file.file_name())).expect("copied");
+    }
+}
+
 #[tokio::test]
 #[ignore = "needs root: make test-all"]
-async fn without_a_floor_a_node_fills_its_disk_restarts_and_takes_a_trim() {
-    let Some(disk) = SmallDisk::mount(64 * MIB) else {
+async fn without_a_floor_a_full_disk_ends_the_process_and_what_was_acknowledged_is_there() {
+    let Some(disk) = SmallDisk::mount(16 * MIB) else {
         return;
     };
-    let config = || Config {
-        free_floor_bytes: 0,
-        ..config(Some(&disk.data_dir()))
+    let Start::Serves(process) = process::start(&disk.data_dir(), 0).await else {
+        panic!("it must start");
     };
-    let node = TestNode::start(config()).await;
-    node.create_topic(TOPIC, 1).await;
-    let (acknowledged, status) = fill(&node.channel, 2000).await;
-    assert_disk_full(&status);
+    let create = v1::CreateTopicRequest {
+        name: TOPIC.to_owned(),
+        ..Default::default()
+    };
+    let mut topics = v1::topic_service_client::TopicServiceClient::new(process.channel.clone());
+    topics.create_topic(create).await.expect("created");
+    let (acknowledged, status) = fill(&process.channel, 2000).await;
+    println!("{acknowledged} acknowledged, then {status:?}");
     assert!(acknowledged > 10, "only {acknowledged}");
-    let node = node.restart(config()).await;
+    // What the client library says about a connection that has ended, not the broker.
+    assert!(status.details().is_empty(), "{status:?}");
+    let ended = process.end().await;
+    assert!(ended.by_storage(), "{ended:?}");
+    let larger = tempfile::tempdir().expect("a directory");
+    copy(&disk.data_dir(), larger.path());
+    let node = TestNode::start(config(Some(larger.path()))).await;
     assert_filled(&node, 0, acknowledged).await;
-    let trim = v1::DeleteRecordsRequest {
-        topic: TOPIC.to_owned(),
-        partitions: vec![v1::PartitionTrim::all(0)],
-        topic_id: None,
-    };
-    node.topics().delete_records(trim).await.expect("deleted");
-    eventually("there is room again", async || {
-        node.produce().produce(orders::good()).await.ok()
-    })
-    .await;
     node.node.shutdown().await;
     panics::assert_none();
 }

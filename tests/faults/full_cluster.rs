@@ -1,6 +1,6 @@
 //! Trims and deletions succeed however many disks of a cluster are full, and the nodes recover by themselves.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use kelda_proto::v1::{self, ErrorReason, topic_service_client::TopicServiceClient};
 use tonic::transport::Channel;
@@ -29,22 +29,22 @@ const FLAGS: [&str; 6] = [
     "1h",
 ];
 
-/// Makes the first node the leader, and returns a channel to it.
-async fn lead_from_first(cluster: &Cluster) -> Channel {
-    let first = cluster.ids().await[0];
-    eventually("the first node leads", async || {
-        let _ = transfer(cluster, 0, TOPIC, first).await;
-        (places(cluster, 0).await?.first()?.leader_id == Some(first)).then_some(())
+/// Makes a node the leader, and returns a channel to it.
+async fn lead_from(cluster: &Cluster, at: usize) -> Channel {
+    let node = cluster.ids().await[at];
+    eventually("the node leads", async || {
+        let _ = transfer(cluster, 0, TOPIC, node).await;
+        (places(cluster, 0).await?.first()?.leader_id == Some(node)).then_some(())
     })
     .await;
-    channel(cluster[0].address())
+    channel(cluster[at].address())
 }
 
 /// Creates the topic with 100 records of 100 kB, which all replicas have.
 async fn load(cluster: &Cluster) -> Channel {
     cluster.create_topic(TOPIC, 1, 3).await;
     settled(cluster, 0, 3).await;
-    let first = lead_from_first(cluster).await;
+    let first = lead_from(cluster, 0).await;
     for _ in 0..100 {
         takes(&first).await;
     }
@@ -59,13 +59,11 @@ async fn takes(channel: &Channel) {
     .await;
 }
 
+/// Only a replica that has all records can lead.
 async fn in_sync(cluster: &Cluster) {
-    eventually("all replicas have all records", async || {
-        let replicas = cluster.topic(0, TOPIC).await.partitions.pop()?.replicas;
-        let synced = replicas.iter().filter(|it| it.behind_bytes == Some(0));
-        (synced.count() == 3).then_some(())
-    })
-    .await;
+    for at in [2, 1, 0] {
+        lead_from(cluster, at).await;
+    }
 }
 
 async fn trim(channel: &Channel, before: i64) {
@@ -97,7 +95,7 @@ async fn followers_below_the_floor_hear_and_commit_a_trim_behind_records() {
     cluster[2].kill();
     start(&mut cluster, 2, true);
     cluster.ready().await;
-    let first = lead_from_first(&cluster).await;
+    let first = lead_from(&cluster, 0).await;
     takes(&first).await;
     trim(&first, 60).await;
     shrinks(cluster[2].directory(), 8 * MIB).await;
@@ -144,19 +142,13 @@ async fn a_cluster_restarts_on_full_disks_and_recovers_by_a_trim_and_a_deletion(
     }
     let commit = async || queue::commit(&first, "readers", &[300]).await;
     eventually("a commit", async || commit().await.ok()).await;
-    // The first commits release the reserves, and the other program takes those, too.
-    eventually("commits are refused", async || {
-        disks.iter().for_each(SmallDisk::fill);
-        let _ = queue::commit(&first, "readers", &[299]).await;
-        commit()
-            .await
-            .err()?
-            .message()
-            .contains(FLOOR)
-            .then_some(())
-    })
-    .await;
-    cluster.nodes().iter_mut().for_each(|node| node.kill());
+    in_sync(&cluster).await;
+    // As if the nodes had used most of their reserves, and another program had taken that space.
+    for node in cluster.nodes() {
+        node.kill();
+        fs::remove_file(node.directory().join("kelda.reserve")).expect("deleted");
+        fs::write(node.directory().join("kelda.spare"), vec![0; 400 << 10]).expect("written");
+    }
     disks.iter().for_each(SmallDisk::fill);
     cluster.nodes().iter_mut().for_each(|node| node.start());
     cluster.ready().await;
@@ -171,6 +163,11 @@ async fn a_cluster_restarts_on_full_disks_and_recovers_by_a_trim_and_a_deletion(
         tonic::Code::ResourceExhausted,
         ErrorReason::DiskFull,
     );
+    eventually("commits are refused", async || {
+        let refused = commit().await.expect_err("there is no room");
+        refused.message().contains(FLOOR).then_some(())
+    })
+    .await;
 
     trim(&first, 200).await;
     takes(&first).await;

@@ -14,8 +14,9 @@ use crate::{
     types::{CATALOG_GROUP, NodeId},
 };
 
-/// A full disk takes no further entries for a majority after so many bytes.
-const OVERDRAFT_BYTES: u64 = 4 << 20;
+/// A full disk takes no further entries for a majority after this part of the floor, or so many bytes: its reserve is small.
+const OVERDRAFT_PART: u64 = 32;
+const OVERDRAFT_BYTES_MAX: u64 = 8 << 20;
 /// A replica that catches up for a majority leaves this part of the floor free.
 const FLOOR_PART: u64 = 4;
 
@@ -24,7 +25,12 @@ impl Groups {
     pub fn full_disk(&self) -> Option<Status> {
         // A storage that has failed says so to the group.
         let status = self.storage.free_space().ok();
-        status.filter(|_| self.storage.is_full())
+        status.filter(|_| self.is_full())
+    }
+
+    /// The first question costs no system call.
+    fn is_full(&self) -> bool {
+        !self.storage.takes_records() && self.storage.is_full()
     }
 
     /// That of a partition frees space, and that of the catalog may.
@@ -45,7 +51,7 @@ impl Groups {
         let Ok(status) = self.storage.free_space() else {
             return true;
         };
-        let is_full = self.storage.is_full();
+        let is_full = self.is_full();
         if !is_full {
             self.overdraft_bytes.store(0, Relaxed);
         }
@@ -93,9 +99,10 @@ impl Groups {
         }) {
             return false;
         }
-        let is_full = self.storage.is_full();
+        let is_full = self.is_full();
         if last >= append.leader_commit.map(|id| id.index) {
-            return !is_full || self.overdraft_bytes.fetch_add(bytes, Relaxed) < OVERDRAFT_BYTES;
+            let bytes_max = (status.floor_bytes / OVERDRAFT_PART).min(OVERDRAFT_BYTES_MAX);
+            return !is_full || self.overdraft_bytes.fetch_add(bytes, Relaxed) <= bytes_max;
         }
         // It may lack gigabytes. A majority has them, and takes the rest, unless some of it is silent.
         !is_full

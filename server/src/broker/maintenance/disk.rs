@@ -21,7 +21,7 @@ pub(in crate::broker) async fn watch(
     let mut is_short = storage.is_short();
     loop {
         let is_full = raft_groups.full_disk().is_some();
-        let short = *is_short.borrow_and_update() || is_full;
+        let short = *is_short.borrow_and_update();
         let rooms = raft_groups.peers().rooms();
         rooms.note(raft_groups.node(), short);
         rooms.note_full(raft_groups.node(), is_full);

@@ -20,7 +20,7 @@ use crate::{
         log::Log,
         route::Leaders,
     },
-    consensus::{CatalogGroup, Groups, Sleep},
+    consensus::{CatalogGroup, Groups, PartitionView, Sleep},
     machine::topic_config::Effective,
     storage::{self, Search},
     types::{Offset, OffsetRow},
@@ -234,23 +234,18 @@ async fn first_kept(
     if view.log_start == view.end {
         return Ok(kept);
     }
-    let store = log.raft_group.store();
-    let after =
-        |row: Option<OffsetRow>| row.map_or(view.log_start, |row| row.end_offset().min(view.end));
     if let Some(retention_ms) = config.retention_ms {
         let opened_with = log.raft_group.opened_with();
         let now_ms = clock.now_since(opened_with.append_time_ms);
         let oldest = now_ms.saturating_sub(retention_ms);
         let raft_group = &log.raft_group;
-        let rows = store
-            .bracket(raft_group.appended_since(oldest, now_ms))
-            .await?;
-        let appended_ms = match rows.after {
+        let (mut young, row) =
+            first_match(log, &view, raft_group.appended_since(oldest, now_ms)).await?;
+        let appended_ms = match row {
             Some(row) => raft_group.appended_at(&row, now_ms),
             None => raft_group.last_appended_at(now_ms),
         };
-        let mut young = after(rows.before);
-        if rows.after.is_none() && appended_ms < oldest {
+        if row.is_none() && appended_ms < oldest {
             young = view.end;
         } else {
             kept.expires_ms = appended_ms.saturating_add(retention_ms);
@@ -265,12 +260,32 @@ async fn first_kept(
                 kept.expires_ms = now_ms.saturating_add(left_ms);
             }
         }
-        kept.by_age = young.min(view.end);
+        kept.by_age = young;
     }
     if let Some(retention_bytes) = config.retention_bytes {
         let deletable = view.end_bytes.saturating_sub(retention_bytes);
-        let rows = store.bracket(Search::EndBytesAbove(deletable)).await?;
-        kept.by_size = after(rows.before);
+        (kept.by_size, _) = first_match(log, &view, Search::EndBytesAbove(deletable)).await?;
     }
     Ok(kept)
+}
+
+/// The offset of the first batch that may match, and the first readable row that does.
+async fn first_match(
+    log: &Log,
+    view: &PartitionView,
+    search: Search,
+) -> Result<(Offset, Option<OffsetRow>), storage::Error> {
+    let store = log.raft_group.store();
+    let (offset, row) = match store.find(search).await {
+        Ok(row) => (row.map_or(view.end, |row| row.base_offset), row),
+        Err(error) if error.is_corrupt() => {
+            let rows = store.bracket(search).await?;
+            (
+                rows.before.map_or(view.log_start, |row| row.end_offset()),
+                rows.after,
+            )
+        }
+        Err(error) => return Err(error),
+    };
+    Ok((offset.min(view.end), row))
 }

@@ -76,9 +76,9 @@ impl Capacity {
             detail: error.to_string(),
         })?;
         let floor_bytes = (status.floor_bytes / 2).min(DEAD_LETTER_FLOOR_MAX);
-        let has_room =
-            self.storage.takes_records() || has_dead_letters && status.free_bytes >= floor_bytes;
-        if !has_room || self.storage.is_full() {
+        let has_room = self.storage.takes_records()
+            || has_dead_letters && status.free_bytes >= floor_bytes && !self.storage.is_full();
+        if !has_room {
             return Err(space::disk_full(status));
         }
         let rooms = self.raft_groups.peers().rooms();
