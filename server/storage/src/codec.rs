@@ -215,6 +215,16 @@ pub fn decode_head(
     })
 }
 
+/// The id in the fixed fields of an entry. It can be read without the chunks, which the checksum may need.
+pub(super) fn unverified_id(index: LogIndex, front: &[u8]) -> Option<EntryId> {
+    let fields = front.get(..FIXED_BYTES)?;
+    Some(EntryId {
+        term: u64_at(fields, 20),
+        leader: NodeId(u64_at(fields, 28)),
+        index,
+    })
+}
+
 /// Decodes and verifies a whole entry. Its header and parts are slices of `encoded`.
 pub fn decode_entry(
     group: RaftGroupId,

@@ -30,7 +30,7 @@ impl fmt::Display for Damage {
 }
 /// What to do about stored bytes that are wrong. Never go back to a copy where others have replicas: the node would have
 /// forgotten what it promised them.
-pub const RECOVERY: &str = "if other nodes have replicas, empty the data directory and join again with --seeds; a cluster of one node can only restore the data directory from a copy, and loses all later records";
+pub const RECOVERY: &str = "keep the data directory: `kelda storage check` shows what is damaged, and `kelda storage salvage` saves all that can be read. If other nodes have replicas of all its partitions, the node can also join again with an empty --data-dir and --seeds; see docs/recovery.md";
 
 /// Why an operation on an open storage failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -53,7 +53,7 @@ pub enum Error {
     /// A file cannot be opened until others are closed.
     #[error("the process has too many open files: raise ulimit -n, or lower --connections-max")]
     NoDescriptor,
-    /// After a crash, the volume that the group wrote to last was damaged.
+    /// A node of format 6 found after a crash that the volume that the group wrote to last was damaged.
     #[error("the last writes of Raft group {0} are lost: their volume was damaged")]
     Lost(RaftGroupId),
     /// An entry, or a piece of it, is not there.
@@ -136,6 +136,14 @@ impl Error {
         }
     }
 
+    pub(super) fn failed(error: io::Error) -> Error {
+        Error::Failed(Arc::new(error))
+    }
+
+    pub(super) fn is_out_of_space(&self) -> bool {
+        matches!(self, Error::Failed(source) if crate::reserve::is_out_of_space(source))
+    }
+
     pub(super) fn unreadable(error: io::Error) -> Error {
         match error.kind() {
             io::ErrorKind::UnexpectedEof => Error::damaged("the file is shorter than it should be"),
@@ -195,7 +203,7 @@ pub enum OpenError {
         path: PathBuf,
     },
     /// The file is no database of Kelda.
-    #[error("{} is not a Kelda database: choose another --data-dir", path.display())]
+    #[error("{} is not a Kelda database: if it was one, `kelda storage salvage` saves all that can be read; otherwise choose another --data-dir", path.display())]
     NotADatabase {
         /// The file.
         path: PathBuf,
@@ -212,9 +220,20 @@ pub enum OpenError {
         /// What was found.
         detail: String,
     },
+    /// A file is missing, unreadable or foreign. Nothing was changed, since that may pass.
+    #[error(
+        "{} {problem}. Nothing was changed: check the disk and its mount, put the right file back, and start again. If that does not help, `kelda storage check` shows what it costs, `kelda storage salvage` saves the rest, and --allow-damaged-storage starts with what can be read; see docs/recovery.md",
+        path.display()
+    )]
+    Unusable {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        problem: crate::Problem,
+    },
     /// Written in a format that no release had.
     #[error(
-        "{} has format version {found}, but this program reads {supported} and has no upgrade for it: choose an empty --data-dir, or read it with the kelda that wrote it",
+        "{} has format version {found}, but this program reads {supported} and has no upgrade for it: read it with the kelda that wrote it, or choose another --data-dir",
         path.display()
     )]
     OlderFormat {
@@ -281,7 +300,7 @@ pub enum OpenError {
     },
     /// The files of a writer are not where they were.
     #[error(
-        "a storage writer's data is not in {}: give every --data-dir of this node's first start, in the same order and no others, and check that their disks are mounted. To change the disks, or if data is lost, replace this node by a new one",
+        "a storage writer's data is not in {}: give every --data-dir of this node's first start, in the same order and no others, and check that their disks are mounted. If data is lost, `kelda storage salvage` saves the rest. To change the disks, replace this node by a new one",
         path.display()
     )]
     WriterMissing {
@@ -290,7 +309,7 @@ pub enum OpenError {
     },
     /// They are older than those of the other writers.
     #[error(
-        "{} is an old copy: the node's other directories are newer. Restore all of them from the same moment, or replace this node by a new one",
+        "{} is an old copy: the node's other directories are newer. Restore all of them from the same moment, save their records with `kelda storage salvage`, or replace this node by a new one",
         path.display()
     )]
     WriterBehind {

@@ -157,6 +157,14 @@ impl Storage {
         !*self.free_space.short.borrow()
     }
 
+    /// Whether a disk has so little left, reserves included, that it must be kept for votes, trims and deletions. Blocks for a
+    /// moment.
+    pub fn is_full(&self) -> bool {
+        self.handles
+            .iter()
+            .any(|handle| handle.shared.backend.is_full())
+    }
+
     /// Whether the last check found the disk below its floor.
     pub fn is_short(&self) -> watch::Receiver<bool> {
         self.free_space.short.subscribe()

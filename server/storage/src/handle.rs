@@ -60,12 +60,18 @@ impl Shared {
                 group.with(Tail::assume_pending);
             }
             if let Some(damage) = before.and_then(|group| group.damage_now()) {
-                group.note(damage);
+                group.note(&damage);
             }
             let group = Arc::new(group);
             open.insert(id, group.clone());
             group
         })
+    }
+
+    /// Lets the writer end, also if it waits for disk space.
+    fn close(&self) {
+        self.queue.close(Error::Closed);
+        self.backend.stop_waiting();
     }
 
     /// Ends storage after a disk error: notifies the process once, then every operation in the queue. Returns the error
@@ -102,7 +108,7 @@ struct RaftGroups {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.shared.queue.close(Error::Closed);
+        self.shared.close();
     }
 }
 
@@ -297,7 +303,7 @@ impl Handle {
         if self.closed.swap(true, Ordering::AcqRel) {
             return Err(Error::Closed);
         }
-        self.shared.queue.close(Error::Closed);
+        self.shared.close();
         let joined = tokio::task::spawn_blocking(move || guarded(|| self.join()));
         joined.await.unwrap_or(Err(Error::Closed))
     }

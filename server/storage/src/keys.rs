@@ -62,14 +62,17 @@ pub(super) enum Table {
     Format = 6,
     /// `(volume u64)` -> how much of the volume is still needed.
     Volumes = 7,
-    /// `(place u64)` -> nothing: the place has written to the active volume.
+    /// Only in format 6.
     Dirty = 8,
-    /// `(commit sequence number u64)` -> the rows that a transaction changed.
+    /// Only in format 6.
     Journal = 9,
+    /// `(place u64, index u64)` -> a copy of the head of an entry with parts, until its offset rows are stored. Without it,
+    /// damage to the entry would hide how many offsets it has taken.
+    Unapplied = 10,
 }
 
 impl Table {
-    pub(super) const COUNT: usize = 10;
+    pub(super) const COUNT: usize = 11;
 
     /// The tables of the metadata database, in order of their numbers.
     pub(super) const METADATA: [Table; 9] = [
@@ -81,21 +84,21 @@ impl Table {
         Table::Extents,
         Table::Format,
         Table::Volumes,
-        Table::Dirty,
+        Table::Unapplied,
     ];
 
-    /// The tables of a volume.
-    pub(super) const VOLUME: [Table; 4] =
-        [Table::Heads, Table::Chunks, Table::Offsets, Table::Journal];
+    /// The tables of the logs.
+    pub(super) const LOGS: [Table; 3] = [Table::Heads, Table::Chunks, Table::Offsets];
 
     /// The tables with the rows of groups.
-    pub(super) const OF_PLACES: [Table; 6] = [
+    pub(super) const OF_PLACES: [Table; 7] = [
         Table::Heads,
         Table::Chunks,
         Table::Offsets,
         Table::State,
         Table::Meta,
         Table::Extents,
+        Table::Unapplied,
     ];
 
     /// The place of a row that belongs in a volume. The catalog's log does not: a node cannot do without it.
@@ -117,6 +120,7 @@ impl Table {
             Table::Volumes => "volumes",
             Table::Dirty => "dirty",
             Table::Journal => "journal",
+            Table::Unapplied => "unapplied",
         }
     }
 }
@@ -137,7 +141,7 @@ pub(super) enum Meta {
     Applied = 5,
     /// Number and combined checksum of the group's rows in [`Table::State`].
     StateDigest = 6,
-    /// The volume with which the group lost what it wrote last.
+    /// The volume with which the group lost what it wrote last. Only format 6 wrote this.
     Lost = 7,
     /// Number and combined checksum of the keys of the group's rows in [`Table::Extents`].
     ExtentDigest = 8,
@@ -168,8 +172,12 @@ pub(super) const FORMAT_KEY: &[u8] = b"version";
 pub(super) const COMMIT_SEQUENCES_KEY: &[u8] = b"ages";
 /// Key of the census of [`Table::Meta`] in [`Table::Format`].
 pub(super) const CENSUS_KEY: &[u8] = b"census";
-/// Key of the last checkpoint and the open volumes in [`Table::Format`].
+/// Key of the last checkpoint and the id of the storage in [`Table::Format`].
 pub(super) const LEDGER_KEY: &[u8] = b"ledger";
+/// Key of the number of the newest volume in [`Table::Format`].
+pub(super) const NEWEST_KEY: &[u8] = b"newest";
+/// Key in [`Table::Format`] of a volume: the weight of all rows that were written to it.
+pub(super) const WRITTEN_KEY: &[u8] = b"written";
 /// Key of the sealed row in [`Table::Format`] in which the server keeps its notes about other nodes.
 pub(super) const NOTES_KEY: &[u8] = b"notes";
 
@@ -291,9 +299,10 @@ mod tests {
     }
 
     #[test]
-    fn table_numbers_are_their_places() {
-        for (place, table) in Table::METADATA.iter().enumerate() {
-            assert_eq!(*table as usize, place);
-        }
+    fn tables_keep_their_numbers() {
+        assert_eq!(
+            Table::METADATA.map(|table| table as u8),
+            [0, 1, 2, 3, 4, 5, 6, 7, 10]
+        );
     }
 }

@@ -4,10 +4,9 @@
 //! value of 65,536 bytes takes 128 KiB. So an entry is cut into *chunks* that fill such a leaf to at least 7/8, and
 //! what is left stays with the entry's head, in a row that shares its leaf with its neighbours.
 
+use super::directory::PAGE_BYTES;
 use super::keys::CHUNK_KEY_BYTES;
 
-/// Smallest leaf of redb.
-const PAGE_BYTES: usize = 4096;
 /// What redb adds to the one row of a leaf: four bytes for the leaf, four for each end of key and value.
 const LEAF_OVERHEAD: usize = 12;
 /// Largest leaf that a chunk fills: `PAGE_BYTES << CHUNK_ORDER_MAX`.

@@ -4,12 +4,14 @@ use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::backend::{Backend, COMMIT_MARKER_FILE, Engine, METADATA_FILE};
+use super::backend::{Backend, COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE, WAL_FILE};
 use super::directory::{Directory, Files, Memory};
+use super::findings::Findings;
 use super::founder::{FOUNDER_FILE, FOUNDER_TEMPORARY};
-use super::marker::{MARKER_FILE, MARKER_TEMPORARY, check_format, private, read_marker, remove};
-use super::reserve::{RESERVE_FILE, Reserve, disk_bytes, free_bytes};
+use super::marker::{MARKER_FILE, MARKER_TEMPORARY, check_format, private, read_marker};
+use super::reserve::{RESERVE_FILE, SPARE_FILE, disk_bytes, free_bytes};
 use super::token::{TOKEN_FILE, TOKEN_TEMPORARY};
 use super::types::{Config, Status};
 use super::writers::{LABEL_FILE, LABEL_TEMPORARY};
@@ -17,10 +19,12 @@ use super::{Error, OpenError};
 
 /// The metadata database until it is complete, so that a crash while it is made leaves nothing half-made behind.
 const METADATA_TEMPORARY: &str = "kelda.redb.new";
-/// Locked by the process that works here. redb locks its file too, but only once there is one.
+/// Locked by the process that works here.
 pub(super) const LOCK_FILE: &str = "kelda.lock";
 /// What a data directory may hold before it is ours: file systems put the last one there.
-const OWN_FILES: [&str; 14] = [
+const OWN_FILES: [&str; 16] = [
+    WAL_FILE,
+    SPARE_FILE,
     METADATA_FILE,
     METADATA_TEMPORARY,
     COMMIT_MARKER_FILE,
@@ -39,7 +43,7 @@ const OWN_FILES: [&str; 14] = [
 /// Records are for nobody but the node.
 const DIRECTORY_MODE: u32 = 0o700;
 /// First bytes of every redb file.
-const MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
+pub(super) const MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
 /// The part of its disk that a volume takes at most: it may be dead, and is copied before its space is freed.
 const DISK_PART: u64 = 64;
 /// The same in memory, where redb doubles a file whenever it is full.
@@ -55,7 +59,7 @@ pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
     let Some(dir) = &config.data_dir else {
         let config = with_volumes_of(config, MEMORY_VOLUME_BYTES_MAX);
         return Ok(Opened {
-            engine: open_on(Box::new(Memory::default()), &config)?,
+            engine: open_on(Arc::new(Memory::default()), &config)?,
             lock: None,
         });
     };
@@ -68,39 +72,41 @@ pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
     if let Some(marker) = &marker {
         check_format(marker.format_version, &dir.join(MARKER_FILE))?;
     }
-    let path = dir.join(METADATA_FILE);
-    let exists = path.try_exists().map_err(io)?;
-    if marker.is_none() && !exists && holds_foreign_files(dir).map_err(io)? {
-        return Err(OpenError::ForeignDirectory { path: dir.clone() });
-    }
-    if marker.is_none() && !exists {
+    let is_new = || Ok(marker.is_none() && !holds_data(dir).map_err(io)?);
+    if is_new()? {
+        if holds_foreign_files(dir).map_err(io)? {
+            return Err(OpenError::ForeignDirectory { path: dir.clone() });
+        }
         close_to_others(dir);
     }
     let lock = lock(dir)?;
-    if let Some(mut reserve) = Reserve::of(config) {
-        // Opening writes too.
-        reserve.has_free_space_for(0);
-    }
-    // Some file systems say 0.
-    let disk = disk_bytes(dir).ok().filter(|bytes| *bytes > 0);
-    let config = with_volumes_of(config, disk.unwrap_or(u64::MAX) / DISK_PART);
-    let files = Box::new(Files::new(dir).map_err(io)?);
+    let config = fitted_to_disk(config, dir);
+    let files = Arc::new(Files::new(dir).map_err(io)?);
     // Asked again, now that nobody else can make one.
-    let engine = if path.try_exists().map_err(io)? {
-        check_magic(&path)?;
-        open_on(files, &config)?
-    } else if marker.is_some() {
-        return Err(OpenError::Corrupt {
-            path,
-            detail: "the marker exists, but the database is missing".to_owned(),
-        });
-    } else {
-        create(dir, files, &config)?
-    };
+    if is_new()? {
+        create(dir, files.clone(), &config)?;
+    } else if marker.is_none()
+        && !dir.join(MIRROR_FILE).exists()
+        && dir.join(METADATA_FILE).exists()
+    {
+        check_magic(&dir.join(METADATA_FILE))?;
+    }
     Ok(Opened {
-        engine,
+        engine: start(files, &config)?,
         lock: Some(lock),
     })
+}
+
+/// Whether a storage was ever made here. The mirror and the label come after the metadata database.
+fn holds_data(dir: &Path) -> io::Result<bool> {
+    let exists = |name| dir.join(name).try_exists();
+    Ok(exists(METADATA_FILE)? || exists(MIRROR_FILE)? || exists(LABEL_FILE)?)
+}
+
+pub(super) fn fitted_to_disk(config: &Config, dir: &Path) -> Config {
+    // Some file systems say 0.
+    let disk = disk_bytes(dir).ok().filter(|bytes| *bytes > 0);
+    with_volumes_of(config, disk.unwrap_or(u64::MAX) / DISK_PART)
 }
 
 fn with_volumes_of(config: &Config, bytes_max: u64) -> Config {
@@ -111,18 +117,26 @@ fn with_volumes_of(config: &Config, bytes_max: u64) -> Config {
 }
 
 /// Opens the storage in these files, or creates it if there are none.
-pub(super) fn open_on(directory: Box<dyn Directory>, config: &Config) -> Result<Engine, OpenError> {
-    let path = shown_path(config);
-    let metadata = directory
-        .open(METADATA_FILE)
-        .or_else(|error| match error.kind() {
-            io::ErrorKind::NotFound => directory.create(METADATA_FILE),
-            _ => Err(error),
-        });
-    match metadata {
-        Ok(metadata) => Engine::start(directory, metadata, config, &path),
-        Err(source) => Err(OpenError::Io { path, source }),
+pub(super) fn open_on(directory: Arc<dyn Directory>, config: &Config) -> Result<Engine, OpenError> {
+    let is_missing = |name: &&str| {
+        directory
+            .size(name)
+            .is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+    };
+    if [METADATA_FILE, MIRROR_FILE].iter().all(is_missing) {
+        let made = Engine::create(directory.clone(), METADATA_FILE, config);
+        made.map_err(|error| Findings::new(config).refusal(METADATA_FILE, error))?;
     }
+    start(directory, config)
+}
+
+fn start(directory: Arc<dyn Directory>, config: &Config) -> Result<Engine, OpenError> {
+    let engine = Engine::start(directory, config, Findings::new(config))?;
+    for finding in engine.backend().findings(config) {
+        let (file, problem) = (finding.path.display(), finding.problem);
+        tracing::warn!(%file, %problem, "this node starts although a storage file is not sound");
+    }
+    Ok(engine)
 }
 
 /// Path of the database for messages.
@@ -236,16 +250,14 @@ pub(super) fn check_magic(path: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn create(dir: &Path, files: Box<Files>, config: &Config) -> Result<Engine, OpenError> {
+fn create(dir: &Path, files: Arc<Files>, config: &Config) -> Result<(), OpenError> {
     let (temporary, path) = (dir.join(METADATA_TEMPORARY), dir.join(METADATA_FILE));
     let io = |source| OpenError::Io {
         path: temporary.clone(),
         source,
     };
-    remove(&temporary)?;
-    let metadata = files.create(METADATA_TEMPORARY).map_err(io)?;
-    let engine = Engine::start(files, metadata, config, &path)?;
+    let made = Engine::create(files, METADATA_TEMPORARY, config);
+    made.map_err(|error| Findings::new(config).refusal(METADATA_TEMPORARY, error))?;
     fs::rename(&temporary, path).map_err(io)?;
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(io)?;
-    Ok(engine)
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(io)
 }

@@ -10,7 +10,9 @@ use super::codec::{self, ENTRY_BYTES_MAX};
 use super::handle::Handle;
 use super::queue::Change;
 use super::tail::{Batches, RaftGroup, Source, weight};
-use super::types::{Applied, BatchRead, Done, Entry, EntryHead, EntryId, RaftGroupState, Search};
+use super::types::{
+    Applied, BatchRead, Bracket, Done, Entry, EntryHead, EntryId, RaftGroupState, Search,
+};
 use super::{Error, reader};
 
 /// Bytes read from the disk in one go: the writer waits for the reads under way before it seals or deletes a volume.
@@ -20,7 +22,7 @@ const STEP_BYTES: usize = 4 << 20;
 #[derive(Clone)]
 pub struct RaftGroupStore {
     handle: Arc<Handle>,
-    group: Arc<RaftGroup>,
+    pub(super) group: Arc<RaftGroup>,
 }
 
 impl RaftGroupStore {
@@ -153,7 +155,10 @@ impl RaftGroupStore {
     ) -> Result<(), Error> {
         self.check()?;
         let bytes = match &change {
-            Change::Install { applied, .. } => applied.bytes(),
+            Change::Install {
+                applied, snapshot, ..
+            } => applied.bytes() + snapshot.len(),
+            Change::Purge { snapshot, .. } => snapshot.len(),
             _ => 0,
         };
         let target = Some((self.group.clone(), change));
@@ -339,7 +344,16 @@ impl RaftGroupStore {
         Ok(found)
     }
 
-    /// The first offset row that matches.
+    /// The readable offset rows around the first that matches, everything submitted before included. Damage in a volume does
+    /// not make it fail.
+    pub async fn bracket(&self, search: Search) -> Result<Bracket, Error> {
+        self.wait_until_durable().await?;
+        let place = self.group.place;
+        self.view(move |view| reader::bracket(view, place, search))
+            .await
+    }
+
+    /// The first offset row that matches. Fails if that may be a lost one.
     pub async fn find(&self, search: Search) -> Result<Option<OffsetRow>, Error> {
         self.check()?;
         let place = self.group.place;
@@ -360,9 +374,10 @@ impl RaftGroupStore {
     }
 
     /// What of it was found damaged since the start, first of all: the disk cannot read it, or has other bytes than were
-    /// written. What else there is can be read, and mostly be written to. Deleting the group ends it.
+    /// written. What else there is can be read, and mostly be written to. It ends when the damaged entries are
+    /// purged, a [`Scrub`](super::Scrub) finds none, or the group is deleted.
     pub fn damage(&self) -> Option<Error> {
-        self.group.damage_now().cloned()
+        self.group.damage_now()
     }
 
     /// Notes damage that only a reader could see: the batches of the log do not fit together.
@@ -398,6 +413,11 @@ impl RaftGroupStore {
             let read = tokio::task::spawn_blocking(read);
             read.await.unwrap_or(Err(Error::Closed))
         };
+        let shared = &self.handle.shared;
+        if shared.backend.take_new_damage() {
+            shared.backend.set_reclaims(true);
+            shared.queue.nudge();
+        }
         found.inspect_err(|error| self.group.note(error))
     }
 }

@@ -1,84 +1,193 @@
-//! Reserves disk space for the votes, trims and deletions that a node must write after others have filled the disk.
+//! Keeps disk space for the votes, trims and deletions that a node must write after others have filled the disk.
 //!
-//! It is a file that holds nothing. It is deleted when nothing else is left, and made again once there is plenty.
+//! Two files hold nothing. The *reserve* is deleted before the disk is quite full, since some file systems need free space
+//! even to overwrite a block. Whoever filled the disk may take that space at once. So the *spare* shrinks only by what a
+//! failed write needs. Both are made again once there is plenty.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use kelda_types::lock::Locked as _;
+use rustix::fs::statvfs;
 
-use super::{marker::private, types::Config};
+use super::{Config, Directory};
 
 pub(super) const RESERVE_FILE: &str = "kelda.reserve";
+pub(super) const SPARE_FILE: &str = "kelda.spare";
+/// The pause between two attempts of a write that waits for the system.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The part of the floor that is kept, and the most.
+/// The part of the floor that each file keeps, and the most.
 const FLOOR_PART: u64 = 8;
 const BYTES_MAX: u64 = 64 << 20;
-/// The part of it that must be free for any write. A transaction also copies what it changes of the tables.
+/// The reserve goes when less than this part of it would stay free.
 const MARGIN_PART: u64 = 8;
-const COPIES: u64 = 2;
+/// The spare shrinks in steps of this size: the file system needs blocks of its own for a write.
+const STEP_BYTES: u64 = 64 << 10;
 
 pub(super) struct Reserve {
-    dir: PathBuf,
+    directory: Arc<dyn Directory>,
+    /// Of each file. 0 without a floor: then a write to a full disk fails.
     bytes: u64,
-    held: bool,
+    held: Mutex<Held>,
+    /// Reasons why no write may wait. A start and a stop are such reasons, since they must end.
+    hurries: AtomicUsize,
+}
+
+struct Held {
+    reserve: u64,
+    spare: u64,
     /// The file system cannot allocate space for a file that holds nothing.
-    refused: bool,
+    is_refused: bool,
+}
+
+pub(super) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
 }
 
 impl Reserve {
-    /// That of a data directory. None in memory, and without a floor: then the disk may run full.
-    pub(super) fn of(config: &Config) -> Option<Self> {
-        let dir = config.data_dir.clone()?;
-        let bytes = (config.free_floor_bytes / FLOOR_PART).min(BYTES_MAX);
-        let file = fs::metadata(dir.join(RESERVE_FILE));
-        (bytes > 0).then(|| Self {
-            dir,
-            bytes,
-            held: file.is_ok_and(|file| file.len() > 0),
-            refused: false,
-        })
+    /// Writes nothing.
+    pub(super) fn new(directory: Arc<dyn Directory>, config: &Config) -> Self {
+        let length = |name| directory.open_read_only(name).and_then(|file| file.len());
+        let held = Held {
+            reserve: length(RESERVE_FILE).unwrap_or_default(),
+            spare: length(SPARE_FILE).unwrap_or_default(),
+            is_refused: false,
+        };
+        Self {
+            directory,
+            bytes: (config.free_floor_bytes / FLOOR_PART).min(BYTES_MAX),
+            held: held.into(),
+            hurries: 1.into(),
+        }
     }
 
-    /// Whether the disk has free space for so many bytes. Gives up the reserve if they need its space.
-    pub(super) fn has_free_space_for(&mut self, bytes: u64) -> bool {
-        let needed = bytes
-            .saturating_mul(COPIES)
-            .saturating_add(self.bytes / MARGIN_PART);
+    pub(super) fn forbid_waiting(&self) {
+        self.hurries.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Ends the start, or takes one [`Reserve::forbid_waiting`] back.
+    pub(super) fn allow_waiting(&self) {
+        self.hurries.fetch_sub(1, Ordering::AcqRel);
+    }
+
+    /// Runs work whose writes fail when no space is left.
+    pub(super) fn without_waiting<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.forbid_waiting();
+        let result = work();
+        self.allow_waiting();
+        result
+    }
+
+    pub(super) fn free_bytes(&self) -> u64 {
         // If the disk does not say, the write will.
-        let free = || free_bytes(&self.dir).unwrap_or(u64::MAX);
-        let left = free().checked_sub(needed);
-        if left.is_none() && self.held {
-            tracing::warn!(
-                "the disk is full: using the reserved space for essential writes; free disk space"
-            );
-            self.held = false;
-            return fs::remove_file(self.file()).is_ok() && free() >= needed;
-        }
-        if !self.held && !self.refused && left.is_some_and(|left| left / 2 >= self.bytes) {
-            match self.take() {
-                Ok(()) => self.held = true,
-                Err(error) => {
-                    tracing::debug!(%error, "cannot reserve space on this disk");
-                    // The signal of the profiler says nothing about the disk.
-                    self.refused = error.kind() != io::ErrorKind::Interrupted;
-                    // A partial file may exist, and a later check would take it for a whole reserve.
-                    let _ = fs::remove_file(self.file());
-                }
+        self.directory.free_bytes().unwrap_or(u64::MAX)
+    }
+
+    /// Bytes that can be written, with both files given up.
+    pub(super) fn room(&self) -> u64 {
+        let held = self.held.locked();
+        self.free_bytes().saturating_add(held.reserve + held.spare)
+    }
+
+    /// Whether less than half of the spare would be left after so many bytes.
+    pub(super) fn is_used_up_by(&self, bytes: u64) -> bool {
+        self.room() < bytes + self.bytes / 2
+    }
+
+    /// Gives the reserve up if the disk is about to lack so many bytes, and makes both files if it has plenty.
+    pub(super) fn prepare_for(&self, bytes: u64) {
+        let held = &mut *self.held.locked();
+        let Some(mut left) = self
+            .free_bytes()
+            .checked_sub(bytes + self.bytes / MARGIN_PART)
+        else {
+            self.release_reserve(held);
+            return;
+        };
+        for (name, has) in [
+            (SPARE_FILE, &mut held.spare),
+            (RESERVE_FILE, &mut held.reserve),
+        ] {
+            let lacks = self.bytes.saturating_sub(*has);
+            if held.is_refused || lacks > left / 2 {
+                return;
             }
+            if lacks > 0
+                && let Err(error) = self.directory.allocate(name, self.bytes)
+            {
+                tracing::debug!(%error, "cannot reserve space on this disk");
+                // The signal of the profiler says nothing about the disk.
+                held.is_refused =
+                    error.kind() != ErrorKind::Interrupted && !is_out_of_space(&error);
+                return;
+            }
+            *has += lacks;
+            left -= lacks;
         }
-        left.is_some()
     }
 
-    fn take(&self) -> io::Result<()> {
-        let file = private().truncate(true).open(self.file())?;
-        Ok(fallocate(&file, FallocateFlags::empty(), 0, self.bytes)?)
+    fn release_reserve(&self, held: &mut Held) -> bool {
+        if std::mem::take(&mut held.reserve) == 0 {
+            return false;
+        }
+        tracing::warn!(
+            "the disk is full: using the reserved space for essential writes; free disk space"
+        );
+        // The blocks of a deleted file are freed in the background. If either call fails, the spare is left.
+        let _ = self.directory.allocate(RESERVE_FILE, 0);
+        let _ = self.directory.remove(&[RESERVE_FILE.to_owned()]);
+        true
     }
 
-    fn file(&self) -> PathBuf {
-        self.dir.join(RESERVE_FILE)
+    /// Frees space for a write, and says whether there was any.
+    fn release(&self, bytes: u64) -> bool {
+        let held = &mut *self.held.locked();
+        if self.release_reserve(held) {
+            return true;
+        }
+        let rest = held
+            .spare
+            .saturating_sub((bytes + 1).next_multiple_of(STEP_BYTES));
+        let has_shrunk = held.spare > 0 && self.directory.allocate(SPARE_FILE, rest).is_ok();
+        if has_shrunk {
+            held.spare = rest;
+        }
+        has_shrunk
+    }
+
+    /// Repeats a write of so many bytes until the disk has space for it. Not for a sync: a repeated one may lie.
+    pub(super) fn write<T>(&self, bytes: u64, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        let mut waits = false;
+        loop {
+            let error = match write() {
+                Err(error) if is_out_of_space(&error) => error,
+                Ok(written) if waits => {
+                    tracing::info!("the disk has free space again: writes continue");
+                    return Ok(written);
+                }
+                written => return written,
+            };
+            if self.release(bytes) {
+                continue;
+            }
+            if self.bytes == 0 || self.hurries.load(Ordering::Acquire) > 0 {
+                return Err(error);
+            }
+            if !std::mem::replace(&mut waits, true) {
+                tracing::error!(
+                    bytes,
+                    "the disk is full: writes wait until there is free space; free disk space"
+                );
+            }
+            std::thread::sleep(RETRY_INTERVAL);
+        }
     }
 }
 

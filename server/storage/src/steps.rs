@@ -41,7 +41,7 @@ impl Storage {
         hooks: Hooks,
         mistake: Mistake,
     ) -> Result<(Storage, Steps), OpenError> {
-        let engine = open::open_on(Box::new(directory), &config)?;
+        let engine = open::open_on(Arc::new(directory), &config)?;
         let common = Common::new(hooks, &[engine.backend()]);
         let writer = Shared::writer(engine, config, (Arc::clone(&common), 0), true)?;
         let handle = Handle::new(writer.shared().clone(), None, None);
@@ -56,6 +56,11 @@ impl Storage {
 }
 
 impl Steps {
+    /// Closes the files as a node that stops does. What waits in the queue is not written.
+    pub fn close(self) -> Result<(), crate::Error> {
+        self.writer.ok_or(crate::Error::Closed)?.close()
+    }
+
     /// Makes one transaction of what waits, as the thread does, if there is something that it would not leave waiting.
     /// Returns whether there was.
     pub fn step(&mut self) -> bool {

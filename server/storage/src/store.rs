@@ -48,11 +48,14 @@ impl Storage {
         config: Config,
         hooks: Hooks,
     ) -> Result<Storage, OpenError> {
-        let engine = open::open_on(Box::new(directory), &config)?;
+        let engine = open::open_on(Arc::new(directory), &config)?;
         Storage::start(vec![(config, Opened { engine, lock: None })], hooks)
     }
 
-    fn start(writers: Vec<(Config, Opened)>, hooks: Hooks) -> Result<Storage, OpenError> {
+    pub(super) fn start(
+        writers: Vec<(Config, Opened)>,
+        hooks: Hooks,
+    ) -> Result<Storage, OpenError> {
         let backends = writers.iter().map(|(_, it)| it.engine.backend().as_ref());
         let common = Common::new(hooks, &backends.collect::<Vec<_>>());
         let handles = writers.into_iter().enumerate();
@@ -107,7 +110,7 @@ impl Storage {
         RaftGroupStore::new(Arc::clone(handle), handle.shared.group(id))
     }
 
-    /// Changes when something of a group is found damaged that was not known to be: see [`RaftGroupStore::damage`].
+    /// Changes when a group is found damaged, or no longer counts as that: see [`RaftGroupStore::damage`].
     pub fn damages(&self) -> watch::Receiver<u64> {
         self.common.damages.subscribe()
     }

@@ -107,6 +107,8 @@ pub struct Config {
     pub cache_bytes: usize,
     /// Bytes of entries after which a volume is sealed. It is less on a small disk, and in memory.
     pub volume_bytes: u64,
+    /// Whether to open although a file is missing, unreadable or foreign. What it holds then counts as damaged.
+    pub allows_damage: bool,
 }
 
 impl Config {
@@ -118,6 +120,7 @@ impl Config {
             tail_bytes: 1 << 20,
             cache_bytes: 1 << 20,
             volume_bytes: 16 << 20,
+            allows_damage: false,
         }
     }
 }
@@ -190,6 +193,15 @@ impl Search {
             Search::Part { index, part } => (row.index, row.part) >= (index, part),
         }
     }
+}
+
+/// The readable offset rows around the answer to a [`Search`]. The rows between them, if there were any, are lost.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Bracket {
+    /// The last one that does not match, or is purged.
+    pub before: Option<OffsetRow>,
+    /// The first one that matches.
+    pub after: Option<OffsetRow>,
 }
 
 /// Called once when an operation is durable, or failed. Runs on the writer thread: it must not block.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::OpenError;
-use super::backend::METADATA_FILE;
+use super::backend::{METADATA_FILE, MIRROR_FILE};
 use super::common::format_row;
 use super::keys::COMMIT_SEQUENCES_KEY;
 use super::marker::{read_marker, write_whole};
@@ -85,7 +85,7 @@ impl Writers {
     }
 
     /// The directory of a writer other than the first.
-    fn dir_of(&self, first: &Path, writer: usize) -> PathBuf {
+    pub(super) fn dir_of(&self, first: &Path, writer: usize) -> PathBuf {
         let more = (writer % (1 + self.more_dirs.len())).checked_sub(1);
         let dir = more.map_or(first, |more| &self.more_dirs[more]);
         dir.join(name(writer))
@@ -152,7 +152,11 @@ fn open_further(
     dir: PathBuf,
     is_new: bool,
 ) -> Result<(Config, Opened), OpenError> {
-    if Label::read(&dir)?.is_some() && dir.join(METADATA_FILE).exists() {
+    if Label::read(&dir)?.is_some()
+        && [METADATA_FILE, MIRROR_FILE]
+            .iter()
+            .any(|name| dir.join(name).exists())
+    {
         return open_one(config, label.writers, Some(dir));
     }
     if !is_new {

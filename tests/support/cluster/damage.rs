@@ -81,6 +81,7 @@ impl Node {
             tail_bytes: 0,
             cache_bytes: 1 << 20,
             volume_bytes: 256 << 20,
+            allows_damage: false,
         };
         // On a runtime of its own, since the caller may be on one.
         let close = |storage: Storage| {

@@ -11,10 +11,7 @@ use crate::Error;
 use crate::keys::{KEYS_END, Table};
 use crate::rows;
 
-/// The tables that tell which groups there are, and which of them a lost journal would cost.
-const COUNTED: [Table; 2] = [Table::Meta, Table::Dirty];
-
-/// Number and combined checksum of the keys of [`COUNTED`].
+/// Number and combined checksum of the keys of [`Table::Meta`], which tells which groups there are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Census {
     rows: u64,
@@ -42,9 +39,9 @@ impl Census {
     ///
     /// # Errors
     /// If a row is not where its key says.
-    pub(super) fn take(view: &dyn Read) -> Result<Self, Error> {
+    pub(super) fn take(view: &dyn Read, tables: &[Table]) -> Result<Self, Error> {
         let mut census = Self::default();
-        for table in COUNTED {
+        for &table in tables {
             let mut found = Vec::new();
             view.scan(table, &[], &KEYS_END, Order::Ascending, &mut |key, _| {
                 census.add(table, key);
@@ -85,7 +82,6 @@ impl Census {
 
 /// What a row counts for. Its value has a checksum of its own, and changes with every commit.
 fn mark(table: Table, key: &[u8]) -> Option<u32> {
-    COUNTED
-        .contains(&table)
+    matches!(table, Table::Meta | Table::Dirty)
         .then(|| u32::from_be_bytes(rows::seal(table, key, &[])))
 }

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use super::volumes::VolumeId;
 use super::{Order, Read, first};
 use crate::Error;
-use crate::keys::{self, Meta, Place, Table};
+use crate::keys::{self, KEYS_END, Meta, Place, Table};
 use crate::reader::{self, corrupt_row};
 use crate::rows::{self, Digest};
 
@@ -50,7 +50,7 @@ pub(super) fn mark(key: &[u8]) -> [u8; 4] {
     rows::seal(Table::Extents, key, &[])
 }
 
-/// Checks that the extents of a place are those that its digest counts. Nothing else shows that one with offset rows has
+/// Checks that the extents of a place are whole, and those that its digest counts. Nothing else shows that one with offset rows has
 /// vanished.
 pub(crate) fn check_extents(view: &dyn Read, place: Place) -> Result<(), Error> {
     let mut found = Digest::default();
@@ -60,8 +60,10 @@ pub(crate) fn check_extents(view: &dyn Read, place: Place) -> Result<(), Error> 
         &low,
         &high,
         Order::Ascending,
-        &mut |key, _| {
-            found.add(&mark(key));
+        &mut |key, value| {
+            if rows::unseal(Table::Extents, key, value).is_some() {
+                found.add(&mark(key));
+            }
             ControlFlow::Continue(())
         },
     )?;
@@ -137,6 +139,38 @@ impl Extent {
             last_index,
             bytes,
         })
+    }
+
+    /// Visits the extents of all places from a key on, with their keys; `None` stands for a damaged one.
+    pub(super) fn scan_all(
+        view: &dyn Read,
+        from: &[u8],
+        visit: &mut impl FnMut(&[u8], Option<Self>) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
+        view.scan(
+            Table::Extents,
+            from,
+            &KEYS_END,
+            Order::Ascending,
+            &mut |key, value| {
+                let table = Table::LOGS
+                    .into_iter()
+                    .find(|table| key.get(8) == Some(&(*table as u8)));
+                let log = table.zip(Place::of_key(key));
+                visit(
+                    key,
+                    log.and_then(|(table, place)| Self::decode(table, place, key, value).ok()),
+                )
+            },
+        )
+    }
+
+    /// Where a scan begins. Only an offset row itself says whether it is purged.
+    pub(super) fn first_needed(self) -> u64 {
+        match self.table {
+            Table::Heads => self.first.max(self.first_index),
+            _ => self.first,
+        }
     }
 
     /// The last extent that begins at or below `at`.

@@ -39,8 +39,12 @@ impl Memtable {
 
     /// Takes back what the newest version did to a row.
     pub(super) fn undo(&self, version: u64, table: Table, key: &[u8]) {
-        if let Some(versions) = self.0.writing()[table as usize].get_mut(key) {
+        let rows = &mut self.0.writing()[table as usize];
+        if let Some(versions) = rows.get_mut(key) {
             versions.pop_if(|(made, _)| *made == version);
+            if versions.is_empty() {
+                rows.remove(key);
+            }
         }
     }
 

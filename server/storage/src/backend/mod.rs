@@ -2,36 +2,41 @@
 //!
 //! The logs are in *volumes*: redb files of bounded size, of which one is *active* and the others are *sealed*. The
 //! *metadata database* has everything else, and the *extents* that say where each stretch of a log is. A transaction is one
-//! commit of the active volume: its chunks go into their table, and all other rows into the *journal* and the *memtable*. A
-//! *checkpoint* moves those rows to their tables; a change of the catalog may be just that. [`Engine`] writes, [`Backend`]
-//! reads. See ADR 0027.
+//! frame of the *write-ahead log*, and readers find its rows in the *memtable*. A *checkpoint* moves those rows to their tables.
+//! Large entries go straight to the active volume. [`Engine`] writes, [`Backend`] reads. See ADRs 0027 and 0035.
 
 mod census;
 mod engine;
 mod extents;
-mod journal;
+mod label;
+mod leaves;
 mod memtable;
 mod redb;
 mod sealed;
 mod single_file;
 mod transaction;
 mod view;
+mod volume_scan;
 mod volumes;
+mod wal;
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, Pressure};
+pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE};
 pub(super) use extents::check_extents;
+pub(super) use leaves::Leaves;
 pub(super) use redb::guarded;
 pub(super) use single_file::SingleFile;
 pub(super) use transaction::Transaction;
+pub(super) use wal::{WAL_FILE, wal_bytes};
 
 use super::keys::Table;
-use super::{Error, Statistics};
+use super::{Config, Error, Finding, Problem, Statistics};
 use kelda_types::lock::{Locked as _, Shared as _};
 use redb::Databases;
+use sealed::Sealed;
 use view::View;
 use volumes::VolumeId;
 
@@ -50,10 +55,13 @@ pub(super) type Visit<'v> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'v;
 /// A consistent view of all tables.
 pub(super) trait Read {
     /// Calls `visit` with the value under `key`, if there is one, and says whether there is.
-    fn get(&self, table: Table, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, Error>;
+    fn get(&self, table: Table, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
+        get_by_scan(self, table, key, visit)
+    }
 
     /// Calls `visit` with every row whose key is in `[from, to)`, until it breaks. In the tables of the logs the range
-    /// lies within one place, and for chunks within one entry. There, purged rows may still come.
+    /// lies within one place, and purged rows may still come. A scan of chunks begins with the first of an entry, and
+    /// breaks with its last at the latest.
     fn scan(
         &self,
         table: Table,
@@ -62,16 +70,43 @@ pub(super) trait Read {
         order: Order,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error>;
+
+    /// As [`Read::scan`], but passes over entries and offset rows that a volume has lost.
+    fn scan_readable(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        order: Order,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        self.scan(table, from, to, order, visit)
+    }
+}
+
+fn get_by_scan(
+    view: &(impl Read + ?Sized),
+    table: Table,
+    key: &[u8],
+    visit: &mut dyn FnMut(&[u8]),
+) -> Result<bool, Error> {
+    let row = first(view, table, key, &[key, &[0]].concat(), Order::Ascending)?;
+    Ok(row.map(|(_, value)| visit(&value)).is_some())
 }
 
 /// What any thread may read of the tables.
 pub(super) struct Backend {
     databases: Arc<Databases>,
+    sealed: Arc<Sealed>,
+    /// What the start found.
+    findings: Vec<Finding>,
     /// Shared by the reads under way. The writer takes it alone before it closes or deletes a file that they may use.
     gate: RwLock<()>,
     /// What was committed last; `None` once closed.
     view: Mutex<Option<Arc<View>>>,
     commit_sequence: AtomicU64,
+    /// Bytes of the disk that the next checkpoint may take.
+    checkpoint_bytes: AtomicU64,
     space: Mutex<Space>,
     /// Whether the writer has still to look for space that can be freed, or is freeing some.
     reclaims: AtomicBool,
@@ -88,6 +123,56 @@ struct Space {
 }
 
 impl Backend {
+    fn new(databases: Arc<Databases>, sealed: Arc<Sealed>, findings: Vec<Finding>) -> Self {
+        Self {
+            databases,
+            sealed,
+            findings,
+            gate: RwLock::default(),
+            view: Mutex::default(),
+            commit_sequence: AtomicU64::default(),
+            checkpoint_bytes: AtomicU64::default(),
+            space: Mutex::default(),
+            reclaims: true.into(),
+        }
+    }
+
+    /// See [`Storage::findings`](super::Storage::findings).
+    pub(super) fn findings(&self, config: &Config) -> Vec<Finding> {
+        let volumes = self
+            .sealed
+            .damaged()
+            .into_iter()
+            .map(|(id, error)| Finding {
+                path: config.data_dir.clone().unwrap_or_default().join(id.file()),
+                problem: Problem::Repairable(format!(
+                    "its other pages are read without its tree; {error}"
+                )),
+            });
+        self.findings.iter().cloned().chain(volumes).collect()
+    }
+
+    /// Whether a read has found a volume to rewrite since this was last asked.
+    pub(super) fn take_new_damage(&self) -> bool {
+        self.sealed.take_new_damage()
+    }
+
+    /// Gives back the file descriptors and the caches of the sealed volumes.
+    pub(super) fn close_sealed(&self) {
+        self.sealed.close(|_| true);
+    }
+
+    /// See [`Storage::is_full`](super::Storage::is_full).
+    pub(super) fn is_full(&self) -> bool {
+        let checkpoint_bytes = self.checkpoint_bytes.load(Ordering::Acquire);
+        self.databases.reserve.is_used_up_by(checkpoint_bytes)
+    }
+
+    /// Lets writes fail that wait for disk space, now or later.
+    pub(super) fn stop_waiting(&self) {
+        self.databases.reserve.forbid_waiting();
+    }
+
     /// Runs `work` on a snapshot. Any number at once, beside the writer. Blocks; `work` must be short.
     pub(super) fn read<T>(
         &self,
@@ -107,7 +192,7 @@ impl Backend {
     pub(super) fn used_and_dead_bytes(&self) -> (u64, u64) {
         let space = self.space.locked().clone();
         let open = space.open.iter().map(|volume| volume.file());
-        let growing = open.chain([METADATA_FILE.to_owned()]);
+        let growing = open.chain([METADATA_FILE, MIRROR_FILE, WAL_FILE].map(str::to_owned));
         let growing: u64 = growing.map(|file| self.databases.size(&file)).sum();
         let used = space.sealed_bytes + growing;
         (used, space.dead_bytes.min(used))

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
-use super::redb::{Database, Databases};
+use super::redb::{Database, Databases, Verify};
 use super::{Read, Row, guarded};
-use crate::Error;
-use crate::directory::{Memory, Overlay};
+use crate::directory::{Memory, Overlay, PlainFile};
+use crate::{Config, Error};
 
 /// Its pages are read once, so they gain little from a cache.
 const CACHE_BYTES: usize = 16 << 20;
@@ -16,10 +17,12 @@ pub(crate) struct SingleFile(Database);
 
 impl SingleFile {
     pub(crate) fn open(path: &Path) -> Result<Self, Error> {
-        let file = fs::File::open(path).and_then(Overlay::new);
+        let file = fs::File::open(path).and_then(|file| Overlay::new(Box::new(PlainFile(file))));
         let file = file.map_err(|error| Error::unopened(&path.to_string_lossy(), &error))?;
-        let databases = Databases::new(Box::new(Memory::default()));
-        databases.open(Box::new(file), CACHE_BYTES).map(Self)
+        let databases = Databases::new(Arc::new(Memory::default()), &Config::in_memory());
+        databases
+            .open_existing(&file, CACHE_BYTES, Verify::AfterCrash)
+            .map(Self)
     }
 
     /// Runs `work` on the tables that have kept their names. Blocks.

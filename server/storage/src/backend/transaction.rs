@@ -7,27 +7,31 @@ use bytes::Bytes;
 use kelda_types::LogIndex;
 
 use super::extents::{self, Extent};
-use super::journal::Change;
 use super::memtable::Value;
 use super::view::View;
-use super::volumes::{Usage, VolumeId};
+use super::volumes::{Usage, VolumeId, weight};
+use super::wal::Change;
 use super::{Order, Read, Visit, all, first};
 use crate::keys::{self, Meta, Place, Table};
 use crate::{Error, reader, rows};
 
-/// Chunks by key, each in pieces.
-pub(super) type Chunks = BTreeMap<Vec<u8>, Vec<Bytes>>;
+/// With so many bytes of chunks, a second sync costs less than writing them twice.
+const LARGE_BYTES: usize = 32 << 10;
+
+/// A row on its way to a volume, with its value in pieces. Only a chunk has several.
+pub(super) type LogRow = (Table, Bytes, Vec<Bytes>);
 
 /// Reads see what it wrote. Dropping it takes everything back.
 pub(crate) struct Transaction {
     pub(super) view: View,
     /// The rows that it set in the memtable, each once.
     changed: Vec<(Table, Bytes)>,
-    /// Chunks for the active volume: they are too large to be written twice.
-    pub(super) chunks: Chunks,
+    /// New chunks by key, each in pieces. They are not copied to the memtable if they go straight to the volume.
+    chunks: BTreeMap<Vec<u8>, Vec<Bytes>>,
+    truncates: bool,
     /// Rows of [`Table::Volumes`] that it has changed and not put yet: a checkpoint changes one for each of its extents.
     usage: BTreeMap<VolumeId, Option<Usage>>,
-    /// Whether rows of a log became dead.
+    /// Whether rows of a volume became dead.
     pub(super) frees: bool,
 }
 
@@ -38,7 +42,8 @@ impl Transaction {
         Self {
             view,
             changed: Vec::new(),
-            chunks: Chunks::new(),
+            chunks: BTreeMap::new(),
+            truncates: false,
             usage: BTreeMap::new(),
             frees: false,
         }
@@ -51,9 +56,92 @@ impl Transaction {
                 self.put(Table::Volumes, &volume.key(), &[&usage.encode(volume)]);
             }
         }
+        // A row of a log that came and went within it needs no tombstone, which every later scan would have to pass.
+        let View {
+            memtable, version, ..
+        } = &self.view;
+        self.changed.retain(|(table, key)| {
+            let is_there = |version| memtable.get(version, *table, key).flatten().is_some();
+            let stays = table.place_in_volumes(key).is_none()
+                || is_there(*version)
+                || is_there(version - 1);
+            if !stays {
+                memtable.undo(*version, *table, key);
+            }
+            stays
+        });
     }
 
-    /// The rows that it changed, without the chunks.
+    /// Takes the entries out that go straight to the volume: those with chunks, if they are large together, and the entries
+    /// before them that are still in the memtable.
+    pub(super) fn take_large_entries(&mut self) -> Vec<LogRow> {
+        let bytes: usize = self.chunks.values().flatten().map(Bytes::len).sum();
+        // After a truncation they would replace rows that a crash brings back.
+        if bytes < LARGE_BYTES || self.truncates {
+            self.put_chunks();
+            return Vec::new();
+        }
+        let mut places: Vec<_> = self
+            .chunks
+            .keys()
+            .filter_map(|key| Place::of_key(key))
+            .collect();
+        places.dedup();
+        let mut rows = Vec::new();
+        for place in places {
+            let (low, high) = (keys::place(place), keys::place_end(place));
+            for table in [Table::Heads, Table::Chunks] {
+                let held = self.view.memtable.rows(
+                    self.view.version,
+                    table,
+                    &low,
+                    &high,
+                    Order::Ascending,
+                );
+                rows.extend(held.filter_map(|(key, value)| Some((table, key, vec![value?]))));
+            }
+        }
+        for (table, key, _) in &rows {
+            self.set(*table, key.clone(), None);
+        }
+        let chunks = std::mem::take(&mut self.chunks).into_iter();
+        rows.extend(chunks.map(|(key, pieces)| (Table::Chunks, key.into(), pieces)));
+        rows
+    }
+
+    fn put_chunks(&mut self) {
+        for (key, pieces) in std::mem::take(&mut self.chunks) {
+            self.set(Table::Chunks, key.into(), Some(pieces.concat().into()));
+        }
+    }
+
+    /// Adds the extents of rows that go to a volume, and returns their weight. The rows of each log are in order.
+    pub(super) fn cover(&mut self, rows: &[LogRow], volume: VolumeId) -> Result<u64, Error> {
+        let mut found: Vec<Extent> = Vec::new();
+        for (table, key, pieces) in rows.iter().filter(|(table, ..)| *table != Table::Chunks) {
+            let (Some(place), Some(at), [value]) =
+                (Place::of_key(key), keys::second(key), &pieces[..])
+            else {
+                continue;
+            };
+            let index = extents::index_of(*table, key, value).unwrap_or_default();
+            let row = Extent::of_row(*table, place, volume, (at, index), weight(*table, value));
+            match found.last_mut() {
+                Some(last) if (last.table, last.place) == (*table, place) => {
+                    *last = last.joined(row)
+                }
+                _ => found.push(row),
+            }
+        }
+        let written = found.iter().map(|extent| extent.bytes).sum();
+        found
+            .into_iter()
+            .try_for_each(|extent| self.insert_extent(extent))?;
+        self.change_usage(volume, |usage| usage.written += written)?;
+        Ok(written)
+    }
+
+    /// The rows that it changed.
     pub(super) fn changes(&self) -> Vec<Change> {
         let View {
             memtable, version, ..
@@ -109,7 +197,9 @@ impl Transaction {
     /// Deletes the entries from `from` on.
     pub(crate) fn truncate(&mut self, place: Place, from: LogIndex) -> Result<(), Error> {
         let (low, high) = (keys::head(place, from), keys::place_end(place));
-        for table in [Table::Heads, Table::Chunks] {
+        self.truncates = true;
+        self.put_chunks();
+        for table in [Table::Heads, Table::Chunks, Table::Unapplied] {
             self.delete_while(table, (&low, &high), |_, _| true)?;
         }
         while let Some(last) = Extent::floor(self, Table::Heads, place, u64::MAX)?
@@ -123,7 +213,12 @@ impl Transaction {
     /// Deletes the entries up to and with `upto`, and their offset rows.
     pub(crate) fn purge(&mut self, place: Place, upto: LogIndex) -> Result<(), Error> {
         let (low, high) = (keys::place(place), keys::place_end(place));
-        for table in [Table::Heads, Table::Chunks, Table::Offsets] {
+        for table in [
+            Table::Heads,
+            Table::Chunks,
+            Table::Offsets,
+            Table::Unapplied,
+        ] {
             self.delete_while(table, (&low, &high), |key, value| {
                 extents::index_of(table, key, value).is_none_or(|index| index <= upto.0)
             })?;
@@ -146,14 +241,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Notes that a place has lost its last writes with a volume. The mark keeps that file until the place is deleted: it
-    /// may have the only copy of its records.
-    pub(super) fn mark_lost(&mut self, place: Place, volume: VolumeId) -> Result<(), Error> {
-        self.release_lost(place)?;
-        self.put_meta(place, Meta::Lost, &volume.key());
-        self.change_usage(volume, |usage| usage.extents += 1)
-    }
-
+    /// A mark that format 6 has left keeps its volume until the place is deleted.
     fn release_lost(&mut self, place: Place) -> Result<(), Error> {
         let mark = match reader::meta(self, place, Meta::Lost) {
             Err(Error::CorruptRow { .. }) => None,
@@ -202,7 +290,6 @@ impl Transaction {
                 ControlFlow::Continue(())
             })?;
         for key in going {
-            self.frees |= table.place_in_volumes(&key).is_some();
             self.set(table, key, None);
         }
         Ok(())
@@ -239,7 +326,7 @@ impl Transaction {
             self.count_extent(old, new)?;
         }
         if let Some(old) = old {
-            self.frees = true;
+            self.frees |= new.is_none_or(|new| new.bytes < old.bytes);
             if !is_same_row {
                 self.delete(Table::Extents, &old.key());
             }

@@ -9,11 +9,11 @@ use super::extents::Extent;
 use super::memtable::Memtable;
 use super::redb::Snapshot;
 use super::sealed::Sealed;
+use super::volume_scan::Gaps;
 use super::volumes::VolumeId;
-use super::{Order, Read, Visit};
+use super::{Order, Read, Visit, get_by_scan};
 use crate::Error;
 use crate::keys::{self, Place, Table};
-use crate::reader::{corrupt_row, missing};
 
 #[derive(Clone)]
 pub(super) struct View {
@@ -21,7 +21,7 @@ pub(super) struct View {
     pub(super) version: u64,
     pub(super) memtable: Arc<Memtable>,
     pub(super) metadata: Arc<Snapshot>,
-    /// The volume that has the chunks of the entries in the memtable.
+    /// The volume that new rows go to.
     pub(super) active: Option<(VolumeId, Arc<Snapshot>)>,
     /// The volume that rewritten rows go to.
     pub(super) cold: Option<(VolumeId, Arc<Snapshot>)>,
@@ -46,19 +46,24 @@ impl View {
         }
     }
 
-    /// The volume with the row under `key` of a log, if the memtable does not have it.
-    fn volume_of(&self, table: Table, place: Place, key: &[u8]) -> Result<Option<VolumeId>, Error> {
-        let at = keys::second(key).unwrap_or_default();
-        let table = match table {
-            Table::Chunks => Table::Heads,
-            table => table,
-        };
-        let head = keys::pair(place, at);
-        if let Some(changed) = self.memtable.get(self.version, table, &head) {
-            return Ok(changed.and(self.active.as_ref()).map(|(id, _)| *id));
+    /// Scans the chunks of one entry, which are where its front is.
+    fn scan_entry(
+        &self,
+        place: Place,
+        (from, to): (&[u8], &[u8]),
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        let index = LogIndex(keys::second(from).unwrap_or_default());
+        if let Some(Some(_)) =
+            self.memtable
+                .get(self.version, Table::Heads, &keys::head(place, index))
+        {
+            return self.scan_unrouted(Table::Chunks, (from, to), Order::Ascending, visit);
         }
-        let extent = Extent::floor(self, table, place, at)?;
-        Ok(extent.filter(|it| it.last >= at).map(|it| it.volume))
+        match Extent::floor(self, Table::Heads, place, index.0)?.filter(|it| it.last >= index.0) {
+            Some(extent) => self.scan_chunks(extent.volume, (place, index), visit),
+            None => Ok(()),
+        }
     }
 
     /// Scans the memtable over the metadata database.
@@ -102,7 +107,7 @@ impl View {
         table: Table,
         place: Place,
         (from, to): (&[u8], &[u8]),
-        order: Order,
+        (order, gaps): (Order, Gaps),
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
         let recent = |order| {
@@ -116,7 +121,7 @@ impl View {
         if order == Order::Descending && visit_recent(visit).is_break() {
             return Ok(());
         }
-        let flow = self.scan_extents(table, place, older, order, visit)?;
+        let flow = self.scan_extents(table, place, older, (order, gaps), visit)?;
         if order == Order::Ascending && flow.is_continue() {
             let _ = visit_recent(visit);
         }
@@ -128,7 +133,7 @@ impl View {
         table: Table,
         place: Place,
         mut left: Option<RangeInclusive<u64>>,
-        order: Order,
+        (order, gaps): (Order, Gaps),
         visit: &mut Visit<'_>,
     ) -> Result<ControlFlow<()>, Error> {
         let mut flow = ControlFlow::Continue(());
@@ -140,7 +145,7 @@ impl View {
             let Some(extent) = extent.filter(|it| it.first <= high && low <= it.last) else {
                 break;
             };
-            flow = self.scan_extent(extent, low..=high, order, visit)?;
+            flow = self.scan_extent(extent, low..=high, (order, gaps), visit)?;
             left = match order {
                 _ if flow.is_break() => None,
                 Order::Ascending => (extent.last < high).then(|| extent.last + 1..=high),
@@ -149,54 +154,17 @@ impl View {
         }
         Ok(flow)
     }
-
-    /// Scans the part of an extent within a range. Its first and last row are known, so their loss is noticed.
-    fn scan_extent(
-        &self,
-        extent: Extent,
-        range: RangeInclusive<u64>,
-        order: Order,
-        visit: &mut Visit<'_>,
-    ) -> Result<ControlFlow<()>, Error> {
-        let Extent { table, place, .. } = extent;
-        let from = keys::pair(place, extent.first.max(*range.start()));
-        let to = keys::after(place, extent.last.min(*range.end()));
-        let mut ends = [extent.first, extent.last].map(|at| range.contains(&at).then_some(at));
-        if order == Order::Descending {
-            ends.reverse();
-        }
-        let [mut begins, ends] = ends;
-        let (mut flow, mut passed) = (ControlFlow::Continue(()), None);
-        self.in_volume(extent.volume, |volume| {
-            volume.scan(table, &from, &to, order, &mut |key, value| {
-                passed = keys::second(key);
-                begins = begins.filter(|at| passed != Some(*at));
-                if begins.is_some() {
-                    return ControlFlow::Break(());
-                }
-                flow = visit(key, value);
-                flow
-            })
-        })?;
-        match begins.or(ends.filter(|at| flow.is_continue() && passed != Some(*at))) {
-            None => Ok(flow),
-            Some(index) if table == Table::Heads => Err(missing(place, LogIndex(index))),
-            Some(_) => Err(corrupt_row(place, "an offset row")),
-        }
-    }
 }
 
 impl Read for View {
     fn get(&self, table: Table, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
-        if let Some(changed) = self.memtable.get(self.version, table, key) {
-            return Ok(changed.map(|value| visit(&value)).is_some());
-        }
-        let Some(place) = table.place_in_volumes(key) else {
-            return self.metadata.get(table, key, visit);
-        };
-        match self.volume_of(table, place, key)? {
-            Some(id) => self.in_volume(id, |volume| volume.get(table, key, visit)),
-            None => Ok(false),
+        match self.memtable.get(self.version, table, key) {
+            // A row that has left the memtable may have gone to a volume.
+            None | Some(None) if table.place_in_volumes(key).is_some() => {
+                get_by_scan(self, table, key, visit)
+            }
+            Some(changed) => Ok(changed.map(|value| visit(&value)).is_some()),
+            None => self.metadata.get(table, key, visit),
         }
     }
 
@@ -208,15 +176,27 @@ impl Read for View {
         order: Order,
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        let Some(place) = table.place_in_volumes(from) else {
-            return self.scan_unrouted(table, (from, to), order, visit);
-        };
-        if table != Table::Chunks {
-            return self.scan_log(table, place, (from, to), order, visit);
+        match table.place_in_volumes(from) {
+            None => self.scan_unrouted(table, (from, to), order, visit),
+            Some(place) if table == Table::Chunks => self.scan_entry(place, (from, to), visit),
+            Some(place) => self.scan_log(table, place, (from, to), (order, Gaps::Fail), visit),
         }
-        match self.volume_of(table, place, from)? {
-            Some(id) => self.in_volume(id, |volume| volume.scan(table, from, to, order, visit)),
-            None => Ok(()),
+    }
+
+    fn scan_readable(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        order: Order,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        match table
+            .place_in_volumes(from)
+            .filter(|_| table != Table::Chunks)
+        {
+            Some(place) => self.scan_log(table, place, (from, to), (order, Gaps::Skip), visit),
+            None => self.scan(table, from, to, order, visit),
         }
     }
 }

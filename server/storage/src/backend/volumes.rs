@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::{Read, all, get};
+use super::{Read, Transaction, all, get};
 use crate::codec::Fixed;
-use crate::keys::{KEYS_END, Table};
+use crate::keys::{KEYS_END, NEWEST_KEY, Table};
 use crate::{Error, rows};
 
 /// What a row takes in a volume beside its value, about: its key, and its share of the tree.
@@ -15,8 +15,19 @@ const ROW_OVERHEAD: usize = 32;
 pub(super) struct VolumeId(pub(super) u64);
 
 impl VolumeId {
-    /// Where rows are that could not be written: reading them fails.
-    pub(super) const NONE: Self = Self(0);
+    /// The volume that was made last; 0 before the first.
+    pub(super) fn newest(view: &dyn Read) -> Result<Self, Error> {
+        let Some(row) = get(view, Table::Format, NEWEST_KEY)? else {
+            return Ok(Self(0));
+        };
+        let newest = rows::unseal_numbers(Table::Format, NEWEST_KEY, &row).map(|[id]| Self(id));
+        newest.ok_or_else(|| Error::damaged("the number of the newest volume fails its checksum"))
+    }
+
+    pub(super) fn put_as_newest(self, transaction: &mut Transaction) {
+        let row = rows::seal_numbers(Table::Format, NEWEST_KEY, [self.0]);
+        transaction.put(Table::Format, NEWEST_KEY, &[&row]);
+    }
 
     /// Name of its file.
     pub(super) fn file(self) -> String {
@@ -51,11 +62,15 @@ pub(super) struct Usage {
     pub(super) live: u64,
     /// The [`weight`] of all rows that were written to it.
     pub(super) written: u64,
-    /// Bytes of its file on the disk, once it is sealed.
+    /// Bytes of its file on the disk, once it is sealed; 0 before.
     pub(super) size: u64,
 }
 
 impl Usage {
+    pub(super) fn is_sealed(self) -> bool {
+        self.size > 0
+    }
+
     pub(super) fn dead(self) -> u64 {
         self.written.saturating_sub(self.live)
     }

@@ -1,13 +1,15 @@
 //! The files of a data directory.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use redb::backends::FileBackend;
+use redb::StorageBackend;
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 use super::{Directory, File};
 use crate::marker::private;
@@ -34,9 +36,13 @@ impl Files {
         })
     }
 
-    fn open_with(&self, name: &str, options: &mut OpenOptions) -> io::Result<File> {
+    /// The lock keeps a second process out even after somebody has deleted `kelda.lock`.
+    fn open_locked(&self, name: &str, options: &mut OpenOptions) -> io::Result<File> {
         let file = options.read(true).open(self.path.join(name))?;
-        Ok(Box::new(FileBackend::new(file).map_err(io::Error::other)?))
+        match file.try_lock() {
+            Err(TryLockError::WouldBlock) => Err(Errno::BUSY.into()),
+            _ => Ok(Box::new(PlainFile(file))),
+        }
     }
 
     /// The kernel frees the blocks of a deleted file when it is closed. That takes some 0.2 s a GiB, which the writer
@@ -55,17 +61,17 @@ impl Files {
 
 impl Directory for Files {
     fn create(&self, name: &str) -> io::Result<File> {
-        let file = self.open_with(name, private().create_new(true))?;
+        let file = self.open_locked(name, private().create_new(true))?;
         self.directory.sync_all()?;
         Ok(file)
     }
 
     fn open(&self, name: &str) -> io::Result<File> {
-        self.open_with(name, OpenOptions::new().write(true))
+        self.open_locked(name, OpenOptions::new().write(true))
     }
 
     fn open_read_only(&self, name: &str) -> io::Result<File> {
-        self.open_with(name, &mut OpenOptions::new())
+        Ok(Box::new(PlainFile(fs::File::open(self.path.join(name))?)))
     }
 
     fn remove(&self, names: &[String]) -> io::Result<()> {
@@ -86,5 +92,65 @@ impl Directory for Files {
     fn size(&self, name: &str) -> io::Result<u64> {
         // Not its length: redb leaves holes at the end.
         Ok(fs::metadata(self.path.join(name))?.blocks() * STAT_BLOCK_BYTES)
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        let disk = rustix::fs::fstatvfs(&self.directory)?;
+        // Some file systems give no figures.
+        match disk.f_blocks {
+            0 => Ok(u64::MAX),
+            _ => Ok(disk.f_bavail.saturating_mul(disk.f_frsize)),
+        }
+    }
+
+    fn allocate(&self, name: &str, bytes: u64) -> io::Result<()> {
+        let file = private().truncate(false).open(self.path.join(name))?;
+        let before = file.metadata()?.len();
+        if bytes <= before {
+            return file.set_len(bytes);
+        }
+        // A failed call may have taken a part.
+        fallocate(&file, FallocateFlags::empty(), 0, bytes)
+            .or_else(|error| file.set_len(before).and(Err(error.into())))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, name: &str) {
+        if let Ok(file) = fs::File::open(self.path.join(name)) {
+            let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+        }
+    }
+}
+
+/// A file of the operating system.
+#[derive(Debug)]
+pub(crate) struct PlainFile(pub(crate) fs::File);
+
+impl StorageBackend for PlainFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.0.set_len(length)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(bytes, offset)
+    }
+}
+
+impl Drop for PlainFile {
+    fn drop(&mut self) {
+        // A child process shares the lock between its fork and its exec.
+        let _ = self.0.unlock();
     }
 }

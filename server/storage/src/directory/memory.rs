@@ -57,6 +57,10 @@ impl StorageBackend for Bytes {
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let end = offset + bytes.len() as u64;
+        if self.0.len()? < end {
+            self.0.set_len(end)?;
+        }
         self.0.write(offset, bytes)
     }
 }

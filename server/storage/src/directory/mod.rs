@@ -3,14 +3,20 @@
 mod files;
 mod memory;
 mod overlay;
+mod shadow;
 
 use std::io;
+use std::ops::Range;
 
 use redb::StorageBackend;
 
-pub(super) use files::Files;
+pub(super) use files::{Files, PlainFile};
 pub(super) use memory::Memory;
 pub(super) use overlay::Overlay;
+pub(super) use shadow::Shadow;
+
+/// What a disk reads or fails to read as a whole, and the smallest page of redb.
+pub(super) const PAGE_BYTES: usize = 4096;
 
 /// An open file.
 pub type File = Box<dyn StorageBackend>;
@@ -33,4 +39,31 @@ pub trait Directory: Send + Sync + 'static {
 
     /// Bytes of the disk that a file takes.
     fn size(&self, name: &str) -> io::Result<u64>;
+
+    /// Bytes that are free on the disk.
+    fn free_bytes(&self) -> io::Result<u64> {
+        Ok(u64::MAX)
+    }
+
+    /// Makes, grows or shrinks a file that holds nothing, so that it takes so many bytes of the disk.
+    fn allocate(&self, _name: &str, _bytes: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Drops a file from the page cache, where that can be done.
+    fn evict(&self, _name: &str) {}
+}
+
+/// Reads a range of a file, with zeros for the pages that cannot be read. Also returns the error, if there was one.
+pub(super) fn read_pages(file: &File, range: Range<u64>) -> (Vec<u8>, Option<io::Error>) {
+    let mut bytes = vec![0; (range.end - range.start) as usize];
+    let error = file.read(range.start, &mut bytes).err();
+    if error.is_some() {
+        for (page, at) in bytes.chunks_mut(PAGE_BYTES).zip(range.step_by(PAGE_BYTES)) {
+            if file.read(at, page).is_err() {
+                page.fill(0);
+            }
+        }
+    }
+    (bytes, error)
 }

@@ -42,11 +42,26 @@ pub(crate) fn heads(
     entries_max: usize,
 ) -> Result<Vec<EntryHead>, Error> {
     let limit = entries_max.min(HEADS_MAX);
-    let fronts = fronts(view, place, from, to, limit, usize::MAX)?;
-    let heads = fronts
-        .into_iter()
-        .map(|(index, front)| Ok(decode_head(view, place, index, front)?.into_entry_head()));
-    up_to_damage(heads)
+    let heads =
+        fronts(view, place, from, to, limit, usize::MAX).and_then(|fronts| {
+            let fronts = fronts.into_iter();
+            up_to_damage(fronts.map(|(index, front)| {
+                Ok(decode_head(view, place, index, front)?.into_entry_head())
+            }))
+        });
+    match heads {
+        Err(error) if error.is_corrupt() => {
+            Ok(vec![unapplied_head(view, place, from).ok_or(error)?])
+        }
+        heads => heads,
+    }
+}
+
+/// The copy of a head in [`Table::Unapplied`], if there is a sound one.
+fn unapplied_head(view: &dyn Read, place: Place, index: LogIndex) -> Option<EntryHead> {
+    let copy = backend::get(view, Table::Unapplied, &keys::head(place, index)).ok()??;
+    let head = codec::decode_head(place.group(), index, &copy.into()).ok()?;
+    Some(head.into_entry_head())
 }
 
 /// Head of the entry at `index`, if there is one.

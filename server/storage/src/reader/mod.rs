@@ -6,9 +6,9 @@ mod offsets;
 mod state;
 
 pub(super) use log::{entries, head, heads};
-pub(super) use offsets::{batches, batches_of, decode_block, find};
+pub(super) use offsets::{batches, batches_of, bracket, decode_block, find};
 pub(super) use state::{
-    Bounds, bounds, digest, leader_ends, meta, meta_id, places, state, state_rows,
+    Bounds, Leaders, bounds, digest, leader_ends, meta, meta_id, places, state, state_rows,
 };
 
 use kelda_types::LogIndex;

@@ -7,11 +7,11 @@ use kelda_types::{LogIndex, Offset, OffsetRow};
 
 use super::{Bounds, bounds, corrupt, corrupt_row, log, missing, up_to_damage};
 use crate::Error;
-use crate::backend::{self, Order, Read};
+use crate::backend::{self, Order, Read, Visit};
 use crate::codec::{self, Head, Malformed};
 use crate::keys::{self, Place, Table};
 use crate::rows;
-use crate::types::{BatchRead, Search};
+use crate::types::{BatchRead, Bracket, Search};
 
 /// Most offset rows fetched by one scan.
 const ROWS_MAX: usize = 8192;
@@ -164,33 +164,78 @@ fn first_block(
     found.transpose()
 }
 
-/// The first row that matches, by bisection of the offsets: every field of a row is monotone in its base offset.
+/// The first row that matches. Fails only if that may be a lost one.
 pub(crate) fn find(
     view: &dyn Read,
     place: Place,
     search: Search,
 ) -> Result<Option<OffsetRow>, Error> {
-    let Bounds { purged, last } = bounds(view, place)?;
-    if last.is_none() {
+    let bounds = bounds(view, place)?;
+    if bounds.last.is_none() {
         return Ok(None);
     }
-    let matches = |row: &OffsetRow| {
-        purged.is_none_or(|purged| purged.index < row.index) && search.matches(row)
-    };
     if let Search::Contains(offset) = search
-        && let Some(block) = floor(view, place, offset)?
+        && let Ok(Some(block)) = floor(view, place, offset)
         && let Some(row) = block.rows.into_iter().find(|row| row.end_offset() > offset)
-        && matches(&row)
+        && is_match(bounds, search, &row)
     {
-        // It is where it belongs: what is damaged elsewhere does not matter.
         return Ok(Some(row));
     }
+    let Bracket { before, after } = bracket(view, place, search)?;
+    let first_kept = bounds.purged.map_or(0, |purged| purged.index.0 + 1);
+    if after.is_some_and(|after| {
+        before.is_some_and(|before| before.end_offset() == after.base_offset)
+            || (after.index.0, after.part) == (first_kept, 0)
+    }) {
+        return Ok(after);
+    }
+    // A scan fails at a lost row, and says how it was lost.
+    let low = keys::offset(
+        place,
+        before.map_or(Offset(0), |before| before.end_offset()),
+    );
+    let next = first_block(view, place, &low, &keys::place_end(place), Order::Ascending)?;
+    // They differ if a read has failed only once.
+    match next.map(|block| block.rows[0]) == after && before.and(after).is_none() {
+        true => Ok(after),
+        false => Err(corrupt_row(place, OFFSETS)),
+    }
+}
+
+fn is_match(bounds: Bounds, search: Search, row: &OffsetRow) -> bool {
+    bounds.purged.is_none_or(|purged| purged.index < row.index) && search.matches(row)
+}
+
+/// A view without the rows that are lost.
+struct Readable<'v>(&'v dyn Read);
+
+impl Read for Readable<'_> {
+    fn scan(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: &[u8],
+        order: Order,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Error> {
+        self.0.scan_readable(table, from, to, order, visit)
+    }
+}
+
+/// The readable rows around the first that matches, by bisection: every field of a row is monotone in its base offset.
+pub(crate) fn bracket(view: &dyn Read, place: Place, search: Search) -> Result<Bracket, Error> {
+    let bounds = bounds(view, place)?;
+    let matches = |row: &OffsetRow| is_match(bounds, search, row);
+    let view = &Readable(view);
     let (low, high) = (keys::place(place), keys::place_end(place));
     let Some(first) = first_block(view, place, &low, &high, Order::Ascending)? else {
-        return Ok(None);
+        return Ok(Bracket::default());
     };
     if matches(&first.rows[0]) {
-        return Ok(Some(first.rows[0]));
+        return Ok(Bracket {
+            before: None,
+            after: Some(first.rows[0]),
+        });
     }
     let Some(last) = first_block(view, place, &low, &high, Order::Descending)? else {
         return Err(corrupt_row(place, OFFSETS));
@@ -213,10 +258,11 @@ pub(crate) fn find(
             behind = block;
         }
     }
-    let end = behind.rows.last().map(OffsetRow::end_offset);
-    let within = behind.rows.into_iter().find(matches);
-    match (within, candidate) {
-        (None, Some(next)) if end != Some(next.base_offset) => Err(corrupt_row(place, OFFSETS)),
-        (within, candidate) => Ok(within.or(candidate)),
-    }
+    let (before, within) = behind
+        .rows
+        .split_at(behind.rows.partition_point(|row| !matches(row)));
+    Ok(Bracket {
+        before: before.last().copied(),
+        after: within.first().copied().or(candidate),
+    })
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kelda_types::LogIndex;
 
-use super::{corrupt, corrupt_row, head};
+use super::corrupt_row;
 use crate::Error;
 use crate::backend::{Order, Read, check_extents};
 use crate::keys::{self, KEYS_END, Meta, Place, Table};
@@ -75,7 +75,26 @@ pub(crate) fn leader_ends(
     ids.ok_or_else(|| corrupt_row(place, Meta::LeaderEnds.name()))
 }
 
-/// Everything that a group needs to start.
+/// Tells the id of an entry without reading it.
+pub(crate) struct Leaders(Vec<EntryId>);
+
+impl Leaders {
+    pub(crate) fn of(view: &dyn Read, place: Place) -> Result<Self, Error> {
+        let mut ends = leader_ends(view, place)?;
+        ends.extend(meta_id(view, place, Meta::Last)?);
+        Ok(Self(ends))
+    }
+
+    /// For an entry that is not purged; `None` behind the log.
+    pub(crate) fn id_at(&self, index: LogIndex) -> Option<EntryId> {
+        let end = self
+            .0
+            .get(self.0.partition_point(|end| end.index < index))?;
+        Some(EntryId { index, ..*end })
+    }
+}
+
+/// Everything that a group needs to start. Reads no entry.
 pub(crate) fn state(view: &dyn Read, place: Place) -> Result<RaftGroupState, Error> {
     if meta(view, place, Meta::Lost)?.is_some() {
         return Err(Error::Lost(place.group()));
@@ -83,12 +102,6 @@ pub(crate) fn state(view: &dyn Read, place: Place) -> Result<RaftGroupState, Err
     check_extents(view, place)?;
     leader_ends(view, place)?;
     let bounds = bounds(view, place)?;
-    if let Some(last) = bounds.last.filter(|last| bounds.holds(last.index)) {
-        let found = head(view, place, last.index)?;
-        if found.map(|head| head.id) != Some(last) {
-            return Err(corrupt(place, last.index));
-        }
-    }
     Ok(RaftGroupState {
         vote: meta(view, place, Meta::Vote)?,
         last: bounds.last,

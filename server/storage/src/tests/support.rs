@@ -22,6 +22,7 @@ pub(super) fn config(data_dir: Option<&Path>) -> Config {
         tail_bytes: 1 << 20,
         cache_bytes: 8 << 20,
         volume_bytes: 256 << 20,
+        allows_damage: false,
     }
 }
 

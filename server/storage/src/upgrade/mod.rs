@@ -5,6 +5,7 @@
 //! anew, or finishes the moves.
 
 mod format_2;
+mod format_6;
 mod progress;
 
 use std::fs::{self, File};
@@ -23,12 +24,12 @@ use super::{Config, Marker, OpenError, Writers};
 struct Step {
     from: u32,
     to: u32,
-    /// Writes the files of format `to` into the staging directory, durably, and verifies them. Changes nothing else.
+    /// Writes the files that format `to` replaces into the staging directory, durably, and verifies them. Changes nothing else.
     build: fn(Job) -> BoxFuture<'static, Result<(), OpenError>>,
 }
 
 /// A new format adds its step here.
-const STEPS: [Step; 1] = [format_2::STEP];
+const STEPS: [Step; 2] = [format_2::STEP, format_6::STEP];
 
 /// What a step works on.
 struct Job {

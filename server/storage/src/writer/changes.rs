@@ -92,11 +92,14 @@ fn change_leader_ends(
 /// Returns the bytes of the encoded entry.
 fn append(write: &mut Transaction, place: Place, entry: &Entry) -> usize {
     let head = Bytes::from(codec::encode_head(place.group(), entry));
+    let index = entry.id.index;
+    if !entry.parts.is_empty() {
+        write.put(Table::Unapplied, &keys::head(place, index), &[&head]);
+    }
     let parts = entry.parts.iter().map(|part| part.bytes.clone());
     let mut rest: VecDeque<Bytes> = std::iter::once(head).chain(parts).collect();
     let total = rest.iter().map(Bytes::len).sum();
     let layout = layout(total);
-    let index = entry.id.index;
     let front = take(&mut rest, layout.front);
     let front: Vec<&[u8]> = front.iter().map(Bytes::as_ref).collect();
     write.put(Table::Heads, &keys::head(place, index), &front);
@@ -128,14 +131,17 @@ fn truncate(write: &mut Transaction, place: Place, from: LogIndex) -> Result<(),
         return Ok(());
     }
     let before = from.0.checked_sub(1).map(LogIndex);
+    let last = match (before, bounds.purged) {
+        (Some(before), Some(purged)) if before <= purged.index => Some(purged),
+        (Some(before), _) => match reader::head(write, place, before) {
+            Err(error) if error.is_corrupt() => reader::Leaders::of(write, place)?.id_at(before),
+            head => head?.map(|head| head.id),
+        },
+        (None, purged) => purged,
+    };
     change_leader_ends(write, place, |ends| {
         ends.retain(|end| Some(end.index) < before);
     })?;
-    let last = match (before, bounds.purged) {
-        (Some(before), Some(purged)) if before <= purged.index => Some(purged),
-        (Some(before), _) => reader::head(write, place, before)?.map(|head| head.id),
-        (None, purged) => purged,
-    };
     match last {
         Some(last) => put_id(write, place, Meta::Last, last),
         None => write.delete(Table::Meta, &keys::meta(place, Meta::Last)),
@@ -209,6 +215,7 @@ fn put_block(write: &mut Transaction, place: Place, block: &[OffsetRow]) {
     let body = rows::encode_block(block);
     let seal = rows::seal(Table::Offsets, &key, &body);
     write.put(Table::Offsets, &key, &[&seal, &body]);
+    write.delete(Table::Unapplied, &keys::head(place, first.index));
 }
 
 fn put_id(write: &mut Transaction, place: Place, kind: Meta, id: EntryId) {

@@ -13,11 +13,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Error;
-use super::backend::{Engine, Pressure, guarded};
+use super::backend::{Engine, Transaction, guarded};
 use super::handle::Shared;
 use super::keys::{COMMIT_SEQUENCES_KEY, NOTES_KEY, Table};
 use super::queue::{Change, Operation, Taken};
-use super::reserve::{Reserve, free_bytes};
 use super::rows;
 use super::types::CommitReport;
 use apart::{Failed, share};
@@ -35,7 +34,6 @@ pub(super) struct Writer {
     pace: Pace,
     /// What is to be written beside the next transaction, see [`Hooks::notes`](super::Hooks).
     notes: Option<Vec<u8>>,
-    reserve: Option<Reserve>,
     /// Which of the node's writers it is.
     number: usize,
 }
@@ -47,7 +45,7 @@ impl Writer {
             recency: Recency::default(),
             pace: Pace::default(),
             notes: None,
-            reserve: Reserve::of(&shared.config),
+
             number,
             shared,
         }
@@ -81,25 +79,13 @@ impl Writer {
                 .shared
                 .queue
                 .take(&mut batch, TRANSACTION_BYTES, timeout);
-            let bytes = batch
-                .iter()
-                .map(|operation| operation.bytes as u64)
-                .sum::<u64>();
-            let bytes = bytes + self.engine.checkpoint_bytes();
-            let committed = match retry::wait_for_free_space(
-                &self.engine,
-                &mut self.reserve,
-                &self.shared,
-                bytes,
-            ) {
-                Ok(()) if taken == Taken::End => return self.engine.close(),
-                Ok(()) => self.commit(&mut batch),
-                closed => closed,
-            };
-            match committed {
+            if taken == Taken::End {
+                return self.close();
+            }
+            match self.commit(&mut batch) {
                 Ok(()) => {}
                 // Closed while it waited for the system. The next start finds what a crash would have left.
-                Err(Error::Closed) => {
+                Err(error) if self.has_stopped_waiting(&error) => {
                     let rest = self.shared.queue.fail(Error::Closed);
                     let left = batch.into_iter().chain(rest);
                     left.for_each(|operation| operation.finish(Err(Error::Closed)));
@@ -111,6 +97,18 @@ impl Writer {
                 }
             }
         }
+    }
+
+    /// Closes the files. If the system lacks what that needs, the write-ahead log keeps everything for the next start.
+    pub(super) fn close(mut self) -> Result<(), Error> {
+        match retry::write(&self.shared, || self.engine.close()) {
+            Err(error) if self.has_stopped_waiting(&error) => Ok(()),
+            closed => closed,
+        }
+    }
+
+    fn has_stopped_waiting(&self, error: &Error) -> bool {
+        matches!(error, Error::Closed) || error.is_out_of_space() && self.shared.queue.is_closed()
     }
 
     /// Time until the next step of reclaiming space, if one is needed.
@@ -153,10 +151,9 @@ impl Writer {
             }
         }
         self.recency.evict(&self.shared);
-        self.engine.tidy()?;
+        retry::write(&self.shared, || self.engine.tidy())?;
         if self.reclaims_in() == Some(Duration::ZERO) {
-            self.engine
-                .reclaim(self.pace.step_bytes(), self.pressure())?;
+            self.engine.reclaim(self.pace.step_bytes())?;
             self.pace.stepped();
         }
         for (place, damage) in self.engine.take_suspects() {
@@ -169,18 +166,6 @@ impl Writer {
         Ok(())
     }
 
-    fn pressure(&self) -> Pressure {
-        let config = &self.shared.config;
-        let free = config.data_dir.as_deref().map(free_bytes);
-        // Nothing is copied on a disk that does not say.
-        let free = free.map_or(u64::MAX, Result::unwrap_or_default);
-        Pressure {
-            // Small rows take twice their bytes, and others write meanwhile.
-            spare_bytes: free / 3,
-            is_short: free < config.free_floor_bytes,
-        }
-    }
-
     /// Makes one transaction of the operations that are `meant`.
     fn write(
         &mut self,
@@ -191,7 +176,7 @@ impl Writer {
         // What nobody waited for syncs too.
         self.engine.take_sync_time();
         let started = Instant::now();
-        retry::write(&mut self.engine, &self.shared, &mut |write| {
+        let mut work = |write: &mut Transaction| {
             report = CommitReport::default();
             for operation in operations.iter().filter(|it| meant(it)) {
                 report.operations += 1;
@@ -209,7 +194,8 @@ impl Writer {
                 }
             }
             Ok(())
-        })?;
+        };
+        retry::write(&self.shared, || self.engine.write(&mut work))?;
         report.duration = started.elapsed();
         report.sync_duration = self.engine.take_sync_time();
         common.set_commit_sequence(self.number, self.shared.backend.commit_sequence());

@@ -1,203 +1,87 @@
 //! Checkpoints: the rows of the memtable go to their tables, first those of the logs, then all others.
 //!
-//! The transaction of the metadata database decides. Until then no extent covers what went into the volume, and a start
-//! reads the journal again.
+//! The commit of the metadata database decides. Until then no extent covers what went into the volume, and a start reads the
+//! write-ahead log again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kelda_types::lock::{Locked as _, Shared as _};
+use bytes::Bytes;
 
-use super::{Engine, Open, Pending, Role, is_of_a_volume};
+use super::Engine;
 use crate::Error;
-use crate::backend::extents::{self, Extent};
-use crate::backend::journal::Change;
-use crate::backend::redb::Commit;
+use crate::backend::Transaction;
+use crate::backend::transaction::LogRow;
 use crate::backend::view::View;
-use crate::backend::volumes::{VolumeId, weight};
-use crate::backend::{Transaction, guarded};
-use crate::keys::{self, Table};
+use crate::backend::wal::Change;
+use crate::keys::{Place, Table};
+
+/// Bytes of the disk for a byte of a row, at most: a leaf may be half empty, and the metadata have a mirror.
+const BYTES_PER_BYTE: u64 = 4;
+/// Each group has leaves of its own, which are copied.
+const PLACE_BYTES: u64 = 16 << 10;
+/// For the upper levels of the trees, and a new volume.
+const FIXED_BYTES: u64 = 256 << 10;
+
+/// What has changed since the last checkpoint.
+#[derive(Default)]
+pub(super) struct Pending {
+    bytes: u64,
+    places: BTreeSet<Place>,
+    /// A frame has used up its parity, so the next damage would lose it.
+    pub(super) is_urgent: bool,
+}
+
+impl Pending {
+    pub(super) fn count(&mut self, changes: &[Change]) {
+        for (table, key, value) in changes {
+            self.bytes += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64;
+            self.places
+                .extend(Place::of_key(key).filter(|_| *table == Table::Meta));
+        }
+    }
+
+    /// Bytes of the disk that the next checkpoint takes, on the high side.
+    pub(super) fn checkpoint_bytes(&self) -> u64 {
+        self.bytes * BYTES_PER_BYTE + self.places.len() as u64 * PLACE_BYTES + FIXED_BYTES
+    }
+}
 
 impl Engine {
-    pub(super) fn checkpoint(&mut self) -> Result<(), Error> {
-        self.checkpoint_with(|_| Ok(()))
-    }
-
-    /// Makes a checkpoint with further changes of the metadata, which need no journal then.
-    pub(super) fn checkpoint_with(
-        &mut self,
-        change: impl FnOnce(&mut Transaction) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        match self.active.as_ref().map_or(Ok(()), |it| self.flush(it)) {
-            Err(error) if error.spares_others() => self.give_up(Role::Active, &error)?,
-            flushed => flushed?,
-        }
-        let active = self.active.as_ref().map(|active| active.id);
-        self.write_metadata(active, change)?;
-        self.publish()
-    }
-
-    /// Writes the rows of logs that the memtable has to the active volume.
-    fn flush(&self, active: &Open) -> Result<(), Error> {
-        let rows = changed(&self.view, &[Table::Heads, Table::Offsets]);
-        // Deleted rows are not written: their extents were cut.
-        let rows = rows.filter(|row @ (_, _, value)| value.is_some() && is_of_a_volume(row));
-        let rows: Vec<_> = rows.collect();
-        if rows.is_empty() {
+    /// Without room the log goes on, since a writer that waits for space could not take the deletion that frees it.
+    pub(super) fn checkpoint_if_room(&mut self) -> Result<(), Error> {
+        let has_changes = self.view.version > self.metadata.ledger.commit_sequence;
+        if !has_changes || self.backend.databases.reserve.room() < self.pending.checkpoint_bytes() {
             return Ok(());
         }
-        // The commit marker records only commits with a journal row, so nothing else would detect the loss of this one.
-        active.database.write(Commit::TwoPhase, |volume| {
-            for (table, key, value) in &rows {
-                volume.set(*table, key, value.as_deref())?;
-            }
-            Ok(())
-        })
+        let transaction = self.with_volume(&mut |transaction| Ok(log_rows(&transaction.view)))?;
+        self.end_checkpoint(transaction)
     }
 
-    /// Ends a checkpoint whose rows of logs are in this volume.
-    pub(super) fn write_metadata(
-        &mut self,
-        volume: Option<VolumeId>,
-        change: impl FnOnce(&mut Transaction) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let written = self.pending.written;
-        let mut transaction = Transaction::after(&self.view);
-        let changed_all = guarded(|| {
-            change(&mut transaction)?;
-            let Some(volume) = volume else { return Ok(()) };
-            for extent in new_extents(&self.view, volume) {
-                transaction.insert_extent(extent)?;
-            }
-            transaction.change_usage(volume, |usage| usage.written += written)
-        });
-        changed_all.map_err(Error::into_failed)?;
+    /// `transaction` has the extents of the rows of logs, which are in their volume.
+    pub(super) fn end_checkpoint(&mut self, mut transaction: Transaction) -> Result<(), Error> {
         transaction.settle();
         let rows = changed(&transaction.view, &Table::METADATA);
-        let rows: Vec<_> = rows.filter(|row| !is_of_a_volume(row)).collect();
-        self.metadata.ledger.commit_sequence = self.view.version;
-        self.metadata.write(&rows)?;
+        let rows = rows.filter(|(table, key, _)| table.place_in_volumes(key).is_none());
+        self.metadata
+            .write(self.view.version, &rows.collect::<Vec<_>>())?;
         // Readers of the old memtable never see the transaction: their version is older.
         transaction.keep();
         self.view.memtable = Arc::default();
-        self.view.metadata = self.metadata.snapshot();
         self.pending = Pending::default();
-        if let Some(active) = &mut self.active {
-            active.written += written;
-        }
-        // It may have shown dead rows, or filled the disk.
+        self.publish();
+        // It may have filled the disk.
         self.backend.set_reclaims(true);
-        Ok(())
+        self.wal.rewind()
     }
+}
 
-    /// Makes a checkpoint and closes the volume in a role for good, if there is one.
-    pub(super) fn seal(&mut self, role: Role) -> Result<(), Error> {
-        if self.open(role).is_none() {
-            return Ok(());
-        }
-        match role {
-            Role::Cold => self.checkpoint()?,
-            Role::Active => match self.active.as_ref().map_or(Ok(()), |it| self.flush(it)) {
-                Err(error) if error.spares_others() => return self.give_up(role, &error),
-                flushed => flushed?,
-            },
-        }
-        self.without_readers(role, |_, open| open.database.close())
-    }
-
-    /// Seals a volume in which a write came upon damage. The next write makes a new one.
-    pub(super) fn give_up(&mut self, role: Role, damage: &Error) -> Result<(), Error> {
-        if role == Role::Cold {
-            self.checkpoint()?;
-        }
-        self.without_readers(role, |engine, open| {
-            let id = open.id;
-            tracing::error!(volume = %id, error = %damage, "a volume is damaged: writes go to a new one");
-            // redb refuses everything after an error, until it has repaired the file.
-            drop(open);
-            engine.finish(&engine.reopen(role, id)?)
-        })
-    }
-
-    /// Goes on if damage kept a volume from being closed in order. Returns where the rows of the memtable are: if they
-    /// were not written, the volume may have truncated ones under their keys.
-    pub(super) fn survive(
-        &mut self,
-        role: Role,
-        id: VolumeId,
-        closed: Result<(), Error>,
-    ) -> Result<VolumeId, Error> {
-        match closed {
-            Err(error) if error.is_corrupt() => {
-                tracing::error!(volume = %id, %error, "a damaged volume cannot be repaired: its records cannot be read");
-                // Who has rows in a cold volume is found out when they are read.
-                let places = self.dirty.iter().filter(|_| role == Role::Active);
-                self.suspects.extend(places.map(|it| (*it, error.clone())));
-                Ok(VolumeId::NONE)
-            }
-            closed => closed.map(|()| id).map_err(Error::into_failed),
-        }
-    }
-
-    /// Runs `close` on the volume in a role while nobody reads, and notes that it is sealed.
-    fn without_readers(
-        &mut self,
-        role: Role,
-        close: impl FnOnce(&Self, Open) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let Some(open) = self.open(role).take() else {
-            return Ok(());
-        };
-        let (id, backend) = (open.id, self.backend.clone());
-        let _gate = backend.gate.writing();
-        backend.view.locked().take();
-        (self.view.active, self.view.cold) = (None, None);
-        let closed = close(self, open);
-        let flushed_to = self.survive(role, id, closed)?;
-        self.note_sealed(role, id, flushed_to, |_| Ok(()))
-    }
-
-    /// Ends the checkpoint that seals a closed volume.
-    pub(super) fn note_sealed(
-        &mut self,
-        role: Role,
-        id: VolumeId,
-        flushed_to: VolumeId,
-        change: impl FnOnce(&mut Transaction) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        let size = self.backend.databases.size(&id.file());
-        *self.metadata.ledger.open(role) = None;
-        let (flushed_to, clean) = match role {
-            Role::Active => (Some(flushed_to), std::mem::take(&mut self.dirty)),
-            Role::Cold => Default::default(),
-        };
-        self.write_metadata(flushed_to, |transaction| {
-            for place in clean {
-                transaction.delete(Table::Dirty, &keys::place(place));
-            }
-            transaction.change_usage(id, |usage| usage.size = size)?;
-            change(transaction)
-        })?;
-        self.publish()?;
-        self.survey().map(drop)
-    }
-
-    /// Opens a volume that was not closed in order, and repairs it.
-    pub(super) fn reopen(&self, role: Role, id: VolumeId) -> Result<Open, Error> {
-        let databases = &self.backend.databases;
-        let file = databases.directory.open(&id.file());
-        let file = file.map_err(|error| Error::unopened(&id.file(), &error))?;
-        Ok(Open {
-            id,
-            database: databases.open(file, self.cache_of(role))?,
-            written: 0,
-        })
-    }
-
-    /// Writes the rows of logs in the memtable to a volume that was opened again, and closes it.
-    pub(super) fn finish(&self, open: &Open) -> Result<(), Error> {
-        self.flush(open)?;
-        open.database.close()
-    }
+/// The rows of the memtable that belong in a volume. Deleted ones do not: their extents were cut.
+pub(super) fn log_rows(view: &View) -> Vec<LogRow> {
+    let rows = changed(view, &Table::LOGS);
+    let rows = rows.filter(|(table, key, _)| table.place_in_volumes(key).is_some());
+    rows.filter_map(|(table, key, value)| Some((table, key, vec![value?])))
+        .collect()
 }
 
 /// The rows of these tables that the memtable has, ascending within each.
@@ -206,23 +90,4 @@ fn changed<'v>(view: &'v View, tables: &'v [Table]) -> impl Iterator<Item = Chan
         let rows = view.memtable.table(view.version, *table).into_iter();
         rows.map(|(key, value)| (*table, key, value))
     })
-}
-
-/// An extent for the rows of each log in the memtable.
-fn new_extents(view: &View, volume: VolumeId) -> Vec<Extent> {
-    let mut found: Vec<Extent> = Vec::new();
-    for (table, key, value) in changed(view, &[Table::Heads, Table::Offsets]) {
-        let (Some(place), Some(at), Some(value)) =
-            (table.place_in_volumes(&key), keys::second(&key), value)
-        else {
-            continue;
-        };
-        let index = extents::index_of(table, &key, &value).unwrap_or_default();
-        let row = Extent::of_row(table, place, volume, (at, index), weight(table, &value));
-        match found.last_mut() {
-            Some(last) if (last.table, last.place) == (table, place) => *last = last.joined(row),
-            _ => found.push(row),
-        }
-    }
-    found
 }

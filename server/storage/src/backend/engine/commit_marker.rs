@@ -1,9 +1,9 @@
 //! The commit marker: a file that records how many transactions were durable at least.
 //!
-//! A commit with one sync that is damaged later looks like a torn one: after a crash, redb would silently go back to
-//! the commit before, although it was acknowledged. So each commit writes its sequence number here afterwards, without
-//! a sync. The number survives a killed process, and a power cut unless it was written in the last half minute. The
-//! file is never ahead of the commits, so a failure of the file only disables this check.
+//! A last frame that has lost several blocks looks like a torn one, and a log that was zeroed like an empty one. So each
+//! commit writes its sequence number here afterwards, without a sync. The number survives a killed process, and a power cut
+//! unless it was written in the last half minute. The file is never ahead of the commits, so a failure of the file only
+//! disables this check.
 
 use std::io;
 
@@ -20,15 +20,15 @@ const BYTES: usize = 20;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reached {
     pub(super) commit_sequence: u64,
-    /// Of the metadata database: an older copy of it must not pass for a damaged journal.
+    /// Of the metadata database: an older copy of it must not pass for a damaged log.
     pub(super) generation: u64,
 }
 
 pub(super) struct CommitMarker(Option<File>);
 
 impl CommitMarker {
-    /// Opens or makes the file, and reads it.
-    pub(super) fn open(directory: &dyn Directory) -> (Self, Reached) {
+    /// Opens or makes the file.
+    pub(super) fn open(directory: &dyn Directory) -> Self {
         let file = directory
             .open(COMMIT_MARKER_FILE)
             .or_else(|error| match error.kind() {
@@ -36,7 +36,12 @@ impl CommitMarker {
                 _ => Err(error),
             });
         let file = file.and_then(|file| file.set_len(BYTES as u64).map(|()| file));
-        let reached = file.as_ref().ok().and_then(|file| {
+        Self(file.ok())
+    }
+
+    pub(super) fn read(directory: &dyn Directory) -> Reached {
+        let file = directory.open_read_only(COMMIT_MARKER_FILE);
+        let reached = file.ok().and_then(|file| {
             let mut bytes = [0; BYTES];
             file.read(0, &mut bytes).ok()?;
             let body = rows::unseal(Table::Format, COMMIT_MARKER_FILE.as_bytes(), &bytes)?;
@@ -45,7 +50,7 @@ impl CommitMarker {
                 generation: u64::from_be_bytes(*body.last_chunk()?),
             })
         });
-        (Self(file.ok()), reached.unwrap_or_default())
+        reached.unwrap_or_default()
     }
 
     /// Notes what is durable.

@@ -1,174 +1,216 @@
-//! The metadata database. All groups share it, so any failure to write to it is final.
+//! The metadata database and its mirror. All groups share them, so any failure to write to them is final.
 
-use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::Role;
 use crate::backend::census::Census;
-use crate::backend::journal::Change;
-use crate::backend::redb::{Commit, Database, Snapshot};
-use crate::backend::volumes::{Usage, VolumeId};
-use crate::backend::{all, get};
-use crate::keys::{self, CENSUS_KEY, FORMAT_KEY, KEYS_END, LEDGER_KEY, Place, Table};
+use crate::backend::label::Identity;
+use crate::backend::redb::{Changes, Commit, Database, Databases, Snapshot};
+use crate::backend::volumes::VolumeId;
+use crate::backend::wal::Change;
+use crate::backend::{Order, Read as _};
+use crate::keys::{CENSUS_KEY, FORMAT_KEY, KEYS_END, LEDGER_KEY, Table};
 use crate::{Error, FORMAT_VERSION, rows};
 
 /// Name of its file.
 pub(crate) const METADATA_FILE: &str = "kelda.redb";
+/// Name of the file with the same rows.
+pub(crate) const MIRROR_FILE: &str = "kelda.mirror.redb";
+/// Only checkpoints read the mirror.
+pub(super) const MIRROR_CACHE_BYTES: usize = 1 << 20;
 
-/// Where a start goes on. Every transaction of the metadata database writes it.
-#[derive(Clone, Copy, Debug, Default)]
+/// Where a start goes on. Every checkpoint writes it.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Ledger {
     /// Commit sequence number of the last transaction in the last checkpoint.
     pub(super) commit_sequence: u64,
-    /// Number of transactions of the metadata database.
+    /// Number of commits of the metadata database.
     pub(super) generation: u64,
-    /// Number of the volume that was made last.
-    newest: u64,
-    active: Option<VolumeId>,
-    cold: Option<VolumeId>,
+    pub(super) identity: Identity,
 }
 
 impl Ledger {
-    /// The volume in a role. Its file may be missing or half made.
-    pub(super) fn open(&mut self, role: Role) -> &mut Option<VolumeId> {
-        match role {
-            Role::Active => &mut self.active,
-            Role::Cold => &mut self.cold,
-        }
-    }
-
     fn encode(self) -> Vec<u8> {
-        let [active, cold] = [self.active, self.cold].map(|it| it.map_or(0, |id| id.0));
-        rows::seal_numbers(
-            Table::Format,
-            LEDGER_KEY,
-            [
-                self.commit_sequence,
-                self.generation,
-                self.newest,
-                active,
-                cold,
-            ],
-        )
+        let Identity {
+            storage,
+            unlabelled,
+        } = self.identity;
+        let numbers = [self.commit_sequence, self.generation, storage, unlabelled.0];
+        rows::seal_numbers(Table::Format, LEDGER_KEY, numbers)
     }
 
-    fn decode(row: &[u8]) -> Option<Self> {
-        let [commit_sequence, generation, newest, active, cold] =
+    pub(super) fn decode(row: &[u8]) -> Option<Self> {
+        let [commit_sequence, generation, storage, unlabelled] =
             rows::unseal_numbers(Table::Format, LEDGER_KEY, row)?;
-        let [active, cold] = [active, cold].map(|id| (id > 0).then_some(VolumeId(id)));
+        let unlabelled = VolumeId(unlabelled);
         Some(Self {
             commit_sequence,
             generation,
-            newest,
-            active,
-            cold,
+            identity: Identity {
+                storage,
+                unlabelled,
+            },
         })
     }
+}
+
+/// The file that is not read.
+pub(super) enum Mirror {
+    Current(Database),
+    /// The file of this name is to be written anew.
+    Stale(&'static str),
+    /// That failed. The next start tries again.
+    Failed,
 }
 
 pub(super) struct Metadata {
     /// What was committed last. Before the database, which it must not outlive.
     snapshot: Arc<Snapshot>,
     database: Database,
-    /// As of the next transaction.
+    pub(super) mirror: Mirror,
     pub(super) ledger: Ledger,
     census: Census,
 }
 
 impl Metadata {
-    /// Makes every table in an empty database, and notes the version.
-    pub(super) fn create(database: Database) -> Result<Self, Error> {
-        let census = Census::default();
-        database.write(Commit::QuickRepair, |changes| {
-            Table::METADATA
-                .iter()
-                .try_for_each(|table| changes.clear(*table))?;
-            changes.set(
-                Table::Format,
-                FORMAT_KEY,
-                Some(&FORMAT_VERSION.to_be_bytes()),
-            )?;
-            changes.set(Table::Format, CENSUS_KEY, Some(&census.encode()))?;
-            changes.set(Table::Format, LEDGER_KEY, Some(&Ledger::default().encode()))?;
-            Ok(())
-        })?;
-        Self::resume(database)
-    }
-
-    /// Takes up a database of our format, if the rows that all groups share are whole.
-    pub(super) fn resume(database: Database) -> Result<Self, Error> {
-        let snapshot = database.snapshot()?;
-        let census = Census::take(&*snapshot)?;
-        census.check(get(&*snapshot, Table::Format, CENSUS_KEY)?.as_deref())?;
-        let ledger = get(&*snapshot, Table::Format, LEDGER_KEY)?;
-        let ledger = ledger.and_then(|row| Ledger::decode(&row));
+    pub(super) fn new(database: Database, ledger: Ledger, census: Census) -> Result<Self, Error> {
         Ok(Self {
-            snapshot,
+            snapshot: database.snapshot()?,
             database,
-            ledger: ledger.ok_or_else(|| Error::damaged("its last checkpoint is not known"))?,
+            mirror: Mirror::Stale(MIRROR_FILE),
+            ledger,
             census,
         })
+    }
+
+    /// Makes an empty one in a new file.
+    pub(super) fn create(
+        databases: &Databases,
+        name: &str,
+        identity: Identity,
+    ) -> Result<Self, Error> {
+        let database = databases.open(databases.create(name)?, MIRROR_CACHE_BYTES)?;
+        let ledger = Ledger {
+            commit_sequence: 0,
+            generation: 0,
+            identity,
+        };
+        let mut metadata = Self::new(database, ledger, Census::default())?;
+        metadata.write(0, &[]).map(|()| metadata)
+    }
+
+    pub(super) fn into_mirror(self) -> Mirror {
+        Mirror::Current(self.database)
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
         self.snapshot.clone()
     }
 
-    /// Writes these rows and the ledger in one transaction.
-    pub(super) fn write(&mut self, rows: &[Change]) -> Result<(), Error> {
+    /// Writes the rows that have changed up to this transaction, with one commit of each file.
+    pub(super) fn write(&mut self, commit_sequence: u64, rows: &[Change]) -> Result<(), Error> {
+        self.ledger.commit_sequence = commit_sequence;
         self.ledger.generation += 1;
-        let census = &mut self.census;
-        let written = self.database.write(Commit::QuickRepair, |changes| {
-            for (table, key, value) in rows {
-                match (changes.set(*table, key, value.as_deref())?, value) {
-                    (false, Some(_)) => census.add(*table, key),
-                    (true, None) => census.remove(*table, key),
-                    _ => {}
-                }
-            }
-            changes.set(Table::Format, CENSUS_KEY, Some(&census.encode()))?;
-            changes.set(Table::Format, LEDGER_KEY, Some(&self.ledger.encode()))?;
-            Ok(())
-        });
-        let snapshot = written.and_then(|()| self.database.snapshot());
-        self.snapshot = snapshot.map_err(Error::into_failed)?;
+        let (commit, mirror) = match &self.mirror {
+            Mirror::Current(mirror) => (Commit::OnePhase, Some(mirror)),
+            // The only copy must open after a crash even if a page of it is damaged.
+            Mirror::Stale(_) | Mirror::Failed => (Commit::QuickRepair, None),
+        };
+        let before = self.census;
+        for database in std::iter::once(&self.database).chain(mirror) {
+            self.census = before;
+            let written = database.write(commit, |changes| {
+                write_rows(changes, rows, &mut self.census, self.ledger)
+            });
+            written.map_err(Error::into_failed)?;
+        }
+        self.snapshot = self.database.snapshot().map_err(Error::into_failed)?;
         Ok(())
     }
 
-    /// Enters a new volume. It passes over numbers that are taken: nothing overwrites a file that it does not know.
-    pub(super) fn add_volume(
-        &mut self,
-        role: Role,
-        is_taken: impl Fn(VolumeId) -> bool,
-    ) -> Result<VolumeId, Error> {
-        let mut id = VolumeId(self.ledger.newest + 1);
-        while is_taken(id) {
-            id.0 += 1;
-        }
-        self.ledger.newest = id.0;
-        *self.ledger.open(role) = Some(id);
-        let (key, usage) = (id.key().to_vec(), Usage::default().encode(id));
-        self.write(&[(Table::Volumes, key.into(), Some(usage.into()))])?;
-        Ok(id)
-    }
-
-    pub(super) fn set_dirty(&mut self, places: &BTreeSet<Place>) -> Result<(), Error> {
-        let row = |place: &Place| {
-            let key = Bytes::copy_from_slice(&keys::place(*place));
-            (Table::Dirty, key, Some(Bytes::new()))
+    /// Writes a stale mirror anew, if the disk has room.
+    pub(super) fn restore_mirror(&mut self, databases: &Databases) -> Result<(), Error> {
+        let Mirror::Stale(name) = self.mirror else {
+            return Ok(());
         };
-        self.write(&places.iter().map(row).collect::<Vec<_>>())
+        let bytes = databases
+            .size(METADATA_FILE)
+            .max(databases.size(MIRROR_FILE));
+        if databases.reserve.free_bytes() / 2 <= bytes {
+            return Ok(());
+        }
+        match databases
+            .reserve
+            .without_waiting(|| self.copy_to(databases, name))
+        {
+            Ok(mirror) => self.mirror = Mirror::Current(mirror),
+            Err(Error::NoDescriptor) => {}
+            Err(error) if error.is_out_of_space() => {}
+            Err(error) if error.spares_others() => {
+                tracing::error!(file = name, %error, "cannot copy the metadata database: run kelda storage check at the next stop");
+                self.mirror = Mirror::Failed;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
-    pub(super) fn dirty(&self) -> Result<BTreeSet<Place>, Error> {
-        let rows = all(&*self.snapshot, Table::Dirty, &[], &KEYS_END)?;
-        let places = rows.iter().filter_map(|(key, _)| Place::of_key(key));
-        Ok(places.collect())
+    fn copy_to(&self, databases: &Databases, name: &str) -> Result<Database, Error> {
+        let mirror = databases.open(databases.empty(name)?, MIRROR_CACHE_BYTES)?;
+        mirror.write(Commit::OnePhase, |changes| {
+            for table in Table::METADATA {
+                let mut copied = changes.make(table);
+                self.snapshot.scan(
+                    table,
+                    &[],
+                    &KEYS_END,
+                    Order::Ascending,
+                    &mut |key, value| {
+                        if copied.is_ok() {
+                            copied = changes.set(table, key, Some(value)).map(drop);
+                        }
+                        ControlFlow::Continue(())
+                    },
+                )?;
+                copied?;
+            }
+            Ok(())
+        })?;
+        Ok(mirror)
     }
 
     pub(super) fn close(&self) -> Result<(), Error> {
+        if let Mirror::Current(mirror) = &self.mirror {
+            mirror.close()?;
+        }
         self.database.close()
     }
+}
+
+fn write_rows(
+    changes: &mut Changes<'_>,
+    rows: &[Change],
+    census: &mut Census,
+    ledger: Ledger,
+) -> Result<(), Error> {
+    for (table, key, value) in rows {
+        match (changes.set(*table, key, value.as_deref())?, value) {
+            (false, Some(_)) => census.add(*table, key),
+            (true, None) => census.remove(*table, key),
+            _ => {}
+        }
+    }
+    // A new database, or one of an older format, gets its tables and its version this way.
+    Table::METADATA
+        .iter()
+        .try_for_each(|table| changes.make(*table))?;
+    changes.set(
+        Table::Format,
+        FORMAT_KEY,
+        Some(&FORMAT_VERSION.to_be_bytes()),
+    )?;
+    changes.set(Table::Format, CENSUS_KEY, Some(&census.encode()))?;
+    changes
+        .set(Table::Format, LEDGER_KEY, Some(&ledger.encode()))
+        .map(drop)
 }

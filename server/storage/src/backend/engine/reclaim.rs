@@ -2,7 +2,7 @@
 
 use kelda_types::lock::{Locked as _, Shared as _};
 
-use super::{Engine, Rewrite, Role};
+use super::{Engine, Rewrite};
 use crate::Error;
 use crate::backend::Space;
 use crate::backend::volumes::{Usage, VolumeId};
@@ -15,16 +15,18 @@ const DEAD_PERCENT: u64 = 30;
 const DEAD_PART: u64 = 16;
 /// The part of a volume's size that any sealed volume counts as dead, so that many tiny ones are joined.
 const OVERHEAD_PART: u64 = 256;
+/// Bytes of the disk that the first commits of a volume take.
+const NEW_VOLUME_BYTES: u64 = 128 << 10;
 /// Volumes that one step deletes.
 const REMOVED_MAX: usize = 32;
 
 /// How the disk is.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pressure {
+struct Pressure {
     /// Bytes that a rewrite may take until it has freed its volume.
-    pub(crate) spare_bytes: u64,
+    spare_bytes: u64,
     /// Free space is below the floor.
-    pub(crate) is_short: bool,
+    is_short: bool,
 }
 
 /// A volume that may be rewritten.
@@ -33,6 +35,13 @@ struct Candidate {
     id: VolumeId,
     live: u64,
     dead: u64,
+}
+
+impl Candidate {
+    /// An open volume without live rows needs no room to be sealed and deleted.
+    fn fits(self, pressure: Pressure) -> bool {
+        self.live < pressure.spare_bytes.max(1)
+    }
 }
 
 /// The volume that gives most for what it costs to rewrite, if too much is dead.
@@ -44,7 +53,7 @@ fn choose(volumes: &[Candidate], volume_bytes: u64, pressure: Pressure) -> Optio
         false => (live / 100 * DEAD_PERCENT).max(volume_bytes / DEAD_PART),
     };
     // Not even a full disk is helped by copying more than eight bytes to free one.
-    let worth = |it: &&Candidate| it.live / 8 < it.dead && it.live < pressure.spare_bytes;
+    let worth = |it: &&Candidate| it.live / 8 < it.dead && it.fits(pressure);
     let live_part = |it: &&Candidate| u128::from(it.live) * 1024 / u128::from(it.live + it.dead);
     let best = volumes.iter().filter(worth).min_by_key(live_part);
     best.filter(|_| dead > tolerated).map(|it| it.id)
@@ -53,11 +62,9 @@ fn choose(volumes: &[Candidate], volume_bytes: u64, pressure: Pressure) -> Optio
 impl Engine {
     /// Takes one step, which copies about `bytes_max` at most. [`Backend::reclaims`](super::Backend::reclaims) says
     /// whether another is needed.
-    pub(crate) fn reclaim(&mut self, bytes_max: u64, pressure: Pressure) -> Result<(), Error> {
-        if self.pending.frees {
-            // Rows count as dead, and their files may go, only after no start can need the journal to know that.
-            self.checkpoint()?;
-        }
+    pub(crate) fn reclaim(&mut self, bytes_max: u64) -> Result<(), Error> {
+        self.metadata.restore_mirror(&self.backend.databases)?;
+        let pressure = self.pressure();
         let volumes = self.survey()?;
         let empty: Vec<_> = self.empty(&volumes).take(REMOVED_MAX).collect();
         if !empty.is_empty() {
@@ -65,10 +72,17 @@ impl Engine {
         }
         let begun = self.rewrite.as_ref().map(Rewrite::volume);
         let candidates = self.candidates(&volumes);
-        let begun = candidates.iter().find(|it| Some(it.id) == begun);
-        let begun = begun.filter(|it| it.live < pressure.spare_bytes);
-        let chosen = begun.map(|it| it.id);
-        let Some(id) = chosen.or_else(|| choose(&candidates, self.volume_bytes, pressure)) else {
+        let mut fitting = candidates
+            .iter()
+            .filter(|it| it.fits(pressure))
+            .map(|it| it.id);
+        let begun = fitting.clone().find(|id| Some(*id) == begun);
+        // A new tree frees nothing, so a short disk does without it.
+        let damaged = self.view.sealed.damaged();
+        let chosen =
+            begun.or_else(|| fitting.find(|id| !pressure.is_short && damaged.contains_key(id)));
+        let Some(id) = chosen.or_else(|| choose(&candidates, self.config.volume_bytes, pressure))
+        else {
             self.backend.set_reclaims(false);
             return Ok(());
         };
@@ -85,28 +99,20 @@ impl Engine {
         empty.map(|(id, _)| *id)
     }
 
-    /// Frees what can be freed on a full disk, without any write. The rows of these volumes go later.
-    pub(crate) fn remove_empty_files(&self) -> Result<(), Error> {
-        // As of the last checkpoint.
-        let volumes = Usage::of_all(&*self.view.metadata).map_err(Error::into_failed)?;
-        let empty: Vec<_> = self.empty(&volumes).collect();
-        for some in empty.chunks(REMOVED_MAX) {
-            self.remove_files(some);
+    fn pressure(&self) -> Pressure {
+        let reserve = &self.backend.databases.reserve;
+        Pressure {
+            // Small rows take twice their bytes, and others write meanwhile.
+            spare_bytes: reserve.room().saturating_sub(NEW_VOLUME_BYTES) / 3,
+            is_short: reserve.free_bytes() < self.config.free_floor_bytes,
         }
-        Ok(())
-    }
-
-    fn role_of(&self, id: VolumeId) -> Option<Role> {
-        let mut ledger = self.metadata.ledger;
-        let mut roles = [Role::Active, Role::Cold].into_iter();
-        roles.find(|role| *ledger.open(*role) == Some(id))
     }
 
     fn candidates(&self, volumes: &[(VolumeId, Usage)]) -> Vec<Candidate> {
-        let overhead = self.volume_bytes / OVERHEAD_PART;
+        let overhead = self.config.volume_bytes / OVERHEAD_PART;
         let movable = volumes
             .iter()
-            .filter(|(id, usage)| self.stuck.get(id) != Some(&usage.extents));
+            .filter(|(id, usage)| self.stuck.get(id) != Some(usage));
         let candidates = movable.map(|(id, usage)| Candidate {
             id: *id,
             live: usage.live,
@@ -138,7 +144,7 @@ impl Engine {
     fn remove_files(&self, volumes: &[VolumeId]) {
         // Reads that began before their last extents went.
         drop(self.backend.gate.writing());
-        self.view.sealed.close(|id| volumes.contains(&id));
+        self.view.sealed.forget(volumes);
         let names: Vec<_> = volumes.iter().map(|id| id.file()).collect();
         if let Err(error) = self.backend.databases.directory.remove(&names) {
             let volumes = names.join(" ");
@@ -150,7 +156,7 @@ impl Engine {
     fn remove(&mut self, volumes: &[VolumeId]) -> Result<(), Error> {
         self.remove_files(volumes);
         self.stuck.retain(|id, _| !volumes.contains(id));
-        self.checkpoint_with(|transaction| {
+        self.change(|transaction| {
             for id in volumes {
                 transaction.delete(Table::Volumes, &id.key());
             }

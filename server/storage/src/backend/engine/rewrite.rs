@@ -1,28 +1,34 @@
-//! Rewriting: the live rows of a sealed volume are copied to the cold volume, and then a checkpoint switches their extents.
+//! Rewriting: the live rows of a sealed volume are copied to the cold volume, and then a transaction switches their extents.
 //!
-//! Rows are copied as they are. A damaged one stays damaged, and is found when it is read.
+//! Entries are copied as they are: a damaged one stays damaged, and is found when it is read. An extent that lacks a row stays
+//! where it is, since a later read may find it.
 
 use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use kelda_types::LogIndex;
 
 use super::{Engine, Role};
 use crate::Error;
 use crate::backend::extents::{self, Extent};
-use crate::backend::redb::{Commit, Snapshot};
+use crate::backend::transaction::LogRow;
 use crate::backend::view::View;
+use crate::backend::volume_scan::Gaps;
 use crate::backend::volumes::{Usage, VolumeId, weight};
-use crate::backend::{Order, Read as _, Row, all, first, guarded};
-use crate::keys::{self, KEYS_END, Place, Table};
+use crate::backend::{Order, guarded};
+use crate::codec::Fixed;
+use crate::keys::{self, Place, Table};
+use crate::reader::corrupt;
 
-/// The cost that a step counts for each extent that it checks, beside the bytes that it copies.
-const EXTENT_COST: u64 = 1 << 10;
+/// The cost that a step counts for each extent that it looks at, beside the bytes that it copies.
+const EXTENT_COST: u64 = 32;
 /// And for each row, since small ones cost more than their bytes.
 const ROW_COST: u64 = 256;
 
 /// How far the rewrite of a volume has come.
 pub(super) struct Rewrite {
     volume: VolumeId,
-    table: Table,
-    /// The rows of the table below this key are done.
+    /// The extents below this key are done.
     from: Vec<u8>,
     /// Places that were passed over, and why.
     damaged: Vec<(Place, Error)>,
@@ -35,8 +41,7 @@ struct Piece {
     moved: Option<Extent>,
     /// What stays for the next step.
     rest: Option<Extent>,
-    rows: Vec<Row>,
-    chunks: Vec<Row>,
+    rows: Vec<LogRow>,
 }
 
 impl Rewrite {
@@ -46,97 +51,87 @@ impl Rewrite {
 
     /// Reads the next pieces, of about `budget` bytes, and says whether they are the last.
     fn read(&mut self, view: &View, mut budget: u64) -> Result<(Vec<Piece>, bool), Error> {
-        view.in_volume(self.volume, |source| {
-            let mut pieces = Vec::new();
-            while budget > 0 {
+        let mut pieces = Vec::new();
+        while budget > 0 {
+            let (mut found, mut next) = (None, None);
+            Extent::scan_all(view, &self.from, &mut |key, extent| {
                 budget = budget.saturating_sub(EXTENT_COST);
-                let row = first(source, self.table, &self.from, &KEYS_END, Order::Ascending)?;
-                let Some((key, _)) = row else {
-                    if self.table == Table::Offsets {
-                        return Ok((pieces, true));
-                    }
-                    (self.table, self.from) = (Table::Offsets, Vec::new());
-                    continue;
-                };
-                let found = Place::of_key(&key).zip(keys::second(&key));
-                let found = found.filter(|_| key >= self.from);
-                let (place, at) = found.ok_or_else(|| Error::damaged("a key is out of order"))?;
-                let extent = Extent::onward(view, self.table, place, at);
-                let read = extent.and_then(|extent| {
-                    let here = extent.filter(|it| it.volume == self.volume);
-                    let piece = here.map(|it| Piece::read(source, it, &mut budget));
-                    Ok((extent, piece.transpose()?))
-                });
-                let (extent, piece) = match read {
-                    Err(error) if error.is_corrupt() => {
-                        self.damaged.push((place, error));
-                        (None, None)
-                    }
-                    read => read?,
-                };
-                self.from = match piece.as_ref().and_then(|piece| piece.rest) {
-                    Some(rest) => keys::pair(place, rest.first).to_vec(),
-                    None => keys::after(place, extent.map_or(u64::MAX, |it| it.last)),
-                };
-                pieces.extend(piece);
+                found = extent.filter(|it| it.volume == self.volume);
+                if found.is_none() && budget > 0 {
+                    return ControlFlow::Continue(());
+                }
+                next = Some([key, &[0]].concat());
+                ControlFlow::Break(())
+            })?;
+            let Some(next) = next else {
+                return Ok((pieces, true));
+            };
+            self.from = next;
+            let Some(extent) = found else { break };
+            match Piece::read(view, extent, &mut budget) {
+                Err(error) if error.is_corrupt() => self.damaged.push((extent.place, error)),
+                piece => pieces.push(piece?),
             }
-            Ok((pieces, false))
-        })
+        }
+        Ok((pieces, false))
     }
 }
 
 impl Piece {
     /// Reads at least one row, and leaves a rest only if the budget is spent.
-    fn read(source: &Snapshot, old: Extent, budget: &mut u64) -> Result<Self, Error> {
+    fn read(view: &View, old: Extent, budget: &mut u64) -> Result<Self, Error> {
         let Extent { table, place, .. } = old;
-        let start = match table {
-            Table::Heads => old.first.max(old.first_index),
-            _ => old.first,
-        };
         let mut piece = Piece {
             old,
             moved: None,
             rest: None,
             rows: Vec::new(),
-            chunks: Vec::new(),
         };
-        let (from, to) = (keys::pair(place, start), keys::after(place, old.last));
-        let (mut index, mut previous, mut is_ordered) = (old.first_index, None, true);
-        source.scan(table, &from, &to, Order::Ascending, &mut |key, value| {
-            let at = keys::second(key).filter(|_| (&from[..]..&to[..]).contains(&key));
-            let Some(at) = at.filter(|at| previous < Some(*at)) else {
-                is_ordered = false;
-                return ControlFlow::Break(());
-            };
-            index = extents::index_of(table, key, value).unwrap_or(index.max(old.first_index));
-            if *budget == 0 && previous.is_some() {
-                piece.rest = Some(piece.rest_from(at, index));
-                return ControlFlow::Break(());
-            }
-            previous = Some(at);
-            let bytes = weight(table, value);
-            *budget = budget.saturating_sub(ROW_COST + bytes);
-            if index >= old.first_index {
-                let row = Extent::of_row(table, place, old.volume, (at, index), bytes);
-                piece.moved = Some(piece.moved.map_or(row, |moved| moved.joined(row)));
-                piece.rows.push((key.to_vec(), value.to_vec()));
-            }
-            ControlFlow::Continue(())
-        })?;
-        // A row with a damaged key would overwrite a row of another group, and an extent must end where it did.
-        if !is_ordered || piece.rest.is_none() && previous != Some(old.last) {
-            return Err(Error::damaged("rows of an extent are missing"));
-        }
-        if let Some(moved) = piece.moved.filter(|_| table == Table::Heads) {
-            let (from, to) = (
-                keys::pair(place, moved.first),
-                keys::after(place, moved.last),
-            );
-            piece.chunks = all(source, Table::Chunks, &from, &to)?;
-            let keys = &from[..]..&to[..];
-            piece.chunks.retain(|(key, _)| keys.contains(&&key[..]));
+        let (mut is_first, mut chunked) = (true, Vec::new());
+        let _ = view.scan_extent(
+            old,
+            0..=u64::MAX,
+            (Order::Ascending, Gaps::Fail),
+            &mut |key, value| {
+                // The scan has checked both.
+                let at = keys::second(key).unwrap_or_default();
+                let index = extents::index_of(table, key, value).unwrap_or_default();
+                if !std::mem::take(&mut is_first) && *budget == 0 {
+                    piece.rest = Some(piece.rest_from(at, index));
+                    return ControlFlow::Break(());
+                }
+                let bytes = weight(table, value);
+                *budget = budget.saturating_sub(ROW_COST + bytes);
+                if index >= old.first_index {
+                    let row = Extent::of_row(table, place, old.volume, (at, index), bytes);
+                    piece.moved = Some(piece.moved.map_or(row, |moved| moved.joined(row)));
+                    piece.push(table, key, value);
+                }
+                if table == Table::Heads {
+                    let lacks =
+                        Fixed::decode(value).map(|it| it.total_bytes().saturating_sub(value.len()));
+                    chunked.extend((lacks != Ok(0)).then_some((LogIndex(index), lacks)));
+                }
+                ControlFlow::Continue(())
+            },
+        )?;
+        for (index, lacks) in chunked {
+            let mut lacks = lacks.map_err(|_| corrupt(place, index))?;
+            view.scan_chunks(old.volume, (place, index), &mut |key, value| {
+                piece.push(Table::Chunks, key, value);
+                lacks = lacks.saturating_sub(value.len());
+                match lacks {
+                    0 => ControlFlow::Break(()),
+                    _ => ControlFlow::Continue(()),
+                }
+            })?;
         }
         Ok(piece)
+    }
+
+    fn push(&mut self, table: Table, key: &[u8], value: &[u8]) {
+        let [key, value] = [key, value].map(Bytes::copy_from_slice);
+        self.rows.push((table, key, vec![value]));
     }
 
     fn bytes(&self) -> u64 {
@@ -164,7 +159,6 @@ impl Engine {
         let begun = self.rewrite.take().filter(|it| it.volume == volume);
         let mut rewrite = begun.unwrap_or(Rewrite {
             volume,
-            table: Table::Heads,
             from: Vec::new(),
             damaged: Vec::new(),
         });
@@ -177,7 +171,7 @@ impl Engine {
                 self.backend.set_reclaims(false);
                 return Ok(());
             }
-            read => read.and_then(|(pieces, is_last)| self.move_pieces(&pieces).map(|()| is_last)),
+            read => read.and_then(|(pieces, is_last)| self.move_pieces(pieces).map(|()| is_last)),
         };
         match moved {
             Ok(false) => self.rewrite = Some(rewrite),
@@ -185,7 +179,7 @@ impl Engine {
                 volume,
                 &Error::damaged("some of its extents cannot be read"),
             )?,
-            Err(error) if error.spares_others() => self.give_up(Role::Cold, &error)?,
+            Err(error) if error.spares_others() => self.seal(Role::Cold)?,
             // It begins again after the next checkpoint.
             Err(Error::NoDescriptor) => self.backend.set_reclaims(false),
             Err(error) => return Err(error),
@@ -193,37 +187,33 @@ impl Engine {
         Ok(())
     }
 
-    /// Leaves a volume alone until the number of its extents changes, as it does when a damaged replica is replaced.
+    /// Leaves a volume alone until its usage changes, as it does when the damaged rows are deleted.
     fn leave(&mut self, volume: VolumeId, error: &Error) -> Result<(), Error> {
         let usage = Usage::of(&self.view, volume).map_err(Error::into_failed)?;
         if let Some(usage) = usage.filter(|usage| usage.extents > 0)
-            && self.stuck.insert(volume, usage.extents).is_none()
+            && self.stuck.insert(volume, usage).is_none()
         {
-            tracing::error!(%volume, %error, "cannot free the disk space of deleted records in a damaged volume");
+            tracing::error!(%volume, %error, "a damaged volume keeps its disk space until its damaged records are deleted");
         }
         Ok(())
     }
 
-    fn move_pieces(&mut self, pieces: &[Piece]) -> Result<(), Error> {
+    fn move_pieces(&mut self, mut pieces: Vec<Piece>) -> Result<(), Error> {
         if pieces.is_empty() {
             return Ok(());
         }
-        self.begin_volume(Role::Cold)?;
+        if self.cold.is_none() {
+            self.begin_volume(Role::Cold)?;
+        }
         let cold = self.cold.as_mut().ok_or(Error::Closed)?;
-        cold.database.write(Commit::QuickRepair, |volume| {
-            for piece in pieces {
-                let rows = piece.rows.iter().map(|row| (piece.old.table, row));
-                let chunks = piece.chunks.iter().map(|row| (Table::Chunks, row));
-                for (table, (key, value)) in rows.chain(chunks) {
-                    volume.set(table, key, Some(value))?;
-                }
-            }
-            Ok(())
-        })?;
+        let rows: Vec<_> = pieces
+            .iter_mut()
+            .flat_map(|piece| piece.rows.drain(..))
+            .collect();
         let written: u64 = pieces.iter().map(Piece::bytes).sum();
-        cold.written += written;
-        let (volume, is_full) = (cold.id, cold.written >= self.volume_bytes);
-        self.checkpoint_with(|transaction| {
+        cold.write(&rows, written)?;
+        let (volume, is_full) = (cold.id, cold.written >= self.config.volume_bytes);
+        self.change(|transaction| {
             for piece in pieces {
                 transaction.replace_extent(Some(piece.old), piece.rest)?;
                 if let Some(moved) = piece.moved {

@@ -1,199 +1,250 @@
-//! Starting: checks the metadata database, and seals the volumes that a crash has left open.
+//! Starting: reads and checks the files, and only then writes to them. So a start that is refused has changed nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::metadata::Metadata;
-use super::{COMMIT_MARKER_FILE, CommitMarker, Engine, METADATA_FILE, Pending, Role};
-use crate::backend::redb::{Database, Databases};
-use crate::backend::sealed::{OPEN_MAX, Sealed};
+use super::metadata::{Ledger, Metadata};
+use super::mirror::{self, Chosen};
+use super::repair::{Checked, check_volumes};
+use super::{COMMIT_MARKER_FILE, CommitMarker, Engine, METADATA_FILE, MIRROR_FILE, Pending};
+use crate::backend::extents::Extent;
+use crate::backend::label::Identity;
+use crate::backend::redb::Databases;
+use crate::backend::sealed::Sealed;
 use crate::backend::view::View;
-use crate::backend::volumes::{Usage, VolumeId};
-use crate::backend::{Backend, Transaction, get, journal};
+use crate::backend::volumes::VolumeId;
+use crate::backend::wal::{Replay, WAL_FILE, Wal};
+use crate::backend::{Backend, Transaction};
 use crate::directory::{Directory, File};
-use crate::keys::{FORMAT_KEY, Place, Table};
-use crate::marker::check_format;
+use crate::findings::{Findings, Problem, Tolerance};
 use crate::{Config, Error, OpenError};
 
+/// All that a start has read.
+struct Found {
+    view: View,
+    chosen: Chosen,
+    /// `None`: it is to be made.
+    wal: Option<File>,
+    replay: Replay,
+    pending: Pending,
+    volumes: Checked,
+}
+
 impl Engine {
-    /// Opens the tables in a directory, or makes them if `metadata`, the file of the metadata database, is empty. `path`
-    /// names that file in errors.
-    pub(crate) fn start(
-        directory: Box<dyn Directory>,
-        metadata: File,
+    /// Makes the files of an empty storage, with the metadata database under this name.
+    pub(crate) fn create(
+        directory: Arc<dyn Directory>,
+        name: &str,
         config: &Config,
-        path: &Path,
-    ) -> Result<Engine, OpenError> {
-        let refused = |error| refusal(path, error);
-        let databases = Arc::new(Databases::new(directory));
-        let database = databases.open(metadata, config.cache_bytes / 4);
-        let metadata = identify(database.map_err(refused)?, &databases, path)?;
-        let (commit_marker, marked) = CommitMarker::open(&*databases.directory);
-        if marked.generation > metadata.ledger.generation {
-            return Err(refused(Error::damaged("it is older than the other files")));
-        }
-        let mut engine =
-            Engine::new(databases, metadata, commit_marker, config).map_err(refused)?;
-        engine.recover(marked.commit_sequence).map_err(refused)?;
-        Ok(engine)
+    ) -> Result<(), Error> {
+        let databases = Databases::new(directory, config);
+        // An attempt that a crash has ended may have left them.
+        let left = [name, WAL_FILE, COMMIT_MARKER_FILE].map(str::to_owned);
+        databases.directory.remove(&left).map_err(Error::failed)?;
+        Wal::create(databases.wrap(databases.create(WAL_FILE)?), config)?;
+        Metadata::create(&databases, name, Identity::new(VolumeId(0))?)?.close()
     }
 
-    fn new(
-        databases: Arc<Databases>,
-        metadata: Metadata,
-        commit_marker: CommitMarker,
+    /// Opens the storage in a directory. It needs no free space.
+    pub(crate) fn start(
+        directory: Arc<dyn Directory>,
         config: &Config,
-    ) -> Result<Engine, Error> {
-        let sealed = Sealed::new(databases.clone(), config.cache_bytes / 8 / OPEN_MAX);
-        Ok(Engine {
-            backend: Arc::new(Backend {
-                databases,
-                gate: Default::default(),
-                view: Default::default(),
-                commit_sequence: Default::default(),
-                space: Default::default(),
-                reclaims: true.into(),
-            }),
-            view: View {
-                version: metadata.ledger.commit_sequence,
-                memtable: Arc::default(),
-                metadata: metadata.snapshot(),
-                active: None,
-                cold: None,
-                sealed: Arc::new(sealed),
-            },
-            dirty: metadata.dirty()?,
-            metadata,
+        mut findings: Findings,
+    ) -> Result<Engine, OpenError> {
+        let databases = Arc::new(Databases::new(directory, config));
+        let found = read(&databases, config, &mut findings)?;
+        let backend = Backend::new(databases, found.view.sealed.clone(), findings.found.clone());
+        Engine::resume(found, Arc::new(backend), config)
+            .map_err(|error| findings.refusal("", error))
+    }
+
+    fn resume(found: Found, backend: Arc<Backend>, config: &Config) -> Result<Engine, Error> {
+        let databases = backend.databases.clone();
+        databases.reserve.prepare_for(0);
+        for overlay in &found.chosen.overlays {
+            overlay.write_through().map_err(Error::failed)?;
+        }
+        let wal = match found.wal {
+            Some(file) => Wal::resume(databases.wrap(file), config, &found.replay)?,
+            None => Wal::create(databases.wrap(databases.empty(WAL_FILE)?), config)?,
+        };
+        // Long reads and writes leave large folios in the page cache, and a small frame would dirty a whole one.
+        databases.directory.evict(WAL_FILE);
+        let mut engine = Engine {
+            backend,
+            view: found.view,
+            metadata: found.chosen.metadata,
+            wal,
             active: None,
             cold: None,
-            pending: Pending::default(),
-            commit_marker,
+            pending: found.pending,
+            commit_marker: CommitMarker::open(&*databases.directory),
             rewrite: None,
             stuck: BTreeMap::new(),
             suspects: Vec::new(),
-            volume_bytes: config.volume_bytes,
-            cache_bytes: config.cache_bytes,
+            config: config.clone(),
+        };
+        if let Some(old) = found.chosen.format_6 {
+            let stale = databases.directory.remove(&[MIRROR_FILE.to_owned()]);
+            stale.map_err(Error::failed)?;
+            engine.convert(old)?;
+        }
+        engine.take_over(found.volumes)?;
+        engine.metadata.restore_mirror(&databases)?;
+        engine.publish();
+        engine.survey()?;
+        databases.reserve.allow_waiting();
+        Ok(engine)
+    }
+
+    /// Seals the volumes of the last process, and reports the places that have rows in those that cannot be used.
+    fn take_over(&mut self, volumes: Checked) -> Result<(), Error> {
+        for (id, repair) in volumes.unsealed {
+            match repair
+                .map_or(Ok(()), |it| it.write_through())
+                .map_err(Error::failed)
+            {
+                Err(error) if error.is_out_of_space() => self.view.sealed.note_damage(id, &error),
+                repaired => repaired?,
+            }
+            self.note_sealed(id)?;
+        }
+        if volumes.unusable.is_empty() {
+            return Ok(());
+        }
+        Extent::scan_all(&self.view, &[], &mut |_, extent| {
+            if let Some(extent) = extent.filter(|it| volumes.unusable.contains(&it.volume)) {
+                let error = Error::damaged(&format!("{} cannot be used", extent.volume));
+                self.suspects.push((extent.place, error));
+            }
+            ControlFlow::Continue(())
         })
     }
+}
 
-    /// `marked`: the commit sequence number from the commit marker. The directory has reached at least that.
-    fn recover(&mut self, marked: u64) -> Result<(), Error> {
-        if let Some(id) = *self.metadata.ledger.open(Role::Active) {
-            let (flushed_to, lost) = match self.replay(id, marked) {
-                Err(error) if error.is_corrupt() => (id, self.lose(id, marked, &error)),
-                replayed => (replayed?, BTreeSet::new()),
-            };
-            self.note_sealed(Role::Active, id, flushed_to, |it| mark_lost(it, id, &lost))?;
+fn read(
+    databases: &Arc<Databases>,
+    config: &Config,
+    findings: &mut Findings,
+) -> Result<Found, OpenError> {
+    let marked = CommitMarker::read(&*databases.directory);
+    let (mut chosen, ledger) = match mirror::choose(databases, config, findings)? {
+        Ok(chosen) => {
+            let ledger = chosen.metadata.ledger;
+            (chosen, Some(ledger))
         }
-        if let Some(id) = *self.metadata.ledger.open(Role::Cold) {
-            // Without extents it may be half made, and is deleted anyway.
-            if Usage::of(&self.view, id)?.is_none_or(|usage| usage.extents > 0) {
-                let repaired = self.reopen(Role::Cold, id);
-                self.survive(Role::Cold, id, repaired.and_then(|it| it.database.close()))?;
+        Err(_) if findings.tolerance == Tolerance::Inspection => {
+            (without_metadata(databases, findings)?, None)
+        }
+        Err(error) => return Err(findings.refusal(METADATA_FILE, error)),
+    };
+    let Ledger {
+        commit_sequence,
+        generation,
+        ..
+    } = chosen.metadata.ledger;
+    if marked.generation > generation && findings.tolerance != Tolerance::Inspection {
+        return Err(findings.refusal(
+            METADATA_FILE,
+            Error::damaged("it is older than the other files"),
+        ));
+    }
+    let journal = chosen.format_6.as_ref().and_then(|old| old.active);
+    let (wal, mut replay) = match &mut chosen.format_6 {
+        Some(old) => (
+            None,
+            old.read_journal(databases, commit_sequence, findings)?,
+        ),
+        None => read_wal(databases, ledger, findings)?,
+    };
+    let transactions = std::mem::take(&mut replay.transactions);
+    let last = transactions.keys().next_back().copied().unwrap_or_default();
+    let durable = last.max(replay.durable).max(marked.commit_sequence);
+    let lost = durable.saturating_sub(commit_sequence + transactions.len() as u64);
+    if lost > 0 && ledger.is_some() {
+        let name = journal.map_or(WAL_FILE.to_owned(), VolumeId::file);
+        findings.note(&name, Problem::LostTransactions(lost))?;
+    }
+    let mut view = View {
+        version: commit_sequence,
+        memtable: Arc::default(),
+        metadata: chosen.metadata.snapshot(),
+        active: None,
+        cold: None,
+        sealed: Arc::new(Sealed::new(
+            databases.clone(),
+            ledger.map(|it| it.identity),
+            config,
+        )),
+    };
+    let mut pending = Pending::default();
+    pending.is_urgent = replay.repaired > 0;
+    for (version, changes) in transactions {
+        pending.count(&changes);
+        let mut transaction = Transaction::after(&view);
+        for (table, key, value) in changes {
+            transaction.set(table, key, value);
+        }
+        transaction.keep();
+        view.version = version;
+    }
+    let volumes = check_volumes(&view, databases, journal, findings)?;
+    Ok(Found {
+        view,
+        chosen,
+        wal,
+        replay,
+        pending,
+        volumes,
+    })
+}
+
+/// Stands an empty database in for a ruined one. Only an inspection does that, whose writes stay in memory.
+fn without_metadata(databases: &Databases, findings: &mut Findings) -> Result<Chosen, OpenError> {
+    findings.note(METADATA_FILE, Problem::NoMetadata)?;
+    let empty =
+        Identity::new(VolumeId(0)).and_then(|it| Metadata::create(databases, METADATA_FILE, it));
+    Ok(Chosen {
+        metadata: empty.map_err(|error| findings.refusal(METADATA_FILE, error))?,
+        overlays: Vec::new(),
+        format_6: None,
+    })
+}
+
+fn read_wal(
+    databases: &Databases,
+    ledger: Option<Ledger>,
+    findings: &mut Findings,
+) -> Result<(Option<File>, Replay), OpenError> {
+    let checkpoint = ledger.map(|it| (it.identity.storage, it.commit_sequence));
+    let file = databases.directory.open(WAL_FILE);
+    let (mut replay, file) =
+        match file.and_then(|file| Ok((Replay::read(&file, checkpoint)?, file))) {
+            Ok(read) => read,
+            Err(error)
+                if error.kind() == std::io::ErrorKind::NotFound
+                    || findings.tolerance == Tolerance::Inspection =>
+            {
+                return findings
+                    .note_error(WAL_FILE, error)
+                    .map(|()| Default::default());
             }
-            self.note_sealed(Role::Cold, id, id, |_| Ok(()))?;
-        }
-        self.publish()?;
-        self.survey().map(drop)
+            // A new log would replace this one, which may be sound.
+            Err(error) => return Err(findings.refusal(WAL_FILE, Error::unreadable(error))),
+        };
+    if let Some(error) = replay.read_error.take() {
+        findings.note_error(WAL_FILE, error)?;
     }
-
-    /// Reads the journal into the memtable, and closes its volume with all its rows. Returns as [`Engine::survive`].
-    fn replay(&mut self, id: VolumeId, marked: u64) -> Result<VolumeId, Error> {
-        let open = self.reopen(Role::Active, id)?;
-        let transactions = journal::read(&*open.database.snapshot()?, self.view.version)?;
-        if self.view.version + (transactions.len() as u64) < marked {
-            return Err(Error::damaged("its last transactions are missing"));
-        }
-        for changes in transactions {
-            self.pending.count(&changes);
-            let mut transaction = Transaction::after(&self.view);
-            for (table, key, value) in changes {
-                transaction.set(table, key, value);
-            }
-            transaction.keep();
-            self.view.version += 1;
-        }
-        let finished = self.finish(&open);
-        self.survive(Role::Active, id, finished)
+    if replay.is_foreign {
+        findings.note(WAL_FILE, Problem::Foreign)?;
     }
-
-    /// Goes on without the journal, and returns the places that may have had rows in it.
-    fn lose(&mut self, id: VolumeId, marked: u64, error: &Error) -> BTreeSet<Place> {
-        // Otherwise the other nodes would take the directory for an old copy, and refuse the node.
-        self.view.version = self.view.version.max(marked);
-        // Without any, the crash came while the volume was made.
-        if !self.dirty.is_empty() {
-            let replicas = self.dirty.len();
-            tracing::error!(volume = %id, replicas, %error, "the volume that was written last is damaged: the replicas that wrote to it are lost, and are copied from other nodes where there are any");
-        }
-        self.dirty.clone()
+    if replay.repaired > 0 {
+        let detail = format!(
+            "parity makes up for a torn or damaged block in {} of its frames",
+            replay.repaired
+        );
+        findings.note(WAL_FILE, Problem::Repairable(detail))?;
     }
-}
-
-/// Marks the last life of each group as lost, and deletes its earlier lives: the journal may have had those deletions.
-fn mark_lost(
-    transaction: &mut Transaction,
-    volume: VolumeId,
-    places: &BTreeSet<Place>,
-) -> Result<(), Error> {
-    let mut groups = BTreeSet::new();
-    for place in places.iter().rev() {
-        if groups.insert(place.group()) {
-            transaction.mark_lost(*place, volume)?;
-        } else {
-            transaction.delete_place(*place)?;
-        }
-    }
-    Ok(())
-}
-
-/// Makes the tables of a new database, checks the version of an old one.
-fn identify(database: Database, databases: &Databases, path: &Path) -> Result<Metadata, OpenError> {
-    let refused = |error| refusal(path, error);
-    let snapshot = database.snapshot().map_err(refused)?;
-    let tables = snapshot.tables().map_err(refused)?;
-    if tables.is_empty() {
-        // It would speak of another database.
-        let removed = databases.directory.remove(&[COMMIT_MARKER_FILE.to_owned()]);
-        removed.map_err(|error| refused(Error::uncreated(METADATA_FILE, &error)))?;
-        return Metadata::create(database).map_err(refused);
-    }
-    if !tables.iter().any(|name| name == Table::Format.name()) {
-        let path = path.to_owned();
-        return Err(OpenError::NotADatabase { path });
-    }
-    let version = get(&*snapshot, Table::Format, FORMAT_KEY).map_err(refused)?;
-    let version = version.and_then(|value| value.try_into().ok());
-    let version =
-        version.ok_or_else(|| refused(Error::damaged("its format version is missing")))?;
-    // Before anything whose meaning depends on it.
-    check_format(u32::from_be_bytes(version), path)?;
-    Metadata::resume(database).map_err(refused)
-}
-
-fn refusal(path: &Path, error: Error) -> OpenError {
-    let path = path.to_owned();
-    match error {
-        Error::Unavailable(source) if source.kind() == io::ErrorKind::ResourceBusy => {
-            OpenError::InUse { path }
-        }
-        Error::Read(source) | Error::Failed(source) | Error::Unavailable(source) => OpenError::Io {
-            path,
-            source: io::Error::new(source.kind(), source.to_string()),
-        },
-        Error::NoDescriptor => OpenError::Io {
-            path,
-            source: io::Error::other(error),
-        },
-        Error::Damaged(detail) => OpenError::Corrupt {
-            path,
-            detail: detail.to_string(),
-        },
-        other => OpenError::Corrupt {
-            path,
-            detail: other.to_string(),
-        },
-    }
+    Ok((Some(file), replay))
 }

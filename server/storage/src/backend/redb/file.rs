@@ -7,18 +7,17 @@
 
 use std::any::Any;
 use std::cell::Cell;
-use std::io;
-use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use kelda_types::lock::Locked as _;
-use redb::{BackendError, StorageBackend};
+use redb::StorageBackend;
 
 use crate::Error;
 use crate::directory::File;
+use crate::reserve::Reserve;
 
 thread_local! {
     /// Whether the transaction that this thread works on only reads.
@@ -54,41 +53,45 @@ fn caught(panic: Box<dyn Any + Send>) -> Error {
     Error::damaged(text.unwrap_or("redb panicked"))
 }
 
-/// The file of a database. Clones share it.
-#[derive(Clone, Debug)]
-pub(super) struct DatabaseFile(Arc<Shared>);
+/// The file of a database, or of the write-ahead log. Its writes get space from the reserve. Clones share it.
+#[derive(Clone)]
+pub(in crate::backend) struct DatabaseFile(Arc<Shared>);
 
-#[derive(Debug)]
 struct Shared {
     file: File,
-    /// A write or a sync failed.
-    failed: AtomicBool,
+    /// The first error of a write or a sync.
+    failed: OnceLock<Error>,
     /// Shared with other files.
     sync_time: Arc<Mutex<Duration>>,
+    reserve: Arc<Reserve>,
+}
+
+impl fmt::Debug for DatabaseFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.file.fmt(f)
+    }
 }
 
 impl DatabaseFile {
-    pub(super) fn new(file: File, sync_time: Arc<Mutex<Duration>>) -> Self {
+    pub(super) fn new(file: File, sync_time: Arc<Mutex<Duration>>, reserve: Arc<Reserve>) -> Self {
         Self(Arc::new(Shared {
             file,
-            failed: AtomicBool::new(false),
+            failed: OnceLock::new(),
             sync_time,
+            reserve,
         }))
     }
 
     /// Makes an error of redb final if a write or a sync has failed: what is on the disk is not known any more.
     pub(super) fn judge(&self, error: Error) -> Error {
-        match self.0.failed.load(Ordering::Acquire) {
-            true => error.into_failed(),
-            false => error,
-        }
+        self.0.failed.get().cloned().unwrap_or(error)
     }
 
     fn written<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        if result.is_err() {
-            self.0.failed.store(true, Ordering::Release);
-        }
-        result
+        result.inspect_err(|error| {
+            let copy = || Error::failed(io::Error::new(error.kind(), error.to_string()));
+            self.0.failed.get_or_init(copy);
+        })
     }
 }
 
@@ -108,7 +111,7 @@ impl StorageBackend for DatabaseFile {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.written(self.0.file.set_len(length))
+        self.written(self.0.reserve.write(0, || self.0.file.set_len(length)))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -119,38 +122,7 @@ impl StorageBackend for DatabaseFile {
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.written(self.0.file.write(offset, bytes))
-    }
-
-    fn close(&self) -> io::Result<()> {
-        self.0.file.close()
-    }
-
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.0.file.try_lock_range(start, end)
-    }
-
-    fn try_lock_shared_range(
-        &self,
-        start: Bound<u64>,
-        end: Bound<u64>,
-    ) -> Result<bool, BackendError> {
-        self.0.file.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.0.file.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.0.file.lock_shared_range(start, end)
-    }
-
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.0.file.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.0.file.query_lock_range(start, end)
+        let write = || self.0.file.write(offset, bytes);
+        self.written(self.0.reserve.write(bytes.len() as u64, write))
     }
 }

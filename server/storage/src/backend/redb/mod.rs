@@ -1,6 +1,7 @@
 //! One redb file. Nothing outside of this module and `storage/directory` names the library.
 
 mod file;
+pub(super) mod leaf;
 mod transactions;
 
 use std::io;
@@ -9,15 +10,17 @@ use std::time::Duration;
 
 use kelda_types::lock::{Locked as _, Shared as _};
 use redb::{
-    Builder, CommitError, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageError,
-    TableDefinition, TableError, TransactionError,
+    Builder, CommitError, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageBackend as _,
+    StorageError, TableDefinition, TableError, TransactionError,
 };
 
-use crate::Error;
-use crate::directory::{Directory, File};
+use crate::directory::{Directory, File, Overlay};
 use crate::keys::Table;
+use crate::reserve::Reserve;
+use crate::{Config, Error};
+pub(super) use file::DatabaseFile;
 pub(crate) use file::guarded;
-use file::{DatabaseFile, reading};
+use file::reading;
 pub(super) use transactions::{Changes, Snapshot};
 
 type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -31,10 +34,16 @@ const fn definition(table: Table) -> Definition {
 pub(super) enum Commit {
     /// One sync at any size. The start verifies the whole file; if this commit is damaged, it goes back to the one before.
     OnePhase,
-    /// Two syncs. The start verifies the whole file, and fails if this commit is damaged.
-    TwoPhase,
     /// Two syncs, and some 140 KB for each GiB of the file. The start has nothing to do.
     QuickRepair,
+}
+
+/// When opening a database verifies all its pages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verify {
+    /// If its last [`Commit`] asks for that.
+    AfterCrash,
+    Always,
 }
 
 enum Handle {
@@ -56,7 +65,8 @@ type Slot = RwLock<Option<Handle>>;
 
 /// Opens the databases of a directory, and counts over all of them.
 pub(super) struct Databases {
-    pub(super) directory: Box<dyn Directory>,
+    pub(super) directory: Arc<dyn Directory>,
+    pub(super) reserve: Arc<Reserve>,
     sync_time: Arc<Mutex<Duration>>,
     caches: Arc<Mutex<Caches>>,
 }
@@ -74,39 +84,77 @@ fn add_reads((hits, misses): (u64, u64), handle: &Handle) -> (u64, u64) {
 }
 
 impl Databases {
-    pub(super) fn new(directory: Box<dyn Directory>) -> Self {
+    pub(super) fn new(directory: Arc<dyn Directory>, config: &Config) -> Self {
         Self {
+            reserve: Arc::new(Reserve::new(directory.clone(), config)),
             directory,
             sync_time: Arc::default(),
             caches: Arc::default(),
         }
     }
 
-    /// Opens the database in a file, repairing it if need be, or makes one in an empty file.
+    /// Makes a file.
+    pub(super) fn create(&self, name: &str) -> Result<File, Error> {
+        let file = self.reserve.write(0, || self.directory.create(name));
+        file.map_err(|error| Error::uncreated(name, &error))
+    }
+
+    /// Makes a file or empties it. It is not deleted, since a start refuses to do without it.
+    pub(super) fn empty(&self, name: &str) -> Result<File, Error> {
+        let file = self.directory.open(name).and_then(|file| {
+            file.set_len(0)?;
+            file.sync_data().map(|()| file)
+        });
+        match file {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.create(name),
+            file => file.map_err(|error| Error::uncreated(name, &error)),
+        }
+    }
+
+    pub(super) fn wrap(&self, file: File) -> DatabaseFile {
+        DatabaseFile::new(file, self.sync_time.clone(), self.reserve.clone())
+    }
+
+    /// Makes a database in an empty file.
     pub(super) fn open(&self, file: File, cache_bytes: usize) -> Result<Database, Error> {
+        self.open_writable(file, cache_bytes, Verify::AfterCrash)
+    }
+
+    /// Opens the database in a file, and repairs it if need be.
+    pub(super) fn open_existing(
+        &self,
+        file: &Overlay,
+        cache_bytes: usize,
+        verify: Verify,
+    ) -> Result<Database, Error> {
+        match file.len().map_err(Error::unreadable)? {
+            0 => Err(Error::damaged("it is empty")),
+            _ => self.open_writable(Box::new(file.clone()), cache_bytes, verify),
+        }
+    }
+
+    fn open_writable(
+        &self,
+        file: File,
+        cache_bytes: usize,
+        verify: Verify,
+    ) -> Result<Database, Error> {
         self.open_with(file, |file| {
             let opened = Builder::new()
                 .set_cache_size(cache_bytes)
+                .set_check_integrity_on_open(verify == Verify::Always)
                 .create_with_backend(file);
             opened.map(Handle::Writable).map_err(database_error)
         })
     }
 
     /// Opens a database that was closed in order.
-    pub(super) fn open_read_only(&self, name: &str, cache_bytes: usize) -> Result<Database, Error> {
-        let file = self.directory.open_read_only(name);
-        self.open_with(
-            file.map_err(|error| Error::unopened(name, &error))?,
-            |file| {
-                let opened = Builder::new()
-                    .set_cache_size(cache_bytes)
-                    .open_read_only_with_backend(file);
-                opened.map(Handle::ReadOnly).map_err(database_error)
-            },
-        )
-        .map_err(|error| match error {
-            Error::Damaged(detail) => Error::damaged(&format!("{name}: {detail}")),
-            error => error,
+    pub(super) fn open_read_only(&self, file: File, cache_bytes: usize) -> Result<Database, Error> {
+        self.open_with(file, |file| {
+            let opened = Builder::new()
+                .set_cache_size(cache_bytes)
+                .open_read_only_with_backend(file);
+            opened.map(Handle::ReadOnly).map_err(database_error)
         })
     }
 
@@ -115,7 +163,7 @@ impl Databases {
         file: File,
         open: impl FnOnce(DatabaseFile) -> Result<Handle, Error>,
     ) -> Result<Database, Error> {
-        let file = DatabaseFile::new(file, self.sync_time.clone());
+        let file = self.wrap(file);
         let handle = guarded(|| open(file.clone())).map_err(|error| file.judge(error))?;
         let slot = Arc::new(RwLock::new(Some(handle)));
         let mut caches = self.caches.locked();
@@ -178,8 +226,7 @@ impl Database {
     /// Runs `work` in a transaction and makes it durable.
     ///
     /// # Errors
-    /// After [`Error::Failed`] nothing may be assumed about what is on the disk. Any error in the commit itself is that. After
-    /// another error nothing of the transaction is there, and the database has to be opened again.
+    /// After [`Error::Failed`] a write or a sync has failed. After any error the database takes no more transactions.
     pub(super) fn write(
         &self,
         commit: Commit,
@@ -191,7 +238,7 @@ impl Database {
         };
         let prepared = guarded(|| {
             let mut transaction = database.begin_write().map_err(transaction_error)?;
-            transaction.set_two_phase_commit(commit != Commit::OnePhase);
+
             transaction.set_quick_repair(commit == Commit::QuickRepair);
             work(&mut Changes::new(&transaction))?;
             Ok(transaction)
@@ -204,7 +251,12 @@ impl Database {
                 other => Error::damaged(&other),
             })
         });
-        committed.map_err(Error::into_failed)
+        committed.map_err(|error| self.file.judge(error))
+    }
+
+    /// Writes to a place that redb leaves alone. The next commit makes it durable.
+    pub(super) fn write_padding(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
+        self.file.write(offset, bytes).map_err(Error::failed)
     }
 
     /// Closes it, so that it opens at once the next time. Snapshots of it fail from here on.
@@ -236,10 +288,6 @@ impl Drop for Database {
 fn database_error(error: DatabaseError) -> Error {
     match error {
         DatabaseError::Storage(error) => storage_error(error),
-        error @ DatabaseError::DatabaseAlreadyOpen => Error::Unavailable(Arc::new(io::Error::new(
-            io::ErrorKind::ResourceBusy,
-            error.to_string(),
-        ))),
         other => Error::damaged(&other),
     }
 }

@@ -133,11 +133,8 @@ impl<'t> Changes<'t> {
         }
     }
 
-    /// Makes a table empty, or makes it.
-    pub(in crate::backend) fn clear(&mut self, table: Table) -> Result<(), Error> {
-        self.tables[table as usize] = None;
-        let deleted = self.transaction.delete_table(definition(table));
-        deleted.map_err(table_error)?;
+    /// Makes a table, unless it is there.
+    pub(in crate::backend) fn make(&mut self, table: Table) -> Result<(), Error> {
         self.open(table).map(drop)
     }
 

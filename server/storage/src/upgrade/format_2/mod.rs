@@ -28,7 +28,7 @@ const FORMAT: u32 = 2;
 
 pub(super) const STEP: Step = Step {
     from: FORMAT,
-    to: 6,
+    to: 7,
     build: |job| build(job).boxed(),
 };
 
@@ -39,7 +39,7 @@ const _: () = assert!(
 
 /// Groups that are copied at once, so that small ones share their commits.
 const GROUPS_AT_ONCE: usize = 16;
-/// Room for the journal and for copied pages of the active volume, at most.
+/// Room for copied pages of the active volume, at most.
 const WORKING_BYTES_MAX: u64 = 64 << 20;
 /// Room for the files that even an empty storage has.
 const EMPTY_BYTES: u64 = 8 << 20;

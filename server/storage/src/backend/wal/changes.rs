@@ -1,21 +1,15 @@
-//! The journal: the active volume has one row for each transaction since the last checkpoint, under its commit sequence
-//! number.
-//!
-//! The sealed body lists the rows that changed: table u8, length of the key (varint), key, length of the value plus one
+//! The body of a frame. It lists the rows that changed: table u8, length of the key (varint), key, length of the value plus one
 //! (varint; 0 for a deleted row), value.
 
 use bytes::Bytes;
 
-use super::memtable::Value;
-use super::{Read, all};
+use crate::backend::memtable::Value;
 use crate::codec::{put_varint, take_varint};
-use crate::keys::{KEYS_END, Table};
-use crate::{Error, rows};
+use crate::keys::Table;
 
 /// A row that a transaction changed.
-pub(super) type Change = (Table, Bytes, Value);
+pub(in crate::backend) type Change = (Table, Bytes, Value);
 
-/// The body of a transaction's row.
 pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
     let mut body = Vec::new();
     for (table, key, value) in changes {
@@ -31,14 +25,14 @@ pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
     body
 }
 
-fn decode(mut body: &[u8]) -> Option<Vec<Change>> {
+pub(in crate::backend) fn decode(mut body: &[u8]) -> Option<Vec<Change>> {
     fn take(body: &mut &[u8], length: u64) -> Option<Bytes> {
         let bytes = body.split_off(..usize::try_from(length).ok()?)?;
         Some(Bytes::copy_from_slice(bytes))
     }
     let mut changes = Vec::new();
     while let Some(table) = body.split_off_first() {
-        let table = *Table::METADATA.get(usize::from(*table))?;
+        let table = *Table::METADATA.iter().find(|it| **it as u8 == *table)?;
         let length = take_varint(&mut body)?;
         let key = take(&mut body, length)?;
         let value = match take_varint(&mut body)?.checked_sub(1) {
@@ -48,26 +42,6 @@ fn decode(mut body: &[u8]) -> Option<Vec<Change>> {
         changes.push((table, key, value));
     }
     Some(changes)
-}
-
-/// Reads the transactions after this commit sequence number, in order.
-///
-/// # Errors
-/// If one of them is damaged, or missing between others.
-pub(super) fn read(volume: &dyn Read, after: u64) -> Result<Vec<Vec<Change>>, Error> {
-    let next = after.saturating_add(1);
-    let found = all(volume, Table::Journal, &next.to_be_bytes(), &KEYS_END)?;
-    let transactions = found
-        .iter()
-        .zip(next..)
-        .map(|((_, value), commit_sequence)| {
-            // Under the key that it must have.
-            let body = rows::unseal(Table::Journal, &commit_sequence.to_be_bytes(), value);
-            let changes = body.and_then(decode);
-            changes
-                .ok_or_else(|| Error::damaged("a transaction of the journal is damaged or missing"))
-        });
-    transactions.collect()
 }
 
 #[cfg(test)]

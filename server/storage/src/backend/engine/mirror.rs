@@ -1,0 +1,166 @@
+//! Verifies the metadata database and its mirror at a start, and chooses the newer sound one. Writes nothing.
+
+use super::format_6::{self, Format6};
+use super::metadata::{Ledger, METADATA_FILE, MIRROR_CACHE_BYTES, MIRROR_FILE, Metadata, Mirror};
+use crate::backend::census::Census;
+use crate::backend::get;
+use crate::backend::redb::{Database, Databases, Verify};
+use crate::directory::Overlay;
+use crate::findings::{Findings, Problem};
+use crate::keys::{CENSUS_KEY, FORMAT_KEY, LEDGER_KEY, Table};
+use crate::marker::check_format;
+use crate::{Config, Error, OpenError};
+
+/// Metadata that can be used.
+pub(super) struct Chosen {
+    pub(super) metadata: Metadata,
+    /// What redb wrote when it opened the files.
+    pub(super) overlays: Vec<Overlay>,
+    pub(super) format_6: Option<Format6>,
+}
+
+/// The outer error refuses the start. The inner one says why a file is of no use.
+type Tried = Result<Result<Chosen, Error>, OpenError>;
+
+pub(super) fn choose(databases: &Databases, config: &Config, findings: &mut Findings) -> Tried {
+    let cache_bytes = config.cache_bytes / 4;
+    let first = open(
+        databases,
+        (METADATA_FILE, cache_bytes),
+        Verify::Always,
+        findings,
+    )?;
+    let mirror_cache = if first.is_ok() {
+        MIRROR_CACHE_BYTES
+    } else {
+        cache_bytes
+    };
+    let second = match &first {
+        // A mirror beside it is left from before the directory was put back.
+        Ok(Chosen {
+            format_6: Some(_), ..
+        }) => return Ok(first),
+        _ => open(
+            databases,
+            (MIRROR_FILE, mirror_cache),
+            Verify::Always,
+            findings,
+        )?,
+    };
+    let (mut chosen, stale, error) = match (first, second) {
+        (Ok(first), Ok(second)) => return pair(first, second, findings).map(Ok),
+        (Ok(first), Err(error)) => (first, MIRROR_FILE, error),
+        (Err(error), Ok(second)) => (second, METADATA_FILE, error),
+        // Seals and the census still keep damaged rows from being used.
+        (Err(error @ Error::Damaged(_)), Err(_)) => {
+            let unverified = open(
+                databases,
+                (METADATA_FILE, cache_bytes),
+                Verify::AfterCrash,
+                findings,
+            )?;
+            return Ok(unverified.or(Err(error)));
+        }
+        (Err(error), Err(_)) => return Ok(Err(error)),
+    };
+    if let Error::Damaged(detail) = error {
+        findings.note(
+            stale,
+            Problem::Repairable(format!("the other copy is sound; {detail}")),
+        )?;
+    }
+    chosen.metadata.mirror = Mirror::Stale(stale);
+    Ok(Ok(chosen))
+}
+
+fn pair(mut first: Chosen, mut second: Chosen, findings: &Findings) -> Result<Chosen, OpenError> {
+    let [one, other] = [&first, &second].map(|it| it.metadata.ledger);
+    if one.identity != other.identity {
+        let detail =
+            format!("it and {MIRROR_FILE} belong to different storages; put the right file back");
+        return Err(findings.refusal(METADATA_FILE, Error::damaged(&detail)));
+    }
+    // They differ after a crash between their commits.
+    if one.generation < other.generation {
+        second.metadata.mirror = Mirror::Stale(METADATA_FILE);
+        return Ok(second);
+    }
+    if one.generation == other.generation {
+        first.metadata.mirror = second.metadata.into_mirror();
+        first.overlays.append(&mut second.overlays);
+    }
+    Ok(first)
+}
+
+fn open(
+    databases: &Databases,
+    (name, cache_bytes): (&str, usize),
+    verify: Verify,
+    findings: &mut Findings,
+) -> Tried {
+    let unusable = |findings: &mut Findings, error: std::io::Error| {
+        let cause = Error::unopened(name, &error);
+        // Nothing is lost with the mirror, and a directory lacks it right after an upgrade.
+        if name != MIRROR_FILE || error.kind() != std::io::ErrorKind::NotFound {
+            findings.note_error(name, error)?;
+        }
+        Ok(Err(cause))
+    };
+    let overlay = match databases.directory.open(name).and_then(Overlay::new) {
+        Ok(overlay) => overlay,
+        Err(error) => return unusable(findings, error),
+    };
+    let opened = databases.open_existing(&overlay, cache_bytes, verify);
+    let opened = match opened.and_then(|database| Ok((version(&database)?, database))) {
+        Ok((None, _)) => {
+            return Err(OpenError::NotADatabase {
+                path: findings.path(name),
+            });
+        }
+        Ok((Some(format_6::FORMAT), database)) => {
+            format_6::resume(database).map(|(it, old)| (it, Some(old)))
+        }
+        Ok((Some(version), database)) => {
+            // Before anything whose meaning depends on it.
+            check_format(version, &findings.path(name))?;
+            resume(database).map(|metadata| (metadata, None))
+        }
+        Err(error) => Err(error),
+    };
+    if let Some(error) = overlay.take_read_error() {
+        return unusable(findings, error);
+    }
+    Ok(opened.map(|(metadata, format_6)| Chosen {
+        metadata,
+        overlays: vec![overlay],
+        format_6,
+    }))
+}
+
+/// `None` for the database of another program.
+fn version(database: &Database) -> Result<Option<u32>, Error> {
+    let snapshot = database.snapshot()?;
+    let tables = snapshot.tables()?;
+    if tables.is_empty() {
+        return Err(Error::damaged("it is empty"));
+    }
+    if !Table::METADATA
+        .iter()
+        .any(|table| tables.iter().any(|name| name == table.name()))
+    {
+        return Ok(None);
+    }
+    let version = get(&*snapshot, Table::Format, FORMAT_KEY)?.and_then(|row| row.try_into().ok());
+    let version = version.ok_or_else(|| Error::damaged("its format version is missing"))?;
+    Ok(Some(u32::from_be_bytes(version)))
+}
+
+/// Takes up a database of our format, if the rows that all groups share are whole.
+fn resume(database: Database) -> Result<Metadata, Error> {
+    let snapshot = database.snapshot()?;
+    let census = Census::take(&*snapshot, &[Table::Meta])?;
+    census.check(get(&*snapshot, Table::Format, CENSUS_KEY)?.as_deref())?;
+    let ledger = get(&*snapshot, Table::Format, LEDGER_KEY)?.and_then(|row| Ledger::decode(&row));
+    let ledger = ledger.ok_or_else(|| Error::damaged("its last checkpoint is not known"))?;
+    Metadata::new(database, ledger, census)
+}

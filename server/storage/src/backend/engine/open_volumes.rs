@@ -1,0 +1,197 @@
+//! The volumes that are written to: making, filling and sealing them.
+//!
+//! Rows go to a volume before the transaction that gives them an extent. So a volume decides nothing, and one that is damaged
+//! or torn takes nothing with it but its own rows.
+
+use std::sync::Arc;
+
+use kelda_types::lock::{Locked as _, Shared as _};
+
+use super::Engine;
+use crate::Error;
+use crate::backend::label::LABEL_AT;
+use crate::backend::redb::{Commit, Database, Snapshot};
+use crate::backend::transaction::LogRow;
+use crate::backend::volumes::{Usage, VolumeId};
+use crate::backend::{Transaction, guarded};
+use crate::keys::{Table, WRITTEN_KEY};
+
+/// The two kinds of volumes that are written to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Active,
+    Cold,
+}
+
+/// A volume that is written to.
+pub(super) struct Open {
+    pub(super) id: VolumeId,
+    /// What was committed last. Before the database, which it must not outlive.
+    snapshot: Arc<Snapshot>,
+    database: Database,
+    /// See [`Usage::written`].
+    pub(super) written: u64,
+}
+
+impl Open {
+    pub(super) fn new(id: VolumeId, database: Database, written: u64) -> Result<Self, Error> {
+        Ok(Self {
+            id,
+            snapshot: database.snapshot()?,
+            database,
+            written,
+        })
+    }
+
+    pub(super) fn snapshot(&self) -> (VolumeId, Arc<Snapshot>) {
+        (self.id, self.snapshot.clone())
+    }
+
+    /// Makes rows of this weight durable, with one sync.
+    pub(super) fn write(&mut self, rows: &[LogRow], weight: u64) -> Result<(), Error> {
+        self.written += weight;
+        self.database.write(Commit::OnePhase, |volume| {
+            for (table, key, pieces) in rows {
+                volume.put(*table, key, pieces)?;
+            }
+            // redb's repair takes a damaged last commit for a torn one, and drops it in silence. This row shows that.
+            volume
+                .set(
+                    Table::Format,
+                    WRITTEN_KEY,
+                    Some(&self.written.to_be_bytes()),
+                )
+                .map(drop)
+        })?;
+        self.snapshot = self.database.snapshot()?;
+        Ok(())
+    }
+}
+
+impl Engine {
+    pub(super) fn open(&mut self, role: Role) -> &mut Option<Open> {
+        match role {
+            Role::Active => &mut self.active,
+            Role::Cold => &mut self.cold,
+        }
+    }
+
+    pub(super) fn role_of(&self, id: VolumeId) -> Option<Role> {
+        let mut roles = [(Role::Active, &self.active), (Role::Cold, &self.cold)].into_iter();
+        roles.find_map(|(role, open)| (open.as_ref()?.id == id).then_some(role))
+    }
+
+    /// Runs `work` in a transaction, writes the rows that it returns to the active volume, and adds their extents.
+    pub(super) fn with_volume(
+        &mut self,
+        work: &mut dyn FnMut(&mut Transaction) -> Result<Vec<LogRow>, Error>,
+    ) -> Result<Transaction, Error> {
+        let mut is_new = false;
+        loop {
+            let mut transaction = Transaction::after(&self.view);
+            let rows = guarded(|| work(&mut transaction))?;
+            if rows.is_empty() {
+                return Ok(transaction);
+            }
+            if let Some(active) = &mut self.active {
+                let weight = guarded(|| transaction.cover(&rows, active.id))?;
+                match active.write(&rows, weight) {
+                    Ok(()) => return Ok(transaction),
+                    Err(error) if is_new || !error.spares_others() => {
+                        return Err(error.into_failed());
+                    }
+                    Err(error) => self.view.sealed.note_damage(active.id, &error),
+                }
+            }
+            // The next steps make transactions of their own.
+            drop(transaction);
+            self.seal(Role::Active)?;
+            self.begin_volume(Role::Active)?;
+            is_new = true;
+        }
+    }
+
+    /// Makes a volume for a role that has none.
+    pub(super) fn begin_volume(&mut self, role: Role) -> Result<(), Error> {
+        let databases = self.backend.databases.clone();
+        let id = self.add_volume()?;
+        // The metadata database has a quarter of the cache, and the sealed volumes have an eighth.
+        let cache_bytes = match role {
+            Role::Active => self.config.cache_bytes / 2,
+            Role::Cold => self.config.cache_bytes / 8,
+        };
+        let made = databases.open(databases.create(&id.file())?, cache_bytes);
+        let made = made.and_then(|database| {
+            database.write_padding(LABEL_AT, &self.metadata.ledger.identity.label(id))?;
+            database.write(Commit::OnePhase, |volume| {
+                Table::LOGS.iter().try_for_each(|table| volume.make(*table))
+            })?;
+            Open::new(id, database, 0)
+        });
+        *self.open(role) = Some(made.map_err(Error::into_failed)?);
+        self.publish();
+        self.survey().map(drop)
+    }
+
+    /// Enters a new volume. The row comes before the file, so that no crash leaves a file that nobody knows.
+    fn add_volume(&mut self) -> Result<VolumeId, Error> {
+        let mut id = VolumeId::newest(&self.view).map_err(Error::into_failed)?;
+        let is_taken = |id: VolumeId| self.backend.databases.directory.size(&id.file()).is_ok();
+        // The last attempt had no descriptor for the file.
+        if !is_taken(id)
+            && Usage::of(&self.view, id).map_err(Error::into_failed)? == Some(Usage::default())
+        {
+            return Ok(id);
+        }
+        id.0 += 1;
+        // Nothing overwrites a file that it does not know.
+        while is_taken(id) {
+            id.0 += 1;
+        }
+        self.change(|transaction| {
+            transaction.put(Table::Volumes, &id.key(), &[&Usage::default().encode(id)]);
+            id.put_as_newest(transaction);
+            Ok(())
+        })?;
+        Ok(id)
+    }
+
+    /// Closes the volume in a role for good, if there is one.
+    pub(super) fn seal(&mut self, role: Role) -> Result<(), Error> {
+        let Some(Open {
+            id,
+            snapshot,
+            database,
+            ..
+        }) = self.open(role).take()
+        else {
+            return Ok(());
+        };
+        let backend = self.backend.clone();
+        let gate = backend.gate.writing();
+        backend.view.locked().take();
+        drop((snapshot, self.view.active.take(), self.view.cold.take()));
+        // Readers wait meanwhile, so this must not wait for disk space. If it fails, they go by the leaves.
+        let closed = backend
+            .databases
+            .reserve
+            .without_waiting(|| database.close());
+        self.view.sealed.close(|other| other == id);
+        self.publish();
+        drop(gate);
+        match closed {
+            Err(error) if error.spares_others() || error.is_out_of_space() => {
+                self.view.sealed.note_damage(id, &error)
+            }
+            closed => closed.map_err(Error::into_failed)?,
+        }
+        self.note_sealed(id)
+    }
+
+    pub(super) fn note_sealed(&mut self, id: VolumeId) -> Result<(), Error> {
+        let size = self.backend.databases.size(&id.file()).max(1);
+        self.change(|transaction| transaction.change_usage(id, |usage| usage.size = size))?;
+        self.backend.set_reclaims(true);
+        self.survey().map(drop)
+    }
+}

@@ -1,0 +1,83 @@
+//! Opens the storage of a stopped node to read it, past any damage that can be passed, and changes no file.
+
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::backend::Engine;
+use super::common::format_row;
+use super::directory::{Directory as _, Files, Shadow};
+use super::findings::{Finding, Findings, Tolerance};
+use super::keys::COMMIT_SEQUENCES_KEY;
+use super::open::{LOCK_FILE, Opened};
+use super::reserve::{RESERVE_FILE, SPARE_FILE};
+use super::{Config, Hooks, OpenError, Storage, WRITERS_MAX, Writers};
+
+/// Of each writer. Most pages are read once.
+const CACHE_BYTES: usize = 16 << 20;
+
+impl Storage {
+    /// Opens the storage in `dir`, of format 6 or later. It needs neither the marker nor the labels. No node can start there
+    /// until it is closed. Blocks.
+    pub fn inspect(dir: &Path, writers: &Writers) -> Result<Storage, OpenError> {
+        let first = inspect_writer(dir)?;
+        let ages = format_row(first.1.engine.backend(), COMMIT_SEQUENCES_KEY).unwrap_or_default();
+        let recorded = ages.map_or(1, |ages| ages.len() / size_of::<u64>());
+        let last_found = (1..WRITERS_MAX).rfind(|writer| writers.dir_of(dir, *writer).is_dir());
+        let mut all = vec![first];
+        for writer in 1..recorded.max(last_found.unwrap_or_default() + 1) {
+            let path = writers.dir_of(dir, writer);
+            if !path.is_dir() {
+                return Err(OpenError::WriterMissing { path });
+            }
+            all.push(inspect_writer(&path)?);
+        }
+        let hooks = Hooks {
+            on_fatal: Arc::new(|_| {}),
+            ..Hooks::default()
+        };
+        Storage::start(all, hooks)
+    }
+
+    /// What was found wrong with the files when it was opened, and with the trees of the volumes that were read since.
+    pub fn findings(&self) -> Vec<Finding> {
+        let each = self.handles.iter().map(|handle| &handle.shared);
+        each.flat_map(|shared| shared.backend.findings(&shared.config))
+            .collect()
+    }
+}
+
+fn inspect_writer(dir: &Path) -> Result<(Config, Opened), OpenError> {
+    let config = Config {
+        data_dir: Some(dir.to_owned()),
+        cache_bytes: CACHE_BYTES,
+        ..Config::in_memory()
+    };
+    // A copy of a directory may lack the file, or lie where nothing can be locked.
+    let lock = File::open(dir.join(LOCK_FILE)).ok();
+    if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
+        return Err(OpenError::InUse {
+            path: dir.to_owned(),
+        });
+    }
+    let mut findings = Findings::new(&config);
+    findings.tolerance = Tolerance::Inspection;
+    let engine = dry_start(dir, &config, findings)?;
+    Ok((config, Opened { engine, lock }))
+}
+
+/// Starts the engine of one writer with all its writes in memory.
+pub(super) fn dry_start(
+    dir: &Path,
+    config: &Config,
+    findings: Findings,
+) -> Result<Engine, OpenError> {
+    let files = Files::new(dir).map_err(|source| OpenError::Io {
+        path: dir.to_owned(),
+        source,
+    })?;
+    let shadow = Shadow::new(files);
+    // Their space is not to be had here.
+    let _ = shadow.remove(&[RESERVE_FILE, SPARE_FILE].map(str::to_owned));
+    Engine::start(Arc::new(shadow), config, findings)
+}
