@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use support::{TestNode, config, files};
 
 use super::{
     image::{Image, Page},
@@ -165,4 +166,25 @@ async fn a_damaged_commit_costs_at_most_its_consumer_group() {
         missing_after_salvage(&site).await,
         ["group-02".to_owned()].into()
     );
+}
+
+#[tokio::test]
+async fn a_foreign_volume_is_left_out_even_without_metadata() {
+    let site = Site::with(&images().await.stopped);
+    let other = TestNode::start(config(Some(&site.path("other")))).await;
+    other.create_topic("foreign", 1).await;
+    other.produce_values("foreign", &["foreign"; 30]).await;
+    other.node.shutdown().await;
+    let [foreign, own] = ["other", "data"].map(|it| files::volumes(&site.path(it)).remove(0));
+    fs::copy(foreign, own).expect("copied");
+    for lost in [&[][..], &METADATA] {
+        for file in lost {
+            fs::remove_file(site.path("data").join(file)).expect("deleted");
+        }
+        assert!(site.run(CHECK, DAMAGED).stdout.contains("another storage"));
+        let first = site
+            .run("storage dump --data-dir data -n 1 -o text", DAMAGED)
+            .stdout;
+        assert!(first.starts_with("<b"), "{first}");
+    }
 }

@@ -25,6 +25,14 @@ pub(super) struct Identity {
     pub(super) unlabelled: VolumeId,
 }
 
+/// The id of the storage that wrote a volume, if its label is sound.
+pub(crate) fn storage_of(file: &File) -> Option<u64> {
+    let mut label = [0; BYTES];
+    file.read(LABEL_AT, &mut label).ok()?;
+    let body = rows::unseal(Table::Format, SEAL_KEY, &label)?;
+    body.first_chunk().copied().map(u64::from_be_bytes)
+}
+
 impl Identity {
     pub(super) fn new(unlabelled: VolumeId) -> Result<Self, Error> {
         let random =

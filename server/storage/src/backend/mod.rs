@@ -26,6 +26,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE};
 pub(super) use extents::check_extents;
+pub(super) use label::storage_of;
 pub(super) use leaves::Leaves;
 pub(super) use redb::guarded;
 pub(super) use single_file::SingleFile;

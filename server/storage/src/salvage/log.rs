@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow};
 
+use super::entry::Chunks;
 use super::scan::{Span, first_key};
 use super::{FoundEntry, Writer, readable};
 use crate::backend::{self, Backend, Order, Read};
@@ -58,7 +59,8 @@ impl<'a> Log<'a> {
         let meta = |kind| self.read(None, |view, place| reader::meta(view, place, kind));
         let id = |kind| self.read(None, |view, place| reader::meta_id(view, place, kind));
         let mut state = RaftGroupState {
-            last: id(Meta::Last)?,
+            // Without the metadata, nothing shows whether the write-ahead log has its newest frames.
+            last: id(Meta::Last)?.filter(|_| self.writer.has_metadata),
             purged: id(Meta::Purged)?,
             snapshot: meta(Meta::Snapshot)?,
             applied: meta(Meta::Applied)?,
@@ -110,9 +112,9 @@ impl<'a> Log<'a> {
             let front = self.read(source, |view, place| {
                 backend::get(view, Table::Heads, &keys::head(place, index))
             })?;
-            let chunk = |number| self.chunk(source, index, number);
+            let chunks = || self.chunks(source, index);
             let (group, front) = (self.place.group(), front.unwrap_or_default());
-            copies.extend(FoundEntry::assemble(group, index, front, chunk)?);
+            copies.extend(FoundEntry::assemble(group, index, front, chunks)?);
         }
         if copies.is_empty() {
             // An entry that is not applied yet has a spare head.
@@ -124,23 +126,22 @@ impl<'a> Log<'a> {
         Ok(copies.into_iter().max_by_key(FoundEntry::rank))
     }
 
-    fn chunk(
-        &self,
-        of_front: Source<'a>,
-        index: LogIndex,
-        number: u16,
-    ) -> Result<Option<Vec<u8>>, Error> {
-        // The chunks of a front in the write-ahead log may be in the active volume. Only a cold one is newer.
-        let newest = self
-            .spans
-            .iter()
-            .rev()
-            .take(2)
-            .filter(|_| of_front.is_none());
-        let sources = [of_front].into_iter().chain(newest.map(Some));
-        self.read_any(sources, |view, place| {
-            backend::get(view, Table::Chunks, &keys::chunk(place, index, number))
-        })
+    /// The chunks that can be found, by number.
+    fn chunks(&self, source: Source<'a>, index: LogIndex) -> Result<Chunks, Error> {
+        let mut chunks = Chunks::new();
+        self.read(source, |view, place| {
+            let [low, high] = [0, u16::MAX].map(|number| keys::chunk(place, index, number));
+            let mut keep = |key: &[u8], value: &[u8]| {
+                chunks.extend(
+                    key.last_chunk()
+                        .map(|it| (u16::from_be_bytes(*it), value.to_vec())),
+                );
+                ControlFlow::Continue(())
+            };
+            view.scan(Table::Chunks, &low, &high, Order::Ascending, &mut keep)
+                .map(Some)
+        })?;
+        Ok(chunks)
     }
 
     /// The next readable offset rows, ascending; none at the end. `from` is where an entry or the previous result ends.

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use kelda_types::RaftGroupId;
 
+use crate::backend::WAL_FILE;
 use crate::{Error, Finding, OpenError, Problem, Storage, Writers, reader};
 pub use entry::FoundEntry;
 pub use log::Log;
@@ -45,7 +46,12 @@ impl Remains {
 
     /// The damaged files.
     pub fn findings(&self) -> Vec<Finding> {
-        self.storage.findings()
+        let writers = self.writers.iter().filter(|it| !it.has_metadata);
+        let foreign = writers.flat_map(|it| &it.scan.foreign).map(|path| Finding {
+            path: path.clone(),
+            problem: Problem::Foreign,
+        });
+        self.storage.findings().into_iter().chain(foreign).collect()
     }
 
     /// Every Raft group of which anything is left. Without metadata, deleted ones may be among them.
@@ -74,13 +80,18 @@ impl Writer {
     fn new(dir: &Path, findings: &[Finding]) -> Self {
         let own = || findings.iter().filter(|it| it.path.parent() == Some(dir));
         let foreign = own().filter(|it| matches!(it.problem, Problem::Foreign));
+        let has_metadata = !own().any(|it| matches!(it.problem, Problem::NoMetadata));
+        let mut scan = Scan::new(dir, foreign.map(|it| it.path.clone()).collect());
+        if !has_metadata {
+            scan.find_foreign();
+        }
         Self {
-            scan: Scan::new(dir, foreign.map(|it| it.path.clone()).collect()),
-            has_metadata: !own().any(|it| matches!(it.problem, Problem::NoMetadata)),
+            scan,
+            has_metadata,
             has_lost_commits: own().any(|it| match it.problem {
                 Problem::LostTransactions(_) => true,
                 Problem::Repairable(_) => false,
-                _ => it.path.ends_with("kelda.wal"),
+                _ => it.path.ends_with(WAL_FILE),
             }),
         }
     }

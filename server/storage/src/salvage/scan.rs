@@ -11,8 +11,8 @@ use kelda_types::{CATALOG_GROUP, RaftGroupId};
 
 use super::readable;
 use crate::Error;
-use crate::backend::{Leaves, Order, Read};
-use crate::directory::{Directory as _, Files};
+use crate::backend::{Leaves, Order, Read, storage_of};
+use crate::directory::{Directory as _, File, Files};
 use crate::keys::{self, Place, Table};
 
 /// Files whose index stays in memory. Another one is scanned again for each Raft group that it has rows of.
@@ -25,7 +25,8 @@ type Spans = BTreeMap<RaftGroupId, Vec<Span>>;
 /// The redb files of one writer. Nothing is read until it is needed.
 pub(super) struct Scan {
     dir: PathBuf,
-    foreign: Vec<PathBuf>,
+    /// Files that are left out.
+    pub(super) foreign: Vec<PathBuf>,
     spans: OnceCell<Spans>,
     open: RefCell<Vec<(Rc<str>, Rc<Leaves>)>>,
 }
@@ -46,6 +47,26 @@ impl Scan {
             spans: OnceCell::new(),
             open: RefCell::default(),
         }
+    }
+
+    /// Without metadata, the storage's id is the one that most volumes have.
+    pub(super) fn find_foreign(&mut self) {
+        let mut by_id: BTreeMap<u64, Vec<PathBuf>> = BTreeMap::new();
+        // The scan itself reports errors.
+        for name in self.files().unwrap_or_default() {
+            if let Some(id) = self.file(&name).ok().and_then(|file| storage_of(&file)) {
+                by_id.entry(id).or_default().push(self.dir.join(&*name));
+            }
+        }
+        let mut storages = Vec::from_iter(by_id.into_values());
+        storages.sort_by_key(|files| (files.len(), files.last().cloned()));
+        storages.pop();
+        self.foreign = storages.concat();
+    }
+
+    fn file(&self, name: &str) -> Result<File, Error> {
+        let file = Files::new(&self.dir).and_then(|files| files.open_read_only(name));
+        file.map_err(|error| Error::unopened(name, &error))
     }
 
     /// The spans of each Raft group, oldest file first.
@@ -89,9 +110,7 @@ impl Scan {
         if let Some((_, leaves)) = open.iter().find(|(open, _)| open == name) {
             return Ok(leaves.clone());
         }
-        let file = Files::new(&self.dir).and_then(|files| files.open_read_only(name));
-        let file = file.map_err(|error| Error::unopened(name, &error))?;
-        let leaves = Rc::new(Leaves::index(file));
+        let leaves = Rc::new(Leaves::index(self.file(name)?));
         if open.len() == OPEN_MAX {
             open.remove(OPEN_MAX - REPLACED);
         }
