@@ -17,7 +17,6 @@ pub mod reader;
 pub mod refusals;
 pub mod releases;
 pub mod rot;
-pub mod rot;
 pub mod wait;
 
 use std::{net::SocketAddr, path::Path, time::Duration};

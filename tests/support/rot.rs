@@ -13,16 +13,21 @@ const HEAD_DISTANCE: usize = 10;
 /// Flips a bit of the record that has this text. A second call mends it.
 pub fn flip_payload(directory: &Path, text: &str) {
     // The text itself must still be found, so it has to be followed by another byte.
-    flip(directory, text, |place| place + text.len());
+    flip_after(directory, text.as_bytes());
+}
+
+/// The same for any stored bytes. The node may be running.
+pub fn flip_after(directory: &Path, bytes: &[u8]) {
+    flip(directory, bytes, |place| place + bytes.len());
 }
 
 /// Flips a bit in the head of the entry whose first record has no key, and a value that starts with this text.
 pub fn flip_head(directory: &Path, text: &str) {
-    flip(directory, text, |place| place - HEAD_DISTANCE);
+    flip(directory, text.as_bytes(), |place| place - HEAD_DISTANCE);
 }
 
-fn flip(directory: &Path, text: &str, aim: impl Fn(usize) -> usize) {
-    let (volume, places) = files::find(directory, text.as_bytes());
+fn flip(directory: &Path, bytes: &[u8], aim: impl Fn(usize) -> usize) {
+    let (volume, places) = files::find(directory, bytes);
     let file = fs::File::options().read(true).write(true).open(volume);
     let file = file.expect("opened");
     for place in places {
