@@ -164,6 +164,26 @@ async fn retention_and_trims_pass_a_damaged_head_and_missing_volumes() {
 }
 
 #[tokio::test]
+async fn retention_passes_a_damaged_partition_of_consumer_groups() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = TestNode::start(eager(directory.path())).await;
+    node.create_topic(TOPIC, 1).await;
+    for _ in 0..2 {
+        produce(&node.channel, 0, 2000).await.expect("produced");
+    }
+    queue::commit(&node.channel, "marked-readers", &[0])
+        .await
+        .expect("committed");
+    node.node.shutdown().await;
+    damage_head(directory.path(), b"marked-readers");
+    let node = TestNode::start(eager(directory.path())).await;
+    let refused = queue::commit(&node.channel, "marked-readers", &[1]).await;
+    assert_eq!(refused.expect_err("damaged").code(), tonic::Code::DataLoss);
+    retain(&node.channel, by_size(1500), 1).await;
+    node.node.shutdown().await;
+}
+
+#[tokio::test]
 async fn below_the_floor_retention_writes_the_dead_letters_that_it_waits_for() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = TestNode::start(eager(directory.path())).await;
