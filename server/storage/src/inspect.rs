@@ -4,7 +4,7 @@ use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::backend::Engine;
+use super::backend::{Engine, Start};
 use super::common::format_row;
 use super::directory::{Directory as _, Files, Shadow};
 use super::findings::{Finding, Findings, Tolerance};
@@ -79,5 +79,5 @@ pub(super) fn dry_start(
     let shadow = Shadow::new(files);
     // Their space is not to be had here.
     let _ = shadow.remove(&[RESERVE_FILE, SPARE_FILE].map(str::to_owned));
-    Engine::start(Arc::new(shadow), config, findings)
+    Start::check(Arc::new(shadow), config, findings)?.finish()
 }

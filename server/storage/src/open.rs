@@ -6,9 +6,11 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::backend::{Backend, COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE, WAL_FILE};
+use super::backend::{
+    Backend, COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE, Start, WAL_FILE,
+};
 use super::directory::{Directory, Files, Memory};
-use super::findings::Findings;
+use super::findings::{Finding, Findings};
 use super::founder::{FOUNDER_FILE, FOUNDER_TEMPORARY};
 use super::marker::{MARKER_FILE, MARKER_TEMPORARY, check_format, private, read_marker};
 use super::reserve::{RESERVE_FILE, SPARE_FILE, disk_bytes, free_bytes};
@@ -54,14 +56,29 @@ pub(super) struct Opened {
     pub(super) lock: Option<File>,
 }
 
-/// Opens or creates the storage of `config`.
-pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
+/// Files that are ready to be opened.
+pub(super) struct Checked {
+    pub(super) start: Start,
+    lock: Option<File>,
+}
+
+impl Checked {
+    pub(super) fn open(self) -> Result<Opened, OpenError> {
+        for Finding { path, problem } in &self.start.findings.found {
+            tracing::warn!(file = %path.display(), %problem, "this node starts although a storage file is not sound");
+        }
+        Ok(Opened {
+            engine: self.start.finish()?,
+            lock: self.lock,
+        })
+    }
+}
+
+/// Checks the storage of `config` without changing it, or creates it.
+pub(super) fn check(config: &Config) -> Result<Checked, OpenError> {
     let Some(dir) = &config.data_dir else {
         let config = with_volumes_of(config, MEMORY_VOLUME_BYTES_MAX);
-        return Ok(Opened {
-            engine: open_on(Arc::new(Memory::default()), &config)?,
-            lock: None,
-        });
+        return check_on(Arc::new(Memory::default()), &config);
     };
     let io = |source| OpenError::Io {
         path: dir.clone(),
@@ -91,8 +108,8 @@ pub(super) fn open(config: &Config) -> Result<Opened, OpenError> {
     {
         check_magic(&dir.join(METADATA_FILE))?;
     }
-    Ok(Opened {
-        engine: start(files, &config)?,
+    Ok(Checked {
+        start: Start::check(files, &config, Findings::new(&config))?,
         lock: Some(lock),
     })
 }
@@ -118,6 +135,10 @@ fn with_volumes_of(config: &Config, bytes_max: u64) -> Config {
 
 /// Opens the storage in these files, or creates it if there are none.
 pub(super) fn open_on(directory: Arc<dyn Directory>, config: &Config) -> Result<Engine, OpenError> {
+    Ok(check_on(directory, config)?.open()?.engine)
+}
+
+fn check_on(directory: Arc<dyn Directory>, config: &Config) -> Result<Checked, OpenError> {
     let is_missing = |name: &&str| {
         directory
             .size(name)
@@ -127,16 +148,8 @@ pub(super) fn open_on(directory: Arc<dyn Directory>, config: &Config) -> Result<
         let made = Engine::create(directory.clone(), METADATA_FILE, config);
         made.map_err(|error| Findings::new(config).refusal(METADATA_FILE, error))?;
     }
-    start(directory, config)
-}
-
-fn start(directory: Arc<dyn Directory>, config: &Config) -> Result<Engine, OpenError> {
-    let engine = Engine::start(directory, config, Findings::new(config))?;
-    for finding in engine.backend().findings(config) {
-        let (file, problem) = (finding.path.display(), finding.problem);
-        tracing::warn!(%file, %problem, "this node starts although a storage file is not sound");
-    }
-    Ok(engine)
+    let start = Start::check(directory, config, Findings::new(config))?;
+    Ok(Checked { start, lock: None })
 }
 
 /// Path of the database for messages.

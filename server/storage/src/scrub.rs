@@ -177,7 +177,8 @@ fn sound_rows(
     let Some(first) = reader::find(view, place, Search::Contains(from))? else {
         return Ok(None);
     };
-    let (mut next, mut bytes) = (first.base_offset, 0);
+    let block = reader::floor(view, place, first.base_offset)?;
+    let (mut next, mut bytes) = (block.map_or(first, |it| it.rows[0]).base_offset, 0);
     let (low, high) = (keys::offset(place, next), keys::place_end(place));
     // The scan just ends at a gap or an error. The next step searches there, and so fails at the place of the damage.
     let _ = view.scan(

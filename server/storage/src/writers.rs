@@ -14,7 +14,7 @@ use super::backend::{METADATA_FILE, MIRROR_FILE};
 use super::common::format_row;
 use super::keys::COMMIT_SEQUENCES_KEY;
 use super::marker::{read_marker, write_whole};
-use super::open::{self, Opened};
+use super::open::{self, Checked, Opened};
 use super::types::Config;
 
 /// Most writers of a node.
@@ -97,19 +97,24 @@ fn name(writer: usize) -> String {
 }
 
 /// Opens or creates the files of all writers, and gives each its share of the memory.
-pub(super) fn open(
-    mut config: Config,
-    writers: &Writers,
-) -> Result<Vec<(Config, Opened)>, OpenError> {
+pub(super) fn open(config: Config, writers: &Writers) -> Result<Vec<(Config, Opened)>, OpenError> {
+    // A start that one writer refuses must not have changed the files of another.
+    let checked = check_all(config, writers)?.into_iter();
+    let all = checked.map(|(config, checked)| Ok((config, checked.open()?)));
+    let all = all.collect::<Result<Vec<_>, OpenError>>()?;
+    check_commit_sequences(&all).map(|()| all)
+}
+
+fn check_all(mut config: Config, writers: &Writers) -> Result<Vec<(Config, Checked)>, OpenError> {
     let (dir, config) = (config.data_dir.take(), &config);
     let Some(dir) = &dir else {
         let count = writers.count.unwrap_or(1);
-        return (0..count).map(|_| open_one(config, count, None)).collect();
+        return (0..count).map(|_| check_one(config, count, None)).collect();
     };
-    let first = open_one(config, writers.check(dir)?, Some(dir.clone()))?;
+    let first = check_one(config, writers.check(dir)?, Some(dir.clone()))?;
     // Again, now that nobody else can write a label.
     let count = writers.check(dir)?;
-    let is_new = first.1.engine.backend().commit_sequence() == 0 && read_marker(dir)?.is_none();
+    let is_new = first.1.start.commit_sequence() == 0 && read_marker(dir)?.is_none();
     let label = match Label::read(dir)? {
         Some(label) => label,
         None if is_new => Label::first(dir, count)?,
@@ -118,14 +123,14 @@ pub(super) fn open(
     let mut all = vec![first];
     for writer in 1..count {
         let dir = writers.dir_of(dir, writer);
-        all.push(open_further(
+        all.push(check_further(
             config,
             Label { writer, ..label },
             dir,
             is_new,
         )?);
     }
-    check_commit_sequences(&all).map(|()| all)
+    Ok(all)
 }
 
 /// Refuses a directory that was put back to an older state while the others were not. The node's commit sequence number
@@ -146,41 +151,41 @@ fn check_commit_sequences(all: &[(Config, Opened)]) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn open_further(
+fn check_further(
     config: &Config,
     label: Label,
     dir: PathBuf,
     is_new: bool,
-) -> Result<(Config, Opened), OpenError> {
+) -> Result<(Config, Checked), OpenError> {
     if Label::read(&dir)?.is_some()
         && [METADATA_FILE, MIRROR_FILE]
             .iter()
             .any(|name| dir.join(name).exists())
     {
-        return open_one(config, label.writers, Some(dir));
+        return check_one(config, label.writers, Some(dir));
     }
     if !is_new {
         return Err(OpenError::WriterMissing { path: dir });
     }
-    let opened = open_one(config, label.writers, Some(dir.clone()))?;
-    if opened.1.engine.backend().commit_sequence() > 0 {
+    let checked = check_one(config, label.writers, Some(dir.clone()))?;
+    if checked.1.start.commit_sequence() > 0 {
         return Err(OpenError::ForeignWriter { path: dir });
     }
-    label.write(&dir).map(|()| opened)
+    label.write(&dir).map(|()| checked)
 }
 
-fn open_one(
+fn check_one(
     config: &Config,
     count: usize,
     data_dir: Option<PathBuf>,
-) -> Result<(Config, Opened), OpenError> {
+) -> Result<(Config, Checked), OpenError> {
     let config = Config {
         data_dir,
         tail_bytes: config.tail_bytes / count,
         cache_bytes: config.cache_bytes / count,
         ..*config
     };
-    open::open(&config).map(|opened| (config, opened))
+    open::check(&config).map(|checked| (config, checked))
 }
 
 impl Label {

@@ -24,7 +24,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE};
+pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE, Start};
 pub(super) use extents::check_extents;
 pub(super) use label::storage_of;
 pub(super) use leaves::Leaves;
@@ -62,7 +62,7 @@ pub(super) trait Read {
 
     /// Calls `visit` with every row whose key is in `[from, to)`, until it breaks. In the tables of the logs the range
     /// lies within one place, and purged rows may still come. A scan of chunks begins with the first of an entry, and
-    /// breaks with its last at the latest.
+    /// breaks with its last at the latest. An ascending scan of offset rows does not begin within a row.
     fn scan(
         &self,
         table: Table,

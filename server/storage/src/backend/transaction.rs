@@ -128,7 +128,7 @@ impl Transaction {
             let row = Extent::of_row(*table, place, volume, (at, index), weight(*table, value));
             match found.last_mut() {
                 Some(last) if (last.table, last.place) == (*table, place) => {
-                    *last = last.joined(row)
+                    *last = last.joined(row);
                 }
                 _ => found.push(row),
             }

@@ -154,3 +154,36 @@ impl Drop for PlainFile {
         let _ = self.0.unlock();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_made_or_deleted_only_with_a_sync_of_the_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let (pipe, _) = io::pipe().unwrap();
+        let files = Files {
+            // A pipe refuses every sync.
+            directory: std::os::fd::OwnedFd::from(pipe).into(),
+            ..Files::new(dir.path()).unwrap()
+        };
+        assert!(files.create("volume").is_err() && dir.path().join("volume").exists());
+        assert!(
+            files.remove(&["volume".to_owned()]).is_err() && !dir.path().join("volume").exists()
+        );
+    }
+
+    #[test]
+    fn a_file_is_open_for_one_writer_at_a_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::new(dir.path()).unwrap();
+        let first = files.create("log").unwrap();
+        assert_eq!(
+            files.open("log").unwrap_err().kind(),
+            io::ErrorKind::ResourceBusy
+        );
+        drop(first);
+        files.open("log").unwrap();
+    }
+}

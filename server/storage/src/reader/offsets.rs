@@ -141,7 +141,7 @@ pub(crate) fn decode_block(place: Place, key: &[u8], value: &[u8]) -> Result<Blo
 }
 
 /// The last block that begins at or below `offset`.
-fn floor(view: &dyn Read, place: Place, offset: Offset) -> Result<Option<Block>, Error> {
+pub(crate) fn floor(view: &dyn Read, place: Place, offset: Offset) -> Result<Option<Block>, Error> {
     let low = keys::place(place);
     let at = keys::offset(place, offset);
     // The smallest key above `at`.

@@ -1,15 +1,17 @@
 //! Verifies the metadata database and its mirror at a start, and chooses the newer sound one. Writes nothing.
 
+use std::ops::ControlFlow;
+
 use super::format_6::{self, Format6};
 use super::metadata::{Ledger, METADATA_FILE, MIRROR_CACHE_BYTES, MIRROR_FILE, Metadata, Mirror};
 use crate::backend::census::Census;
-use crate::backend::get;
 use crate::backend::redb::{Database, Databases, Verify};
+use crate::backend::{Order, Read as _, get};
 use crate::directory::Overlay;
 use crate::findings::{Findings, Problem};
-use crate::keys::{CENSUS_KEY, FORMAT_KEY, LEDGER_KEY, Table};
+use crate::keys::{CENSUS_KEY, FORMAT_KEY, KEYS_END, LEDGER_KEY, Table};
 use crate::marker::check_format;
-use crate::{Config, Error, OpenError};
+use crate::{Config, Error, OpenError, rows};
 
 /// Metadata that can be used.
 pub(super) struct Chosen {
@@ -73,15 +75,25 @@ pub(super) fn choose(databases: &Databases, config: &Config, findings: &mut Find
     Ok(Ok(chosen))
 }
 
-fn pair(mut first: Chosen, mut second: Chosen, findings: &Findings) -> Result<Chosen, OpenError> {
+fn pair(
+    mut first: Chosen,
+    mut second: Chosen,
+    findings: &mut Findings,
+) -> Result<Chosen, OpenError> {
     let [one, other] = [&first, &second].map(|it| it.metadata.ledger);
     if one.identity != other.identity {
         let detail =
             format!("it and {MIRROR_FILE} belong to different storages; put the right file back");
         return Err(findings.refusal(METADATA_FILE, Error::damaged(&detail)));
     }
-    // They differ after a crash between their commits.
-    if one.generation < other.generation {
+    let is_rotten =
+        one.generation == other.generation && !has_sound_rows(&first) && has_sound_rows(&second);
+    if is_rotten {
+        let detail = "the other copy is sound; a row fails its checksum".to_owned();
+        findings.note(METADATA_FILE, Problem::Repairable(detail))?;
+    }
+    // The generations differ after a crash between their commits.
+    if is_rotten || one.generation < other.generation {
         second.metadata.mirror = Mirror::Stale(METADATA_FILE);
         return Ok(second);
     }
@@ -90,6 +102,27 @@ fn pair(mut first: Chosen, mut second: Chosen, findings: &Findings) -> Result<Ch
         first.overlays.append(&mut second.overlays);
     }
     Ok(first)
+}
+
+/// redb's verification misses a page that rotted before a checkpoint copied it.
+fn has_sound_rows(chosen: &Chosen) -> bool {
+    let snapshot = chosen.metadata.snapshot();
+    [Table::State, Table::Meta, Table::Extents, Table::Volumes]
+        .into_iter()
+        .all(|table| {
+            let mut is_sound = true;
+            let scanned = snapshot.scan(
+                table,
+                &[],
+                &KEYS_END,
+                Order::Ascending,
+                &mut |key, value| {
+                    is_sound &= rows::unseal(table, key, value).is_some();
+                    ControlFlow::Continue(())
+                },
+            );
+            scanned.is_ok() && is_sound
+        })
 }
 
 fn open(

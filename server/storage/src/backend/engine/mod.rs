@@ -31,6 +31,7 @@ use metadata::Metadata;
 pub(crate) use metadata::{METADATA_FILE, MIRROR_FILE};
 use open_volumes::{Open, Role};
 use rewrite::Rewrite;
+pub(crate) use start::Start;
 
 /// Errors of its methods: after [`Error::Failed`] nothing may be assumed about what is on the disk, and it must be dropped.
 /// After any other, nothing of the transaction is there, and others may follow.

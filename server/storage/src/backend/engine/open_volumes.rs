@@ -181,7 +181,7 @@ impl Engine {
         drop(gate);
         match closed {
             Err(error) if error.spares_others() || error.is_out_of_space() => {
-                self.view.sealed.note_damage(id, &error)
+                self.view.sealed.note_damage(id, &error);
             }
             closed => closed.map_err(Error::into_failed)?,
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::metadata::{Ledger, Metadata};
 use super::mirror::{self, Chosen};
@@ -31,6 +32,52 @@ struct Found {
     volumes: Checked,
 }
 
+/// A start that has found the files usable, and has written nothing yet. So all writers of a node can be checked first.
+pub(crate) struct Start {
+    found: Found,
+    databases: Arc<Databases>,
+    config: Config,
+    pub(crate) findings: Findings,
+}
+
+impl Start {
+    pub(crate) fn check(
+        directory: Arc<dyn Directory>,
+        config: &Config,
+        mut findings: Findings,
+    ) -> Result<Self, OpenError> {
+        let databases = Arc::new(Databases::new(directory, config));
+        Ok(Self {
+            found: read(&databases, config, &mut findings)?,
+            databases,
+            config: config.clone(),
+            findings,
+        })
+    }
+
+    pub(crate) fn commit_sequence(&self) -> u64 {
+        self.found.view.version
+    }
+
+    /// Needs no free space.
+    pub(crate) fn finish(self) -> Result<Engine, OpenError> {
+        let commit_sequence = self.commit_sequence();
+        let backend = Backend::new(
+            self.databases,
+            self.found.view.sealed.clone(),
+            self.findings.found.clone(),
+        );
+        let engine = Engine::resume(self.found, Arc::new(backend), &self.config);
+        let engine = engine.map_err(|error| self.findings.refusal("", error))?;
+        // The transactions of the start must not make an old copy of a directory look newer.
+        engine
+            .backend
+            .commit_sequence
+            .store(commit_sequence, Ordering::Release);
+        Ok(engine)
+    }
+}
+
 impl Engine {
     /// Makes the files of an empty storage, with the metadata database under this name.
     pub(crate) fn create(
@@ -44,19 +91,6 @@ impl Engine {
         databases.directory.remove(&left).map_err(Error::failed)?;
         Wal::create(databases.wrap(databases.create(WAL_FILE)?), config)?;
         Metadata::create(&databases, name, Identity::new(VolumeId(0))?)?.close()
-    }
-
-    /// Opens the storage in a directory. It needs no free space.
-    pub(crate) fn start(
-        directory: Arc<dyn Directory>,
-        config: &Config,
-        mut findings: Findings,
-    ) -> Result<Engine, OpenError> {
-        let databases = Arc::new(Databases::new(directory, config));
-        let found = read(&databases, config, &mut findings)?;
-        let backend = Backend::new(databases, found.view.sealed.clone(), findings.found.clone());
-        Engine::resume(found, Arc::new(backend), config)
-            .map_err(|error| findings.refusal("", error))
     }
 
     fn resume(found: Found, backend: Arc<Backend>, config: &Config) -> Result<Engine, Error> {
