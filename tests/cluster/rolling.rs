@@ -15,11 +15,9 @@ use support::{
 async fn this_build_rolls_through_a_loaded_cluster_of_the_latest_release() {
     let release = Build::Release(LATEST);
     let mut stage = Stage::on(Cluster::start_as(release, 3).await, Duration::ZERO).await;
-    // Until the last node has the new version, the others may go back.
-    for (nodes, build) in [(0..2, Build::This), (0..2, release), (0..3, Build::This)] {
-        for at in nodes {
-            stage.restart_as(at, build).await;
-        }
+    // A node upgrades its storage format, so it cannot go back.
+    for at in 0..3 {
+        stage.restart_as(at, Build::This).await;
     }
     stage.finish().await.assert_valid();
 }

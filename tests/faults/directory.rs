@@ -100,6 +100,7 @@ async fn a_database_that_was_put_into_another_clusters_directory_is_refused() {
     copy(mine.path(), "kelda.marker");
     copy(other.path(), "kelda.writer");
     copy(other.path(), "kelda.redb");
+    copy(other.path(), "kelda.wal");
     for volume in files::volumes(other.path()) {
         copy(
             other.path(),
@@ -165,32 +166,23 @@ async fn a_directory_of_something_else_is_refused_and_left_alone() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_database_is_refused_and_left_alone() {
+async fn a_file_that_is_no_database_and_has_no_mirror_is_refused_and_left_alone() {
     let (directory, values) = stored().await;
     let path = directory.path().join("kelda.redb");
     let image = fs::read(&path).expect("read");
-    for (content, advice) in [
-        (
-            &b"SQLite format 3\0 and so on"[..],
-            "choose another --data-dir",
-        ),
-        (&b""[..], "restore the data directory from a copy"),
-    ] {
+    fs::remove_file(directory.path().join("kelda.mirror.redb")).expect("removed");
+    for content in [&b"SQLite format 3\0 and so on"[..], b""] {
         fs::write(&path, content).expect("written");
         let error = refused(config(Some(directory.path()))).await;
         assert!(matches!(error, StartError::Storage(_)));
-        assert_says(&error, &["kelda.redb", advice]);
+        assert_says(&error, &["kelda.redb", "kelda storage salvage"]);
         assert_eq!(fs::read(&path).expect("read"), content);
     }
     fs::remove_file(&path).expect("removed");
     let error = refused(config(Some(directory.path()))).await;
     assert_says(
         &error,
-        &[
-            "kelda.redb",
-            "the database is missing",
-            "restore the data directory from a copy",
-        ],
+        &["kelda.redb", "is missing", "kelda storage salvage"],
     );
     assert!(!path.exists(), "no empty one takes its place");
     fs::write(&path, image).expect("written");
@@ -204,14 +196,14 @@ async fn a_marker_that_cannot_be_understood_is_refused() {
     let marker = fs::read_to_string(&path).expect("read");
     let of = |version| {
         let version = format!("\"format_version\": {version}");
-        let other = marker.replace("\"format_version\": 6", &version);
+        let other = marker.replace("\"format_version\": 7", &version);
         assert_ne!(other, marker);
         other
     };
     for (content, advice) in [
-        (&*of(7), "use a newer kelda"),
-        (&*of(5), "choose an empty --data-dir"),
-        (&marker[..20], "restore the data directory from a copy"),
+        (&*of(8), "use a newer kelda"),
+        (&*of(5), "read it with the kelda that wrote it"),
+        (&marker[..20], "kelda storage salvage"),
     ] {
         fs::write(&path, content).expect("written");
         let error = refused(config(Some(directory.path()))).await;

@@ -79,8 +79,10 @@ async fn stored() -> Stored {
     }
     node.node.shutdown().await;
     let read = |file| (file, fs::read(directory.path().join(file)).expect("read"));
+    // Without the mirror, which would make up for any damage to the database.
     let files = [
         "kelda.marker",
+        "kelda.wal",
         "kelda.writer",
         "kelda.age",
         DATABASE,
@@ -224,7 +226,12 @@ async fn a_cut_file_is_refused_or_serves_what_is_right() {
     let mut random = Random(1);
     for name in [DATABASE, VOLUME] {
         let file = &stored.files[name];
-        let cuts = (0..CUTS).map(|_| file[..random.below(file.len())].to_vec());
+        // A volume that has lost only its tree still has all records.
+        let end = file
+            .windows(100)
+            .rposition(|it| it == [b'v'; 100])
+            .unwrap_or(file.len());
+        let cuts = (0..CUTS).map(|_| file[..random.below(end)].to_vec());
         let outcomes = stored.look_at_all(name, cuts.collect()).await;
         assert!(!outcomes.contains_key(&Outcome::Unharmed), "{outcomes:?}");
     }

@@ -73,7 +73,7 @@ fn edit(node: &Node, change: impl FnOnce(&mut Rows, &mut Rows)) {
 }
 
 /// Starts a node that must refuse its directory with these words, and leave it as it is.
-async fn assert_refused(node: &mut Node, words: &str) {
+pub(super) async fn assert_refused(node: &mut Node, words: &str) {
     let before = files(node.directory());
     node.start();
     assert_eq!(node.ended().await.code(), Some(1));
@@ -91,7 +91,7 @@ async fn a_kill_after_any_sync_or_rename_of_the_upgrade_loses_nothing() {
     let library = calls::library(scratch.path()).display().to_string();
     let old = cluster[0].copy();
     let old_files = files(cluster[0].directory());
-    let staging = cluster[0].directory().join("format-6.new");
+    let staging = cluster[0].directory().join("format-7.new");
     let mut interrupted_moves = 0;
     for calls in 1.. {
         let node = &mut cluster[0];

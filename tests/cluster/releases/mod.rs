@@ -1,6 +1,7 @@
 //! The data directories that each release wrote open whole: this build answers as their release did.
 
 mod format_2;
+mod format_6;
 
 use support::{
     cluster::{Build, Cluster, Node},

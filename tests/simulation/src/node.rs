@@ -198,6 +198,8 @@ pub(crate) fn config() -> Config {
         cache_bytes: 4 << 20,
         // Small enough that volumes are sealed, rewritten and deleted in every life.
         volume_bytes: 100_000,
+        // Some runs delete volumes.
+        allows_damage: true,
     }
 }
 

@@ -93,8 +93,9 @@ fn is_healed(world: &World, node: NodeId, partition: i32) -> bool {
 
 /// Cuts each volume short, or deletes it. Returns the groups that had entries in any.
 pub(crate) fn ruin_volumes(image: &mut Image, random: &mut Random) -> BTreeSet<RaftGroupId> {
-    /// Kind of the row of `meta` that marks a lost group.
-    const LOST: u8 = 7;
+    // Entries in the write-ahead log go to a new volume later, so they must be in these now.
+    let disk = restarted(image);
+    *image = disk.after_kill();
     image.retain(|name, bytes| {
         if !name.starts_with("volume-") {
             return true;
@@ -102,22 +103,19 @@ pub(crate) fn ruin_volumes(image: &mut Image, random: &mut Random) -> BTreeSet<R
         bytes.truncate(random.below(4096) as usize);
         random.chance(70)
     });
-    let disk = restarted(image);
-    let lost = rows(&disk, METADATA, "meta", &[]).into_iter();
-    let lost = lost.filter(|row| row.key[8] == LOST);
     let with_entries = rows(&disk, METADATA, "extents", &[]).into_iter();
     let with_entries = with_entries.filter(|row| row.key[8] == 0);
-    *image = disk.after_kill();
     let place = |row: Row| u64::from_be_bytes(*row.key.first_chunk().expect(WELL));
-    let groups = lost.chain(with_entries).map(place);
+    let groups = with_entries.map(place);
     groups.map(|place| RaftGroupId(place << 16 >> 16)).collect()
 }
 
-/// The files after a start, which moves the rows of the journal to their tables.
+/// The files after a start and a stop, which moves the rows of the write-ahead log to their tables.
 fn restarted(image: &mut Image) -> Disk {
     let disk = Disk::new(std::mem::take(image), None);
     let opened = Storage::open_stepped(disk.clone(), config(), Hooks::default(), Mistake::None);
-    drop(opened.expect(WELL));
+    let (_storage, steps) = opened.expect(WELL);
+    steps.close().expect(WELL);
     disk
 }
 
@@ -134,6 +132,8 @@ pub(crate) fn damage(image: &mut Image, group: RaftGroupId, random: &mut Random)
     let mut tables = TABLES.iter().cycle().skip(first).take(TABLES.len());
     let row = tables.find_map(|table| flip(&disk, table, &place, random));
     *image = disk.after_kill();
+    // A start would take the row from there.
+    image.remove("kelda.mirror.redb");
     row.expect("the group has its place from one of them")
 }
 

@@ -51,6 +51,8 @@ impl Node {
         let (files, table) = match damage {
             Damage::End => {
                 prefix.push(LAST);
+                // A start would take the row from there.
+                std::fs::remove_file(self.directory().join("kelda.mirror.redb")).expect("removed");
                 (vec![self.directory().join(METADATA)], "meta")
             }
             Damage::Entry => (files::volumes(self.directory()), "chunks"),
@@ -73,7 +75,7 @@ impl Node {
     }
 
     /// What the keys of a group begin with: the upper 16 bits count how often it has come back after a deletion. Afterwards
-    /// all rows are in their tables, also those that a kill had left in the journal.
+    /// all rows are in their tables, also those that a kill had left in the write-ahead log.
     fn place(&self, group: u64) -> Vec<u8> {
         let config = Config {
             data_dir: Some(self.directory().to_owned()),

@@ -259,6 +259,8 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
         0,
         "a read ends nothing"
     );
+    // The log takes this without any read. The checkpoint after it cannot do without.
+    group.save_vote(payload(1, 5 << 20).into()).await.unwrap();
     for index in 3..5 {
         let refused = append(&group, entries(1, index..index + 1, &[10])).await;
         assert!(matches!(refused, Err(Error::Failed(_))), "{refused:?}");
@@ -268,10 +270,10 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     assert_eq!(notifications.load(Ordering::SeqCst), 1);
 }
 
-/// A checkpoint writes to the volume before it is decided, so only the journal can make these changes one.
+/// Large entries go to the volume before their transaction is decided, but must not replace others there.
 #[tokio::test]
 async fn entries_that_are_replaced_beside_a_change_of_the_catalog_are_all_old_or_all_new() {
-    let (old, new) = (entries(1, 0..4, &[100]), entries(2, 2..3, &[100]));
+    let (old, new) = (entries(1, 0..4, &[40_000]), entries(2, 2..3, &[40_000]));
     let replaced = [&old[..2], &new].concat();
     for call in 1.. {
         let disk = Disk::default();
@@ -303,5 +305,33 @@ async fn entries_that_are_replaced_beside_a_change_of_the_catalog_are_all_old_or
         if is_acknowledged {
             break;
         }
+    }
+}
+
+/// A start may find a frame that the killed process had not synced, and others then rely on it.
+#[tokio::test]
+async fn what_a_start_has_found_after_a_kill_survives_a_power_loss() {
+    let disk = Disk::default();
+    let hooks = Hooks {
+        on_fatal: Arc::new(|_| {}),
+        ..Hooks::default()
+    };
+    let storage = Storage::open_on(disk.clone(), small(&mut Random::new(1)), hooks).unwrap();
+    storage.reclaimed().await;
+    disk.plan(Fault::Power(2));
+    storage
+        .group(GROUP)
+        .save_vote("vote".into())
+        .await
+        .unwrap_err();
+    let disk = disk.after_kill_in_place();
+    let storage = open_on(&disk, 30_000);
+    assert_eq!(storage.groups().unwrap(), [GROUP]);
+    for seed in 0..20 {
+        let image = disk.after_power_loss(&mut Random::new(seed));
+        assert_eq!(
+            open_on(&Disk::new(image, None), 30_000).groups().unwrap(),
+            [GROUP]
+        );
     }
 }

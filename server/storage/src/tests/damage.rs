@@ -29,7 +29,7 @@ fn written() -> Vec<crate::Entry> {
     entries.collect()
 }
 
-/// Files with two groups, as after a crash: sealed volumes, and an active one with a journal.
+/// Files with two groups, as after a crash: sealed volumes, and frames in the write-ahead log.
 async fn make() -> Image {
     let disk = Disk::default();
     let storage = open_on(&disk, 200_000);
@@ -157,7 +157,11 @@ async fn an_intact_copy_passes_the_check() {
 /// Without the census such a group looked as if it had never been there, and its log began anew.
 #[tokio::test]
 async fn rows_that_turn_up_under_another_group_are_noticed() {
-    let image = make().await;
+    // Only a database that was closed and has no mirror is used although a page fails its checksum.
+    let disk = Disk::new(make().await, None);
+    open_on(&disk, 200_000).close().await.unwrap();
+    let mut image = disk.after_kill();
+    image.remove("kelda.mirror.redb");
     let mut moved = 0;
     // Also the front of the keys of its extents.
     for kind in [0, 1, 2, 3, 4, 5, 6, 8] {
@@ -196,7 +200,10 @@ async fn flipped_bits_in_any_file_are_refused_or_give_errors_or_do_not_matter() 
     let mut random = Random::new(2);
     let mut count = 0;
     for (name, file) in image.iter().filter(|(name, _)| name.ends_with(".redb")) {
-        let used: Vec<usize> = (0..file.len()).filter(|at| file[*at] != 0).collect();
+        // The label is random, and must not change the places from run to run.
+        let used: Vec<usize> = (0..file.len())
+            .filter(|at| file[*at] != 0 || (448..468).contains(at))
+            .collect();
         for _ in 0..40 {
             let mut image = image.clone();
             for _ in 0..=random.below(3) {

@@ -1,4 +1,4 @@
-//! A disk that can fail and lose power.
+//! A disk that can fail, fill and lose power.
 //!
 //! Writes go to the live image of a file; a sync of that file makes them durable. When the power fails, any subset of the
 //! unsynced writes survives, in part or whole, in units of a sector. A name that was being made or deleted may be there or
@@ -7,7 +7,7 @@
 //! `tests/simulation` includes this file: it needs the standard library, redb and two names from its parent alone.
 #![allow(dead_code, reason = "the simulation uses more of it")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,6 +17,7 @@ use redb::StorageBackend;
 use super::{Directory, File};
 
 const SECTOR: usize = 512;
+const PAGE: u64 = 4096;
 
 /// Small, repeatable randomness.
 #[derive(Clone, Debug)]
@@ -51,9 +52,11 @@ pub(super) enum Fault {
     Power(u64),
     /// That call fails, the others do not.
     Call(u64),
+    /// Another program takes all free space just before that call.
+    Full(u64),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Change {
     Length(u64),
     Bytes { offset: u64, bytes: Vec<u8> },
@@ -62,7 +65,7 @@ enum Change {
 /// The bytes of each file, by name.
 pub(super) type Image = BTreeMap<String, Vec<u8>>;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Stored {
     live: Vec<u8>,
     durable: Vec<u8>,
@@ -70,14 +73,18 @@ struct Stored {
     /// Its name is being made or deleted.
     is_uncertain: bool,
     unreadable: Range<u64>,
+    /// The pages that take space, on a disk with a capacity.
+    pages: BTreeSet<u64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Platter {
     files: BTreeMap<String, Stored>,
     calls: u64,
     fault: Option<Fault>,
     counts: Counts,
+    /// In pages.
+    capacity: Option<u64>,
 }
 
 /// What was done to a disk.
@@ -86,6 +93,8 @@ pub(super) struct Counts {
     pub(super) syncs: u64,
     pub(super) written_bytes: u64,
     pub(super) read_bytes: u64,
+    /// For lack of space.
+    pub(super) refused_writes: u64,
 }
 
 /// A handle of the disk; storage gets a clone.
@@ -143,7 +152,7 @@ impl Disk {
     /// Whether the fault came.
     pub(super) fn failed(&self) -> bool {
         self.with(|platter| match platter.fault {
-            Some(Fault::Power(at) | Fault::Call(at)) => platter.calls >= at,
+            Some(Fault::Power(at) | Fault::Call(at) | Fault::Full(at)) => platter.calls >= at,
             None => false,
         })
     }
@@ -154,8 +163,23 @@ impl Disk {
             platter.fault = Some(match fault {
                 Fault::Power(at) => Fault::Power(platter.calls + at),
                 Fault::Call(at) => Fault::Call(platter.calls + at),
+                Fault::Full(at) => Fault::Full(platter.calls + at),
             });
         });
+    }
+
+    /// Gives it the capacity with which so many bytes are free.
+    pub(super) fn leave_free(&self, bytes: u64) {
+        self.with(|platter| platter.capacity = Some(platter.used() + bytes / PAGE));
+    }
+
+    /// As [`Disk::after_kill`], with the capacity, the holes of the files, and the writes that are not synced.
+    pub(super) fn after_kill_in_place(&self) -> Disk {
+        let platter = self.with(|platter| Platter {
+            fault: None,
+            ..platter.clone()
+        });
+        Disk(Arc::new(Mutex::new(platter)))
     }
 
     /// Writes and syncs so far.
@@ -195,7 +219,11 @@ impl Disk {
             let fails = match platter.fault {
                 Some(Fault::Power(at)) => platter.calls >= at,
                 Some(Fault::Call(at)) => platter.calls == at,
-                None => false,
+                Some(Fault::Full(at)) if platter.calls == at => {
+                    platter.capacity = Some(platter.used());
+                    false
+                }
+                Some(Fault::Full(_)) | None => false,
             };
             if fails {
                 return Err(io::Error::other("injected"));
@@ -206,6 +234,30 @@ impl Disk {
 }
 
 impl Platter {
+    fn used(&self) -> u64 {
+        self.files
+            .values()
+            .map(|file| file.pages.len() as u64)
+            .sum()
+    }
+
+    /// Takes the space for these bytes of a file.
+    fn occupy(&mut self, name: &str, bytes: Range<u64>) -> io::Result<()> {
+        let Some(free) = self.capacity.map(|pages| pages - self.used()) else {
+            return Ok(());
+        };
+        let (has, pages) = (
+            &mut self.file(name)?.pages,
+            bytes.start / PAGE..bytes.end.div_ceil(PAGE),
+        );
+        if pages.clone().filter(|page| !has.contains(page)).count() as u64 > free {
+            self.counts.refused_writes += 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        has.extend(pages);
+        Ok(())
+    }
+
     fn file(&mut self, name: &str) -> io::Result<&mut Stored> {
         Ok(self.files.get_mut(name).ok_or(io::ErrorKind::NotFound)?)
     }
@@ -280,6 +332,23 @@ impl Directory for Disk {
     fn size(&self, name: &str) -> io::Result<u64> {
         self.file(name).len()
     }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        self.with(|platter| {
+            Ok(platter
+                .capacity
+                .map_or(u64::MAX, |pages| (pages - platter.used()) * PAGE))
+        })
+    }
+
+    fn allocate(&self, name: &str, bytes: u64) -> io::Result<()> {
+        self.with(|platter| {
+            platter.capacity.ok_or(io::ErrorKind::Unsupported)?;
+            platter.files.entry(name.to_owned()).or_default();
+            platter.occupy(name, 0..bytes)
+        })?;
+        self.file(name).set_len(bytes)
+    }
 }
 
 impl StorageBackend for DiskFile {
@@ -306,6 +375,7 @@ impl StorageBackend for DiskFile {
         self.disk.call(|platter| {
             let file = platter.file(&self.name)?;
             file.live.resize(length as usize, 0);
+            file.pages.retain(|page| page * PAGE < length);
             file.unsynced.push(Change::Length(length));
             Ok(())
         })
@@ -329,6 +399,7 @@ impl StorageBackend for DiskFile {
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.disk.call(|platter| {
+            platter.occupy(&self.name, offset..offset + bytes.len() as u64)?;
             platter.counts.written_bytes += bytes.len() as u64;
             let file = platter.file(&self.name)?;
             put(&mut file.live, offset as usize, bytes);

@@ -166,7 +166,7 @@ async fn a_wiped_database_beside_a_marker_is_refused() {
     open(dir.path()).unwrap().close().await.unwrap();
     fs::remove_file(dir.path().join("kelda.redb")).unwrap();
     let error = refusal(dir.path());
-    assert!(matches!(&error, OpenError::Corrupt { path, .. } if path.ends_with("kelda.redb")));
+    assert!(matches!(&error, OpenError::Unusable { path, .. } if path.ends_with("kelda.redb")));
     assert!(!dir.path().join("kelda.redb").exists());
 }
 
@@ -207,9 +207,10 @@ async fn a_newer_or_older_database_is_refused() {
 }
 
 #[tokio::test]
-async fn a_database_that_has_lost_its_census_is_refused() {
+async fn a_database_that_has_lost_its_census_and_its_mirror_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path()).unwrap().close().await.unwrap();
+    fs::remove_file(dir.path().join("kelda.mirror.redb")).unwrap();
     change_format(dir.path(), |table| {
         assert!(table.remove(&b"census"[..]).unwrap().is_some());
     });

@@ -4,12 +4,14 @@ mod crash;
 mod damage;
 mod disk;
 mod files;
+mod full_disk;
 mod model;
 mod one_group;
 mod suite;
 mod support;
 mod volumes;
 mod volumes_damaged;
+mod wal;
 mod writers;
 
 use super::{Directory, File};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kelda_types::{Offset, RaftGroupId};
-use redb::{Builder, ReadableTable, TableDefinition};
+use redb::ReadableTable;
 
 use super::disk::Disk;
 use super::support::*;
@@ -11,25 +11,20 @@ use crate::{Damage, Entry, Error, Search, Storage};
 const BAD: RaftGroupId = RaftGroupId(1);
 const GOOD: RaftGroupId = RaftGroupId(2);
 
-type Rows<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
-
 fn open(disk: &Disk) -> Storage {
     open_on(disk, 256 << 20)
 }
 
-/// What a closed storage has left, with other rows in a table of its metadata or its first volume.
+/// What a closed storage has left, with other rows in a table of its first volume, or of its metadata without a mirror.
 fn changed(disk: &Disk, table: &'static str, change: impl FnOnce(&mut Rows<'_>)) -> Disk {
-    let disk = Disk::new(disk.after_kill(), None);
+    let mut image = disk.after_kill();
+    image.remove("kelda.mirror.redb");
+    let disk = Disk::new(image, None);
     let file = match table {
-        "heads" | "offsets" => disk.file(&disk.volumes()[0]),
-        _ => disk.file("kelda.redb"),
+        "heads" | "offsets" => &disk.volumes()[0],
+        _ => "kelda.redb",
     };
-    let database = Builder::new().create_with_backend(file).unwrap();
-    let transaction = database.begin_write().unwrap();
-    let definition = TableDefinition::<&[u8], &[u8]>::new(table);
-    change(&mut transaction.open_table(definition).unwrap());
-    transaction.commit().unwrap();
-    database.close().unwrap();
+    change_rows(&disk, file, table, change);
     disk
 }
 

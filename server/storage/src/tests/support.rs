@@ -10,7 +10,8 @@ use tokio::sync::oneshot;
 use super::disk::{Disk, Image};
 use crate::codec::crc32c;
 use crate::{
-    Applied, Config, Done, Entry, EntryId, EntryKind, Error, Hooks, Part, RaftGroupStore, Storage,
+    Applied, Config, Done, Entry, EntryId, EntryKind, Error, Hooks, OpenError, Part,
+    RaftGroupStore, Storage,
 };
 
 pub(super) const GROUP: RaftGroupId = RaftGroupId(7);
@@ -55,16 +56,75 @@ pub(super) fn open_on(disk: &Disk, volume_bytes: u64) -> Storage {
     Storage::open_on(disk.clone(), config, hooks()).unwrap()
 }
 
-/// The files that have the middle of an entry's first part, and where.
+/// The volumes that have the middle of an entry's first part, and where.
 pub(super) fn find(image: &Image, entry: &Entry) -> Vec<(String, usize)> {
     let bytes = &entry.parts[0].bytes;
     let block = &bytes[bytes.len() / 2..][..32];
-    let found = image.iter().filter_map(|(name, file)| {
+    let volumes = image.iter().filter(|(name, _)| name.starts_with("volume-"));
+    let found = volumes.filter_map(|(name, file)| {
         let mut blocks = file.windows(block.len());
         let at = blocks.position(|it| it[0] == block[0] && it == block)?;
         Some((name.clone(), at))
     });
     found.collect()
+}
+
+/// Why a storage does not open. Asserts that the attempt has written nothing.
+pub(super) fn refusal_on(disk: &Disk) -> OpenError {
+    let refusal = Storage::open_on(disk.clone(), config(None), hooks())
+        .err()
+        .expect("it is refused");
+    assert_eq!(disk.calls(), 0, "{refusal}");
+    refusal
+}
+
+/// The pages of a file that are not all zeros.
+pub(super) fn used_pages(file: &[u8]) -> Vec<std::ops::Range<usize>> {
+    let pages = (0..file.len())
+        .step_by(4096)
+        .map(|at| at..file.len().min(at + 4096));
+    pages
+        .filter(|page| file[page.clone()].iter().any(|byte| *byte != 0))
+        .collect()
+}
+
+pub(super) type Rows<'t> = redb::Table<'t, &'static [u8], &'static [u8]>;
+
+/// Changes a table of a closed file through redb, so that the checksums of its pages hold.
+pub(super) fn change_rows(
+    disk: &Disk,
+    file: &str,
+    table: &str,
+    change: impl FnOnce(&mut Rows<'_>),
+) {
+    let database = redb::Builder::new()
+        .create_with_backend(disk.file(file))
+        .unwrap();
+    let transaction = database.begin_write().unwrap();
+    change(
+        &mut transaction
+            .open_table(redb::TableDefinition::new(table))
+            .unwrap(),
+    );
+    transaction.commit().unwrap();
+    database.close().unwrap();
+}
+
+/// The indexes of the entries that are reported as damaged. Asserts that the others are right, and that the log ends with them.
+pub(super) async fn unreadable_entries(group: &RaftGroupStore, written: &[Entry]) -> Vec<u64> {
+    assert_eq!(
+        group.load().await.unwrap().last,
+        written.last().map(|entry| entry.id)
+    );
+    let mut lost = Vec::new();
+    for entry in written.chunks(1) {
+        let at = entry[0].id.index.0;
+        match group.read(index(at), index(at + 1), 1).await {
+            Err(error) if error.is_corrupt() => lost.push(at),
+            read => assert!(read.unwrap() == entry, "entry {at}"),
+        }
+    }
+    lost
 }
 
 /// Holds the writer until the result is dropped.

@@ -3,67 +3,66 @@
 use bytes::Bytes;
 use kelda_types::{CATALOG_GROUP, RaftGroupId};
 
-use super::disk::{Counts, Disk, Fault, Image, Random};
+use super::disk::{Disk, Fault, Image, Random};
 use super::support::*;
 use crate::{Config, Entry, Hooks, Storage};
 
 const LONG: RaftGroupId = RaftGroupId(1);
 const SHORT: RaftGroupId = RaftGroupId(2);
 
-/// The most that one of twenty small commits costs.
-async fn cost_of_a_commit(storage: &Storage, disk: &Disk, first: u64) -> Counts {
-    let group = storage.group(SHORT);
-    // The first one may make a volume, or be the group's first in it.
-    append(&group, entries(1, first..first + 1, &[100]))
-        .await
-        .unwrap();
-    storage.reclaimed().await;
-    let mut most = Counts::default();
-    for index in first + 1..=first + 20 {
+/// The median cost of twenty small commits: a checkpoint follows some.
+async fn cost_of_a_commit(storage: &Storage, disk: &Disk, group: RaftGroupId) -> (u64, u64) {
+    let mut costs = Vec::new();
+    for index in 0..20 {
+        storage.reclaimed().await;
         let before = disk.counts();
-        append(&group, entries(1, index..index + 1, &[100]))
+        append(&storage.group(group), entries(1, index..index + 1, &[100]))
             .await
             .unwrap();
         let after = disk.counts();
-        most.syncs = most.syncs.max(after.syncs - before.syncs);
-        most.written_bytes = (most.written_bytes).max(after.written_bytes - before.written_bytes);
+        costs.push((
+            after.syncs - before.syncs,
+            after.written_bytes - before.written_bytes,
+        ));
     }
-    most
+    costs.sort_unstable();
+    costs[10]
 }
 
 #[tokio::test]
 async fn a_small_commit_takes_one_sync_and_the_same_bytes_whatever_is_stored() {
     let disk = Disk::default();
     let storage = open_on(&disk, 1 << 20);
-    let empty = cost_of_a_commit(&storage, &disk, 0).await;
+    let empty = cost_of_a_commit(&storage, &disk, SHORT).await;
     fill(&storage.group(LONG), &entries(1, 0..100, &[300_000])).await;
     assert!(disk.volumes().len() >= 25);
-    let full = cost_of_a_commit(&storage, &disk, 21).await;
-    assert_eq!((empty.syncs, full.syncs), (1, 1));
-    assert!(
-        full.written_bytes <= empty.written_bytes * 13 / 10,
-        "{empty:?} {full:?}"
-    );
+    assert_eq!(empty.0, 1);
+    for group in [GROUP, CATALOG_GROUP] {
+        assert_eq!(cost_of_a_commit(&storage, &disk, group).await, empty);
+    }
 }
 
 #[tokio::test]
-async fn a_change_of_the_catalog_takes_only_the_syncs_of_its_checkpoint() {
+async fn a_cold_volume_that_has_become_empty_is_not_deleted_while_it_is_open() {
     let disk = Disk::default();
-    let storage = open_on(&disk, 1 << 20);
-    let (catalog, written) = (storage.group(CATALOG_GROUP), entries(1, 0..2, &[100]));
-    // It makes a volume.
-    append(&catalog, written[..1].to_vec()).await.unwrap();
-    storage.reclaimed().await;
-    let before = disk.counts().syncs;
-    append(&catalog, written[1..].to_vec()).await.unwrap();
-    assert_eq!(disk.counts().syncs - before, 2);
-    let mut image = disk.after_kill();
-    image.remove(&disk.volumes()[0]);
-    let storage = open_on(&Disk::new(image, None), 1 << 20);
-    let catalog = storage.group(CATALOG_GROUP);
-    catalog.load().await.unwrap();
-    let read = catalog.read(index(0), END, usize::MAX).await;
-    assert_eq!(read.unwrap(), written);
+    let storage = open_on(&disk, 4 << 20);
+    // So little that its dead bytes do not get the cold volume sealed.
+    let written = entries(1, 0..2, &[100]);
+    for _ in 0..2 {
+        fill(&storage.group(LONG), &written).await;
+        fill(&storage.group(SHORT), &entries(2, 0..4, &[1 << 20])).await;
+        storage.delete_group(SHORT).await.unwrap();
+        storage.reclaimed().await;
+        let image = disk.after_kill();
+        assert_eq!(find(&image, &written[0])[0].0, "volume-00000002.redb");
+        assert_holds(
+            &open_on(&Disk::new(image, None), 4 << 20).group(LONG),
+            &written,
+        )
+        .await;
+        storage.delete_group(LONG).await.unwrap();
+        storage.reclaimed().await;
+    }
 }
 
 #[tokio::test]
@@ -94,7 +93,8 @@ async fn volumes_whose_entries_are_purged_or_deleted_are_deleted_unread() {
     }
     group.purge(id(1, 19), Bytes::new()).await.unwrap();
     storage.reclaimed().await;
-    assert_eq!(disk.volumes(), volumes[10..]);
+    // A checkpoint may have begun another.
+    assert_eq!(disk.volumes()[..volumes.len() - 10], volumes[10..]);
     assert_holds(&group, &written[20..]).await;
     storage.delete_group(LONG).await.unwrap();
     storage.reclaimed().await;

@@ -1,19 +1,21 @@
-//! A volume that cannot be opened or read costs the groups that wrote to it, and no others.
+//! Damage to a volume costs the entries in the damaged page, and a volume that is gone costs nothing for good.
 
 use bytes::Bytes;
-use futures::future::try_join;
-use kelda_types::{CATALOG_GROUP, RaftGroupId};
+use kelda_types::{CATALOG_GROUP, Offset, RaftGroupId};
 
 use super::disk::{Disk, Image};
 use super::support::*;
-use crate::{Damage, Entry, Error, OpenError, Storage};
+use crate::{Config, Damage, Entry, OpenError, Problem, Search, Storage};
 
 const BAD: RaftGroupId = RaftGroupId(1);
 const GOOD: RaftGroupId = RaftGroupId(2);
 const VOLUME_BYTES: u64 = 4 << 20;
+const SECOND: &str = "volume-00000002.redb";
+const VOTE: Bytes = Bytes::from_static(b"acknowledged last");
 
+/// Each goes straight to a volume.
 fn written(group: RaftGroupId) -> Vec<Entry> {
-    entries(1 + group.0, 0..4, &[20_000])
+    entries(1 + group.0, 0..4, &[40_000])
 }
 
 /// A storage whose first volume has one group, and whose active one has the other and was written beside the catalog.
@@ -24,112 +26,223 @@ async fn running(disk: &Disk) -> Storage {
     let storage = open_on(disk, VOLUME_BYTES);
     fill(&storage.group(BAD), &written(BAD)).await;
     fill(&storage.group(CATALOG_GROUP), &written(CATALOG_GROUP)).await;
+    storage.group(BAD).save_vote(VOTE).await.unwrap();
     storage.reclaimed().await;
-    let vote = Bytes::from_static(b"acknowledged last");
-    storage.group(BAD).save_vote(vote).await.unwrap();
     storage
 }
 
-/// Ways to ruin a file.
-fn ruined(image: &Image, name: &str) -> Vec<Disk> {
-    let with = |change: &dyn Fn(&mut Image)| {
+async fn killed_and_stopped() -> [Image; 2] {
+    let disk = Disk::default();
+    let storage = running(&disk).await;
+    let killed = disk.after_kill();
+    storage.close().await.unwrap();
+    [killed, disk.after_kill()]
+}
+
+fn open_damaged(disk: &Disk) -> Storage {
+    let config = Config {
+        allows_damage: true,
+        volume_bytes: VOLUME_BYTES,
+        ..config(None)
+    };
+    Storage::open_on(disk.clone(), config, hooks()).unwrap()
+}
+
+/// Ways in which the second volume is of no use.
+async fn unusable(image: &Image) -> Vec<(Disk, Problem)> {
+    let with = |file: Option<&Vec<u8>>| {
         let mut image = image.clone();
-        change(&mut image);
+        image.remove(SECOND);
+        image.extend(file.map(|file| (SECOND.to_owned(), file.clone())));
         Disk::new(image, None)
     };
-    let unreadable = with(&|_| {});
-    unreadable.spoil(name, 0..u64::MAX);
+    let [_, other] = killed_and_stopped().await;
+    let mut unlabelled = other[SECOND].clone();
+    unlabelled[320..4096].fill(0);
+    let unreadable = with(image.get(SECOND));
+    unreadable.spoil(SECOND, 0..u64::MAX);
     vec![
-        unreadable,
-        with(&|image| drop(image.remove(name))),
-        with(&|image| image.get_mut(name).unwrap().clear()),
-        with(&|image| image.get_mut(name).unwrap()[..4096].fill(7)),
+        (unreadable, Problem::Unreadable("injected".to_owned())),
+        (with(None), Problem::Missing),
+        (with(other.get(SECOND)), Problem::Foreign),
+        (with(Some(&unlabelled)), Problem::Foreign),
+        (with(image.get("volume-00000001.redb")), Problem::Foreign),
     ]
 }
 
-/// Asserts that the one group is damaged and can be replaced, and that the others are whole.
-async fn assert_costs_one_group(disk: &Disk) -> Error {
-    let before = disk.volumes();
-    let storage = open_on(disk, VOLUME_BYTES);
-    let error = storage.group(BAD).load().await.unwrap_err();
-    assert!(storage.group(BAD).damage().is_some(), "{error}");
-    storage.close().await.unwrap();
-    // Also after another start.
-    let storage = open_on(disk, VOLUME_BYTES);
-    storage.group(BAD).load().await.unwrap_err();
-    assert_eq!(storage.groups().unwrap(), [CATALOG_GROUP, BAD, GOOD]);
-    storage.reclaimed().await;
-    assert_eq!(disk.volumes(), before, "it may have the only copy");
+#[tokio::test]
+async fn a_volume_that_is_unreadable_missing_or_foreign_stops_the_start_before_any_write() {
+    for image in killed_and_stopped().await {
+        for (disk, expected) in unusable(&image).await {
+            let refusal = refusal_on(&disk);
+            assert!(
+                matches!(&refusal, OpenError::Unusable { path, problem } if path.ends_with(SECOND) && *problem == expected),
+                "{refusal}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_read_error_in_the_repair_of_a_volume_stops_the_start() {
+    let [killed, _] = killed_and_stopped().await;
+    let (name, at) = &find(&killed, &written(BAD)[3])[0];
+    let disk = Disk::new(killed.clone(), None);
+    disk.spoil(name, *at as u64..*at as u64 + 1);
+    assert!(matches!(refusal_on(&disk), OpenError::Unusable { .. }));
+}
+
+#[tokio::test]
+async fn a_start_without_a_volume_costs_its_entries_until_it_is_back() {
+    for image in killed_and_stopped().await {
+        for (disk, problem) in unusable(&image).await {
+            let storage = open_damaged(&disk);
+            storage.reclaimed().await;
+            let bad = storage.group(BAD);
+            // Before anybody has read it.
+            assert!(bad.damage().is_some() && storage.group(GOOD).damage().is_none());
+            assert_eq!(bad.load().await.unwrap().vote, Some(VOTE));
+            assert!(
+                bad.read(index(0), END, 1).await.unwrap_err().is_corrupt(),
+                "{problem}"
+            );
+            let more = entries(2, 4..5, &[40_000]);
+            fill(&bad, &more).await;
+            for group in [CATALOG_GROUP, GOOD] {
+                assert_holds(&storage.group(group), &written(group)).await;
+            }
+            storage.close().await.unwrap();
+
+            let mut back = disk.after_kill();
+            back.insert(SECOND.to_owned(), image[SECOND].clone());
+            let storage = open_on(&Disk::new(back, None), VOLUME_BYTES);
+            assert_holds(&storage.group(BAD), &[written(BAD), more].concat()).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_missing_volume_stops_no_start_once_its_group_is_replaced() {
+    let [mut image, _] = killed_and_stopped().await;
+    image.remove(SECOND);
+    let disk = Disk::new(image, None);
+    let storage = open_damaged(&disk);
     storage.empty_group(BAD, Bytes::new()).await.unwrap();
     fill(&storage.group(BAD), &written(BAD)).await;
-    for group in [CATALOG_GROUP, BAD, GOOD] {
-        assert_holds(&storage.group(group), &written(group)).await;
-    }
-    storage.reclaimed().await;
-    assert!(!disk.volumes().contains(&"volume-00000002.redb".to_owned()));
-    error
+    storage.close().await.unwrap();
+    assert_holds(&open_on(&disk, VOLUME_BYTES).group(BAD), &written(BAD)).await;
 }
 
+/// redb takes that commit for a torn one, and goes back to the one before.
 #[tokio::test]
-async fn a_ruined_sealed_volume_costs_its_groups_alone() {
-    let disk = Disk::default();
-    running(&disk).await.close().await.unwrap();
-    for disk in ruined(&disk.after_kill(), &disk.volumes()[1]) {
-        assert_costs_one_group(&disk).await;
-    }
-}
-
-#[tokio::test]
-async fn an_active_volume_that_is_ruined_after_a_crash_costs_its_groups_alone() {
-    let disk = Disk::default();
-    let storage = running(&disk).await;
-    let commit_sequence = storage.handles[0].shared.backend.commit_sequence();
-    for disk in ruined(&disk.after_kill(), &disk.volumes()[1]) {
+async fn damage_to_the_last_commit_of_a_volume_spares_its_other_entries() {
+    for earlier in [0, 1] {
+        let disk = Disk::default();
         let storage = open_on(&disk, VOLUME_BYTES);
-        assert_eq!(
-            storage.commit_sequence_at_start(),
-            commit_sequence,
-            "it is no old copy"
-        );
-        storage.close().await.unwrap();
-        let error = assert_costs_one_group(&disk).await;
-        assert!(matches!(error, Error::Lost(BAD)), "{error}");
+        let written = written(BAD);
+        fill(&storage.group(BAD), &written[..earlier]).await;
+        append(&storage.group(BAD), written[earlier..].to_vec())
+            .await
+            .unwrap();
+        let mut image = disk.after_kill();
+        let (name, at) = &find(&image, &written[2])[0];
+        image.get_mut(name).unwrap()[*at] ^= 1;
+        let storage = open_on(&Disk::new(image, None), VOLUME_BYTES);
+        assert_eq!(unreadable_entries(&storage.group(BAD), &written).await, [2]);
     }
 }
 
-/// redb takes it for a commit that was torn, and goes back to the one before.
 #[tokio::test]
-async fn a_damaged_last_commit_is_not_forgotten_in_silence() {
-    let disk = Disk::default();
-    let _storage = running(&disk).await;
-    let mut image = disk.after_kill();
-    let active = image.get_mut(&disk.volumes()[1]).unwrap();
-    let vote = b"acknowledged last";
-    let at = active.windows(vote.len()).position(|it| it == vote);
-    active[at.unwrap()] ^= 1;
-    let error = assert_costs_one_group(&Disk::new(image, None)).await;
-    assert!(matches!(error, Error::Lost(BAD)), "{error}");
-}
-
-/// The same for the commit of a checkpoint, which the commit marker does not record.
-#[tokio::test]
-async fn a_damaged_checkpoint_is_not_forgotten_in_silence() {
+async fn a_zeroed_page_of_a_volume_costs_at_most_the_entries_in_it() {
     let disk = Disk::default();
     let storage = open_on(&disk, VOLUME_BYTES);
-    // So many that a checkpoint follows.
-    let written = entries(1, 0..100, &[3000]);
-    append(&storage.group(BAD), written.clone()).await.unwrap();
+    // No page has pieces of more than two.
+    let written = [entries(1, 0..30, &[1500]), entries(1, 30..33, &[35_000])].concat();
+    fill(&storage.group(BAD), &written).await;
     storage.reclaimed().await;
+    let killed = disk.after_kill();
+    storage.close().await.unwrap();
+    let (name, mut harmless) = (&disk.volumes()[0], 0);
+    for image in [killed, disk.after_kill()] {
+        for page in used_pages(&image[name]) {
+            let mut image = image.clone();
+            let page = &mut image.get_mut(name).unwrap()[page];
+            // The header, or a branch.
+            let is_tree = page.starts_with(b"redb") || page.starts_with(&[2, 0]);
+            page.fill(0);
+            let storage = open_on(&Disk::new(image, None), VOLUME_BYTES);
+            let lost = unreadable_entries(&storage.group(BAD), &written).await;
+            assert!(lost.len() <= if is_tree { 0 } else { 2 }, "{lost:?}");
+            harmless += usize::from(is_tree);
+            storage.close().await.unwrap();
+        }
+    }
+    assert!(harmless >= 6, "only {harmless} pages of trees");
+}
+
+#[tokio::test]
+async fn a_volume_with_a_damaged_tree_is_rewritten_once_a_read_has_met_it() {
+    let [_, mut image] = killed_and_stopped().await;
+    image.get_mut(SECOND).unwrap()[..4096].fill(7);
+    let disk = Disk::new(image, None);
+    let storage = open_on(&disk, VOLUME_BYTES);
+    for _ in 0..2 {
+        assert_holds(&storage.group(BAD), &written(BAD)).await;
+        storage.reclaimed().await;
+    }
+    assert!(!disk.volumes().contains(&SECOND.to_owned()));
+    assert!(storage.group(BAD).damage().is_none());
+}
+
+#[tokio::test]
+async fn an_old_leaf_never_brings_a_truncated_entry_back() {
+    let disk = Disk::default();
+    let storage = open_on(&disk, VOLUME_BYTES);
+    let group = storage.group(BAD);
+    // The large entry takes the small one to the volume with it.
+    let of_term = |term| vec![entry(term, 0, &[200]), entry(term, 1, &[40_000])];
+    append(&group, of_term(1)).await.unwrap();
+    group.truncate(index(0)).await.unwrap();
+    append(&group, of_term(2)).await.unwrap();
     let mut image = disk.after_kill();
-    let active = image.get_mut(&disk.volumes()[0]).unwrap();
-    let key = [1u64.to_be_bytes(), 50u64.to_be_bytes()].concat();
-    // In the table, and not in the journal, where the length of the value follows.
-    let row = [&key[..], &[1, 3]].concat();
-    let at = active.windows(row.len()).position(|it| it == row);
-    active[at.unwrap() + 100] ^= 1;
-    let storage = open_on(&Disk::new(image, None), VOLUME_BYTES);
-    let loaded = storage.group(BAD).load().await;
-    assert!(matches!(loaded, Err(Error::Lost(BAD))), "{loaded:?}");
+    let (name, at) = &find(&image, &of_term(2)[0])[0];
+    image.get_mut(name).unwrap()[at / 4096 * 4096..][..4096].fill(0);
+    assert!(
+        !find(&image, &of_term(1)[0]).is_empty(),
+        "the old leaf is there"
+    );
+    let group = open_on(&Disk::new(image, None), VOLUME_BYTES).group(BAD);
+    assert!(unreadable_entries(&group, &of_term(2)).await.contains(&0));
+    // It was not applied, so its head has a copy.
+    assert_eq!(
+        group.read_heads(index(0), END, 1).await.unwrap()[0].id,
+        id(2, 0)
+    );
+}
+
+#[tokio::test]
+async fn searches_pass_a_missing_volume_unless_the_answer_may_be_in_it() {
+    let disk = Disk::default();
+    for first in [0, 3, 6] {
+        let storage = open_on(&disk, VOLUME_BYTES);
+        fill(&storage.group(BAD), &entries(1, first..first + 3, &[100])).await;
+        storage.close().await.unwrap();
+    }
+    let mut image = disk.after_kill();
+    image.remove(SECOND);
+    let group = open_damaged(&Disk::new(image, None)).group(BAD);
+    for (bytes, base) in [(0, Some(0)), (250, Some(20)), (750, Some(70)), (900, None)] {
+        let found = group.find(Search::EndBytesAbove(bytes)).await.unwrap();
+        assert_eq!(found.map(|row| row.base_offset.0), base);
+    }
+    for search in [Search::EndBytesAbove(450), Search::Contains(Offset(30))] {
+        assert!(group.find(search).await.unwrap_err().is_corrupt());
+        let around = group.bracket(search).await.unwrap();
+        assert_eq!(
+            [around.before, around.after].map(|row| row.unwrap().base_offset.0),
+            [20, 60]
+        );
+    }
 }
 
 #[tokio::test]
@@ -154,45 +267,16 @@ async fn a_rewrite_goes_on_in_a_new_volume_when_the_cold_one_cannot_be_read() {
 }
 
 #[tokio::test]
-async fn a_group_that_came_back_in_a_lost_journal_is_lost_once() {
-    let disk = Disk::default();
-    let storage = running(&disk).await;
-    storage.reclaimed().await;
-    let image = disk.after_kill();
-    storage.empty_group(BAD, Bytes::new()).await.unwrap();
-    // Whether or not the checkpoint after the deletion was made.
-    for mut image in [image, disk.after_kill()] {
-        image.remove("volume-00000002.redb");
-        assert_costs_one_group(&Disk::new(image, None)).await;
-    }
-}
-
-/// That transaction has no row in the journal.
-#[tokio::test]
-async fn a_group_that_came_back_beside_a_change_of_the_catalog_is_lost_once() {
-    let disk = Disk::default();
-    let storage = running(&disk).await;
-    let catalog = storage.group(CATALOG_GROUP);
-    let both = try_join(
-        storage.empty_group(BAD, Bytes::new()),
-        catalog.save_vote(Bytes::new()),
-    );
-    in_one_transaction(&storage, both).await.unwrap();
-    let mut image = disk.after_kill();
-    image.remove("volume-00000002.redb");
-    assert_costs_one_group(&Disk::new(image, None)).await;
-}
-
-#[tokio::test]
 async fn writes_go_to_a_new_volume_when_the_active_one_cannot_be_read() {
     let disk = Disk::default();
     let storage = running(&disk).await;
     disk.spoil(&disk.volumes()[1], 0..u64::MAX);
-    let more = entries(3, 4..6, &[20_000]);
+    let more = entries(3, 4..6, &[40_000]);
     fill(&storage.group(GOOD), &more).await;
     assert_holds(&storage.group(GOOD), &[written(GOOD), more].concat()).await;
     let catalog = storage.group(CATALOG_GROUP);
     assert_holds(&catalog, &written(CATALOG_GROUP)).await;
+    storage.reclaimed().await;
     // Before anybody has read it.
     assert!(storage.group(BAD).damage().is_some() && storage.group(GOOD).damage().is_none());
     storage.group(BAD).forget();
@@ -222,29 +306,4 @@ async fn a_volume_that_cannot_be_rewritten_stays_until_its_damaged_group_is_repl
     storage.reclaimed().await;
     assert!(!disk.volumes().contains(volume));
     assert_holds(&storage.group(GOOD), &written(GOOD)).await;
-}
-
-#[tokio::test]
-async fn a_ruined_witness_costs_nothing() {
-    let disk = Disk::default();
-    let _storage = running(&disk).await;
-    let image = disk.after_kill();
-    for bytes in [vec![], vec![0xff; 20], vec![1; 5000]] {
-        let mut image = image.clone();
-        image.insert("kelda.age".to_owned(), bytes);
-        let storage = open_on(&Disk::new(image, None), VOLUME_BYTES);
-        assert_holds(&storage.group(BAD), &written(BAD)).await;
-    }
-}
-
-#[tokio::test]
-async fn a_metadata_database_that_is_older_than_the_volumes_is_refused() {
-    let disk = Disk::default();
-    let storage = running(&disk).await;
-    let old = disk.after_kill().remove("kelda.redb").unwrap();
-    storage.group(GOOD).save_vote(Bytes::new()).await.unwrap();
-    let mut image = disk.after_kill();
-    image.insert("kelda.redb".to_owned(), old);
-    let opened = Storage::open_on(Disk::new(image, None), config(None), hooks());
-    assert!(matches!(opened, Err(OpenError::Corrupt { detail, .. }) if detail.contains("older")));
 }

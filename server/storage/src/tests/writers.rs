@@ -93,7 +93,12 @@ async fn a_directory_that_is_missing_swapped_or_foreign_is_refused() {
             "{found}"
         );
     }
+    let first = fs::read(a.join("kelda.redb")).unwrap();
     fs::remove_file(b.join("writer-1/kelda.redb")).unwrap();
+    let found = refusal(&[&a, &b], None);
+    assert!(matches!(found, OpenError::Unusable { .. }), "{found}");
+    assert!(fs::read(a.join("kelda.redb")).unwrap() == first);
+    fs::remove_file(b.join("writer-1/kelda.mirror.redb")).unwrap();
     let found = refusal(&[&a, &b], None);
     assert!(matches!(found, OpenError::WriterMissing { .. }), "{found}");
     fs::remove_file(a.join("kelda.writer")).unwrap();
@@ -171,7 +176,8 @@ async fn the_age_counts_all_writers_and_the_newest_notes_count_whoever_wrote_the
     let storage = open_with(&dirs, Some(4), hooks).unwrap();
     for id in 1..=4 {
         let group = storage.group(RaftGroupId(id));
-        append(&group, entries(1, 0..1, &[1])).await.unwrap();
+        // Entries would need a volume, which takes transactions of its own.
+        group.save_vote("vote".into()).await.unwrap();
     }
     storage.close().await.unwrap();
     assert_eq!(*commit_sequences.locked(), [1, 2, 3, 4]);
