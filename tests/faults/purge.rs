@@ -179,6 +179,7 @@ async fn a_purge_reads_nothing_that_it_deletes_also_after_a_restart() {
         250,
         "it leaves little beside the records"
     );
+    replica.close().await;
 }
 
 #[tokio::test]
@@ -216,6 +217,7 @@ async fn a_replica_that_starts_from_a_saved_state_gives_the_same_verdicts() {
             Some(offset)
         );
     }
+    replica.close().await;
 }
 
 #[tokio::test]
@@ -236,4 +238,5 @@ async fn a_purge_passes_damage_after_the_last_saved_state_and_no_new_replica_lac
     );
     replica.trim(245).await;
     replica.assert_copied(&copy).await;
+    replica.close().await;
 }

@@ -277,15 +277,16 @@ async fn first_match(
 ) -> Result<(Offset, Option<OffsetRow>), storage::Error> {
     let store = log.raft_group.store();
     let (offset, row) = match store.find(search).await {
-        Ok(row) => (row.map_or(view.end, |row| row.base_offset), row),
-        Err(error) if error.is_corrupt() => {
+        Ok(Some(row)) => (row.base_offset, Some(row)),
+        Err(error) if !error.is_corrupt() => return Err(error),
+        // The last rows may be lost without a trace.
+        _ => {
             let rows = store.bracket(search).await?;
             (
                 rows.before.map_or(view.log_start, |row| row.end_offset()),
                 rows.after,
             )
         }
-        Err(error) => return Err(error),
     };
     Ok((offset.min(view.end), row))
 }
