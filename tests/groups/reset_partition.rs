@@ -1,5 +1,7 @@
 //! Damage in a partition of `__groups`: it heals if it can, and is reset alone otherwise.
 
+use std::fs;
+
 use kelda_proto::{
     GROUPS_TOPIC,
     partitioner::partition_for_key,
@@ -17,7 +19,7 @@ use super::{
 use support::{
     TestNode,
     cluster::{Cluster, operator::service},
-    config, connect, pages,
+    config, connect, files, pages,
     rot::flip_after,
     wait::eventually,
 };
@@ -184,9 +186,36 @@ async fn rot_in_the_logs_of_a_running_table_and_of_the_catalog_costs_nothing() {
     assert_eq!(offsets[0].metadata, marked()[0].metadata);
 }
 
+#[tokio::test]
+async fn a_partition_comes_back_by_itself_once_its_log_can_be_read_again() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (data, aside) = (
+        directory.path().join("data"),
+        directory.path().join("aside"),
+    );
+    let mut config = config(Some(&data));
+    let node = TestNode::start(config.clone()).await;
+    node.create_topic(TOPIC, 1).await;
+    Group::new(&node.channel, GROUP)
+        .commit(marked())
+        .await
+        .unwrap();
+    // That seals the volume.
+    node.restart(config.clone()).await.node.shutdown().await;
+    let (volume, _) = files::find(&data, MARK.as_bytes());
+    fs::rename(&volume, &aside).expect("moved");
+    config.allow_damaged_storage = true;
+    let node = TestNode::start(config).await;
+    let group = Group::new(&node.channel, GROUP);
+    assert_fails(group.fetch(TOPIC).await, ErrorReason::CorruptData);
+    fs::rename(&aside, &volume).expect("moved");
+    let offsets = eventually("it serves", async || group.fetch(TOPIC).await.ok()).await;
+    assert_eq!(offsets[0].metadata, marked()[0].metadata);
+}
+
 /// Three nodes, each of which has the marked commit.
 async fn three_copies() -> Cluster {
-    let mut cluster = Cluster::start(3).await;
+    let cluster = Cluster::start(3).await;
     cluster.create_topic(TOPIC, 1, 3).await;
     let group = at(&cluster, 0).await;
     eventually("a commit", async || group.commit(marked()).await.ok()).await;
