@@ -108,10 +108,10 @@ async fn consume(node: &TestNode, start: StartPosition, skip_damaged: bool) -> S
     while let Some(message) = stream.message().await.transpose() {
         match message.map(|it| it.event.expect("an event")) {
             Ok(Event::Records(it)) => {
-                seen.extend(it.records.iter().map(|it| it.offset.to_string()))
+                seen.extend(it.records.iter().map(|it| it.offset.to_string()));
             }
             Ok(Event::Gap(gap)) if gap.damaged => {
-                seen.push(format!("{:?}", gap.from_offset..gap.to_offset))
+                seen.push(format!("{:?}", gap.from_offset..gap.to_offset));
             }
             Ok(_) => {}
             Err(status) => seen.push(format!("fails at {:?}", damaged_range(&status))),

@@ -56,7 +56,9 @@ async fn skip(group: &Group) {
 
 async fn stands_at_the_mark(group: &Group) {
     let described = group
-        .until("it names the damage", |it| !it.throttles.is_empty())
+        .until("it names the damage", |it| {
+            it.throttles.first().is_some_and(|it| it.damage.is_some())
+        })
         .await;
     let throttle = &described.throttles[0];
     assert_eq!(throttle.reason(), v1::ThrottleReason::Damaged);

@@ -284,6 +284,10 @@ impl LocalReader {
 
     /// Offset of the first batch that matches, or whose row is lost and may have matched; otherwise the end.
     async fn first_possible(&self, search: Search) -> Result<Offset, Error> {
+        // It spares the commit that a bracket waits for.
+        if let Some(row) = self.find(search).await? {
+            return Ok(row.base_offset.max(self.bounds().log_start));
+        }
         let before = self.bracket(search).await?.before;
         let offset = before.map_or(Offset(0), |row| row.end_offset());
         Ok(offset.max(self.bounds().log_start))
