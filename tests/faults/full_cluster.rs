@@ -9,7 +9,7 @@ use super::retention::{produce, shrinks};
 use support::{
     cluster::{
         Cluster, Options, Ports, channel,
-        operator::{places, settled, transfer},
+        operator::{settled, transfer},
     },
     disk::SmallDisk,
     orders::TOPIC,
@@ -34,7 +34,7 @@ async fn lead_from(cluster: &Cluster, at: usize) -> Channel {
     let node = cluster.ids().await[at];
     eventually("the node leads", async || {
         let _ = transfer(cluster, 0, TOPIC, node).await;
-        (places(cluster, 0).await?.first()?.leader_id == Some(node)).then_some(())
+        (cluster.topic(0, TOPIC).await.partitions.first()?.leader_id == Some(node)).then_some(())
     })
     .await;
     channel(cluster[at].address())

@@ -212,13 +212,13 @@ async fn a_frozen_node_holds_up_no_trim() {
     let channel = &connect(cluster[0].address()).await;
     cluster[2].pause();
     // The second round of trims comes while the purges of the first wait.
-    for round in 1..=2 {
-        let producing = (0..2 * PARTITIONS).map(|number| {
+    for round in 0..3 {
+        let producing = (0..PARTITIONS).map(|number| {
             eventually("a record is taken", move || async move {
-                produce(channel, number % PARTITIONS, 2000).await.ok()
+                produce(channel, number, 2000).await.ok()
             })
         });
         futures::future::join_all(producing).await;
-        retain(channel, by_size(1500), 2 * round - 1).await;
+        retain(channel, by_size(1500), round).await;
     }
 }
