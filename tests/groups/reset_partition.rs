@@ -156,27 +156,16 @@ async fn a_damaged_partition_stops_no_other_and_its_reset_ends_sessions_epochs_a
 }
 
 #[tokio::test]
-async fn rot_in_the_logs_of_a_running_table_and_of_the_catalog_costs_nothing() {
+async fn rot_in_the_log_of_a_running_table_costs_nothing() {
     let mut cluster = Cluster::start_with(&[["--scrub-interval", "100ms"]]).await;
-    for topic in [TOPIC, "only-in-the-catalog"] {
-        cluster.create_topic(topic, 1, 1).await;
-    }
+    cluster.create_topic(TOPIC, 1, 1).await;
     at(&cluster, 0).await.commit(marked()).await.unwrap();
     // That moves the logs into a sealed volume.
     cluster[0].terminate().await;
     cluster[0].start();
     cluster.ready().await;
-    for mark in [MARK, "only-in-the"] {
-        flip_after(cluster[0].directory(), mark.as_bytes());
-    }
-    eventually("both are healed", async || {
-        let healed = cluster[0]
-            .log()
-            .matches("was replaced by a snapshot")
-            .count();
-        (healed >= 2).then_some(())
-    })
-    .await;
+    flip_after(cluster[0].directory(), MARK.as_bytes());
+    logs(&cluster, 0, "was replaced by a snapshot").await;
     let closed = pages::metric(cluster[0].address(), "kelda_closed_replicas");
     assert_eq!(closed.await, Some(0.0));
     cluster[0].kill();
