@@ -139,9 +139,10 @@ async fn a_move_waits_at_a_damaged_head_until_that_is_trimmed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_skips_nothing_that_another_replica_has() {
-    let mut cluster = Cluster::start(2).await;
-    cluster.create_topic(TOPIC, 1, 2).await;
-    settled(&cluster, 0, 2).await;
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    settled(&cluster, 0, 3).await;
+    let id = cluster.ids().await[1];
     let marked = format!("{MARK}.");
     eventually("it is produced", async || {
         ask::produce(cluster[0].address(), &marked).await.ok()
@@ -150,7 +151,7 @@ async fn a_reader_skips_nothing_that_another_replica_has() {
     // It has applied the record, and so finds the damage only for a reader.
     let lead = async |cluster: &Cluster| {
         eventually("it leads", async || {
-            transfer(cluster, 0, TOPIC, 2).await.ok()
+            transfer(cluster, 0, TOPIC, id).await.ok()
         })
         .await;
         eventually("it serves", async || {
@@ -177,4 +178,33 @@ async fn a_reader_skips_nothing_that_another_replica_has() {
         ask::values(fetched.await.into_inner()).first(),
         Some(&marked)
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_replica_gets_two_more_and_is_then_replaced_from_them() {
+    let mut cluster = stopped(&format!("{MARK}.")).await;
+    flip_payload(cluster[0].directory(), MARK);
+    cluster[0].start();
+    cluster.ready().await;
+    for name in ["node2", "node3"] {
+        cluster.join(name);
+    }
+    cluster.ready().await;
+    let topics = TopicServiceClient::new(connect(cluster[0].address()).await);
+    let request = v1::UpdateTopicRequest {
+        name: TOPIC.to_owned(),
+        replication_factor: 3,
+        ..Default::default()
+    };
+    eventually("it is raised", async || {
+        topics.clone().update_topic(request.clone()).await.ok()
+    })
+    .await;
+    eventually("it is replaced", async || {
+        cluster[0].log().find("damaged replica was emptied")
+    })
+    .await;
+    settled(&cluster, 0, 3).await;
+    names_the_damage(&cluster).await;
+    assert_eq!(values_from(&cluster, 2).await, ["after"]);
 }
