@@ -78,7 +78,8 @@ const (
 	ErrOverloaded Reason = "OVERLOADED"
 	// A quota is used up; the call had no effect.
 	ErrQuotaExceeded Reason = "QUOTA_EXCEEDED"
-	// Free disk space is below the node's floor: it takes no records, but serves reads and deletes.
+	// Free disk space is below the node's floor: it takes no records, but serves reads and deletes. Once its reserve is
+	// low, it also refuses new partitions, and the joins, leases, commits and settlements of consumer groups.
 	ErrDiskFull Reason = "DISK_FULL"
 	// Free disk space is below the floor on the nodes in node_ids, and without them no majority of the partition's
 	// replicas can take records.
@@ -88,6 +89,7 @@ const (
 	// The caller's deadline passed. A produce may or may not have been written.
 	ErrDeadlineExceeded Reason = "DEADLINE_EXCEEDED"
 	// Records are damaged on the disk, and no other replica has them. Those before and after them are served.
+	// Their offsets are [from_offset, to_offset); more damage may follow. Without these two, the damage cannot be skipped.
 	ErrCorruptData Reason = "CORRUPT_DATA"
 	// The call came to the port that nodes have for each other, from a process that the cluster does not know.
 	ErrNotAMember Reason = "NOT_A_MEMBER"
@@ -112,6 +114,8 @@ const (
 	ErrNotScheduled Reason = "NOT_SCHEDULED"
 	// The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group.
 	ErrBacklogFull Reason = "BACKLOG_FULL"
+	// The partition is not reset, because it works or its other replicas can repair it.
+	ErrNotDamaged Reason = "NOT_DAMAGED"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

@@ -98,7 +98,9 @@ type FetchRequest struct {
 	Format RecordFormat `protobuf:"varint,7,opt,name=format,proto3,enum=kelda.v1.RecordFormat" json:"format,omitempty"`
 	// Id that the topic must have, from an earlier answer: if it was deleted and created again, the call fails with
 	// TOPIC_REPLACED instead of reading another topic's records. Absent: whichever topic has the name now.
-	TopicId       *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	TopicId *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	// If the first record wanted is damaged and no replica has it, answer with FetchResponse.gap instead of CORRUPT_DATA.
+	SkipDamaged   bool `protobuf:"varint,9,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,6 +191,13 @@ func (x *FetchRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *FetchRequest) GetSkipDamaged() bool {
+	if x != nil {
+		return x.SkipDamaged
+	}
+	return false
+}
+
 // Records of one partition.
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -203,7 +212,9 @@ type FetchResponse struct {
 	// Offset after the newest committed record.
 	EndOffset int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
 	// Id of the topic. Offsets are valid only in this topic: save the id with them, and send it when you continue.
-	TopicId       uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// With skip_damaged: the records that were skipped. Such an answer has no records, and next_offset is after the gap.
+	Gap           *ConsumeGap `protobuf:"bytes,7,opt,name=gap,proto3" json:"gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,6 +289,13 @@ func (x *FetchResponse) GetTopicId() uint64 {
 		return x.TopicId
 	}
 	return 0
+}
+
+func (x *FetchResponse) GetGap() *ConsumeGap {
+	if x != nil {
+		return x.Gap
+	}
+	return nil
 }
 
 // Asks for one record.
@@ -489,6 +507,8 @@ type ConsumeRequest struct {
 	// added to the topic later, see ConsumePartitionsAdded. A client that resumes a stream of all partitions SHOULD name each
 	// with its next_offset, set this, and leave `start` out, so that it misses no record of partitions added in between.
 	AllPartitions bool `protobuf:"varint,10,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
+	// Go on after damaged records that no replica has, and say so with a ConsumeGap, instead of ending with CORRUPT_DATA.
+	SkipDamaged   bool `protobuf:"varint,11,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -589,6 +609,13 @@ func (x *ConsumeRequest) GetTopicId() uint64 {
 func (x *ConsumeRequest) GetAllPartitions() bool {
 	if x != nil {
 		return x.AllPartitions
+	}
+	return false
+}
+
+func (x *ConsumeRequest) GetSkipDamaged() bool {
+	if x != nil {
+		return x.SkipDamaged
 	}
 	return false
 }
@@ -975,7 +1002,9 @@ type ConsumeGap struct {
 	// Where the stream was or was to start.
 	FromOffset int64 `protobuf:"varint,2,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
 	// Where it goes on.
-	ToOffset      int64 `protobuf:"varint,3,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	ToOffset int64 `protobuf:"varint,3,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	// Whether the records are damaged, not deleted.
+	Damaged       bool `protobuf:"varint,4,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1029,6 +1058,13 @@ func (x *ConsumeGap) GetToOffset() int64 {
 		return x.ToOffset
 	}
 	return 0
+}
+
+func (x *ConsumeGap) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
 }
 
 // Last message of a stream that does not follow.
@@ -1128,7 +1164,7 @@ var File_kelda_v1_consume_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ekelda/v1/consume_service.proto\x12\bkelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xa8\x02\n" +
+	"\x1ekelda/v1/consume_service.proto\x12\bkelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xcb\x02\n" +
 	"\fFetchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12-\n" +
@@ -1137,8 +1173,9 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\tbytes_min\x18\x05 \x01(\x05R\bbytesMin\x12\x1b\n" +
 	"\tbytes_max\x18\x06 \x01(\x05R\bbytesMax\x12.\n" +
 	"\x06format\x18\a \x01(\x0e2\x16.kelda.v1.RecordFormatR\x06format\x12\x1e\n" +
-	"\btopic_id\x18\b \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
-	"\t_topic_id\"\xf9\x01\n" +
+	"\btopic_id\x18\b \x01(\x04H\x00R\atopicId\x88\x01\x01\x12!\n" +
+	"\fskip_damaged\x18\t \x01(\bR\vskipDamagedB\v\n" +
+	"\t_topic_id\"\xa1\x02\n" +
 	"\rFetchResponse\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.kelda.v1.ConsumedRecordR\arecords\x12/\n" +
 	"\abatches\x18\x02 \x03(\v2\x15.kelda.v1.StoredBatchR\abatches\x12\x1f\n" +
@@ -1147,7 +1184,8 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\x04 \x01(\x03R\x0elogStartOffset\x12\x1d\n" +
 	"\n" +
 	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"\x8b\x01\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12&\n" +
+	"\x03gap\x18\a \x01(\v2\x14.kelda.v1.ConsumeGapR\x03gap\"\x8b\x01\n" +
 	"\x10GetRecordRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
@@ -1159,7 +1197,7 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"]\n" +
 	"\x0ePartitionStart\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12-\n" +
-	"\x05start\x18\x02 \x01(\v2\x17.kelda.v1.StartPositionR\x05start\"\xce\x03\n" +
+	"\x05start\x18\x02 \x01(\v2\x17.kelda.v1.StartPositionR\x05start\"\xf1\x03\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x128\n" +
 	"\n" +
@@ -1173,7 +1211,8 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\x11message_bytes_max\x18\b \x01(\x05R\x0fmessageBytesMax\x12\x1e\n" +
 	"\btopic_id\x18\t \x01(\x04H\x00R\atopicId\x88\x01\x01\x12%\n" +
 	"\x0eall_partitions\x18\n" +
-	" \x01(\bR\rallPartitionsB\v\n" +
+	" \x01(\bR\rallPartitions\x12!\n" +
+	"\fskip_damaged\x18\v \x01(\bR\vskipDamagedB\v\n" +
 	"\t_topic_id\"\xe5\x02\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\astarted\x18\x01 \x01(\v2\x18.kelda.v1.ConsumeStartedH\x00R\astarted\x124\n" +
@@ -1200,13 +1239,14 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\fthrottled_ms\x18\a \x01(\x03R\vthrottledMs\"p\n" +
 	"\x10ConsumeHeartbeat\x129\n" +
 	"\tpositions\x18\x01 \x03(\v2\x1b.kelda.v1.PartitionPositionR\tpositions\x12!\n" +
-	"\fthrottled_ms\x18\x02 \x01(\x03R\vthrottledMs\"h\n" +
+	"\fthrottled_ms\x18\x02 \x01(\x03R\vthrottledMs\"\x82\x01\n" +
 	"\n" +
 	"ConsumeGap\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1f\n" +
 	"\vfrom_offset\x18\x02 \x01(\x03R\n" +
 	"fromOffset\x12\x1b\n" +
-	"\tto_offset\x18\x03 \x01(\x03R\btoOffset\"G\n" +
+	"\tto_offset\x18\x03 \x01(\x03R\btoOffset\x12\x18\n" +
+	"\adamaged\x18\x04 \x01(\bR\adamaged\"G\n" +
 	"\n" +
 	"ConsumeEnd\x129\n" +
 	"\tpositions\x18\x01 \x03(\v2\x1b.kelda.v1.PartitionPositionR\tpositions\"S\n" +
@@ -1266,37 +1306,38 @@ var file_kelda_v1_consume_service_proto_depIdxs = []int32{
 	15, // 1: kelda.v1.FetchRequest.format:type_name -> kelda.v1.RecordFormat
 	16, // 2: kelda.v1.FetchResponse.records:type_name -> kelda.v1.ConsumedRecord
 	17, // 3: kelda.v1.FetchResponse.batches:type_name -> kelda.v1.StoredBatch
-	16, // 4: kelda.v1.GetRecordResponse.record:type_name -> kelda.v1.ConsumedRecord
-	14, // 5: kelda.v1.PartitionStart.start:type_name -> kelda.v1.StartPosition
-	5,  // 6: kelda.v1.ConsumeRequest.partitions:type_name -> kelda.v1.PartitionStart
-	14, // 7: kelda.v1.ConsumeRequest.start:type_name -> kelda.v1.StartPosition
-	15, // 8: kelda.v1.ConsumeRequest.format:type_name -> kelda.v1.RecordFormat
-	0,  // 9: kelda.v1.ConsumeRequest.on_out_of_range:type_name -> kelda.v1.OutOfRangePolicy
-	8,  // 10: kelda.v1.ConsumeResponse.started:type_name -> kelda.v1.ConsumeStarted
-	9,  // 11: kelda.v1.ConsumeResponse.records:type_name -> kelda.v1.ConsumeRecords
-	10, // 12: kelda.v1.ConsumeResponse.heartbeat:type_name -> kelda.v1.ConsumeHeartbeat
-	11, // 13: kelda.v1.ConsumeResponse.gap:type_name -> kelda.v1.ConsumeGap
-	12, // 14: kelda.v1.ConsumeResponse.end:type_name -> kelda.v1.ConsumeEnd
-	13, // 15: kelda.v1.ConsumeResponse.partitions_added:type_name -> kelda.v1.ConsumePartitionsAdded
-	18, // 16: kelda.v1.ConsumeStarted.positions:type_name -> kelda.v1.PartitionPosition
-	16, // 17: kelda.v1.ConsumeRecords.records:type_name -> kelda.v1.ConsumedRecord
-	17, // 18: kelda.v1.ConsumeRecords.batches:type_name -> kelda.v1.StoredBatch
-	18, // 19: kelda.v1.ConsumeHeartbeat.positions:type_name -> kelda.v1.PartitionPosition
-	18, // 20: kelda.v1.ConsumeEnd.positions:type_name -> kelda.v1.PartitionPosition
-	18, // 21: kelda.v1.ConsumePartitionsAdded.positions:type_name -> kelda.v1.PartitionPosition
-	1,  // 22: kelda.v1.ConsumeService.Fetch:input_type -> kelda.v1.FetchRequest
-	3,  // 23: kelda.v1.ConsumeService.GetRecord:input_type -> kelda.v1.GetRecordRequest
-	6,  // 24: kelda.v1.ConsumeService.Consume:input_type -> kelda.v1.ConsumeRequest
-	19, // 25: kelda.v1.ConsumeService.Subscribe:input_type -> kelda.v1.SubscribeRequest
-	2,  // 26: kelda.v1.ConsumeService.Fetch:output_type -> kelda.v1.FetchResponse
-	4,  // 27: kelda.v1.ConsumeService.GetRecord:output_type -> kelda.v1.GetRecordResponse
-	7,  // 28: kelda.v1.ConsumeService.Consume:output_type -> kelda.v1.ConsumeResponse
-	20, // 29: kelda.v1.ConsumeService.Subscribe:output_type -> kelda.v1.SubscribeResponse
-	26, // [26:30] is the sub-list for method output_type
-	22, // [22:26] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	11, // 4: kelda.v1.FetchResponse.gap:type_name -> kelda.v1.ConsumeGap
+	16, // 5: kelda.v1.GetRecordResponse.record:type_name -> kelda.v1.ConsumedRecord
+	14, // 6: kelda.v1.PartitionStart.start:type_name -> kelda.v1.StartPosition
+	5,  // 7: kelda.v1.ConsumeRequest.partitions:type_name -> kelda.v1.PartitionStart
+	14, // 8: kelda.v1.ConsumeRequest.start:type_name -> kelda.v1.StartPosition
+	15, // 9: kelda.v1.ConsumeRequest.format:type_name -> kelda.v1.RecordFormat
+	0,  // 10: kelda.v1.ConsumeRequest.on_out_of_range:type_name -> kelda.v1.OutOfRangePolicy
+	8,  // 11: kelda.v1.ConsumeResponse.started:type_name -> kelda.v1.ConsumeStarted
+	9,  // 12: kelda.v1.ConsumeResponse.records:type_name -> kelda.v1.ConsumeRecords
+	10, // 13: kelda.v1.ConsumeResponse.heartbeat:type_name -> kelda.v1.ConsumeHeartbeat
+	11, // 14: kelda.v1.ConsumeResponse.gap:type_name -> kelda.v1.ConsumeGap
+	12, // 15: kelda.v1.ConsumeResponse.end:type_name -> kelda.v1.ConsumeEnd
+	13, // 16: kelda.v1.ConsumeResponse.partitions_added:type_name -> kelda.v1.ConsumePartitionsAdded
+	18, // 17: kelda.v1.ConsumeStarted.positions:type_name -> kelda.v1.PartitionPosition
+	16, // 18: kelda.v1.ConsumeRecords.records:type_name -> kelda.v1.ConsumedRecord
+	17, // 19: kelda.v1.ConsumeRecords.batches:type_name -> kelda.v1.StoredBatch
+	18, // 20: kelda.v1.ConsumeHeartbeat.positions:type_name -> kelda.v1.PartitionPosition
+	18, // 21: kelda.v1.ConsumeEnd.positions:type_name -> kelda.v1.PartitionPosition
+	18, // 22: kelda.v1.ConsumePartitionsAdded.positions:type_name -> kelda.v1.PartitionPosition
+	1,  // 23: kelda.v1.ConsumeService.Fetch:input_type -> kelda.v1.FetchRequest
+	3,  // 24: kelda.v1.ConsumeService.GetRecord:input_type -> kelda.v1.GetRecordRequest
+	6,  // 25: kelda.v1.ConsumeService.Consume:input_type -> kelda.v1.ConsumeRequest
+	19, // 26: kelda.v1.ConsumeService.Subscribe:input_type -> kelda.v1.SubscribeRequest
+	2,  // 27: kelda.v1.ConsumeService.Fetch:output_type -> kelda.v1.FetchResponse
+	4,  // 28: kelda.v1.ConsumeService.GetRecord:output_type -> kelda.v1.GetRecordResponse
+	7,  // 29: kelda.v1.ConsumeService.Consume:output_type -> kelda.v1.ConsumeResponse
+	20, // 30: kelda.v1.ConsumeService.Subscribe:output_type -> kelda.v1.SubscribeResponse
+	27, // [27:31] is the sub-list for method output_type
+	23, // [23:27] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_consume_service_proto_init() }

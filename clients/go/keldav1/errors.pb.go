@@ -110,7 +110,8 @@ const (
 	ErrorReason_ERROR_REASON_OVERLOADED ErrorReason = 34
 	// A quota is used up; the call had no effect.
 	ErrorReason_ERROR_REASON_QUOTA_EXCEEDED ErrorReason = 43
-	// Free disk space is below the node's floor: it takes no records, but serves reads and deletes.
+	// Free disk space is below the node's floor: it takes no records, but serves reads and deletes. Once its reserve is
+	// low, it also refuses new partitions, and the joins, leases, commits and settlements of consumer groups.
 	ErrorReason_ERROR_REASON_DISK_FULL ErrorReason = 35
 	// Free disk space is below the floor on the nodes in node_ids, and without them no majority of the partition's
 	// replicas can take records.
@@ -120,6 +121,7 @@ const (
 	// The caller's deadline passed. A produce may or may not have been written.
 	ErrorReason_ERROR_REASON_DEADLINE_EXCEEDED ErrorReason = 38
 	// Records are damaged on the disk, and no other replica has them. Those before and after them are served.
+	// Their offsets are [from_offset, to_offset); more damage may follow. Without these two, the damage cannot be skipped.
 	ErrorReason_ERROR_REASON_CORRUPT_DATA ErrorReason = 39
 	// The call came to the port that nodes have for each other, from a process that the cluster does not know.
 	ErrorReason_ERROR_REASON_NOT_A_MEMBER ErrorReason = 40
@@ -144,6 +146,8 @@ const (
 	ErrorReason_ERROR_REASON_NOT_SCHEDULED ErrorReason = 51
 	// The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group.
 	ErrorReason_ERROR_REASON_BACKLOG_FULL ErrorReason = 52
+	// The partition is not reset, because it works or its other replicas can repair it.
+	ErrorReason_ERROR_REASON_NOT_DAMAGED ErrorReason = 53
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -203,6 +207,7 @@ var (
 		50: "ERROR_REASON_LEASE_LOST",
 		51: "ERROR_REASON_NOT_SCHEDULED",
 		52: "ERROR_REASON_BACKLOG_FULL",
+		53: "ERROR_REASON_NOT_DAMAGED",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -258,6 +263,7 @@ var (
 		"ERROR_REASON_LEASE_LOST":               50,
 		"ERROR_REASON_NOT_SCHEDULED":            51,
 		"ERROR_REASON_BACKLOG_FULL":             52,
+		"ERROR_REASON_NOT_DAMAGED":              53,
 		"ERROR_REASON_INTERNAL":                 42,
 	}
 )
@@ -391,7 +397,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xff.\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xb70\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -480,9 +486,9 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x18ERROR_REASON_SLOW_READER\x10%\x1a`\xa2\xbb\x18\\\n" +
 	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aDopen a new stream at the last next_offset, once there is time for it\x12_\n" +
 	"\x1eERROR_REASON_DEADLINE_EXCEEDED\x10&\x1a;\xa2\xbb\x187\n" +
-	"\x11DEADLINE_EXCEEDED\x10\x01\x1a allow more time, or ask for less\x12c\n" +
-	"\x19ERROR_REASON_CORRUPT_DATA\x10'\x1aD\xa2\xbb\x18@\n" +
-	"\tDATA_LOSS\x1a!restore them, or start after them\"\x05topic\"\tpartition\x12P\n" +
+	"\x11DEADLINE_EXCEEDED\x10\x01\x1a allow more time, or ask for less\x12\x8f\x01\n" +
+	"\x19ERROR_REASON_CORRUPT_DATA\x10'\x1ap\xa2\xbb\x18l\n" +
+	"\tDATA_LOSS\x1a5restore them, start at to_offset, or set skip_damaged\"\x05topic\"\tpartition\"\vfrom_offset\"\tto_offset\x12P\n" +
 	"\x19ERROR_REASON_NOT_A_MEMBER\x10(\x1a1\xa2\xbb\x18-\n" +
 	"\x11PERMISSION_DENIED\x1a\x18use the port for clients\x12e\n" +
 	"\x1aERROR_REASON_UNIMPLEMENTED\x10)\x1aE\xa2\xbb\x18A\n" +
@@ -504,7 +510,9 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x1aERROR_REASON_NOT_SCHEDULED\x103\x1a\\\xa2\xbb\x18X\n" +
 	"\x13FAILED_PRECONDITION\x1a:check the offset; a record that is due cannot be cancelled\"\x05group\x12\xa8\x01\n" +
 	"\x19ERROR_REASON_BACKLOG_FULL\x104\x1a\x88\x01\xa2\xbb\x18\x83\x01\n" +
-	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aElet that consumer group catch up, delete it, or raise retention_bytes\"\x05topic\"\tpartition\"\x05group\"\vlimit_bytes\x12P\n" +
+	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aElet that consumer group catch up, delete it, or raise retention_bytes\"\x05topic\"\tpartition\"\x05group\"\vlimit_bytes\x12\x88\x01\n" +
+	"\x18ERROR_REASON_NOT_DAMAGED\x105\x1aj\xa2\xbb\x18f\n" +
+	"\x13FAILED_PRECONDITION\x1a=check the number of the partition, and start any silent nodes\"\x05topic\"\tpartition\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

@@ -169,6 +169,9 @@ const (
 	ThrottleReason_THROTTLE_REASON_BUDGET_FULL ThrottleReason = 7
 	// The member keeps failing while others do not, so it gets few records until it acks one.
 	ThrottleReason_THROTTLE_REASON_MEMBER_FAILING ThrottleReason = 8
+	// Records are damaged, and no replica has them. The broker keeps trying, unless ConsumerGroup.skip_damaged is set. Other
+	// partitions go on.
+	ThrottleReason_THROTTLE_REASON_DAMAGED ThrottleReason = 9
 )
 
 // Enum value maps for ThrottleReason.
@@ -183,6 +186,7 @@ var (
 		6: "THROTTLE_REASON_PARTITION_LIMIT",
 		7: "THROTTLE_REASON_BUDGET_FULL",
 		8: "THROTTLE_REASON_MEMBER_FAILING",
+		9: "THROTTLE_REASON_DAMAGED",
 	}
 	ThrottleReason_value = map[string]int32{
 		"THROTTLE_REASON_UNSPECIFIED":     0,
@@ -194,6 +198,7 @@ var (
 		"THROTTLE_REASON_PARTITION_LIMIT": 6,
 		"THROTTLE_REASON_BUDGET_FULL":     7,
 		"THROTTLE_REASON_MEMBER_FAILING":  8,
+		"THROTTLE_REASON_DAMAGED":         9,
 	}
 )
 
@@ -901,7 +906,7 @@ func (x *GroupOffset) GetTopicId() uint64 {
 	return 0
 }
 
-// The records in [from_offset, to_offset) were deleted; the consumer group had not processed some or all of them.
+// The records in [from_offset, to_offset) were deleted or damaged; the consumer group had not processed some or all of them.
 type GroupGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic.
@@ -911,7 +916,9 @@ type GroupGap struct {
 	// First offset that is missed.
 	FromOffset int64 `protobuf:"varint,3,opt,name=from_offset,json=fromOffset,proto3" json:"from_offset,omitempty"`
 	// Offset after the last.
-	ToOffset      int64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	ToOffset int64 `protobuf:"varint,4,opt,name=to_offset,json=toOffset,proto3" json:"to_offset,omitempty"`
+	// Whether they are damaged, not deleted.
+	Damaged       bool `protobuf:"varint,5,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -974,13 +981,22 @@ func (x *GroupGap) GetToOffset() int64 {
 	return 0
 }
 
+func (x *GroupGap) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
+}
+
 // Records are held back.
 type GroupThrottle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why.
 	Reason ThrottleReason `protobuf:"varint,1,opt,name=reason,proto3,enum=kelda.v1.ThrottleReason" json:"reason,omitempty"`
 	// The same for people, with the first partition that it concerns, and what to do.
-	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// With THROTTLE_REASON_DAMAGED: the records.
+	Damage        *GroupGap `protobuf:"bytes,3,opt,name=damage,proto3" json:"damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1027,6 +1043,13 @@ func (x *GroupThrottle) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *GroupThrottle) GetDamage() *GroupGap {
+	if x != nil {
+		return x.Damage
+	}
+	return nil
 }
 
 var File_kelda_v1_group_proto protoreflect.FileDescriptor
@@ -1094,16 +1117,18 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bmetadata\x18\x05 \x01(\tR\bmetadata\x12\x1e\n" +
 	"\btopic_id\x18\x06 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
-	"\t_topic_id\"|\n" +
+	"\t_topic_id\"\x96\x01\n" +
 	"\bGroupGap\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x1f\n" +
 	"\vfrom_offset\x18\x03 \x01(\x03R\n" +
 	"fromOffset\x12\x1b\n" +
-	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\"[\n" +
+	"\tto_offset\x18\x04 \x01(\x03R\btoOffset\x12\x18\n" +
+	"\adamaged\x18\x05 \x01(\bR\adamaged\"\x87\x01\n" +
 	"\rGroupThrottle\x120\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x18.kelda.v1.ThrottleReasonR\x06reason\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage*n\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12*\n" +
+	"\x06damage\x18\x03 \x01(\v2\x12.kelda.v1.GroupGapR\x06damage*n\n" +
 	"\tGroupMode\x12\x1a\n" +
 	"\x16GROUP_MODE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eGROUP_MODE_LOG\x10\x01\x12\x14\n" +
@@ -1115,7 +1140,7 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x12SETTLE_ACTION_NACK\x10\x02\x12\x18\n" +
 	"\x14SETTLE_ACTION_EXTEND\x10\x03\x12\x19\n" +
 	"\x15SETTLE_ACTION_RELEASE\x10\x04\x12\x18\n" +
-	"\x14SETTLE_ACTION_REJECT\x10\x05*\xb1\x02\n" +
+	"\x14SETTLE_ACTION_REJECT\x10\x05*\xce\x02\n" +
 	"\x0eThrottleReason\x12\x1f\n" +
 	"\x1bTHROTTLE_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15THROTTLE_REASON_QUOTA\x10\x01\x12\x1f\n" +
@@ -1125,7 +1150,8 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x1bTHROTTLE_REASON_UNAVAILABLE\x10\x05\x12#\n" +
 	"\x1fTHROTTLE_REASON_PARTITION_LIMIT\x10\x06\x12\x1f\n" +
 	"\x1bTHROTTLE_REASON_BUDGET_FULL\x10\a\x12\"\n" +
-	"\x1eTHROTTLE_REASON_MEMBER_FAILING\x10\bBd\n" +
+	"\x1eTHROTTLE_REASON_MEMBER_FAILING\x10\b\x12\x1b\n" +
+	"\x17THROTTLE_REASON_DAMAGED\x10\tBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -1168,11 +1194,12 @@ var file_kelda_v1_group_proto_depIdxs = []int32{
 	1,  // 4: kelda.v1.Settlement.action:type_name -> kelda.v1.SettleAction
 	15, // 5: kelda.v1.GroupOutcome.error:type_name -> google.rpc.Status
 	2,  // 6: kelda.v1.GroupThrottle.reason:type_name -> kelda.v1.ThrottleReason
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	11, // 7: kelda.v1.GroupThrottle.damage:type_name -> kelda.v1.GroupGap
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_proto_init() }

@@ -111,6 +111,8 @@ const (
 	// The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
 	// ended otherwise than done.
 	RecordState_RECORD_STATE_PASSED RecordState = 13
+	// It was damaged, and the consumer group skipped it.
+	RecordState_RECORD_STATE_DAMAGED RecordState = 14
 )
 
 // Enum value maps for RecordState.
@@ -130,6 +132,7 @@ var (
 		11: "RECORD_STATE_LOST",
 		12: "RECORD_STATE_DROPPED",
 		13: "RECORD_STATE_PASSED",
+		14: "RECORD_STATE_DAMAGED",
 	}
 	RecordState_value = map[string]int32{
 		"RECORD_STATE_UNSPECIFIED": 0,
@@ -146,6 +149,7 @@ var (
 		"RECORD_STATE_LOST":        11,
 		"RECORD_STATE_DROPPED":     12,
 		"RECORD_STATE_PASSED":      13,
+		"RECORD_STATE_DAMAGED":     14,
 	}
 )
 
@@ -577,6 +581,9 @@ type ConsumerGroup struct {
 	Paused bool `protobuf:"varint,6,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Prefixes that members have named beside that of `topics`.
 	AddedPrefixes []string `protobuf:"bytes,7,rep,name=added_prefixes,json=addedPrefixes,proto3" json:"added_prefixes,omitempty"`
+	// Whether it drops damaged records that no replica has, instead of waiting with THROTTLE_REASON_DAMAGED. A member gets a
+	// GroupGap for them. Calls that read dead letters drop damaged ones, instead of failing with CORRUPT_DATA.
+	SkipDamaged   bool `protobuf:"varint,8,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -660,6 +667,13 @@ func (x *ConsumerGroup) GetAddedPrefixes() []string {
 	return nil
 }
 
+func (x *ConsumerGroup) GetSkipDamaged() bool {
+	if x != nil {
+		return x.SkipDamaged
+	}
+	return false
+}
+
 // Asks for a page of consumer groups.
 type ListGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -731,8 +745,10 @@ type ListGroupsResponse struct {
 	Groups []*ConsumerGroup `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Asks for the next page. Empty: this is the last.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The partitions of the topic "__groups" that are damaged, ascending. The page lacks their consumer groups.
+	DamagedPartitions []int32 `protobuf:"varint,3,rep,packed,name=damaged_partitions,json=damagedPartitions,proto3" json:"damaged_partitions,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListGroupsResponse) Reset() {
@@ -777,6 +793,13 @@ func (x *ListGroupsResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListGroupsResponse) GetDamagedPartitions() []int32 {
+	if x != nil {
+		return x.DamagedPartitions
+	}
+	return nil
 }
 
 // Asks about a consumer group.
@@ -961,8 +984,10 @@ type GroupCounts struct {
 	RedeliveriesReleased int64 `protobuf:"varint,11,opt,name=redeliveries_released,json=redeliveriesReleased,proto3" json:"redeliveries_released,omitempty"`
 	// Queues: deliveries after RetryDeadLetters.
 	RedeliveriesRedriven int64 `protobuf:"varint,12,opt,name=redeliveries_redriven,json=redeliveriesRedriven,proto3" json:"redeliveries_redriven,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Damaged records and dead letters that were dropped; see ConsumerGroup.skip_damaged.
+	Damaged       int64 `protobuf:"varint,13,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupCounts) Reset() {
@@ -1075,6 +1100,13 @@ func (x *GroupCounts) GetRedeliveriesReleased() int64 {
 func (x *GroupCounts) GetRedeliveriesRedriven() int64 {
 	if x != nil {
 		return x.RedeliveriesRedriven
+	}
+	return 0
+}
+
+func (x *GroupCounts) GetDamaged() int64 {
+	if x != nil {
+		return x.Damaged
 	}
 	return 0
 }
@@ -1354,7 +1386,9 @@ type UpdateGroupRequest struct {
 	// Queues: its configuration.
 	Config *QueueConfig `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
 	// Queues: stop or resume deliveries. Leased records can still be settled.
-	Paused        *bool `protobuf:"varint,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	Paused *bool `protobuf:"varint,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
+	// See ConsumerGroup.skip_damaged.
+	SkipDamaged   *bool `protobuf:"varint,5,opt,name=skip_damaged,json=skipDamaged,proto3,oneof" json:"skip_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,6 +1447,13 @@ func (x *UpdateGroupRequest) GetConfig() *QueueConfig {
 func (x *UpdateGroupRequest) GetPaused() bool {
 	if x != nil && x.Paused != nil {
 		return *x.Paused
+	}
+	return false
+}
+
+func (x *UpdateGroupRequest) GetSkipDamaged() bool {
+	if x != nil && x.SkipDamaged != nil {
+		return *x.SkipDamaged
 	}
 	return false
 }
@@ -2383,6 +2424,89 @@ func (x *GroupLoss) GetWaitingRecords() int64 {
 	return 0
 }
 
+// Names a damaged partition of the topic "__groups".
+type ResetGroupsPartitionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Partition: 0 to 15. It MUST be given.
+	Partition     *int32 `protobuf:"varint,1,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetGroupsPartitionRequest) Reset() {
+	*x = ResetGroupsPartitionRequest{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetGroupsPartitionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetGroupsPartitionRequest) ProtoMessage() {}
+
+func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetGroupsPartitionRequest.ProtoReflect.Descriptor instead.
+func (*ResetGroupsPartitionRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ResetGroupsPartitionRequest) GetPartition() int32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+// The partition is empty, and takes consumer groups again.
+type ResetGroupsPartitionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetGroupsPartitionResponse) Reset() {
+	*x = ResetGroupsPartitionResponse{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetGroupsPartitionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetGroupsPartitionResponse) ProtoMessage() {}
+
+func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetGroupsPartitionResponse.ProtoReflect.Descriptor instead.
+func (*ResetGroupsPartitionResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
+}
+
 var File_kelda_v1_group_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_service_proto_rawDesc = "" +
@@ -2413,7 +2537,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1e\n" +
 	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
 	"\t_topic_id\"\x19\n" +
-	"\x17CancelScheduledResponse\"\x8c\x02\n" +
+	"\x17CancelScheduledResponse\"\xaf\x02\n" +
 	"\rConsumerGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -2421,15 +2545,17 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06config\x18\x04 \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12!\n" +
 	"\fmember_count\x18\x05 \x01(\x05R\vmemberCount\x12\x16\n" +
 	"\x06paused\x18\x06 \x01(\bR\x06paused\x12%\n" +
-	"\x0eadded_prefixes\x18\a \x03(\tR\raddedPrefixes\"g\n" +
+	"\x0eadded_prefixes\x18\a \x03(\tR\raddedPrefixes\x12!\n" +
+	"\fskip_damaged\x18\b \x01(\bR\vskipDamaged\"g\n" +
 	"\x11ListGroupsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\tR\tpageToken\"m\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\x9c\x01\n" +
 	"\x12ListGroupsResponse\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.kelda.v1.ConsumerGroupR\x06groups\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\",\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12-\n" +
+	"\x12damaged_partitions\x18\x03 \x03(\x05R\x11damagedPartitions\",\n" +
 	"\x14DescribeGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x89\x03\n" +
 	"\x15DescribeGroupResponse\x12-\n" +
@@ -2442,7 +2568,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06counts\x18\x05 \x01(\v2\x15.kelda.v1.GroupCountsR\x06counts\x125\n" +
 	"\tthrottles\x18\x06 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\x123\n" +
 	"\x15coordinator_partition\x18\a \x01(\x05R\x14coordinatorPartition\x12%\n" +
-	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\"\xeb\x03\n" +
+	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\"\x85\x04\n" +
 	"\vGroupCounts\x12\x1e\n" +
 	"\n" +
 	"rebalances\x18\x01 \x01(\x03R\n" +
@@ -2458,7 +2584,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x18redeliveries_member_lost\x18\n" +
 	" \x01(\x03R\x16redeliveriesMemberLost\x123\n" +
 	"\x15redeliveries_released\x18\v \x01(\x03R\x14redeliveriesReleased\x123\n" +
-	"\x15redeliveries_redriven\x18\f \x01(\x03R\x14redeliveriesRedriven\"\xee\x02\n" +
+	"\x15redeliveries_redriven\x18\f \x01(\x03R\x14redeliveriesRedriven\x12\x18\n" +
+	"\adamaged\x18\r \x01(\x03R\adamaged\"\xee\x02\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1b\n" +
 	"\tis_static\x18\x02 \x01(\bR\bisStatic\x12+\n" +
@@ -2484,13 +2611,15 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\n" +
 	" \x01(\x03H\x00R\x0elogStartOffset\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\v \x01(\x04R\atopicIdB\x13\n" +
-	"\x11_log_start_offset\"\xb0\x01\n" +
+	"\x11_log_start_offset\"\xe9\x01\n" +
 	"\x12UpdateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12-\n" +
 	"\x06config\x18\x03 \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12\x1b\n" +
-	"\x06paused\x18\x04 \x01(\bH\x00R\x06paused\x88\x01\x01B\t\n" +
-	"\a_paused\"D\n" +
+	"\x06paused\x18\x04 \x01(\bH\x00R\x06paused\x88\x01\x01\x12&\n" +
+	"\fskip_damaged\x18\x05 \x01(\bH\x01R\vskipDamaged\x88\x01\x01B\t\n" +
+	"\a_pausedB\x0f\n" +
+	"\r_skip_damaged\"D\n" +
 	"\x13UpdateGroupResponse\x12-\n" +
 	"\x05group\x18\x01 \x01(\v2\x17.kelda.v1.ConsumerGroupR\x05group\"*\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
@@ -2560,12 +2689,17 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\tGroupLoss\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x03R\arecords\x12'\n" +
-	"\x0fwaiting_records\x18\x03 \x01(\x03R\x0ewaitingRecords*}\n" +
+	"\x0fwaiting_records\x18\x03 \x01(\x03R\x0ewaitingRecords\"N\n" +
+	"\x1bResetGroupsPartitionRequest\x12!\n" +
+	"\tpartition\x18\x01 \x01(\x05H\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition\"\x1e\n" +
+	"\x1cResetGroupsPartitionResponse*}\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13MEMBER_STATE_ACTIVE\x10\x01\x12\x1d\n" +
 	"\x19MEMBER_STATE_DISCONNECTED\x10\x02\x12\x18\n" +
-	"\x14MEMBER_STATE_STALLED\x10\x03*\xfb\x02\n" +
+	"\x14MEMBER_STATE_STALLED\x10\x03*\x95\x03\n" +
 	"\vRecordState\x12\x1c\n" +
 	"\x18RECORD_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RECORD_STATE_PENDING\x10\x01\x12\x1a\n" +
@@ -2581,8 +2715,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x12\x15\n" +
 	"\x11RECORD_STATE_LOST\x10\v\x12\x18\n" +
 	"\x14RECORD_STATE_DROPPED\x10\f\x12\x17\n" +
-	"\x13RECORD_STATE_PASSED\x10\r2\xeb\n" +
-	"\n" +
+	"\x13RECORD_STATE_PASSED\x10\r\x12\x18\n" +
+	"\x14RECORD_STATE_DAMAGED\x10\x0e2\xd2\v\n" +
 	"\fGroupService\x12>\n" +
 	"\aReceive\x12\x18.kelda.v1.ReceiveRequest\x1a\x19.kelda.v1.ReceiveResponse\x12;\n" +
 	"\x06Settle\x12\x17.kelda.v1.SettleRequest\x1a\x18.kelda.v1.SettleResponse\x12V\n" +
@@ -2593,7 +2727,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x0eDescribeRecord\x12\x1f.kelda.v1.DescribeRecordRequest\x1a .kelda.v1.DescribeRecordResponse\x12J\n" +
 	"\vPreviewTrim\x12\x1c.kelda.v1.PreviewTrimRequest\x1a\x1d.kelda.v1.PreviewTrimResponse\x12J\n" +
 	"\vUpdateGroup\x12\x1c.kelda.v1.UpdateGroupRequest\x1a\x1d.kelda.v1.UpdateGroupResponse\x12J\n" +
-	"\vDeleteGroup\x12\x1c.kelda.v1.DeleteGroupRequest\x1a\x1d.kelda.v1.DeleteGroupResponse\x12P\n" +
+	"\vDeleteGroup\x12\x1c.kelda.v1.DeleteGroupRequest\x1a\x1d.kelda.v1.DeleteGroupResponse\x12e\n" +
+	"\x14ResetGroupsPartition\x12%.kelda.v1.ResetGroupsPartitionRequest\x1a&.kelda.v1.ResetGroupsPartitionResponse\x12P\n" +
 	"\rCommitOffsets\x12\x1e.kelda.v1.CommitOffsetsRequest\x1a\x1f.kelda.v1.CommitOffsetsResponse\x12M\n" +
 	"\fFetchOffsets\x12\x1d.kelda.v1.FetchOffsetsRequest\x1a\x1e.kelda.v1.FetchOffsetsResponse\x12M\n" +
 	"\fResetOffsets\x12\x1d.kelda.v1.ResetOffsetsRequest\x1a\x1e.kelda.v1.ResetOffsetsResponse\x12V\n" +
@@ -2617,98 +2752,100 @@ func file_kelda_v1_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_kelda_v1_group_service_proto_goTypes = []any{
-	(MemberState)(0),                   // 0: kelda.v1.MemberState
-	(RecordState)(0),                   // 1: kelda.v1.RecordState
-	(*ReceiveRequest)(nil),             // 2: kelda.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),            // 3: kelda.v1.ReceiveResponse
-	(*SettleRequest)(nil),              // 4: kelda.v1.SettleRequest
-	(*SettleResponse)(nil),             // 5: kelda.v1.SettleResponse
-	(*CancelScheduledRequest)(nil),     // 6: kelda.v1.CancelScheduledRequest
-	(*CancelScheduledResponse)(nil),    // 7: kelda.v1.CancelScheduledResponse
-	(*ConsumerGroup)(nil),              // 8: kelda.v1.ConsumerGroup
-	(*ListGroupsRequest)(nil),          // 9: kelda.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),         // 10: kelda.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),       // 11: kelda.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),      // 12: kelda.v1.DescribeGroupResponse
-	(*GroupCounts)(nil),                // 13: kelda.v1.GroupCounts
-	(*GroupMember)(nil),                // 14: kelda.v1.GroupMember
-	(*GroupPartition)(nil),             // 15: kelda.v1.GroupPartition
-	(*UpdateGroupRequest)(nil),         // 16: kelda.v1.UpdateGroupRequest
-	(*UpdateGroupResponse)(nil),        // 17: kelda.v1.UpdateGroupResponse
-	(*DeleteGroupRequest)(nil),         // 18: kelda.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),        // 19: kelda.v1.DeleteGroupResponse
-	(*CommitOffsetsRequest)(nil),       // 20: kelda.v1.CommitOffsetsRequest
-	(*CommitOffsetsResponse)(nil),      // 21: kelda.v1.CommitOffsetsResponse
-	(*FetchOffsetsRequest)(nil),        // 22: kelda.v1.FetchOffsetsRequest
-	(*FetchOffsetsResponse)(nil),       // 23: kelda.v1.FetchOffsetsResponse
-	(*ResetOffsetsRequest)(nil),        // 24: kelda.v1.ResetOffsetsRequest
-	(*ResetOffsetsResponse)(nil),       // 25: kelda.v1.ResetOffsetsResponse
-	(*OffsetReset)(nil),                // 26: kelda.v1.OffsetReset
-	(*DescribeRecordRequest)(nil),      // 27: kelda.v1.DescribeRecordRequest
-	(*DescribeRecordResponse)(nil),     // 28: kelda.v1.DescribeRecordResponse
-	(*PreviewTrimRequest)(nil),         // 29: kelda.v1.PreviewTrimRequest
-	(*PreviewTrimResponse)(nil),        // 30: kelda.v1.PreviewTrimResponse
-	(*GroupLoss)(nil),                  // 31: kelda.v1.GroupLoss
-	(*GroupTopics)(nil),                // 32: kelda.v1.GroupTopics
-	(GroupMode)(0),                     // 33: kelda.v1.GroupMode
-	(*StartPosition)(nil),              // 34: kelda.v1.StartPosition
-	(*QueueConfig)(nil),                // 35: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),               // 36: kelda.v1.GroupRecords
-	(*GroupGap)(nil),                   // 37: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),              // 38: kelda.v1.GroupThrottle
-	(*Settlement)(nil),                 // 39: kelda.v1.Settlement
-	(*GroupOutcome)(nil),               // 40: kelda.v1.GroupOutcome
-	(*GroupPosition)(nil),              // 41: kelda.v1.GroupPosition
-	(*GroupOffset)(nil),                // 42: kelda.v1.GroupOffset
-	(RedeliveryCause)(0),               // 43: kelda.v1.RedeliveryCause
-	(*DeadLetter)(nil),                 // 44: kelda.v1.DeadLetter
-	(*PartitionTrim)(nil),              // 45: kelda.v1.PartitionTrim
-	(*ListDeadLettersRequest)(nil),     // 46: kelda.v1.ListDeadLettersRequest
-	(*PeekDeadLetterRequest)(nil),      // 47: kelda.v1.PeekDeadLetterRequest
-	(*RetryDeadLettersRequest)(nil),    // 48: kelda.v1.RetryDeadLettersRequest
-	(*RedriveDeadLettersRequest)(nil),  // 49: kelda.v1.RedriveDeadLettersRequest
-	(*PurgeDeadLettersRequest)(nil),    // 50: kelda.v1.PurgeDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),    // 51: kelda.v1.ListDeadLettersResponse
-	(*PeekDeadLetterResponse)(nil),     // 52: kelda.v1.PeekDeadLetterResponse
-	(*RetryDeadLettersResponse)(nil),   // 53: kelda.v1.RetryDeadLettersResponse
-	(*RedriveDeadLettersResponse)(nil), // 54: kelda.v1.RedriveDeadLettersResponse
-	(*PurgeDeadLettersResponse)(nil),   // 55: kelda.v1.PurgeDeadLettersResponse
+	(MemberState)(0),                     // 0: kelda.v1.MemberState
+	(RecordState)(0),                     // 1: kelda.v1.RecordState
+	(*ReceiveRequest)(nil),               // 2: kelda.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),              // 3: kelda.v1.ReceiveResponse
+	(*SettleRequest)(nil),                // 4: kelda.v1.SettleRequest
+	(*SettleResponse)(nil),               // 5: kelda.v1.SettleResponse
+	(*CancelScheduledRequest)(nil),       // 6: kelda.v1.CancelScheduledRequest
+	(*CancelScheduledResponse)(nil),      // 7: kelda.v1.CancelScheduledResponse
+	(*ConsumerGroup)(nil),                // 8: kelda.v1.ConsumerGroup
+	(*ListGroupsRequest)(nil),            // 9: kelda.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),           // 10: kelda.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),         // 11: kelda.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),        // 12: kelda.v1.DescribeGroupResponse
+	(*GroupCounts)(nil),                  // 13: kelda.v1.GroupCounts
+	(*GroupMember)(nil),                  // 14: kelda.v1.GroupMember
+	(*GroupPartition)(nil),               // 15: kelda.v1.GroupPartition
+	(*UpdateGroupRequest)(nil),           // 16: kelda.v1.UpdateGroupRequest
+	(*UpdateGroupResponse)(nil),          // 17: kelda.v1.UpdateGroupResponse
+	(*DeleteGroupRequest)(nil),           // 18: kelda.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 19: kelda.v1.DeleteGroupResponse
+	(*CommitOffsetsRequest)(nil),         // 20: kelda.v1.CommitOffsetsRequest
+	(*CommitOffsetsResponse)(nil),        // 21: kelda.v1.CommitOffsetsResponse
+	(*FetchOffsetsRequest)(nil),          // 22: kelda.v1.FetchOffsetsRequest
+	(*FetchOffsetsResponse)(nil),         // 23: kelda.v1.FetchOffsetsResponse
+	(*ResetOffsetsRequest)(nil),          // 24: kelda.v1.ResetOffsetsRequest
+	(*ResetOffsetsResponse)(nil),         // 25: kelda.v1.ResetOffsetsResponse
+	(*OffsetReset)(nil),                  // 26: kelda.v1.OffsetReset
+	(*DescribeRecordRequest)(nil),        // 27: kelda.v1.DescribeRecordRequest
+	(*DescribeRecordResponse)(nil),       // 28: kelda.v1.DescribeRecordResponse
+	(*PreviewTrimRequest)(nil),           // 29: kelda.v1.PreviewTrimRequest
+	(*PreviewTrimResponse)(nil),          // 30: kelda.v1.PreviewTrimResponse
+	(*GroupLoss)(nil),                    // 31: kelda.v1.GroupLoss
+	(*ResetGroupsPartitionRequest)(nil),  // 32: kelda.v1.ResetGroupsPartitionRequest
+	(*ResetGroupsPartitionResponse)(nil), // 33: kelda.v1.ResetGroupsPartitionResponse
+	(*GroupTopics)(nil),                  // 34: kelda.v1.GroupTopics
+	(GroupMode)(0),                       // 35: kelda.v1.GroupMode
+	(*StartPosition)(nil),                // 36: kelda.v1.StartPosition
+	(*QueueConfig)(nil),                  // 37: kelda.v1.QueueConfig
+	(*GroupRecords)(nil),                 // 38: kelda.v1.GroupRecords
+	(*GroupGap)(nil),                     // 39: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),                // 40: kelda.v1.GroupThrottle
+	(*Settlement)(nil),                   // 41: kelda.v1.Settlement
+	(*GroupOutcome)(nil),                 // 42: kelda.v1.GroupOutcome
+	(*GroupPosition)(nil),                // 43: kelda.v1.GroupPosition
+	(*GroupOffset)(nil),                  // 44: kelda.v1.GroupOffset
+	(RedeliveryCause)(0),                 // 45: kelda.v1.RedeliveryCause
+	(*DeadLetter)(nil),                   // 46: kelda.v1.DeadLetter
+	(*PartitionTrim)(nil),                // 47: kelda.v1.PartitionTrim
+	(*ListDeadLettersRequest)(nil),       // 48: kelda.v1.ListDeadLettersRequest
+	(*PeekDeadLetterRequest)(nil),        // 49: kelda.v1.PeekDeadLetterRequest
+	(*RetryDeadLettersRequest)(nil),      // 50: kelda.v1.RetryDeadLettersRequest
+	(*RedriveDeadLettersRequest)(nil),    // 51: kelda.v1.RedriveDeadLettersRequest
+	(*PurgeDeadLettersRequest)(nil),      // 52: kelda.v1.PurgeDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),      // 53: kelda.v1.ListDeadLettersResponse
+	(*PeekDeadLetterResponse)(nil),       // 54: kelda.v1.PeekDeadLetterResponse
+	(*RetryDeadLettersResponse)(nil),     // 55: kelda.v1.RetryDeadLettersResponse
+	(*RedriveDeadLettersResponse)(nil),   // 56: kelda.v1.RedriveDeadLettersResponse
+	(*PurgeDeadLettersResponse)(nil),     // 57: kelda.v1.PurgeDeadLettersResponse
 }
 var file_kelda_v1_group_service_proto_depIdxs = []int32{
-	32, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
-	33, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
-	34, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
-	35, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
-	36, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
-	37, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
-	38, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	39, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
-	40, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
-	33, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
-	32, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
-	35, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
+	34, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
+	35, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
+	36, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
+	37, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
+	38, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
+	39, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
+	40, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	41, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
+	42, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
+	35, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
+	34, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
+	37, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
 	8,  // 12: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
 	8,  // 13: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
 	14, // 14: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
 	15, // 15: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
 	13, // 16: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
-	38, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	40, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
 	0,  // 18: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
-	32, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
-	41, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
-	32, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	35, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	34, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
+	43, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
+	34, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	37, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
 	8,  // 23: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	42, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
-	42, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
-	34, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	44, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
+	44, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
+	36, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
 	26, // 27: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
 	1,  // 28: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
-	43, // 29: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
-	44, // 30: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
-	45, // 31: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrim
+	45, // 29: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
+	46, // 30: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
+	47, // 31: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrim
 	31, // 32: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
 	2,  // 33: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
 	4,  // 34: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
@@ -2719,33 +2856,35 @@ var file_kelda_v1_group_service_proto_depIdxs = []int32{
 	29, // 39: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
 	16, // 40: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
 	18, // 41: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
-	20, // 42: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
-	22, // 43: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
-	24, // 44: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
-	46, // 45: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
-	47, // 46: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
-	48, // 47: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
-	49, // 48: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
-	50, // 49: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
-	3,  // 50: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
-	5,  // 51: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
-	7,  // 52: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
-	10, // 53: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
-	12, // 54: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
-	28, // 55: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
-	30, // 56: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
-	17, // 57: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
-	19, // 58: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
-	21, // 59: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
-	23, // 60: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
-	25, // 61: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
-	51, // 62: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
-	52, // 63: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
-	53, // 64: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
-	54, // 65: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
-	55, // 66: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
-	50, // [50:67] is the sub-list for method output_type
-	33, // [33:50] is the sub-list for method input_type
+	32, // 42: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
+	20, // 43: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
+	22, // 44: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
+	24, // 45: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
+	48, // 46: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
+	49, // 47: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
+	50, // 48: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
+	51, // 49: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
+	52, // 50: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
+	3,  // 51: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
+	5,  // 52: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
+	7,  // 53: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
+	10, // 54: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
+	12, // 55: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
+	28, // 56: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
+	30, // 57: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
+	17, // 58: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
+	19, // 59: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
+	33, // 60: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
+	21, // 61: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
+	23, // 62: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
+	25, // 63: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
+	53, // 64: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
+	54, // 65: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
+	55, // 66: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
+	56, // 67: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
+	57, // 68: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
+	51, // [51:69] is the sub-list for method output_type
+	33, // [33:51] is the sub-list for method input_type
 	33, // [33:33] is the sub-list for extension type_name
 	33, // [33:33] is the sub-list for extension extendee
 	0,  // [0:33] is the sub-list for field type_name
@@ -2773,13 +2912,14 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_group_service_proto_msgTypes[25].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[26].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[27].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_service_proto_rawDesc), len(file_kelda_v1_group_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

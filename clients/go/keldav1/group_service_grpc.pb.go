@@ -19,23 +19,24 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	GroupService_Receive_FullMethodName            = "/kelda.v1.GroupService/Receive"
-	GroupService_Settle_FullMethodName             = "/kelda.v1.GroupService/Settle"
-	GroupService_CancelScheduled_FullMethodName    = "/kelda.v1.GroupService/CancelScheduled"
-	GroupService_ListGroups_FullMethodName         = "/kelda.v1.GroupService/ListGroups"
-	GroupService_DescribeGroup_FullMethodName      = "/kelda.v1.GroupService/DescribeGroup"
-	GroupService_DescribeRecord_FullMethodName     = "/kelda.v1.GroupService/DescribeRecord"
-	GroupService_PreviewTrim_FullMethodName        = "/kelda.v1.GroupService/PreviewTrim"
-	GroupService_UpdateGroup_FullMethodName        = "/kelda.v1.GroupService/UpdateGroup"
-	GroupService_DeleteGroup_FullMethodName        = "/kelda.v1.GroupService/DeleteGroup"
-	GroupService_CommitOffsets_FullMethodName      = "/kelda.v1.GroupService/CommitOffsets"
-	GroupService_FetchOffsets_FullMethodName       = "/kelda.v1.GroupService/FetchOffsets"
-	GroupService_ResetOffsets_FullMethodName       = "/kelda.v1.GroupService/ResetOffsets"
-	GroupService_ListDeadLetters_FullMethodName    = "/kelda.v1.GroupService/ListDeadLetters"
-	GroupService_PeekDeadLetter_FullMethodName     = "/kelda.v1.GroupService/PeekDeadLetter"
-	GroupService_RetryDeadLetters_FullMethodName   = "/kelda.v1.GroupService/RetryDeadLetters"
-	GroupService_RedriveDeadLetters_FullMethodName = "/kelda.v1.GroupService/RedriveDeadLetters"
-	GroupService_PurgeDeadLetters_FullMethodName   = "/kelda.v1.GroupService/PurgeDeadLetters"
+	GroupService_Receive_FullMethodName              = "/kelda.v1.GroupService/Receive"
+	GroupService_Settle_FullMethodName               = "/kelda.v1.GroupService/Settle"
+	GroupService_CancelScheduled_FullMethodName      = "/kelda.v1.GroupService/CancelScheduled"
+	GroupService_ListGroups_FullMethodName           = "/kelda.v1.GroupService/ListGroups"
+	GroupService_DescribeGroup_FullMethodName        = "/kelda.v1.GroupService/DescribeGroup"
+	GroupService_DescribeRecord_FullMethodName       = "/kelda.v1.GroupService/DescribeRecord"
+	GroupService_PreviewTrim_FullMethodName          = "/kelda.v1.GroupService/PreviewTrim"
+	GroupService_UpdateGroup_FullMethodName          = "/kelda.v1.GroupService/UpdateGroup"
+	GroupService_DeleteGroup_FullMethodName          = "/kelda.v1.GroupService/DeleteGroup"
+	GroupService_ResetGroupsPartition_FullMethodName = "/kelda.v1.GroupService/ResetGroupsPartition"
+	GroupService_CommitOffsets_FullMethodName        = "/kelda.v1.GroupService/CommitOffsets"
+	GroupService_FetchOffsets_FullMethodName         = "/kelda.v1.GroupService/FetchOffsets"
+	GroupService_ResetOffsets_FullMethodName         = "/kelda.v1.GroupService/ResetOffsets"
+	GroupService_ListDeadLetters_FullMethodName      = "/kelda.v1.GroupService/ListDeadLetters"
+	GroupService_PeekDeadLetter_FullMethodName       = "/kelda.v1.GroupService/PeekDeadLetter"
+	GroupService_RetryDeadLetters_FullMethodName     = "/kelda.v1.GroupService/RetryDeadLetters"
+	GroupService_RedriveDeadLetters_FullMethodName   = "/kelda.v1.GroupService/RedriveDeadLetters"
+	GroupService_PurgeDeadLetters_FullMethodName     = "/kelda.v1.GroupService/PurgeDeadLetters"
 )
 
 // GroupServiceClient is the client API for GroupService service.
@@ -59,7 +60,7 @@ type GroupServiceClient interface {
 	// Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
 	// time has come. Safe to repeat until then.
 	CancelScheduled(ctx context.Context, in *CancelScheduledRequest, opts ...grpc.CallOption) (*CancelScheduledResponse, error)
-	// Lists consumer groups in order of name.
+	// Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions.
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Returns members, assignment and lag.
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
@@ -72,6 +73,10 @@ type GroupServiceClient interface {
 	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
 	// or dead letters that cannot be written within some seconds.
 	DeleteGroup(ctx context.Context, in *DeleteGroupRequest, opts ...grpc.CallOption) (*DeleteGroupResponse, error)
+	// Replaces a damaged partition of the topic "__groups" by an empty one. That deletes its consumer groups, whose calls fail
+	// with CORRUPT_DATA until then, but not their dead-letter topics. Their sessions, epochs and leases end. NOT_DAMAGED while
+	// the partition works or its other replicas can repair it, and so when a call that took effect is repeated.
+	ResetGroupsPartition(ctx context.Context, in *ResetGroupsPartitionRequest, opts ...grpc.CallOption) (*ResetGroupsPartitionResponse, error)
 	// LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
 	// OFFSET_OUT_OF_RANGE if one is beyond the end of its log or before its start.
 	CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error)
@@ -197,6 +202,16 @@ func (c *groupServiceClient) DeleteGroup(ctx context.Context, in *DeleteGroupReq
 	return out, nil
 }
 
+func (c *groupServiceClient) ResetGroupsPartition(ctx context.Context, in *ResetGroupsPartitionRequest, opts ...grpc.CallOption) (*ResetGroupsPartitionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResetGroupsPartitionResponse)
+	err := c.cc.Invoke(ctx, GroupService_ResetGroupsPartition_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *groupServiceClient) CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CommitOffsetsResponse)
@@ -298,7 +313,7 @@ type GroupServiceServer interface {
 	// Keeps a scheduled record from being delivered to one consumer group. NOT_SCHEDULED if it has no deliver_at_ms, or that
 	// time has come. Safe to repeat until then.
 	CancelScheduled(context.Context, *CancelScheduledRequest) (*CancelScheduledResponse, error)
-	// Lists consumer groups in order of name.
+	// Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions.
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Returns members, assignment and lag.
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
@@ -311,6 +326,10 @@ type GroupServiceServer interface {
 	// Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
 	// or dead letters that cannot be written within some seconds.
 	DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error)
+	// Replaces a damaged partition of the topic "__groups" by an empty one. That deletes its consumer groups, whose calls fail
+	// with CORRUPT_DATA until then, but not their dead-letter topics. Their sessions, epochs and leases end. NOT_DAMAGED while
+	// the partition works or its other replicas can repair it, and so when a call that took effect is repeated.
+	ResetGroupsPartition(context.Context, *ResetGroupsPartitionRequest) (*ResetGroupsPartitionResponse, error)
 	// LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
 	// OFFSET_OUT_OF_RANGE if one is beyond the end of its log or before its start.
 	CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error)
@@ -372,6 +391,9 @@ func (UnimplementedGroupServiceServer) UpdateGroup(context.Context, *UpdateGroup
 }
 func (UnimplementedGroupServiceServer) DeleteGroup(context.Context, *DeleteGroupRequest) (*DeleteGroupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteGroup not implemented")
+}
+func (UnimplementedGroupServiceServer) ResetGroupsPartition(context.Context, *ResetGroupsPartitionRequest) (*ResetGroupsPartitionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetGroupsPartition not implemented")
 }
 func (UnimplementedGroupServiceServer) CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CommitOffsets not implemented")
@@ -580,6 +602,24 @@ func _GroupService_DeleteGroup_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _GroupService_ResetGroupsPartition_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetGroupsPartitionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupServiceServer).ResetGroupsPartition(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupService_ResetGroupsPartition_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupServiceServer).ResetGroupsPartition(ctx, req.(*ResetGroupsPartitionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _GroupService_CommitOffsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CommitOffsetsRequest)
 	if err := dec(in); err != nil {
@@ -766,6 +806,10 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteGroup",
 			Handler:    _GroupService_DeleteGroup_Handler,
+		},
+		{
+			MethodName: "ResetGroupsPartition",
+			Handler:    _GroupService_ResetGroupsPartition_Handler,
 		},
 		{
 			MethodName: "CommitOffsets",

@@ -733,7 +733,7 @@ type SubscribeResponse_Heartbeat struct {
 }
 
 type SubscribeResponse_Gap struct {
-	// Records were skipped. In a queue, at most one member is told; GroupCounts.skipped counts them all.
+	// Records were skipped. In a queue, at most one member is told; GroupCounts has them all, as `skipped` or `damaged`.
 	Gap *GroupGap `protobuf:"bytes,7,opt,name=gap,proto3,oneof"`
 }
 

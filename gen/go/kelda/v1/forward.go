@@ -366,6 +366,8 @@ const ErrorReason_ERROR_REASON_NOT_SCHEDULED = stubs.ErrorReason_ERROR_REASON_NO
 
 const ErrorReason_ERROR_REASON_BACKLOG_FULL = stubs.ErrorReason_ERROR_REASON_BACKLOG_FULL
 
+const ErrorReason_ERROR_REASON_NOT_DAMAGED = stubs.ErrorReason_ERROR_REASON_NOT_DAMAGED
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -429,6 +431,8 @@ const ThrottleReason_THROTTLE_REASON_PARTITION_LIMIT = stubs.ThrottleReason_THRO
 const ThrottleReason_THROTTLE_REASON_BUDGET_FULL = stubs.ThrottleReason_THROTTLE_REASON_BUDGET_FULL
 
 const ThrottleReason_THROTTLE_REASON_MEMBER_FAILING = stubs.ThrottleReason_THROTTLE_REASON_MEMBER_FAILING
+
+const ThrottleReason_THROTTLE_REASON_DAMAGED = stubs.ThrottleReason_THROTTLE_REASON_DAMAGED
 
 var ThrottleReason_name = stubs.ThrottleReason_name
 
@@ -500,6 +504,8 @@ const RecordState_RECORD_STATE_DROPPED = stubs.RecordState_RECORD_STATE_DROPPED
 
 const RecordState_RECORD_STATE_PASSED = stubs.RecordState_RECORD_STATE_PASSED
 
+const RecordState_RECORD_STATE_DAMAGED = stubs.RecordState_RECORD_STATE_DAMAGED
+
 var RecordState_name = stubs.RecordState_name
 
 var RecordState_value = stubs.RecordState_value
@@ -568,6 +574,10 @@ type PreviewTrimResponse = stubs.PreviewTrimResponse
 
 type GroupLoss = stubs.GroupLoss
 
+type ResetGroupsPartitionRequest = stubs.ResetGroupsPartitionRequest
+
+type ResetGroupsPartitionResponse = stubs.ResetGroupsPartitionResponse
+
 var File_kelda_v1_group_service_proto = stubs.File_kelda_v1_group_service_proto
 
 const GroupService_Receive_FullMethodName = stubs.GroupService_Receive_FullMethodName
@@ -587,6 +597,8 @@ const GroupService_PreviewTrim_FullMethodName = stubs.GroupService_PreviewTrim_F
 const GroupService_UpdateGroup_FullMethodName = stubs.GroupService_UpdateGroup_FullMethodName
 
 const GroupService_DeleteGroup_FullMethodName = stubs.GroupService_DeleteGroup_FullMethodName
+
+const GroupService_ResetGroupsPartition_FullMethodName = stubs.GroupService_ResetGroupsPartition_FullMethodName
 
 const GroupService_CommitOffsets_FullMethodName = stubs.GroupService_CommitOffsets_FullMethodName
 

@@ -30,6 +30,7 @@ __all__ = [
     "NodeInUseError",
     "NotAMemberError",
     "NotAReplicaError",
+    "NotDamagedError",
     "NotEnoughNodesError",
     "NotLeaderError",
     "NotReadyError",
@@ -589,7 +590,9 @@ class QuotaExceededError(KeldaError):
 class DiskFullError(KeldaError):
     """DISK_FULL.
 
-    Free disk space is below the node's floor: it takes no records, but serves reads and deletes.
+    Free disk space is below the node's floor: it takes no records, but serves reads and deletes. Once
+    its reserve is low, it also refuses new partitions, and the joins, leases, commits and settlements
+    of consumer groups.
 
     Advice: delete records, or free other space on the disk; see StorageStatus.
 
@@ -647,11 +650,12 @@ class CorruptDataError(KeldaError):
     """CORRUPT_DATA.
 
     Records are damaged on the disk, and no other replica has them. Those before and after them are
-    served.
+    served. Their offsets are [from_offset, to_offset); more damage may follow. Without these two, the
+    damage cannot be skipped.
 
-    Advice: restore them, or start after them.
+    Advice: restore them, start at to_offset, or set skip_damaged.
 
-    Metadata: `topic`, `partition`.
+    Metadata: `topic`, `partition`, `from_offset`, `to_offset`.
     """
 
     reason = "CORRUPT_DATA"
@@ -822,6 +826,21 @@ class BacklogFullError(KeldaError):
     reason = "BACKLOG_FULL"
     code = StatusCode.RESOURCE_EXHAUSTED
     retryable = True
+
+
+class NotDamagedError(KeldaError):
+    """NOT_DAMAGED.
+
+    The partition is not reset, because it works or its other replicas can repair it.
+
+    Advice: check the number of the partition, and start any silent nodes.
+
+    Metadata: `topic`, `partition`.
+    """
+
+    reason = "NOT_DAMAGED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
 
 
 class InternalError(KeldaError):

@@ -63,6 +63,7 @@ class FetchRequest(_message.Message):
     BYTES_MAX_FIELD_NUMBER: _builtins.int
     FORMAT_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -81,6 +82,8 @@ class FetchRequest(_message.Message):
     """Id that the topic must have, from an earlier answer: if it was deleted and created again, the call fails with
     TOPIC_REPLACED instead of reading another topic's records. Absent: whichever topic has the name now.
     """
+    skip_damaged: _builtins.bool
+    """If the first record wanted is damaged and no replica has it, answer with FetchResponse.gap instead of CORRUPT_DATA."""
     @_builtins.property
     def start(self) -> _position_pb2.StartPosition:
         """First record wanted. An offset must be in [log_start_offset, end_offset]; at end_offset the call waits."""
@@ -96,10 +99,11 @@ class FetchRequest(_message.Message):
         bytes_max: _builtins.int = ...,
         format: _record_pb2.RecordFormat.ValueType = ...,
         topic_id: _builtins.int | None = ...,
+        skip_damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "start", b"start", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "bytes_max", b"bytes_max", "bytes_min", b"bytes_min", "format", b"format", "partition", b"partition", "start", b"start", "topic", b"topic", "topic_id", b"topic_id", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "bytes_max", b"bytes_max", "bytes_min", b"bytes_min", "format", b"format", "partition", b"partition", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -119,6 +123,7 @@ class FetchResponse(_message.Message):
     LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    GAP_FIELD_NUMBER: _builtins.int
     next_offset: _builtins.int
     """Offset to continue at."""
     log_start_offset: _builtins.int
@@ -135,6 +140,10 @@ class FetchResponse(_message.Message):
     def batches(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.StoredBatch]:
         """The batches, with RECORD_FORMAT_BATCHES."""
 
+    @_builtins.property
+    def gap(self) -> Global___ConsumeGap:
+        """With skip_damaged: the records that were skipped. Such an answer has no records, and next_offset is after the gap."""
+
     def __init__(
         self,
         *,
@@ -144,10 +153,11 @@ class FetchResponse(_message.Message):
         log_start_offset: _builtins.int = ...,
         end_offset: _builtins.int = ...,
         topic_id: _builtins.int = ...,
+        gap: Global___ConsumeGap | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["gap", b"gap"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_offset", b"end_offset", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "records", b"records", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_offset", b"end_offset", "gap", b"gap", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "records", b"records", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -261,6 +271,7 @@ class ConsumeRequest(_message.Message):
     MESSAGE_BYTES_MAX_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     ALL_PARTITIONS_FIELD_NUMBER: _builtins.int
+    SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     follow: _builtins.bool
@@ -282,6 +293,8 @@ class ConsumeRequest(_message.Message):
     added to the topic later, see ConsumePartitionsAdded. A client that resumes a stream of all partitions SHOULD name each
     with its next_offset, set this, and leave `start` out, so that it misses no record of partitions added in between.
     """
+    skip_damaged: _builtins.bool
+    """Go on after damaged records that no replica has, and say so with a ConsumeGap, instead of ending with CORRUPT_DATA."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionStart]:
         """Partitions to read. None: all, as with all_partitions."""
@@ -303,10 +316,11 @@ class ConsumeRequest(_message.Message):
         message_bytes_max: _builtins.int = ...,
         topic_id: _builtins.int | None = ...,
         all_partitions: _builtins.bool = ...,
+        skip_damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "start", b"start", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "all_partitions", b"all_partitions", "follow", b"follow", "format", b"format", "heartbeat_interval_ms", b"heartbeat_interval_ms", "message_bytes_max", b"message_bytes_max", "on_out_of_range", b"on_out_of_range", "partitions", b"partitions", "start", b"start", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "all_partitions", b"all_partitions", "follow", b"follow", "format", b"format", "heartbeat_interval_ms", b"heartbeat_interval_ms", "message_bytes_max", b"message_bytes_max", "on_out_of_range", b"on_out_of_range", "partitions", b"partitions", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -489,22 +503,26 @@ class ConsumeGap(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     FROM_OFFSET_FIELD_NUMBER: _builtins.int
     TO_OFFSET_FIELD_NUMBER: _builtins.int
+    DAMAGED_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     from_offset: _builtins.int
     """Where the stream was or was to start."""
     to_offset: _builtins.int
     """Where it goes on."""
+    damaged: _builtins.bool
+    """Whether the records are damaged, not deleted."""
     def __init__(
         self,
         *,
         partition: _builtins.int = ...,
         from_offset: _builtins.int = ...,
         to_offset: _builtins.int = ...,
+        damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_offset", b"from_offset", "partition", b"partition", "to_offset", b"to_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["damaged", b"damaged", "from_offset", b"from_offset", "partition", b"partition", "to_offset", b"to_offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -107,7 +107,9 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_QUOTA_EXCEEDED: _ErrorReason.ValueType  # 43
     """A quota is used up; the call had no effect."""
     ERROR_REASON_DISK_FULL: _ErrorReason.ValueType  # 35
-    """Free disk space is below the node's floor: it takes no records, but serves reads and deletes."""
+    """Free disk space is below the node's floor: it takes no records, but serves reads and deletes. Once its reserve is
+    low, it also refuses new partitions, and the joins, leases, commits and settlements of consumer groups.
+    """
     ERROR_REASON_REPLICAS_FULL: _ErrorReason.ValueType  # 36
     """Free disk space is below the floor on the nodes in node_ids, and without them no majority of the partition's
     replicas can take records.
@@ -117,7 +119,9 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_DEADLINE_EXCEEDED: _ErrorReason.ValueType  # 38
     """The caller's deadline passed. A produce may or may not have been written."""
     ERROR_REASON_CORRUPT_DATA: _ErrorReason.ValueType  # 39
-    """Records are damaged on the disk, and no other replica has them. Those before and after them are served."""
+    """Records are damaged on the disk, and no other replica has them. Those before and after them are served.
+    Their offsets are [from_offset, to_offset); more damage may follow. Without these two, the damage cannot be skipped.
+    """
     ERROR_REASON_NOT_A_MEMBER: _ErrorReason.ValueType  # 40
     """The call came to the port that nodes have for each other, from a process that the cluster does not know."""
     ERROR_REASON_UNIMPLEMENTED: _ErrorReason.ValueType  # 41
@@ -142,6 +146,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The record has no deliver_at_ms, or that time has come."""
     ERROR_REASON_BACKLOG_FULL: _ErrorReason.ValueType  # 52
     """The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group."""
+    ERROR_REASON_NOT_DAMAGED: _ErrorReason.ValueType  # 53
+    """The partition is not reset, because it works or its other replicas can repair it."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -237,7 +243,9 @@ ERROR_REASON_OVERLOADED: ErrorReason.ValueType  # 34
 ERROR_REASON_QUOTA_EXCEEDED: ErrorReason.ValueType  # 43
 """A quota is used up; the call had no effect."""
 ERROR_REASON_DISK_FULL: ErrorReason.ValueType  # 35
-"""Free disk space is below the node's floor: it takes no records, but serves reads and deletes."""
+"""Free disk space is below the node's floor: it takes no records, but serves reads and deletes. Once its reserve is
+low, it also refuses new partitions, and the joins, leases, commits and settlements of consumer groups.
+"""
 ERROR_REASON_REPLICAS_FULL: ErrorReason.ValueType  # 36
 """Free disk space is below the floor on the nodes in node_ids, and without them no majority of the partition's
 replicas can take records.
@@ -247,7 +255,9 @@ ERROR_REASON_SLOW_READER: ErrorReason.ValueType  # 37
 ERROR_REASON_DEADLINE_EXCEEDED: ErrorReason.ValueType  # 38
 """The caller's deadline passed. A produce may or may not have been written."""
 ERROR_REASON_CORRUPT_DATA: ErrorReason.ValueType  # 39
-"""Records are damaged on the disk, and no other replica has them. Those before and after them are served."""
+"""Records are damaged on the disk, and no other replica has them. Those before and after them are served.
+Their offsets are [from_offset, to_offset); more damage may follow. Without these two, the damage cannot be skipped.
+"""
 ERROR_REASON_NOT_A_MEMBER: ErrorReason.ValueType  # 40
 """The call came to the port that nodes have for each other, from a process that the cluster does not know."""
 ERROR_REASON_UNIMPLEMENTED: ErrorReason.ValueType  # 41
@@ -272,6 +282,8 @@ ERROR_REASON_NOT_SCHEDULED: ErrorReason.ValueType  # 51
 """The record has no deliver_at_ms, or that time has come."""
 ERROR_REASON_BACKLOG_FULL: ErrorReason.ValueType  # 52
 """The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group."""
+ERROR_REASON_NOT_DAMAGED: ErrorReason.ValueType  # 53
+"""The partition is not reset, because it works or its other replicas can repair it."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

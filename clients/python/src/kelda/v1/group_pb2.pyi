@@ -119,6 +119,10 @@ class _ThrottleReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Thrott
     """The queue tracks as many unsettled records as its budget allows, and reads no further until some are settled."""
     THROTTLE_REASON_MEMBER_FAILING: _ThrottleReason.ValueType  # 8
     """The member keeps failing while others do not, so it gets few records until it acks one."""
+    THROTTLE_REASON_DAMAGED: _ThrottleReason.ValueType  # 9
+    """Records are damaged, and no replica has them. The broker keeps trying, unless ConsumerGroup.skip_damaged is set. Other
+    partitions go on.
+    """
 
 class ThrottleReason(_ThrottleReason, metaclass=_ThrottleReasonEnumTypeWrapper):
     """Why records are held back."""
@@ -141,6 +145,10 @@ THROTTLE_REASON_BUDGET_FULL: ThrottleReason.ValueType  # 7
 """The queue tracks as many unsettled records as its budget allows, and reads no further until some are settled."""
 THROTTLE_REASON_MEMBER_FAILING: ThrottleReason.ValueType  # 8
 """The member keeps failing while others do not, so it gets few records until it acks one."""
+THROTTLE_REASON_DAMAGED: ThrottleReason.ValueType  # 9
+"""Records are damaged, and no replica has them. The broker keeps trying, unless ConsumerGroup.skip_damaged is set. Other
+partitions go on.
+"""
 Global___ThrottleReason: _TypeAlias = ThrottleReason  # noqa: Y015
 
 @_typing.final
@@ -529,7 +537,7 @@ Global___GroupOffset: _TypeAlias = GroupOffset  # noqa: Y015
 
 @_typing.final
 class GroupGap(_message.Message):
-    """The records in [from_offset, to_offset) were deleted; the consumer group had not processed some or all of them."""
+    """The records in [from_offset, to_offset) were deleted or damaged; the consumer group had not processed some or all of them."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -537,6 +545,7 @@ class GroupGap(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     FROM_OFFSET_FIELD_NUMBER: _builtins.int
     TO_OFFSET_FIELD_NUMBER: _builtins.int
+    DAMAGED_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -545,6 +554,8 @@ class GroupGap(_message.Message):
     """First offset that is missed."""
     to_offset: _builtins.int
     """Offset after the last."""
+    damaged: _builtins.bool
+    """Whether they are damaged, not deleted."""
     def __init__(
         self,
         *,
@@ -552,10 +563,11 @@ class GroupGap(_message.Message):
         partition: _builtins.int = ...,
         from_offset: _builtins.int = ...,
         to_offset: _builtins.int = ...,
+        damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_offset", b"from_offset", "partition", b"partition", "to_offset", b"to_offset", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["damaged", b"damaged", "from_offset", b"from_offset", "partition", b"partition", "to_offset", b"to_offset", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -569,19 +581,25 @@ class GroupThrottle(_message.Message):
 
     REASON_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    DAMAGE_FIELD_NUMBER: _builtins.int
     reason: Global___ThrottleReason.ValueType
     """Why."""
     message: _builtins.str
     """The same for people, with the first partition that it concerns, and what to do."""
+    @_builtins.property
+    def damage(self) -> Global___GroupGap:
+        """With THROTTLE_REASON_DAMAGED: the records."""
+
     def __init__(
         self,
         *,
         reason: Global___ThrottleReason.ValueType = ...,
         message: _builtins.str = ...,
+        damage: Global___GroupGap | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["damage", b"damage", "message", b"message", "reason", b"reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

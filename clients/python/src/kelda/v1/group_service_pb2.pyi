@@ -89,6 +89,8 @@ class _RecordStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RecordSta
     """The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
     ended otherwise than done.
     """
+    RECORD_STATE_DAMAGED: _RecordState.ValueType  # 14
+    """It was damaged, and the consumer group skipped it."""
 
 class RecordState(_RecordState, metaclass=_RecordStateEnumTypeWrapper):
     """State of a record in a consumer group."""
@@ -123,6 +125,8 @@ RECORD_STATE_PASSED: RecordState.ValueType  # 13
 """The consumer group started after it, or no longer knows how it ended: it remembers the last 256 ranges of records that
 ended otherwise than done.
 """
+RECORD_STATE_DAMAGED: RecordState.ValueType  # 14
+"""It was damaged, and the consumer group skipped it."""
 Global___RecordState: _TypeAlias = RecordState  # noqa: Y015
 
 @_typing.final
@@ -335,6 +339,7 @@ class ConsumerGroup(_message.Message):
     MEMBER_COUNT_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
     ADDED_PREFIXES_FIELD_NUMBER: _builtins.int
+    SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     mode: _group_pb2.GroupMode.ValueType
@@ -343,6 +348,10 @@ class ConsumerGroup(_message.Message):
     """Number of members."""
     paused: _builtins.bool
     """Queues: whether an operator or the breaker has paused it."""
+    skip_damaged: _builtins.bool
+    """Whether it drops damaged records that no replica has, instead of waiting with THROTTLE_REASON_DAMAGED. A member gets a
+    GroupGap for them. Calls that read dead letters drop damaged ones, instead of failing with CORRUPT_DATA.
+    """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Topics. Absent: it has only offsets from CommitOffsets."""
@@ -365,10 +374,11 @@ class ConsumerGroup(_message.Message):
         member_count: _builtins.int = ...,
         paused: _builtins.bool = ...,
         added_prefixes: _abc.Iterable[_builtins.str] | None = ...,
+        skip_damaged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -412,21 +422,27 @@ class ListGroupsResponse(_message.Message):
 
     GROUPS_FIELD_NUMBER: _builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    DAMAGED_PARTITIONS_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
     """Asks for the next page. Empty: this is the last."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConsumerGroup]:
         """The consumer groups."""
 
+    @_builtins.property
+    def damaged_partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The partitions of the topic "__groups" that are damaged, ascending. The page lacks their consumer groups."""
+
     def __init__(
         self,
         *,
         groups: _abc.Iterable[Global___ConsumerGroup] | None = ...,
         next_page_token: _builtins.str = ...,
+        damaged_partitions: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["groups", b"groups", "next_page_token", b"next_page_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["damaged_partitions", b"damaged_partitions", "groups", b"groups", "next_page_token", b"next_page_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -532,6 +548,7 @@ class GroupCounts(_message.Message):
     REDELIVERIES_MEMBER_LOST_FIELD_NUMBER: _builtins.int
     REDELIVERIES_RELEASED_FIELD_NUMBER: _builtins.int
     REDELIVERIES_REDRIVEN_FIELD_NUMBER: _builtins.int
+    DAMAGED_FIELD_NUMBER: _builtins.int
     rebalances: _builtins.int
     """LOG: changes of members or topics that moved partitions."""
     acked: _builtins.int
@@ -556,6 +573,8 @@ class GroupCounts(_message.Message):
     """Queues: deliveries after a release."""
     redeliveries_redriven: _builtins.int
     """Queues: deliveries after RetryDeadLetters."""
+    damaged: _builtins.int
+    """Damaged records and dead letters that were dropped; see ConsumerGroup.skip_damaged."""
     def __init__(
         self,
         *,
@@ -571,10 +590,11 @@ class GroupCounts(_message.Message):
         redeliveries_member_lost: _builtins.int = ...,
         redeliveries_released: _builtins.int = ...,
         redeliveries_redriven: _builtins.int = ...,
+        damaged: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acked", b"acked", "dead_letters", b"dead_letters", "dropped", b"dropped", "expired", b"expired", "rebalances", b"rebalances", "redeliveries", b"redeliveries", "redeliveries_lease_expired", b"redeliveries_lease_expired", "redeliveries_member_lost", b"redeliveries_member_lost", "redeliveries_nacked", b"redeliveries_nacked", "redeliveries_redriven", b"redeliveries_redriven", "redeliveries_released", b"redeliveries_released", "skipped", b"skipped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acked", b"acked", "damaged", b"damaged", "dead_letters", b"dead_letters", "dropped", b"dropped", "expired", b"expired", "rebalances", b"rebalances", "redeliveries", b"redeliveries", "redeliveries_lease_expired", b"redeliveries_lease_expired", "redeliveries_member_lost", b"redeliveries_member_lost", "redeliveries_nacked", b"redeliveries_nacked", "redeliveries_redriven", b"redeliveries_redriven", "redeliveries_released", b"redeliveries_released", "skipped", b"skipped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -718,10 +738,13 @@ class UpdateGroupRequest(_message.Message):
     TOPICS_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
+    SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     paused: _builtins.bool
     """Queues: stop or resume deliveries. Leased records can still be settled."""
+    skip_damaged: _builtins.bool
+    """See ConsumerGroup.skip_damaged."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten. A member that
@@ -739,14 +762,20 @@ class UpdateGroupRequest(_message.Message):
         topics: _group_pb2.GroupTopics | None = ...,
         config: _group_pb2.QueueConfig | None = ...,
         paused: _builtins.bool | None = ...,
+        skip_damaged: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_paused", b"_paused", "config", b"config", "paused", b"paused", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_paused", b"_paused", "config", b"config", "group", b"group", "paused", b"paused", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "group", b"group", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__paused: _TypeAlias = _typing.Literal["paused"]  # noqa: Y015
     _WhichOneofArgType__paused: _TypeAlias = _typing.Literal["_paused", b"_paused"]  # noqa: Y015
+    _WhichOneofReturnType__skip_damaged: _TypeAlias = _typing.Literal["skip_damaged"]  # noqa: Y015
+    _WhichOneofArgType__skip_damaged: _TypeAlias = _typing.Literal["_skip_damaged", b"_skip_damaged"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__paused) -> _WhichOneofReturnType__paused | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__skip_damaged) -> _WhichOneofReturnType__skip_damaged | None: ...
 
 Global___UpdateGroupRequest: _TypeAlias = UpdateGroupRequest  # noqa: Y015
 
@@ -1220,3 +1249,44 @@ class GroupLoss(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GroupLoss: _TypeAlias = GroupLoss  # noqa: Y015
+
+@_typing.final
+class ResetGroupsPartitionRequest(_message.Message):
+    """Names a damaged partition of the topic "__groups"."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARTITION_FIELD_NUMBER: _builtins.int
+    partition: _builtins.int
+    """Partition: 0 to 15. It MUST be given."""
+    def __init__(
+        self,
+        *,
+        partition: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_partition", b"_partition", "partition", b"partition"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_partition", b"_partition", "partition", b"partition"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__partition: _TypeAlias = _typing.Literal["partition"]  # noqa: Y015
+    _WhichOneofArgType__partition: _TypeAlias = _typing.Literal["_partition", b"_partition"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__partition) -> _WhichOneofReturnType__partition | None: ...
+
+Global___ResetGroupsPartitionRequest: _TypeAlias = ResetGroupsPartitionRequest  # noqa: Y015
+
+@_typing.final
+class ResetGroupsPartitionResponse(_message.Message):
+    """The partition is empty, and takes consumer groups again."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResetGroupsPartitionResponse: _TypeAlias = ResetGroupsPartitionResponse  # noqa: Y015

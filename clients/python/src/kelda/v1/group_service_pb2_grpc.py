@@ -89,6 +89,11 @@ class GroupServiceStub:
                 request_serializer=kelda_dot_v1_dot_group__service__pb2.DeleteGroupRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_group__service__pb2.DeleteGroupResponse.FromString,
                 _registered_method=True)
+        self.ResetGroupsPartition = channel.unary_unary(
+                '/kelda.v1.GroupService/ResetGroupsPartition',
+                request_serializer=kelda_dot_v1_dot_group__service__pb2.ResetGroupsPartitionRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_group__service__pb2.ResetGroupsPartitionResponse.FromString,
+                _registered_method=True)
         self.CommitOffsets = channel.unary_unary(
                 '/kelda.v1.GroupService/CommitOffsets',
                 request_serializer=kelda_dot_v1_dot_group__service__pb2.CommitOffsetsRequest.SerializeToString,
@@ -166,7 +171,7 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListGroups(self, request, context):
-        """Lists consumer groups in order of name.
+        """Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -203,6 +208,15 @@ class GroupServiceServicer:
     def DeleteGroup(self, request, context):
         """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
         or dead letters that cannot be written within some seconds.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResetGroupsPartition(self, request, context):
+        """Replaces a damaged partition of the topic "__groups" by an empty one. That deletes its consumer groups, whose calls fail
+        with CORRUPT_DATA until then, but not their dead-letter topics. Their sessions, epochs and leases end. NOT_DAMAGED while
+        the partition works or its other replicas can repair it, and so when a call that took effect is repeated.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -320,6 +334,11 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     servicer.DeleteGroup,
                     request_deserializer=kelda_dot_v1_dot_group__service__pb2.DeleteGroupRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_group__service__pb2.DeleteGroupResponse.SerializeToString,
+            ),
+            'ResetGroupsPartition': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResetGroupsPartition,
+                    request_deserializer=kelda_dot_v1_dot_group__service__pb2.ResetGroupsPartitionRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_group__service__pb2.ResetGroupsPartitionResponse.SerializeToString,
             ),
             'CommitOffsets': grpc.unary_unary_rpc_method_handler(
                     servicer.CommitOffsets,
@@ -614,6 +633,33 @@ class GroupService:
             '/kelda.v1.GroupService/DeleteGroup',
             kelda_dot_v1_dot_group__service__pb2.DeleteGroupRequest.SerializeToString,
             kelda_dot_v1_dot_group__service__pb2.DeleteGroupResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResetGroupsPartition(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.GroupService/ResetGroupsPartition',
+            kelda_dot_v1_dot_group__service__pb2.ResetGroupsPartitionRequest.SerializeToString,
+            kelda_dot_v1_dot_group__service__pb2.ResetGroupsPartitionResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -52,7 +52,7 @@ class GroupServiceStub:
     time has come. Safe to repeat until then.
     """
     ListGroups: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.ListGroupsRequest, _group_service_pb2.ListGroupsResponse]
-    """Lists consumer groups in order of name."""
+    """Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions."""
     DescribeGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DescribeGroupRequest, _group_service_pb2.DescribeGroupResponse]
     """Returns members, assignment and lag."""
     DescribeRecord: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DescribeRecordRequest, _group_service_pb2.DescribeRecordResponse]
@@ -64,6 +64,11 @@ class GroupServiceStub:
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]
     """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
     or dead letters that cannot be written within some seconds.
+    """
+    ResetGroupsPartition: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.ResetGroupsPartitionRequest, _group_service_pb2.ResetGroupsPartitionResponse]
+    """Replaces a damaged partition of the topic "__groups" by an empty one. That deletes its consumer groups, whose calls fail
+    with CORRUPT_DATA until then, but not their dead-letter topics. Their sessions, epochs and leases end. NOT_DAMAGED while
+    the partition works or its other replicas can repair it, and so when a call that took effect is repeated.
     """
     CommitOffsets: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.CommitOffsetsRequest, _group_service_pb2.CommitOffsetsResponse]
     """LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
@@ -118,7 +123,7 @@ class GroupServiceAsyncStub(GroupServiceStub):
     time has come. Safe to repeat until then.
     """
     ListGroups: _aio.UnaryUnaryMultiCallable[_group_service_pb2.ListGroupsRequest, _group_service_pb2.ListGroupsResponse]  # type: ignore[assignment]
-    """Lists consumer groups in order of name."""
+    """Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions."""
     DescribeGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DescribeGroupRequest, _group_service_pb2.DescribeGroupResponse]  # type: ignore[assignment]
     """Returns members, assignment and lag."""
     DescribeRecord: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DescribeRecordRequest, _group_service_pb2.DescribeRecordResponse]  # type: ignore[assignment]
@@ -130,6 +135,11 @@ class GroupServiceAsyncStub(GroupServiceStub):
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DeleteGroupRequest, _group_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
     """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
     or dead letters that cannot be written within some seconds.
+    """
+    ResetGroupsPartition: _aio.UnaryUnaryMultiCallable[_group_service_pb2.ResetGroupsPartitionRequest, _group_service_pb2.ResetGroupsPartitionResponse]  # type: ignore[assignment]
+    """Replaces a damaged partition of the topic "__groups" by an empty one. That deletes its consumer groups, whose calls fail
+    with CORRUPT_DATA until then, but not their dead-letter topics. Their sessions, epochs and leases end. NOT_DAMAGED while
+    the partition works or its other replicas can repair it, and so when a call that took effect is repeated.
     """
     CommitOffsets: _aio.UnaryUnaryMultiCallable[_group_service_pb2.CommitOffsetsRequest, _group_service_pb2.CommitOffsetsResponse]  # type: ignore[assignment]
     """LOG: stores offsets, all or none, for readers that assign partitions themselves. GROUP_ACTIVE while there are members;
@@ -205,7 +215,7 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_service_pb2.ListGroupsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_service_pb2.ListGroupsResponse, _abc.Awaitable[_group_service_pb2.ListGroupsResponse]]:
-        """Lists consumer groups in order of name."""
+        """Lists consumer groups in order of name, except those in ListGroupsResponse.damaged_partitions."""
 
     @_abc_1.abstractmethod
     def DescribeGroup(
@@ -247,6 +257,17 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_group_service_pb2.DeleteGroupResponse, _abc.Awaitable[_group_service_pb2.DeleteGroupResponse]]:
         """Deletes a consumer group with its offsets, but not its dead-letter topic. GROUP_ACTIVE while it has members or leases,
         or dead letters that cannot be written within some seconds.
+        """
+
+    @_abc_1.abstractmethod
+    def ResetGroupsPartition(
+        self,
+        request: _group_service_pb2.ResetGroupsPartitionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_group_service_pb2.ResetGroupsPartitionResponse, _abc.Awaitable[_group_service_pb2.ResetGroupsPartitionResponse]]:
+        """Replaces a damaged partition of the topic "__groups" by an empty one. That deletes its consumer groups, whose calls fail
+        with CORRUPT_DATA until then, but not their dead-letter topics. Their sessions, epochs and leases end. NOT_DAMAGED while
+        the partition works or its other replicas can repair it, and so when a call that took effect is repeated.
         """
 
     @_abc_1.abstractmethod

@@ -318,7 +318,7 @@ class SubscribeResponse(_message.Message):
 
     @_builtins.property
     def gap(self) -> _group_pb2.GroupGap:
-        """Records were skipped. In a queue, at most one member is told; GroupCounts.skipped counts them all."""
+        """Records were skipped. In a queue, at most one member is told; GroupCounts has them all, as `skipped` or `damaged`."""
 
     @_builtins.property
     def throttled(self) -> _group_pb2.GroupThrottle:

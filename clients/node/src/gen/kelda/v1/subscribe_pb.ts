@@ -375,7 +375,7 @@ export type SubscribeResponse = Message<"kelda.v1.SubscribeResponse"> & {
     case: "heartbeat";
   } | {
     /**
-     * Records were skipped. In a queue, at most one member is told; GroupCounts.skipped counts them all.
+     * Records were skipped. In a queue, at most one member is told; GroupCounts has them all, as `skipped` or `damaged`.
      *
      * @generated from field: kelda.v1.GroupGap gap = 7;
      */
