@@ -7,12 +7,15 @@ use std::{
 
 use kelda_proto::internal::v1::{CatalogPartition, CatalogState, CatalogTopic, MachineKind};
 use kelda_storage::{
-    Marker, Writers, read_marker,
+    Marker, OpenError, Writers, read_marker,
     salvage::{Log, Remains},
 };
 use kelda_types::RaftGroupId;
 
 use crate::{Error, FileReport, Records, catalog};
+
+const MARKER_FILE: &str = "kelda.marker";
+const LABEL_FILE: &str = "kelda.writer";
 
 /// The data of a stopped node. No node can start on them while this is open.
 pub struct Source {
@@ -23,7 +26,8 @@ pub struct Source {
     is_catalog_whole: bool,
     pub(crate) node_name: String,
     node_id: Option<u64>,
-    marker_problem: Option<&'static str>,
+    /// Of the marker and the labels, which storage does not need for reading.
+    problems: Vec<(PathBuf, &'static str)>,
 }
 
 impl Source {
@@ -45,6 +49,7 @@ impl Source {
             Ok(None) => Some("is missing"),
             Err(_) => Some("cannot be read"),
         };
+        let marker_problem = marker_problem.map(|it| (dir.join(MARKER_FILE), it));
         let marker = marker.ok().flatten();
         let node = match (&catalog.nodes[..], &marker) {
             ([only], _) if is_catalog_whole || marker.is_none() => Some(only),
@@ -61,7 +66,10 @@ impl Source {
             node_id: node.map(|it| it.id),
             catalog,
             is_catalog_whole,
-            marker_problem,
+            problems: marker_problem
+                .into_iter()
+                .chain(label_problem(dir, writers))
+                .collect(),
         })
     }
 
@@ -93,14 +101,12 @@ impl Source {
 
     pub(crate) fn damaged_files(&self) -> Vec<FileReport> {
         let findings = self.remains.findings().into_iter();
-        let mut files: Vec<_> = findings
-            .map(|it| (it.path, it.problem.to_string()))
-            .collect();
-        let marker = self.dirs[0].join("kelda.marker");
-        if !files.iter().any(|(path, _)| *path == marker) {
-            files.extend(self.marker_problem.map(|it| (marker, it.to_owned())));
-        }
-        let files = files.into_iter().map(|(path, problem)| FileReport {
+        let files = findings.map(|it| (it.path, it.problem.to_string()));
+        let others = self
+            .problems
+            .iter()
+            .map(|(path, it)| (path.clone(), it.to_string()));
+        let files = files.chain(others).map(|(path, problem)| FileReport {
             path: path.display().to_string(),
             problem,
         });
@@ -117,6 +123,23 @@ fn lacks_data(dir: &Path) -> bool {
         Ok(files) => !files.flatten().map(|file| file.path()).any(is_data),
         // Storage explains other errors.
         Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
+}
+
+/// The first label for which a node would refuse to start.
+fn label_problem(dir: &Path, writers: &Writers) -> Option<(PathBuf, &'static str)> {
+    let first = dir.join(LABEL_FILE);
+    match writers.check(dir) {
+        _ if !first.exists() => Some((first, "is missing")),
+        Err(OpenError::WriterMissing { path }) => Some((path.join(LABEL_FILE), "is missing")),
+        Err(OpenError::Corrupt { path, .. } | OpenError::Io { path, .. }) => path
+            .ends_with(LABEL_FILE)
+            .then_some((path, "cannot be read")),
+        Err(OpenError::ForeignWriter { path } | OpenError::WriterCount { path, .. }) => Some((
+            path.join(LABEL_FILE),
+            "does not fit the other directories, or --storage-writers",
+        )),
+        _ => None,
     }
 }
 

@@ -113,6 +113,11 @@ async fn a_damaged_batch_is_named_and_keeps_its_offsets() {
     );
 }
 
+/// Batch 51 begins in the front of its entry, and ends in the second chunk, before batch 52.
+fn late(sequence: i64) -> String {
+    format!("late-{sequence}").repeat(if sequence == 51 { 3100 } else { 1 })
+}
+
 /// An entry with a batch of one record for each sequence.
 fn append(sequences: &[i64]) -> (Command, Vec<Part>) {
     let (mut append, mut parts) = (Append::default(), Vec::new());
@@ -127,7 +132,7 @@ fn append(sequences: &[i64]) -> (Command, Vec<Part>) {
             }),
             ..BatchHeader::default()
         });
-        let bytes = batch::encode_records(&[record(&format!("late-{sequence}"))]);
+        let bytes = batch::encode_records(&[record(&late(sequence))]);
         parts.push(Part {
             crc32c: batch::crc32c(&bytes),
             bytes,
@@ -175,10 +180,21 @@ async fn entries_that_were_not_applied_count_as_the_node_would_apply_them() {
     storage.close().await.expect("closed");
     let dump = format!("{DUMP} orders -p 0");
     let values = site.run(&format!("{dump} -o text"), 0).stdout;
-    assert_eq!(values, "late-50\nlate-51\nlate-52\nlate-53\n");
+    assert!(values.lines().eq((50..54).map(late)), "{values}");
 
-    for page in Image::of(&site.path("data")).find(b"late-51") {
-        page.flip(&site.path("data"), page.find(b"late-51").expect("found"), 0);
+    let first_chunk = [
+        &[1, id.index.0 - 2].map(u64::to_be_bytes).concat()[..],
+        &[0, 0],
+    ]
+    .concat();
+    let image = Image::of(&site.path("data"));
+    // In a leaf with one row, the key is at byte 12.
+    for page in image
+        .find(&first_chunk)
+        .iter()
+        .filter(|it| it.find(&first_chunk) == Some(12))
+    {
+        page.zero(&site.path("data"));
     }
     assert_eq!(
         offsets(&site.run(&dump, DAMAGED).stdout),
@@ -262,23 +278,25 @@ async fn several_writers_are_read_even_without_a_label() {
 
 #[tokio::test]
 async fn a_member_of_a_cluster_becomes_a_new_cluster_of_one() {
-    let (site, mut cluster) = (Site::empty(), Cluster::start(2).await);
-    cluster.create_topic("orders", 1, 2).await;
-    cluster.create_topic("single", 2, 1).await;
+    let (site, mut cluster) = (Site::empty(), Cluster::start(3).await);
+    cluster.create_topic("single", 3, 1).await;
+    cluster.create_topic("orders", 1, 3).await;
+    // With one node down, every commit needs the one that is salvaged.
+    assert!(cluster.nodes()[2].terminate().await.success());
     let node = &mut cluster.nodes()[1];
     fs::write(site.path("lines"), "one\ntwo\n").expect("written");
     site.run(
-        &format!("--server {} produce orders --file lines", node.address()),
+        &format!(
+            "--server {} --timeout 30s produce orders --file lines",
+            node.address()
+        ),
         0,
     );
     node.kill();
     std::os::unix::fs::symlink(node.directory(), site.path("data")).expect("linked");
     site.run(CHECK, 0);
     let report = site.json(SALVAGE, DAMAGED);
-    assert_ne!(
-        report["partitions"][1]["has_replica"],
-        report["partitions"][2]["has_replica"]
-    );
+    assert!((1..4).any(|at| report["partitions"][at]["has_replica"] == false));
     let marker = read_marker(&site.path("saved"))
         .expect("read")
         .expect("a marker");

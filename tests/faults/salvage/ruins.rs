@@ -98,15 +98,18 @@ async fn databases_that_cannot_be_opened_still_tell_the_names_of_topics() {
 
 #[tokio::test]
 async fn the_offsets_in_a_lost_write_ahead_log_are_not_given_out_again() {
-    let site = Site::with(&images().await.killed);
+    let site = Site::with(&images().await.stopped);
+    fs::write(site.path("line"), "late").expect("written");
+    let produce = async |directory| {
+        let node = site.serve(directory).await.expect("it starts");
+        let run = |line| site.json(&format!("--server {} {line} -o json", node.address), 0);
+        run("produce orders --partition 0 --file line");
+        run("topic describe orders")["partitions"][0]["end_offset"].as_i64()
+    };
+    let end = produce("data").await;
     fs::remove_file(site.path("data/kelda.wal")).expect("deleted");
     assert_eq!(causes(&site.json(SALVAGE, DAMAGED)), ["unknown_end"]);
-    let (missing, batches) = (missing_after_salvage(&site).await, workload::batches());
-    assert!(missing.contains(&batches[149].name), "{missing:?}");
-    assert!(
-        !batches[..50].iter().any(|it| missing.contains(&it.name)),
-        "{missing:?}"
-    );
+    assert!(produce("saved").await > end);
 }
 
 #[tokio::test]

@@ -81,10 +81,10 @@ pub(super) async fn run(site: &Site, data_dir: &str) -> Served {
             let base = produce(&node.channel, batch.request()).await;
             assert_eq!(base.expect("produced"), batch.offsets.start);
         }
-        if number == BATCHES / 3 {
+        if number == BATCHES - 20 {
             topic(&format!("trim orders -p 2 --before {}", LOG_STARTS[2]));
         }
-        if number == BATCHES / 2 || number == BATCHES - 2 {
+        if number == BATCHES / 2 || number == BATCHES - 5 {
             for (group, offset) in groups() {
                 let offset = offset - i64::from(number == BATCHES / 2);
                 queue::commit(&node.channel, &group, &[offset])

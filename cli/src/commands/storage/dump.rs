@@ -61,7 +61,7 @@ impl Dump {
                 }
                 match source.records(partition)? {
                     Some(records) => {
-                        has_losses |= self.print_partition(place, records, progress.as_ref())?
+                        has_losses |= self.print_partition(place, records, progress.as_ref())?;
                     }
                     None => warn(place, view::NO_REPLICA),
                 }

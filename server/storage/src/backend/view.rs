@@ -61,7 +61,11 @@ impl View {
             return self.scan_unrouted(Table::Chunks, (from, to), Order::Ascending, visit);
         }
         match Extent::floor(self, Table::Heads, place, index.0)?.filter(|it| it.last >= index.0) {
-            Some(extent) => self.scan_chunks(extent.volume, (place, index), visit),
+            Some(extent) => {
+                let first = from.get(16..).and_then(|it| it.try_into().ok());
+                let first = first.map_or(0, u16::from_be_bytes);
+                self.scan_chunks(extent.volume, (place, index, first), visit)
+            }
             None => Ok(()),
         }
     }

@@ -133,14 +133,14 @@ impl View {
         }
     }
 
-    /// Visits the chunks of an entry from the first on. `visit` breaks when it has enough.
+    /// Visits the chunks of an entry from the number `first` on. `visit` breaks when it has enough.
     pub(super) fn scan_chunks(
         &self,
         volume: VolumeId,
-        (place, index): (Place, LogIndex),
+        (place, index, first): (Place, LogIndex, u16),
         visit: &mut Visit<'_>,
     ) -> Result<(), Error> {
-        let (mut next, mut flow) = (0, ControlFlow::Continue(()));
+        let (mut next, mut flow) = (first, ControlFlow::Continue(()));
         let mut scan = |source: &dyn Read| {
             let (from, to) = (
                 keys::chunk(place, index, next),

@@ -1,15 +1,11 @@
 //! Puts an entry together from those of its rows that can be read.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kelda_types::{LogIndex, RaftGroupId};
 
 use crate::codec::{self, Fixed};
 use crate::layout::layout;
 use crate::{EntryHead, Error, Part};
-
-pub(super) type Chunks = BTreeMap<u16, Vec<u8>>;
 
 /// An entry whose head is sound.
 #[derive(Clone, Debug)]
@@ -26,18 +22,16 @@ impl FoundEntry {
         group: RaftGroupId,
         index: LogIndex,
         mut encoded: Vec<u8>,
-        read_chunks: impl FnOnce() -> Result<Chunks, Error>,
+        chunk: impl Fn(u16) -> Result<Option<Vec<u8>>, Error>,
     ) -> Result<Option<Self>, Error> {
         let Ok(fixed) = Fixed::decode(&encoded) else {
             return Ok(None);
         };
         let layout = layout(fixed.total_bytes());
         encoded.resize(layout.front, 0);
-        let chunks = (!layout.chunks.is_empty()).then(read_chunks).transpose()?;
-        let mut chunks = chunks.unwrap_or_default();
         for (number, bytes) in (0..).zip(layout.chunks) {
             let end = encoded.len() + bytes;
-            encoded.extend_from_slice(&chunks.remove(&number).unwrap_or_default());
+            encoded.extend_from_slice(&chunk(number)?.unwrap_or_default());
             encoded.resize(end, 0);
         }
         let encoded = Bytes::from(encoded);

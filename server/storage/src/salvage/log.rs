@@ -5,7 +5,6 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow};
 
-use super::entry::Chunks;
 use super::scan::{Span, first_key};
 use super::{FoundEntry, Writer, readable};
 use crate::backend::{self, Backend, Order, Read};
@@ -112,9 +111,13 @@ impl<'a> Log<'a> {
             let front = self.read(source, |view, place| {
                 backend::get(view, Table::Heads, &keys::head(place, index))
             })?;
-            let chunks = || self.chunks(source, index);
+            let chunk = |number| {
+                self.read(source, |view, place| {
+                    backend::get(view, Table::Chunks, &keys::chunk(place, index, number))
+                })
+            };
             let (group, front) = (self.place.group(), front.unwrap_or_default());
-            copies.extend(FoundEntry::assemble(group, index, front, chunks)?);
+            copies.extend(FoundEntry::assemble(group, index, front, chunk)?);
         }
         if copies.is_empty() {
             // An entry that is not applied yet has a spare head.
@@ -124,24 +127,6 @@ impl<'a> Log<'a> {
             copies.extend(head.map(FoundEntry::without_parts));
         }
         Ok(copies.into_iter().max_by_key(FoundEntry::rank))
-    }
-
-    /// The chunks that can be found, by number.
-    fn chunks(&self, source: Source<'a>, index: LogIndex) -> Result<Chunks, Error> {
-        let mut chunks = Chunks::new();
-        self.read(source, |view, place| {
-            let [low, high] = [0, u16::MAX].map(|number| keys::chunk(place, index, number));
-            let mut keep = |key: &[u8], value: &[u8]| {
-                chunks.extend(
-                    key.last_chunk()
-                        .map(|it| (u16::from_be_bytes(*it), value.to_vec())),
-                );
-                ControlFlow::Continue(())
-            };
-            view.scan(Table::Chunks, &low, &high, Order::Ascending, &mut keep)
-                .map(Some)
-        })?;
-        Ok(chunks)
     }
 
     /// The next readable offset rows, ascending; none at the end. `from` is where an entry or the previous result ends.
