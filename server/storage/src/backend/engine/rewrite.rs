@@ -117,7 +117,7 @@ impl Piece {
         )?;
         for (index, lacks) in chunked {
             let mut lacks = lacks.map_err(|_| corrupt(place, index))?;
-            view.scan_chunks(old.volume, (place, index), &mut |key, value| {
+            view.scan_chunks(old.volume, (place, index, 0), &mut |key, value| {
                 piece.push(Table::Chunks, key, value);
                 lacks = lacks.saturating_sub(value.len());
                 match lacks {
