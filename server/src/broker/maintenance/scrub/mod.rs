@@ -15,7 +15,7 @@ use crate::{
     broker::{Resources, blocking::run_blocking, directory::Directory},
     consensus::{CatalogGroup, Groups},
     storage::{ScrubProgress, Storage},
-    telemetry::{ScrubMetrics, clock},
+    telemetry::{ScrubMetrics, Thread, clock},
     types::{CATALOG_GROUP, RaftGroupId},
 };
 
@@ -56,15 +56,16 @@ impl Scrubber {
     /// Runs until the broker or its storage ends.
     pub(in crate::broker) async fn run(self) {
         let is_on = self.bytes_per_second > 0;
+        let scrubber = Arc::new(self);
         // All may be dropped anywhere: they only read, or wait for a purge.
         tokio::select! {
-            _ = self.make_passes(), if is_on => {}
-            _ = self.confirm_damage(), if is_on => {}
-            () = self.replace_damaged_logs() => {}
+            _ = scrubber.make_passes(), if is_on => {}
+            _ = scrubber.confirm_damage(), if is_on => {}
+            () = scrubber.replace_damaged_logs() => {}
         }
     }
 
-    async fn make_passes(&self) -> Result<(), StorageEnded> {
+    async fn make_passes(self: &Arc<Self>) -> Result<(), StorageEnded> {
         let storage = self.storage.clone();
         let saved = run_blocking(move || storage.scrub_progress()).await;
         let saved = saved.ok().flatten();
@@ -80,7 +81,7 @@ impl Scrubber {
         loop {
             self.metrics.set_ended_ms(progress.ended_ms);
             sleep(pause).await;
-            self.pass(progress, &mut pace).await?;
+            pace = on_own_thread(Arc::clone(self).pass(progress, pace)).await?;
             (progress, pause) = (ended_now(), self.interval);
             self.save(progress.clone()).await;
             self.metrics.passed();
@@ -104,7 +105,11 @@ impl Scrubber {
     }
 
     /// Goes through the Raft groups in order of id, from the cursor on.
-    async fn pass(&self, progress: ScrubProgress, pace: &mut Pace) -> Result<(), StorageEnded> {
+    async fn pass(
+        self: Arc<Self>,
+        progress: ScrubProgress,
+        mut pace: Pace,
+    ) -> Result<Pace, StorageEnded> {
         let ScrubProgress {
             ended_ms,
             mut cursor,
@@ -116,7 +121,7 @@ impl Scrubber {
                 continue;
             };
             let mut walk = replica.walk(cursor.take().filter(|it| it.group == id));
-            while walk.step(&self.metrics, pace).await? {
+            while walk.step(&self.metrics, &mut pace).await? {
                 if pace.is_used_up() {
                     let cursor = Some(walk.cursor());
                     self.save(ScrubProgress { ended_ms, cursor }).await;
@@ -125,7 +130,7 @@ impl Scrubber {
             }
         }
         self.storage.close_sealed();
-        Ok(())
+        Ok(pace)
     }
 
     async fn save(&self, progress: ScrubProgress) {
@@ -158,4 +163,15 @@ impl Scrubber {
         let slot = directory.topics.get(topic)?.slot_of(number, id)?;
         slot.clone().ok().map(Replica::Partition)
     }
+}
+
+/// Runs a pass on threads that end with it: the allocator keeps megabytes for each idle thread that has once read entries.
+async fn on_own_thread(
+    pass: impl Future<Output = Result<Pace, StorageEnded>> + Send + 'static,
+) -> Result<Pace, StorageEnded> {
+    let Ok(thread) = Thread::start("scrub") else {
+        return pass.await;
+    };
+    let ended = thread.handle().spawn(pass).await;
+    ended.unwrap_or(Err(StorageEnded))
 }
