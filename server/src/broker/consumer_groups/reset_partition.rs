@@ -41,6 +41,12 @@ impl ConsumerGroups {
             Err(error) if !is_unreached(&error) => return Err(error),
             _ => return Err(Error::NotDamaged { partition }),
         }
+        // With one replica in the catalog, that error speaks of one node's copy. During a move another may still lead.
+        let described = self.topics.get_topic(GROUPS_TOPIC, None).await?;
+        let state = described.partitions.get(partition.index());
+        if state.is_some_and(|it| it.replicas.len() == 1 && it.leader_id.is_some()) {
+            return Err(Error::NotDamaged { partition });
+        }
         let reset = Command::ResetPartition(ResetPartition { group });
         self.topics.change(GROUPS_TOPIC, reset).await?;
         tracing::warn!(
