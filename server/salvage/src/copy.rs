@@ -53,7 +53,9 @@ impl<'a> PartitionCopy<'a> {
             Piece::Batch(batch) => {
                 self.end = batch.end_offset();
                 let log = self.log(batch.base_offset.min(self.log_start))?;
-                log.fill(batch.base_offset, batch.append_time_ms)?;
+                // A search for a time between two batches must meet the hole.
+                let timestamp_ms = batch.header.max_timestamp_ms.saturating_sub(1);
+                log.fill(batch.base_offset, batch.append_time_ms, timestamp_ms)?;
                 let header = BatchHeader {
                     // After a hole, its session would refuse it.
                     session: None,
@@ -73,7 +75,7 @@ impl<'a> PartitionCopy<'a> {
             return Ok(());
         }
         let log = self.log(start)?;
-        log.fill(end, log.machine.append_time_ms())?;
+        log.fill(end, log.machine.append_time_ms(), 0)?;
         log.trim(start)
     }
 
@@ -110,10 +112,11 @@ impl<'a> NewLog<'a> {
     }
 
     /// Appends lost batches up to an offset.
-    fn fill(&mut self, end: u64, time_ms: i64) -> Result<(), Error> {
+    fn fill(&mut self, end: u64, time_ms: i64, max_timestamp_ms: i64) -> Result<(), Error> {
         while let left @ 1.. = end.saturating_sub(self.machine.next_offset().0) {
             let header = BatchHeader {
                 record_count: left.min(GAP_RECORDS.into()) as u32,
+                max_timestamp_ms,
                 lost: true,
                 ..BatchHeader::default()
             };

@@ -17,6 +17,9 @@ pub enum Error {
     /// The directory has no files of a node.
     #[error("{} holds no data of a node: give the --data-dir of kelda serve", .0.display())]
     NoData(PathBuf),
+    /// The first release wrote the directory.
+    #[error("{} has storage format 2: start kelda serve on a copy of it, which upgrades the copy", .0.display())]
+    NeedsUpgrade(PathBuf),
     /// This version would drop what it does not understand.
     #[error("the data use protocol version {0}: use the newest kelda of the cluster")]
     NewerProtocol(u32),

@@ -68,6 +68,8 @@ impl Walk {
         };
         if saved.next_index == first || walk.applied.as_ref().is_some_and(is_trimmed) {
             walk.resume(saved.next_index, &state);
+            // A follower may purge records before it applies their trim.
+            walk.log_start = walk.end;
             walk.machine = Partition::from_snapshot(saved.machine).ok();
         }
         walk
@@ -95,7 +97,7 @@ impl Walk {
 
     fn resume(&mut self, next_index: u64, state: &PartitionState) {
         self.end = state.next_offset.cast_unsigned();
-        self.log_start = state.log_start_offset.cast_unsigned();
+        self.log_start = self.log_start.max(state.log_start_offset.cast_unsigned());
         self.append_time_ms = state.append_time_ms;
         (self.next_index, self.is_anchored) = (next_index, true);
         (self.rows, self.rows_from) = (VecDeque::new(), Some(Offset(self.end)));

@@ -39,7 +39,10 @@ impl Source {
         if lacks_data(dir) {
             return Err(Error::NoData(dir.to_owned()));
         }
-        let remains = Remains::open(dir, writers)?;
+        let remains = Remains::open(dir, writers).map_err(|error| match error {
+            OpenError::OlderFormat { found: 2, .. } => Error::NeedsUpgrade(dir.to_owned()),
+            error => error.into(),
+        })?;
         let (catalog, is_catalog_whole) = catalog::recover(&remains)?;
         let marker = read_marker(dir);
         // The catalog has checksums, and the marker has none.
@@ -97,6 +100,13 @@ impl Source {
             .node_id
             .is_some_and(|id| partition.replicas.contains(&id));
         Ok((is_assigned || !log.has_metadata || log.state.last.is_some()).then_some(log))
+    }
+
+    pub(crate) fn has_other_replicas(&self, partition: &CatalogPartition) -> bool {
+        partition
+            .replicas
+            .iter()
+            .any(|it| Some(*it) != self.node_id)
     }
 
     pub(crate) fn damaged_files(&self) -> Vec<FileReport> {

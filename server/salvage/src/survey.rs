@@ -1,12 +1,12 @@
 //! Reads everything once. `salvage` is a `check` that also writes what it reads.
 
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
 use kelda_proto::internal::v1::{CatalogPartition, MachineKind};
 
 use crate::{
     Cause, Error, GroupsReport, PartitionReport, Piece, Records, Report, Source,
-    copy::PartitionCopy, table, target::Target,
+    copy::PartitionCopy, records::GAP_RECORDS, table, target::Target,
 };
 
 /// Verifies every record and every consumer group. Calls `progress` with the bytes of each batch.
@@ -45,9 +45,6 @@ struct Survey<'a> {
     progress: &'a mut dyn FnMut(u64),
 }
 
-/// The highest offset that a consumer group has reached, by topic id and partition.
-type Consumed = BTreeMap<(u64, u32), u64>;
-
 impl Survey<'_> {
     fn run(mut self) -> Result<Report, Error> {
         let mut report = Report {
@@ -55,14 +52,13 @@ impl Survey<'_> {
             catalog_damaged: !self.source.is_catalog_whole(),
             ..Report::default()
         };
-        let consumed = self.tables(&mut report.consumer_groups)?;
+        self.tables(&mut report.consumer_groups)?;
         for topic in self.source.topics() {
             for (number, partition) in (0..).zip(&topic.partitions) {
-                let consumed = consumed.get(&(topic.id, number)).copied();
                 report.partitions.push(PartitionReport {
                     topic: topic.name.clone(),
                     partition: number,
-                    ..self.partition(partition, consumed.unwrap_or_default())?
+                    ..self.partition(partition)?
                 });
             }
         }
@@ -75,13 +71,11 @@ impl Survey<'_> {
         report.damaged =
             report.lost || !report.files.is_empty() || partitions.iter().any(|it| it.damaged);
         // Replicas on other nodes are no damage, but the new cluster lacks them.
-        let is_partial = !tables.is_empty() || partitions.iter().any(|it| !it.has_replica);
-        report.lost |= self.target.is_some() && is_partial;
+        report.lost |= self.target.is_some() && !tables.is_empty();
         Ok(report)
     }
 
-    fn tables(&self, reports: &mut Vec<GroupsReport>) -> Result<Consumed, Error> {
-        let mut consumed = Consumed::new();
+    fn tables(&self, reports: &mut Vec<GroupsReport>) -> Result<(), Error> {
         let topics = self.source.catalog.topics.iter();
         let topics = topics.filter(|it| it.machine() == MachineKind::Table);
         for (number, partition) in topics.flat_map(|it| (0..).zip(&it.partitions)) {
@@ -95,24 +89,14 @@ impl Survey<'_> {
                 has_replica: log.is_some(),
                 ..losses
             }));
-            for it in table::positions(&table) {
-                let highest = consumed
-                    .entry((it.topic_id, it.partition.cast_unsigned()))
-                    .or_default();
-                *highest = it.offset().cast_unsigned().max(*highest);
-            }
             if let Some(target) = self.target.filter(|_| !table.writes.is_empty()) {
                 target.begin_group(partition.group, &table, &table, Vec::new())?;
             }
         }
-        Ok(consumed)
+        Ok(())
     }
 
-    fn partition(
-        &mut self,
-        partition: &CatalogPartition,
-        consumed: u64,
-    ) -> Result<PartitionReport, Error> {
+    fn partition(&mut self, partition: &CatalogPartition) -> Result<PartitionReport, Error> {
         let mut records = self.source.records(partition)?;
         let log_start = records.as_ref().map_or(0, Records::log_start);
         let mut report = PartitionReport {
@@ -134,9 +118,14 @@ impl Survey<'_> {
         let Some(mut copy) = copy else {
             return Ok(report);
         };
-        // Other replicas were ahead. A consumer group would skip new records at the offsets that it has seen.
-        if consumed > report.end_offset && self.source.catalog.nodes.len() > 1 {
-            let hole = Piece::Hole(Cause::Lost.of(report.end_offset..consumed));
+        // Other replicas may be ahead, and a reader would skip new records at the offsets that it has seen there.
+        let has_gap = report
+            .ranges
+            .last()
+            .is_some_and(|it| it.cause == Cause::UnknownEnd);
+        if !has_gap && self.source.has_other_replicas(partition) {
+            let end = report.end_offset;
+            let hole = Piece::Hole(Cause::UnknownEnd.of(end..end + u64::from(GAP_RECORDS)));
             self.count(&hole, &mut report);
             copy.write(hole)?;
         }

@@ -6,9 +6,7 @@ use kelda_machine::{
     consumer_group::{ConsumerGroup, Now},
     table::Table,
 };
-use kelda_proto::internal::v1::{
-    GroupRow, StoredPosition, TableRow, TableSnapshot, TableWrite, group_row::Row,
-};
+use kelda_proto::internal::v1::{GroupRow, TableRow, TableSnapshot, TableWrite, group_row::Row};
 use kelda_storage::salvage::Log;
 use kelda_types::LogIndex;
 use prost::Message as _;
@@ -56,15 +54,6 @@ pub(crate) fn recover(log: &Log<'_>) -> Result<(TableSnapshot, Option<GroupsRepo
         loads
     });
     Ok((snapshot, Some(report)))
-}
-
-/// The positions of all consumer groups.
-pub(crate) fn positions(table: &TableSnapshot) -> impl Iterator<Item = StoredPosition> {
-    let rows = table.writes.iter().flat_map(|group| &group.rows);
-    rows.filter_map(|row| match decode(row)? {
-        Row::Position(position) => Some(position),
-        _ => None,
-    })
 }
 
 /// Removes references to rows that a lost entry has written. A row refers only to rows before it.

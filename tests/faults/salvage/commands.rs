@@ -297,6 +297,7 @@ async fn a_member_of_a_cluster_becomes_a_new_cluster_of_one() {
     site.run(CHECK, 0);
     let report = site.json(SALVAGE, DAMAGED);
     assert!((1..4).any(|at| report["partitions"][at]["has_replica"] == false));
+    assert_eq!(report["partitions"][0]["ranges"][0]["cause"], "unknown_end");
     let marker = read_marker(&site.path("saved"))
         .expect("read")
         .expect("a marker");
@@ -309,10 +310,61 @@ async fn a_member_of_a_cluster_becomes_a_new_cluster_of_one() {
         site.run(&format!("--server {} {line}", saved.address), 0)
             .stdout
     };
-    assert_eq!(run("consume orders"), "one\ntwo\n");
+    assert_eq!(run("consume orders -n 2"), "one\ntwo\n");
     run("produce single --partition 0 --file lines");
     run("produce single --partition 1 --file lines");
     queue::commit(&saved.channel, "new", &[2])
         .await
         .expect("committed");
+}
+
+#[tokio::test]
+async fn a_truncated_entry_does_not_come_back_without_metadata() {
+    let site = Site::with(&images().await.stopped);
+    let config = Config {
+        data_dir: Some(site.path("data")),
+        ..Config::in_memory()
+    };
+    let mut first = None;
+    for (term, sequences) in [(100, 50..53), (101, 50..51)] {
+        let storage = Storage::open(config.clone(), Hooks::default()).expect("opened");
+        let store = storage.group(RaftGroupId(1));
+        let mut id = store.load().await.expect("loaded").last.expect("entries");
+        (id.term, id.index.0) = (term, *first.get_or_insert(id.index.0 + 1));
+        store.truncate(id.index).await.expect("truncated");
+        for (command, parts) in sequences.map(|it| append(&[it])) {
+            let header = PartitionCommand {
+                command: Some(command),
+            }
+            .encode_to_vec()
+            .into();
+            let entry = Entry {
+                id,
+                kind: EntryKind::Command,
+                header,
+                parts,
+            };
+            store
+                .append(vec![entry], Box::new(drop))
+                .await
+                .expect("appended");
+            id.index.0 += 1;
+        }
+        storage.close().await.expect("closed");
+        // Storage deletes a volume that has only dead rows.
+        let newest = support::files::volumes(&site.path("data"))
+            .pop()
+            .expect("a volume");
+        fs::copy(newest, site.path(&format!("volume-{term}"))).expect("copied");
+    }
+    fs::rename(
+        site.path("volume-100"),
+        site.path("data/volume-00000100.redb"),
+    )
+    .expect("moved");
+    for file in ["data/kelda.redb", "data/kelda.mirror.redb"] {
+        fs::remove_file(site.path(file)).expect("deleted");
+    }
+    let dumped = site.run(&format!("{DUMP} salvaged-1 -o text"), DAMAGED);
+    assert_eq!(dumped.stdout.lines().last(), Some("late-50"));
 }

@@ -1,15 +1,17 @@
 //! The readable entries, offset rows and state of one Raft group.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow};
+use kelda_types::{COUNTER_MAX, LogIndex, NodeId, Offset, OffsetRow};
 
 use super::scan::{Span, first_key};
 use super::{FoundEntry, Writer, readable};
 use crate::backend::{self, Backend, Order, Read};
 use crate::keys::{self, Meta, Place, Table};
-use crate::{Error, RaftGroupState, Search, reader, rows};
+use crate::{EntryId, Error, RaftGroupState, Search, reader, rows};
 
 /// What remains of one Raft group.
 pub struct Log<'a> {
@@ -24,6 +26,8 @@ pub struct Log<'a> {
     place: Place,
     /// Empty if it has its metadata.
     spans: &'a [Span],
+    /// The lowest index that was read of each term and leader.
+    leader_starts: RefCell<BTreeMap<(u64, NodeId), LogIndex>>,
 }
 
 /// Where a row is looked for: in the leaves of one file, or with `None` where a node would look.
@@ -45,6 +49,7 @@ impl<'a> Log<'a> {
             writer,
             place,
             spans: &[],
+            leader_starts: RefCell::default(),
         };
         if !log.has_metadata {
             let spans = writer.scan.spans()?.get(&place.group());
@@ -94,7 +99,9 @@ impl<'a> Log<'a> {
         let end = self.state.last.map_or(unknown_end, |it| it.index.0 + 1);
         let mut index = from.0;
         while index < end {
-            if let Some(entry) = self.entry(LogIndex(index))? {
+            if let Some(entry) = self.entry(LogIndex(index))?
+                && (self.has_metadata || !self.was_truncated(entry.head.id))
+            {
                 return Ok(Some(entry));
             }
             index += 1;
@@ -103,6 +110,17 @@ impl<'a> Log<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// A truncation leaves its entries in their volume. They show by coming after an entry of a later leader.
+    fn was_truncated(&self, id: EntryId) -> bool {
+        let (mut starts, leader) = (self.leader_starts.borrow_mut(), (id.term, id.leader));
+        let start = starts.entry(leader).or_insert(id.index);
+        *start = id.index.min(*start);
+        starts
+            .range(leader..)
+            .skip(1)
+            .any(|(_, start)| *start < id.index)
     }
 
     fn entry(&self, index: LogIndex) -> Result<Option<FoundEntry>, Error> {
