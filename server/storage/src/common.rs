@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use kelda_types::lock::Locked as _;
 use tokio::sync::watch;
 
-use super::backend::{self, Backend};
+use super::backend::{self, Backend, Read};
 use super::keys::{NOTES_KEY, Table};
 use super::types::Hooks;
 use super::{Error, rows};
@@ -71,15 +71,16 @@ impl Common {
 }
 
 /// The verified body of a row of [`Table::Format`].
-pub(super) fn format_row(backend: &Backend, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-    let row = backend.read(|view| backend::get(view, Table::Format, key))?;
+pub(super) fn format_row(view: &dyn Read, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let row = backend::get(view, Table::Format, key)?;
     let body = |row: Vec<u8>| rows::unseal(Table::Format, key, &row).map(<[u8]>::to_vec);
     row.map(|row| body(row).ok_or_else(|| Error::damaged("a row fails its checksum")))
         .transpose()
 }
 
 fn stored_notes(backend: &Backend) -> Option<(u64, Vec<u8>)> {
-    let row = format_row(backend, NOTES_KEY).unwrap_or_else(|_| {
+    let row = backend.read(|view| format_row(view, NOTES_KEY));
+    let row = row.unwrap_or_else(|_| {
         tracing::warn!(
             "the stored notes about other nodes are damaged: this node collects them again"
         );

@@ -21,7 +21,10 @@ impl Storage {
     /// until it is closed. Blocks.
     pub fn inspect(dir: &Path, writers: &Writers) -> Result<Storage, OpenError> {
         let first = inspect_writer(dir)?;
-        let ages = format_row(first.1.engine.backend(), COMMIT_SEQUENCES_KEY).unwrap_or_default();
+        let backend = first.1.engine.backend();
+        let ages = backend
+            .read(|view| format_row(view, COMMIT_SEQUENCES_KEY))
+            .unwrap_or_default();
         let recorded = ages.map_or(1, |ages| ages.len() / size_of::<u64>());
         let last_found = (1..WRITERS_MAX).rfind(|writer| writers.dir_of(dir, *writer).is_dir());
         let mut all = vec![first];

@@ -99,10 +99,10 @@ fn name(writer: usize) -> String {
 /// Opens or creates the files of all writers, and gives each its share of the memory.
 pub(super) fn open(config: Config, writers: &Writers) -> Result<Vec<(Config, Opened)>, OpenError> {
     // A start that one writer refuses must not have changed the files of another.
-    let checked = check_all(config, writers)?.into_iter();
-    let all = checked.map(|(config, checked)| Ok((config, checked.open()?)));
-    let all = all.collect::<Result<Vec<_>, OpenError>>()?;
-    check_commit_sequences(&all).map(|()| all)
+    let all = check_all(config, writers)?;
+    check_commit_sequences(&all)?;
+    let open = |(config, checked): (Config, Checked)| Ok((config, checked.open()?));
+    all.into_iter().map(open).collect()
 }
 
 fn check_all(mut config: Config, writers: &Writers) -> Result<Vec<(Config, Checked)>, OpenError> {
@@ -135,14 +135,14 @@ fn check_all(mut config: Config, writers: &Writers) -> Result<Vec<(Config, Check
 
 /// Refuses a directory that was put back to an older state while the others were not. The node's commit sequence number
 /// would not always show that, since it is the sum over all writers.
-fn check_commit_sequences(all: &[(Config, Opened)]) -> Result<(), OpenError> {
+fn check_commit_sequences(all: &[(Config, Checked)]) -> Result<(), OpenError> {
     for (_, observer) in all {
         // A damaged row only costs this check.
         let commit_sequences =
-            format_row(observer.engine.backend(), COMMIT_SEQUENCES_KEY).unwrap_or_default();
+            format_row(observer.start.view(), COMMIT_SEQUENCES_KEY).unwrap_or_default();
         let commit_sequences = commit_sequences.unwrap_or_default();
-        for ((config, opened), commit_sequence) in all.iter().zip(commit_sequences.as_chunks().0) {
-            if opened.engine.backend().commit_sequence() < u64::from_be_bytes(*commit_sequence) {
+        for ((config, checked), commit_sequence) in all.iter().zip(commit_sequences.as_chunks().0) {
+            if checked.start.commit_sequence() < u64::from_be_bytes(*commit_sequence) {
                 let path = config.data_dir.clone().unwrap_or_default();
                 return Err(OpenError::WriterBehind { path });
             }

@@ -21,6 +21,8 @@ pub(crate) struct Leaves {
     file: File,
     /// Sorted.
     runs: BTreeMap<(Place, Table), Vec<Run>>,
+    /// The offset of the last leaf that could not be read.
+    unread: Option<u64>,
 }
 
 /// Rows of one place and table in one leaf.
@@ -60,8 +62,10 @@ impl Leaves {
     pub(crate) fn index(file: File) -> Self {
         let mut runs: BTreeMap<_, Vec<Run>> = BTreeMap::new();
         let (mut offset, length) = (PAGE_BYTES as u64, file.len().unwrap_or_default());
+        let mut unread = None;
         while offset < length {
-            let rows = leaf::rows(&file, offset);
+            let rows = leaf::rows(&file, offset).inspect_err(|_| unread = Some(offset));
+            let rows = rows.unwrap_or_default();
             for (log, at) in rows.iter().filter_map(|(key, value)| classify(key, value)) {
                 let runs = runs.entry(log).or_default();
                 // Only the keys of offset rows are verified. Another one that is damaged must not widen a run.
@@ -96,7 +100,13 @@ impl Leaves {
                 run.reach = reach;
             }
         }
-        Self { file, runs }
+        Self { file, runs, unread }
+    }
+
+    /// Whether a read error has passed, so that a new index would find more.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.unread
+            .is_some_and(|offset| leaf::rows(&self.file, offset).is_ok())
     }
 
     /// The places that have rows, ascending. A damaged key may add one that never was.
@@ -115,20 +125,26 @@ impl Leaves {
 
     /// The best copy of each row from `low` to `high`.
     fn load(&self, log: (Place, Table), low: u64, high: u64) -> BTreeMap<Bytes, Bytes> {
-        let mut found = BTreeMap::new();
+        let (mut found, mut ambiguous) = (BTreeMap::new(), Vec::new());
         let runs = self.runs(log, low, high).iter();
-        for (key, value) in runs.flat_map(|run| leaf::rows(&self.file, run.offset)) {
+        for (key, value) in
+            runs.flat_map(|run| leaf::rows(&self.file, run.offset).unwrap_or_default())
+        {
             let row = classify(&key, &value);
             if let Some((_, at)) = row.filter(|(of, at)| *of == log && (low..=high).contains(at)) {
-                let best = found.entry(key).or_insert_with(|| value.clone());
-                if log.1 == Table::Heads
-                    && *best != value
-                    && rank(log.0, at, &value) > rank(log.0, at, best)
-                {
-                    *best = value;
+                let best = found.entry(key.clone()).or_insert_with(|| value.clone());
+                match log.1 {
+                    _ if *best == value => {}
+                    Table::Heads if rank(log.0, at, &value) > rank(log.0, at, best) => {
+                        *best = value
+                    }
+                    Table::Chunks => ambiguous.push(key),
+                    _ => {}
                 }
             }
         }
+        // A chunk does not say whether it was truncated, and a rewrite would keep the wrong one for good.
+        found.retain(|key, _| !ambiguous.contains(key));
         found
     }
 }

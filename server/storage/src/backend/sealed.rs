@@ -76,8 +76,8 @@ impl Sealed {
         let mut indexed = self.indexed.locked();
         let known = indexed.iter().position(|(other, _)| *other == id);
         let leaves = match known.and_then(|at| indexed.remove(at)) {
-            Some((_, leaves)) => leaves,
-            None => Arc::new(Leaves::index(self.file(id)?)),
+            Some((_, leaves)) if !leaves.is_outdated() => leaves,
+            _ => Arc::new(Leaves::index(self.file(id)?)),
         };
         indexed.push_front((id, leaves.clone()));
         indexed.truncate(INDEXED_MAX);

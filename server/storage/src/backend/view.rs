@@ -12,8 +12,8 @@ use super::sealed::Sealed;
 use super::volume_scan::Gaps;
 use super::volumes::VolumeId;
 use super::{Order, Read, Visit, get_by_scan};
-use crate::Error;
 use crate::keys::{self, Place, Table};
+use crate::{Error, rows};
 
 #[derive(Clone)]
 pub(super) struct View {
@@ -21,6 +21,7 @@ pub(super) struct View {
     pub(super) version: u64,
     pub(super) memtable: Arc<Memtable>,
     pub(super) metadata: Arc<Snapshot>,
+    pub(super) mirror: Option<Arc<Snapshot>>,
     /// The volume that new rows go to.
     pub(super) active: Option<(VolumeId, Arc<Snapshot>)>,
     /// The volume that rewritten rows go to.
@@ -43,6 +44,32 @@ impl View {
                 let volume = self.sealed.volume(id)?;
                 work(&*volume.snapshot()?)
             }
+        }
+    }
+
+    /// Asks the mirror for a row that is damaged. Transactions compute digests and usages from such rows, for both copies.
+    fn get_metadata(
+        &self,
+        table: Table,
+        key: &[u8],
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<bool, Error> {
+        let is_sealed = matches!(table, Table::State | Table::Meta | Table::Volumes);
+        let Some(mirror) = self.mirror.as_ref().filter(|_| is_sealed) else {
+            return self.metadata.get(table, key, visit);
+        };
+        let mut is_sound = false;
+        let found = self.metadata.get(table, key, &mut |value| {
+            is_sound = rows::unseal(table, key, value).is_some();
+            if is_sound {
+                visit(value);
+            }
+        });
+        match found {
+            // Many rows of a group are optional, and that of a volume is not.
+            Ok(false) if table != Table::Volumes => Ok(false),
+            _ if is_sound => Ok(true),
+            _ => mirror.get(table, key, visit),
         }
     }
 
@@ -168,7 +195,7 @@ impl Read for View {
                 get_by_scan(self, table, key, visit)
             }
             Some(changed) => Ok(changed.map(|value| visit(&value)).is_some()),
-            None => self.metadata.get(table, key, visit),
+            None => self.get_metadata(table, key, visit),
         }
     }
 

@@ -7,6 +7,7 @@ use kelda_types::lock::{Locked as _, Shared as _};
 use redb::StorageBackend;
 
 use super::File;
+use crate::reserve::Reserve;
 
 /// Lets redb open a file that must not change, or not yet: redb writes when it opens a database, and when it closes one.
 /// Clones share the changes.
@@ -53,11 +54,13 @@ impl Overlay {
 
     /// Makes the calls so far on the file, and passes later ones on. They keep their order and their syncs, so a crash
     /// leaves what it would have left without the overlay.
-    pub(crate) fn write_through(&self) -> io::Result<()> {
+    pub(crate) fn write_through(&self, reserve: &Reserve) -> io::Result<()> {
         let (file, mut changes) = (&self.0.file, self.0.changes.writing());
         let mut calls = changes.take().into_iter().flat_map(|it| it.calls);
         calls.try_for_each(|call| match call {
-            Call::Write(offset, bytes) => file.write(offset, &bytes),
+            Call::Write(offset, bytes) => {
+                reserve.write(bytes.len() as u64, || file.write(offset, &bytes))
+            }
             Call::SetLength(length) => file.set_len(length),
             Call::Sync => file.sync_data(),
         })
@@ -185,7 +188,8 @@ mod tests {
             prop_assert_eq!(&read, &copy[from..]);
             prop_assert!(overlay.read(copy.len() as u64, &mut [0]).is_err());
             prop_assert_eq!(fs::read(file.path()).unwrap(), stored);
-            overlay.write_through().unwrap();
+            let reserve = Reserve::new(Arc::new(crate::directory::Memory::default()), &crate::Config::in_memory());
+            overlay.write_through(&reserve).unwrap();
             // A write of no bytes does not lengthen a real file.
             overlay.set_len(copy.len() as u64).unwrap();
             prop_assert_eq!(fs::read(file.path()).unwrap(), copy);

@@ -307,3 +307,16 @@ async fn a_volume_that_cannot_be_rewritten_stays_until_its_damaged_group_is_repl
     assert!(!disk.volumes().contains(volume));
     assert_holds(&storage.group(GOOD), &written(GOOD)).await;
 }
+
+#[tokio::test]
+async fn a_read_error_in_a_volume_without_a_tree_costs_nothing_once_it_has_passed() {
+    let [_, mut image] = killed_and_stopped().await;
+    image.get_mut(SECOND).unwrap()[..4096].fill(0);
+    let at = find(&image, &written(BAD)[1])[0].1 as u64;
+    let disk = Disk::new(image, None);
+    disk.spoil(SECOND, at..at + 1);
+    let group = open_on(&disk, VOLUME_BYTES).group(BAD);
+    assert_eq!(unreadable_entries(&group, &written(BAD)).await, [1]);
+    disk.spoil(SECOND, 0..0);
+    assert_holds(&group, &written(BAD)).await;
+}

@@ -200,3 +200,52 @@ async fn a_small_record_costs_at_most_12_kb_and_a_large_batch_is_written_once() 
         );
     }
 }
+
+#[tokio::test]
+async fn a_missing_or_cut_log_is_replaced_only_if_it_is_known_to_have_been_empty() {
+    let [killed, stopped] = killed_and_stopped().await;
+    for (image, has_marker, opens) in [
+        (&stopped, true, true),
+        (&killed, true, false),
+        (&killed, false, false),
+    ] {
+        for is_missing in [true, false] {
+            let mut image = image.clone();
+            image.get_mut(WAL_FILE).unwrap().clear();
+            image.retain(|name, _| {
+                (has_marker || name != COMMIT_MARKER_FILE) && (!is_missing || name != WAL_FILE)
+            });
+            let disk = Disk::new(image, None);
+            refusal_on(&disk);
+            let config = Config {
+                allows_damage: true,
+                volume_bytes: VOLUME_BYTES,
+                ..config(None)
+            };
+            let opened = Storage::open_on(disk.clone(), config, hooks());
+            assert_eq!(opened.is_ok(), opens);
+            if opens {
+                assert_whole(disk.after_kill()).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn rows_that_one_copy_loses_while_storage_runs_come_from_the_other() {
+    let [_, stopped] = killed_and_stopped().await;
+    let disk = Disk::new(stopped, None);
+    let storage = open_on(&disk, VOLUME_BYTES);
+    storage.reclaimed().await;
+    let last = crate::rows::encode_id(id(1, 5));
+    let file = &disk.after_kill()[METADATA_FILE];
+    for at in (0..file.len()).filter(|at| file[*at..].starts_with(&last)) {
+        redb::StorageBackend::write(&disk.file(METADATA_FILE), at as u64, &[9]).unwrap();
+    }
+    // The checkpoint copies the damaged page.
+    let vote = Bytes::from(payload(1, 300_000));
+    storage.group(CATALOG_GROUP).save_vote(vote).await.unwrap();
+    storage.reclaimed().await;
+    assert_holds(&storage.group(GROUP), &written()).await;
+    assert_whole(disk.after_kill()).await;
+}

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Engine;
+use super::{Engine, METADATA_FILE};
 use crate::Error;
 use crate::backend::Transaction;
 use crate::backend::transaction::LogRow;
 use crate::backend::view::View;
 use crate::backend::wal::Change;
+use crate::directory::PAGE_BYTES;
 use crate::keys::{Place, Table};
 
 /// Bytes of the disk for a byte of a row, at most: a leaf may be half empty, and the metadata have a mirror.
@@ -41,7 +42,7 @@ impl Pending {
         }
     }
 
-    /// Bytes of the disk that the next checkpoint takes, on the high side.
+    /// Bytes of the disk that the next checkpoint takes, about.
     pub(super) fn checkpoint_bytes(&self) -> u64 {
         self.bytes * BYTES_PER_BYTE + self.places.len() as u64 * PLACE_BYTES + FIXED_BYTES
     }
@@ -51,11 +52,38 @@ impl Engine {
     /// Without room the log goes on, since a writer that waits for space could not take the deletion that frees it.
     pub(super) fn checkpoint_if_room(&mut self) -> Result<(), Error> {
         let has_changes = self.view.version > self.metadata.ledger.commit_sequence;
-        if !has_changes || self.backend.databases.reserve.room() < self.pending.checkpoint_bytes() {
+        if !has_changes || !self.has_room_for_checkpoint() {
             return Ok(());
         }
         let transaction = self.with_volume(&mut |transaction| Ok(log_rows(&transaction.view)))?;
         self.end_checkpoint(transaction)
+    }
+
+    fn has_room_for_checkpoint(&mut self) -> bool {
+        let databases = &self.backend.databases;
+        // Rows of a state machine may be scattered over all its leaves.
+        let leaves = self
+            .view
+            .memtable
+            .table(self.view.version, Table::State)
+            .len()
+            * PAGE_BYTES;
+        let scattered = 2 * databases.size(METADATA_FILE).min(leaves as u64);
+        let room = databases.reserve.room();
+        if room >= self.pending.checkpoint_bytes() + scattered {
+            return true;
+        }
+        // The count includes rows that were overwritten or purged since.
+        self.pending.bytes = 0;
+        self.pending
+            .count(&changed(&self.view, &Table::METADATA).collect::<Vec<_>>());
+        // A log that grows would take the rest of the space for certain, and a checkpoint mostly needs much less than this.
+        let part = if self.wal.is_full() {
+            BYTES_PER_BYTE
+        } else {
+            1
+        };
+        room >= (self.pending.checkpoint_bytes() + scattered) / part
     }
 
     /// `transaction` has the extents of the rows of logs, which are in their volume.

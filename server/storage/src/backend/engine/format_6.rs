@@ -110,7 +110,9 @@ impl Engine {
             .unlabelled
             .put_as_newest(&mut transaction);
         if let Some((id, (database, overlay))) = old.active.zip(old.repaired) {
-            overlay.write_through().map_err(Error::failed)?;
+            overlay
+                .write_through(&self.backend.databases.reserve)
+                .map_err(Error::failed)?;
             let written = Usage::of(&self.view, id)?.unwrap_or_default().written;
             let active = self.active.insert(Open::new(id, database, written)?);
             // The entries must join their chunks, so no other volume will do.

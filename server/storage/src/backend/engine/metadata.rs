@@ -59,7 +59,7 @@ pub(super) enum Mirror {
     Current(Database),
     /// The file of this name is to be written anew.
     Stale(&'static str),
-    /// That failed. The next start tries again.
+    /// The other file is damaged too, so it is left alone until the next start.
     Failed,
 }
 
@@ -107,6 +107,13 @@ impl Metadata {
         self.snapshot.clone()
     }
 
+    pub(super) fn mirror_snapshot(&self) -> Option<Arc<Snapshot>> {
+        match &self.mirror {
+            Mirror::Current(mirror) => mirror.snapshot().ok(),
+            Mirror::Stale(_) | Mirror::Failed => None,
+        }
+    }
+
     /// Writes the rows that have changed up to this transaction, with one commit of each file.
     pub(super) fn write(&mut self, commit_sequence: u64, rows: &[Change]) -> Result<(), Error> {
         self.ledger.commit_sequence = commit_sequence;
@@ -137,6 +144,10 @@ impl Metadata {
             .size(METADATA_FILE)
             .max(databases.size(MIRROR_FILE));
         if databases.reserve.free_bytes() / 2 <= bytes {
+            // It falls further behind, and a later start must not take it for the sound copy.
+            if databases.size(name) > 0 {
+                let _ = databases.empty(name);
+            }
             return Ok(());
         }
         match databases

@@ -1,5 +1,6 @@
 //! Verifies the metadata database and its mirror at a start, and chooses the newer sound one. Writes nothing.
 
+use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use super::format_6::{self, Format6};
@@ -61,7 +62,16 @@ pub(super) fn choose(databases: &Databases, config: &Config, findings: &mut Find
                 Verify::AfterCrash,
                 findings,
             )?;
-            return Ok(unverified.or(Err(error)));
+            let Ok(mut chosen) = unverified else {
+                return Ok(Err(error));
+            };
+            let detail = format!("it has no sound mirror, so rows may be lost; {error}");
+            findings.note(METADATA_FILE, Problem::Repairable(detail))?;
+            // The mirror may have the only sound copy of a row.
+            if chosen.format_6.is_none() && databases.size(MIRROR_FILE) > 0 {
+                chosen.metadata.mirror = Mirror::Failed;
+            }
+            return Ok(Ok(chosen));
         }
         (Err(error), Err(_)) => return Ok(Err(error)),
     };
@@ -86,43 +96,51 @@ fn pair(
             format!("it and {MIRROR_FILE} belong to different storages; put the right file back");
         return Err(findings.refusal(METADATA_FILE, Error::damaged(&detail)));
     }
-    let is_rotten =
-        one.generation == other.generation && !has_sound_rows(&first) && has_sound_rows(&second);
-    if is_rotten {
-        let detail = "the other copy is sound; a row fails its checksum".to_owned();
-        findings.note(METADATA_FILE, Problem::Repairable(detail))?;
-    }
     // The generations differ after a crash between their commits.
-    if is_rotten || one.generation < other.generation {
-        second.metadata.mirror = Mirror::Stale(METADATA_FILE);
-        return Ok(second);
-    }
+    let ranks = [&first, &second].map(|it| (it.metadata.ledger.generation, has_sound_rows(it)));
+    let (mut chosen, stale) = match ranks[0].cmp(&ranks[1]) {
+        Ordering::Less => (second, METADATA_FILE),
+        Ordering::Greater => (first, MIRROR_FILE),
+        Ordering::Equal => {
+            first.metadata.mirror = second.metadata.into_mirror();
+            first.overlays.append(&mut second.overlays);
+            return Ok(first);
+        }
+    };
     if one.generation == other.generation {
-        first.metadata.mirror = second.metadata.into_mirror();
-        first.overlays.append(&mut second.overlays);
+        let detail = "the other copy is sound; a row fails its checksum".to_owned();
+        findings.note(stale, Problem::Repairable(detail))?;
     }
-    Ok(first)
+    chosen.metadata.mirror = Mirror::Stale(stale);
+    Ok(chosen)
 }
 
 /// redb's verification misses a page that rotted before a checkpoint copied it.
 fn has_sound_rows(chosen: &Chosen) -> bool {
     let snapshot = chosen.metadata.snapshot();
-    [Table::State, Table::Meta, Table::Extents, Table::Volumes]
-        .into_iter()
-        .all(|table| {
-            let mut is_sound = true;
-            let scanned = snapshot.scan(
-                table,
-                &[],
-                &KEYS_END,
-                Order::Ascending,
-                &mut |key, value| {
-                    is_sound &= rows::unseal(table, key, value).is_some();
-                    ControlFlow::Continue(())
-                },
-            );
-            scanned.is_ok() && is_sound
-        })
+    [
+        Table::State,
+        Table::Meta,
+        Table::Extents,
+        Table::Format,
+        Table::Volumes,
+    ]
+    .into_iter()
+    .all(|table| {
+        let mut is_sound = true;
+        let scanned = snapshot.scan(
+            table,
+            &[],
+            &KEYS_END,
+            Order::Ascending,
+            &mut |key, value| {
+                is_sound &= [FORMAT_KEY, CENSUS_KEY].contains(&key)
+                    || rows::unseal(table, key, value).is_some();
+                ControlFlow::Continue(())
+            },
+        );
+        scanned.is_ok() && is_sound
+    })
 }
 
 fn open(

@@ -111,6 +111,7 @@ impl Engine {
         self.view.active = self.active.as_ref().map(Open::snapshot);
         self.view.cold = self.cold.as_ref().map(Open::snapshot);
         self.view.metadata = self.metadata.snapshot();
+        self.view.mirror = self.metadata.mirror_snapshot();
         let backend = &self.backend;
         *backend.view.locked() = Some(Arc::new(self.view.clone()));
         backend

@@ -16,7 +16,7 @@ use crate::backend::sealed::Sealed;
 use crate::backend::view::View;
 use crate::backend::volumes::VolumeId;
 use crate::backend::wal::{Replay, WAL_FILE, Wal};
-use crate::backend::{Backend, Transaction};
+use crate::backend::{Backend, Read, Transaction};
 use crate::directory::{Directory, File};
 use crate::findings::{Findings, Problem, Tolerance};
 use crate::{Config, Error, OpenError};
@@ -59,6 +59,10 @@ impl Start {
         self.found.view.version
     }
 
+    pub(crate) fn view(&self) -> &dyn Read {
+        &self.found.view
+    }
+
     /// Needs no free space.
     pub(crate) fn finish(self) -> Result<Engine, OpenError> {
         let commit_sequence = self.commit_sequence();
@@ -97,7 +101,9 @@ impl Engine {
         let databases = backend.databases.clone();
         databases.reserve.prepare_for(0);
         for overlay in &found.chosen.overlays {
-            overlay.write_through().map_err(Error::failed)?;
+            overlay
+                .write_through(&databases.reserve)
+                .map_err(Error::failed)?;
         }
         let wal = match found.wal {
             Some(file) => Wal::resume(databases.wrap(file), config, &found.replay)?,
@@ -136,13 +142,18 @@ impl Engine {
     fn take_over(&mut self, volumes: Checked) -> Result<(), Error> {
         for (id, repair) in volumes.unsealed {
             match repair
-                .map_or(Ok(()), |it| it.write_through())
+                .map_or(Ok(()), |it| {
+                    it.write_through(&self.backend.databases.reserve)
+                })
                 .map_err(Error::failed)
             {
                 Err(error) if error.is_out_of_space() => self.view.sealed.note_damage(id, &error),
                 repaired => repaired?,
             }
-            self.note_sealed(id)?;
+            // The next start can do it, too.
+            if !self.wal.is_full() {
+                self.note_sealed(id)?;
+            }
         }
         if volumes.unusable.is_empty() {
             return Ok(());
@@ -192,6 +203,16 @@ fn read(
         ),
         None => read_wal(databases, ledger, findings)?,
     };
+    // Without either, nothing says whether this node has voted since the checkpoint.
+    let lacks_wal = wal.is_none() || replay.is_foreign || replay.is_cut;
+    if lacks_wal
+        && marked.generation == 0
+        && ledger.is_some()
+        && chosen.format_6.is_none()
+        && findings.tolerance != Tolerance::Inspection
+    {
+        return Err(findings.refusal(WAL_FILE, Error::damaged("nothing shows that it was empty")));
+    }
     let transactions = std::mem::take(&mut replay.transactions);
     let last = transactions.keys().next_back().copied().unwrap_or_default();
     let durable = last.max(replay.durable).max(marked.commit_sequence);
@@ -204,6 +225,7 @@ fn read(
         version: commit_sequence,
         memtable: Arc::default(),
         metadata: chosen.metadata.snapshot(),
+        mirror: None,
         active: None,
         cold: None,
         sealed: Arc::new(Sealed::new(
@@ -270,6 +292,9 @@ fn read_wal(
     if let Some(error) = replay.read_error.take() {
         findings.note_error(WAL_FILE, error)?;
     }
+    if replay.is_cut {
+        findings.note(WAL_FILE, Problem::Unreadable("it was cut short".to_owned()))?;
+    }
     if replay.is_foreign {
         findings.note(WAL_FILE, Problem::Foreign)?;
     }
@@ -280,5 +305,6 @@ fn read_wal(
         );
         findings.note(WAL_FILE, Problem::Repairable(detail))?;
     }
-    Ok((Some(file), replay))
+    let is_useless = (replay.is_cut || replay.is_foreign) && replay.transactions.is_empty();
+    Ok(((!is_useless).then_some(file), replay))
 }

@@ -1,4 +1,4 @@
-//! One redb file. Nothing outside of this module and `storage/directory` names the library.
+//! One redb file. Outside of this module, only the trait of its files is used.
 
 mod file;
 pub(super) mod leaf;

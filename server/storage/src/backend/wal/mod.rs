@@ -42,6 +42,8 @@ pub(super) struct Replay {
     /// Frames that lack a block.
     pub(super) repaired: usize,
     pub(super) is_foreign: bool,
+    /// The file is shorter than any that is made.
+    pub(super) is_cut: bool,
     pub(super) read_error: Option<io::Error>,
     /// Where the last transaction ends.
     end: u64,
@@ -56,6 +58,7 @@ impl Replay {
         let mut replay = Self::default();
         let mut frames: BTreeMap<(Header, u64), Vec<Block>> = BTreeMap::new();
         let length = file.len()?;
+        replay.is_cut = length < BYTES_MIN;
         for start in (0..length).step_by(STEP_BYTES) {
             let (bytes, error) = read_pages(file, start..length.min(start + STEP_BYTES as u64));
             replay.read_error = replay.read_error.or(error);
@@ -148,6 +151,11 @@ impl Wal {
     /// Whether a checkpoint is due. The other half is for a full disk, on which none can be made.
     pub(super) fn is_half_full(&self) -> bool {
         self.end >= self.bytes / 2
+    }
+
+    /// Whether the next frame needs free space.
+    pub(super) fn is_full(&self) -> bool {
+        self.end + 2 * BLOCK_BYTES as u64 > self.bytes
     }
 
     /// Begins at the start again, after a checkpoint.
