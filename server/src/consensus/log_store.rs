@@ -170,7 +170,7 @@ impl LogStore {
             Recipient::OtherReplica => stand_ins.for_new_replica(index, last).await,
             Recipient::ThisReplica => {
                 let entry = stand_ins
-                    .for_this_replica(index, last)
+                    .for_this_replica(index, last, &damage)
                     .await?
                     .ok_or(damage)?;
                 tracing::error!(raft_group = %self.store.id(), index, "the only replica goes on past a damaged entry: kelda storage check names its records");

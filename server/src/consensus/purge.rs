@@ -146,7 +146,8 @@ impl PartitionGroup {
         let retained = now.view.end_bytes.saturating_sub(trimmed.bytes);
         let may_stay =
             !now.is_urgent && trimmed.bytes.saturating_sub(end_bytes) <= retained / REMAINDER_PART;
-        if may_stay || self.replay(last).await? {
+        // Twice, since a read error may pass, and the way around damage holds up new replicas.
+        if may_stay || self.replay(last).await? || self.replay(last).await? {
             return Ok(());
         }
         // One of several replicas is replaced instead, so that it can always give another a snapshot.

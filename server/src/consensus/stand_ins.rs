@@ -123,6 +123,7 @@ impl StandIns {
         &self,
         index: u64,
         last: EntryId,
+        damage: &storage::Error,
     ) -> io::Result<Option<Entry>> {
         if let Some(head) = self.heads(index..index + 1).await?.pop() {
             // A machine takes only the lengths of parts. Readers go to the disk, and get what is sound there.
@@ -133,9 +134,11 @@ impl StandIns {
         // Of an applied entry, openraft wants only the id.
         let is_applied = index < self.unapplied.start;
         // Storage has a second head of each unapplied entry with records, so this one takes no offsets: at worst a trim is lost.
-        // With learners, it may have made them voters.
-        let is_dispensable =
-            self.has_records && index < self.unapplied.end && !self.state.locked().has_learners;
+        // With learners, it may have made them voters. After a read error that passes, a new replica would apply it.
+        let is_dispensable = self.has_records
+            && damage.damage() != Some(storage::Damage::Unreadable)
+            && index < self.unapplied.end
+            && !self.state.locked().has_learners;
         Ok((is_exact || is_applied || is_dispensable).then_some(blank))
     }
 

@@ -88,6 +88,12 @@ impl ConsumerGroup {
         self.revisions.progress += 1;
     }
 
+    /// These records were read after all. If others of their range are still damaged, the next read says so.
+    pub(super) fn forget_damage(&mut self, id: PartitionId, read: Range<i64>) {
+        self.damage
+            .retain(|(of, start), end| *of != id || *end <= read.start || read.end <= *start);
+    }
+
     fn skip_in_queue(&mut self, id: PartitionId, offsets: Range<i64>) {
         for at in self.queue.offsets(id, offsets.clone()) {
             if self.queue.record(at).needs_log() {

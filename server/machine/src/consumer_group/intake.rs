@@ -189,6 +189,7 @@ impl ConsumerGroup {
             next += 1;
         }
         if next > from {
+            self.forget_damage(id, from..next);
             self.position_mut(id).offset = Some(next);
             self.note_unread(id);
         }

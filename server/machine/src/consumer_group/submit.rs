@@ -136,6 +136,14 @@ impl ConsumerGroup {
                 let repeated = held.iter().filter(|at| !settling.extended.insert(**at));
                 settling.repeats = settling.repeats.saturating_sub(repeated.count());
             }
+            if matches!(
+                settlement.action(),
+                SettleAction::Nack | SettleAction::Reject
+            ) {
+                for (_, offset) in &held {
+                    self.forget_damage(id, *offset..offset + 1);
+                }
+            }
             let are_several = settling.nacks_several || settlement.ranges.len().max(held.len()) > 1;
             let blame = match settlement.batch_failed {
                 Some(true) => Blame::Shared,

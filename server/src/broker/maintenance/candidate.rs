@@ -13,6 +13,8 @@ use crate::{
 
 /// How long a log waits for a coordinator before it deletes what it must. Elections and restarts take less.
 const COORDINATOR_PATIENCE: Duration = Duration::from_secs(60);
+/// How long it waits for a damaged partition of `__groups`, which opens again if a read error passes.
+const DAMAGE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A log has at most one at a time.
 pub(super) struct Candidate {
@@ -67,12 +69,23 @@ impl Candidate {
 
     /// Leaves only the records that must go although a coordinator does not answer. Returns whether there are any.
     pub(super) fn narrow(&mut self, is_disk_short: bool) -> bool {
+        let waited = self.waited();
+        self.deletion.end_offset = unasked_end(&self.deletion, waited, is_disk_short);
+        self.deletion.end_offset > self.deletion.start_offset
+    }
+
+    /// Whether the records may go although a partition of `__groups` is damaged.
+    pub(super) fn passes_damage(&mut self) -> bool {
+        self.waited() >= DAMAGE_PATIENCE
+    }
+
+    /// Notes that an answer is missing, and returns for how long that has been so.
+    fn waited(&mut self) -> Duration {
         let term = self.log.raft_group.group().term();
         let earlier = self.unanswered.filter(|(then, _)| *then == term);
         let since = earlier.map_or_else(Instant::now, |(_, since)| since);
         *self.unanswered = Some((term, since));
-        self.deletion.end_offset = unasked_end(&self.deletion, since.elapsed(), is_disk_short);
-        self.deletion.end_offset > self.deletion.start_offset
+        since.elapsed()
     }
 
     /// Returns whether it has deleted records.

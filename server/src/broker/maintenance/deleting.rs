@@ -93,6 +93,8 @@ impl Deleter {
         let count = candidates.len();
         if plan.unreached().is_some() {
             candidates.retain_mut(|it| it.narrow(!self.storage.takes_records()));
+        } else if plan.damaged().is_some() {
+            candidates.retain_mut(Candidate::passes_damage);
         } else {
             candidates.iter_mut().for_each(Candidate::note_answers);
         }

@@ -51,17 +51,27 @@ pub(crate) fn heads(
         });
     match heads {
         Err(error) if error.is_corrupt() => {
-            Ok(vec![unapplied_head(view, place, from).ok_or(error)?])
+            Ok(vec![unapplied_head(view, place, from)?.ok_or(error)?])
         }
         heads => heads,
     }
 }
 
-/// The copy of a head in [`Table::Unapplied`], if there is a sound one.
-fn unapplied_head(view: &dyn Read, place: Place, index: LogIndex) -> Option<EntryHead> {
-    let copy = backend::get(view, Table::Unapplied, &keys::head(place, index)).ok()??;
-    let head = codec::decode_head(place.group(), index, &copy.into()).ok()?;
-    Some(head.into_entry_head())
+/// The copy of a head in [`Table::Unapplied`]. Its failure is not reported as damage: a caller would conclude from that that
+/// the entry has taken no offsets.
+fn unapplied_head(
+    view: &dyn Read,
+    place: Place,
+    index: LogIndex,
+) -> Result<Option<EntryHead>, Error> {
+    let decode = |copy: Vec<u8>| {
+        let head = codec::decode_head(place.group(), index, &copy.into());
+        head.map(Head::into_entry_head)
+            .map_err(|Malformed(_)| corrupt(place, index))
+    };
+    backend::get(view, Table::Unapplied, &keys::head(place, index))
+        .and_then(|copy| copy.map(decode).transpose())
+        .map_err(|error| Error::Unavailable(std::io::Error::other(error).into()))
 }
 
 /// Head of the entry at `index`, if there is one.
