@@ -253,24 +253,30 @@ async fn a_node_that_lost_its_active_volume_in_a_crash_serves_and_gets_its_repli
     let mut cluster = Cluster::start(3).await;
     cluster.create_topic(TOPIC, 1, 3).await;
     settled(&cluster, 0, 3).await;
-    // Then it has written to the partition.
-    lead(&cluster, cluster.ids().await[2]).await;
-    lead(&cluster, 1).await;
-    let produced = ask::produce(cluster.addresses()[0], "a").await;
+    // So large that it goes straight to the volume.
+    let large = "a".repeat(40_000);
+    let produced = ask::produce(cluster.addresses()[0], &large).await;
     produced.expect("produced");
+    // Then it has stored the record, whether it led before or not.
+    for node in [1, cluster.ids().await[2], 1] {
+        lead(&cluster, node).await;
+    }
     cluster[2].kill();
     let active = files::volumes(cluster[2].directory()).pop();
     fs::write(active.expect("it has one"), [7; 10_000]).expect("written");
     cluster[2].start();
     cluster.ready().await;
     let log = cluster[2].log();
-    assert!(log.contains("the volume that was written last is damaged"));
+    assert!(log.contains("a volume is damaged"));
     let produced = ask::produce(cluster.addresses()[2], "b").await;
     assert_eq!(produced.expect("the leader is well"), 1);
     replaced(&cluster, 2).await;
     sound(&cluster, 2).await;
     lead(&cluster, cluster.ids().await[2]).await;
-    assert_eq!(ask::all_values(cluster.addresses()[2], 2).await, ["a", "b"]);
+    assert_eq!(
+        ask::all_values(cluster.addresses()[2], 2).await,
+        [large.as_str(), "b"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -286,7 +292,8 @@ async fn a_node_that_lost_many_replicas_at_once_does_not_pause_between_them() {
         (replicas.filter(|it| is_sound(it)).count() == 3 * PARTITIONS).then_some(())
     };
     eventually("all are sound", async || all_are_sound(&cluster).await).await;
-    cluster[2].kill();
+    // A stop moves all entries to the volumes.
+    assert!(cluster[2].terminate().await.success());
     for volume in files::volumes(cluster[2].directory()) {
         fs::write(volume, [7; 10_000]).expect("written");
     }

@@ -166,8 +166,11 @@ async fn rot_in_the_log_of_a_running_table_costs_nothing() {
     cluster.ready().await;
     flip_after(cluster[0].directory(), MARK.as_bytes());
     logs(&cluster, 0, "was replaced by a snapshot").await;
-    let closed = pages::metric(cluster[0].address(), "kelda_closed_replicas");
-    assert_eq!(closed.await, Some(0.0));
+    let closed = async || pages::metric(cluster[0].address(), "kelda_closed_replicas").await;
+    eventually("it counts as sound", async || {
+        closed().await.filter(|it| *it == 0.0)
+    })
+    .await;
     cluster[0].kill();
     cluster[0].start();
     cluster.ready().await;
