@@ -136,7 +136,7 @@ impl Leaves {
                 match log.1 {
                     _ if *best == value => {}
                     Table::Heads if rank(log.0, at, &value) > rank(log.0, at, best) => {
-                        *best = value
+                        *best = value;
                     }
                     Table::Chunks => ambiguous.push(key),
                     _ => {}

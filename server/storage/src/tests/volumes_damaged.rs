@@ -87,7 +87,7 @@ async fn a_volume_that_is_unreadable_missing_or_foreign_stops_the_start_before_a
 async fn a_read_error_in_the_repair_of_a_volume_stops_the_start() {
     let [killed, _] = killed_and_stopped().await;
     let (name, at) = &find(&killed, &written(BAD)[3])[0];
-    let disk = Disk::new(killed.clone(), None);
+    let disk = Disk::new(killed, None);
     disk.spoil(name, *at as u64..*at as u64 + 1);
     assert!(matches!(refusal_on(&disk), OpenError::Unusable { .. }));
 }

@@ -15,7 +15,7 @@ use crate::backend::redb::Databases;
 use crate::backend::sealed::Sealed;
 use crate::backend::view::View;
 use crate::backend::volumes::VolumeId;
-use crate::backend::wal::{Replay, WAL_FILE, Wal};
+use crate::backend::wal::{Change, Replay, WAL_FILE, Wal};
 use crate::backend::{Backend, Read, Transaction};
 use crate::directory::{Directory, File};
 use crate::findings::{Findings, Problem, Tolerance};
@@ -173,23 +173,18 @@ fn read(
     config: &Config,
     findings: &mut Findings,
 ) -> Result<Found, OpenError> {
+    let only_reads = findings.tolerance == Tolerance::Inspection;
     let marked = CommitMarker::read(&*databases.directory);
     let (mut chosen, ledger) = match mirror::choose(databases, config, findings)? {
         Ok(chosen) => {
             let ledger = chosen.metadata.ledger;
             (chosen, Some(ledger))
         }
-        Err(_) if findings.tolerance == Tolerance::Inspection => {
-            (without_metadata(databases, findings)?, None)
-        }
+        Err(_) if only_reads => (without_metadata(databases, findings)?, None),
         Err(error) => return Err(findings.refusal(METADATA_FILE, error)),
     };
-    let Ledger {
-        commit_sequence,
-        generation,
-        ..
-    } = chosen.metadata.ledger;
-    if marked.generation > generation && findings.tolerance != Tolerance::Inspection {
+    let commit_sequence = chosen.metadata.ledger.commit_sequence;
+    if marked.generation > chosen.metadata.ledger.generation && !only_reads {
         return Err(findings.refusal(
             METADATA_FILE,
             Error::damaged("it is older than the other files"),
@@ -205,12 +200,7 @@ fn read(
     };
     // Without either, nothing says whether this node has voted since the checkpoint.
     let lacks_wal = wal.is_none() || replay.is_foreign || replay.is_cut;
-    if lacks_wal
-        && marked.generation == 0
-        && ledger.is_some()
-        && chosen.format_6.is_none()
-        && findings.tolerance != Tolerance::Inspection
-    {
+    if lacks_wal && marked.generation == 0 && chosen.format_6.is_none() && !only_reads {
         return Err(findings.refusal(WAL_FILE, Error::damaged("nothing shows that it was empty")));
     }
     let transactions = std::mem::take(&mut replay.transactions);
@@ -234,17 +224,8 @@ fn read(
             config,
         )),
     };
-    let mut pending = Pending::default();
+    let mut pending = fill_memtable(&mut view, transactions);
     pending.is_urgent = replay.repaired > 0;
-    for (version, changes) in transactions {
-        pending.count(&changes);
-        let mut transaction = Transaction::after(&view);
-        for (table, key, value) in changes {
-            transaction.set(table, key, value);
-        }
-        transaction.keep();
-        view.version = version;
-    }
     let volumes = check_volumes(&view, databases, journal, findings)?;
     Ok(Found {
         view,
@@ -254,6 +235,20 @@ fn read(
         pending,
         volumes,
     })
+}
+
+fn fill_memtable(view: &mut View, transactions: BTreeMap<u64, Vec<Change>>) -> Pending {
+    let mut pending = Pending::default();
+    for (version, changes) in transactions {
+        pending.count(&changes);
+        let mut transaction = Transaction::after(view);
+        for (table, key, value) in changes {
+            transaction.set(table, key, value);
+        }
+        transaction.keep();
+        view.version = version;
+    }
+    pending
 }
 
 /// Stands an empty database in for a ruined one. Only an inspection does that, whose writes stay in memory.
