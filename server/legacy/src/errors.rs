@@ -127,6 +127,9 @@ fn rename_keys(call: &Call, reason: Old, metadata: &mut Metadata) {
     if reason == Old::NodeInUse {
         rename("partition_count", "partitions");
     }
+    if reason == Old::CorruptData {
+        metadata.retain(|key, _| key == "topic" || key == "partition");
+    }
     if let Some(address) = metadata.get_mut("leader_address") {
         *address = Addresses::of(call).legacy(address);
     }
