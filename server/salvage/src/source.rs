@@ -36,7 +36,9 @@ impl Source {
     /// # Errors
     /// If a node runs there, or none ever did.
     pub fn open(dir: &Path, writers: &Writers, node_name: &str) -> Result<Self, Error> {
-        if lacks_data(dir) {
+        // The first disk may be the one that is lost.
+        let second = writers.more_dirs.first().map(|it| it.join("writer-1"));
+        if lacks_data(dir) && second.is_none_or(|it| lacks_data(&it)) {
             return Err(Error::NoData(dir.to_owned()));
         }
         let remains = Remains::open(dir, writers).map_err(|error| match error {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::backend::{Engine, Start};
 use super::common::format_row;
-use super::directory::{Directory as _, Files, Shadow};
+use super::directory::{Directory as _, Files, Memory, Shadow};
 use super::findings::{Finding, Findings, Tolerance};
 use super::keys::COMMIT_SEQUENCES_KEY;
 use super::open::{LOCK_FILE, Opened};
@@ -18,22 +18,28 @@ const CACHE_BYTES: usize = 16 << 20;
 
 impl Storage {
     /// Opens the storage in `dir`, of format 6 or later. It needs neither the marker nor the labels. No node can start there
-    /// until it is closed. Blocks.
+    /// until it is closed. A writer whose directory is gone counts as one that has lost all its files. Blocks.
     pub fn inspect(dir: &Path, writers: &Writers) -> Result<Storage, OpenError> {
-        let first = inspect_writer(dir)?;
-        let backend = first.1.engine.backend();
-        let ages = backend
-            .read(|view| format_row(view, COMMIT_SEQUENCES_KEY))
-            .unwrap_or_default();
-        let recorded = ages.map_or(1, |ages| ages.len() / size_of::<u64>());
         let last_found = (1..WRITERS_MAX).rfind(|writer| writers.dir_of(dir, *writer).is_dir());
-        let mut all = vec![first];
-        for writer in 1..recorded.max(last_found.unwrap_or_default() + 1) {
-            let path = writers.dir_of(dir, writer);
-            if !path.is_dir() {
+        let mut count = last_found.unwrap_or_default() + 1;
+        let mut all = Vec::new();
+        while all.len() < count {
+            let path = match all.len() {
+                0 => dir.to_owned(),
+                writer => writers.dir_of(dir, writer),
+            };
+            let is_gone = count > 1 && matches!(path.try_exists(), Ok(false));
+            // Directories in the wrong order are no loss.
+            if is_gone && writers.has_anywhere(dir, all.len()) {
                 return Err(OpenError::WriterMissing { path });
             }
-            all.push(inspect_writer(&path)?);
+            let (config, opened) = inspect_writer(&path, is_gone)?;
+            let backend = opened.engine.backend();
+            let ages = backend
+                .read(|view| format_row(view, COMMIT_SEQUENCES_KEY))
+                .unwrap_or_default();
+            count = count.max(ages.map_or(0, |ages| ages.len() / size_of::<u64>()));
+            all.push((config, opened));
         }
         let hooks = Hooks {
             on_fatal: Arc::new(|_| {}),
@@ -50,7 +56,7 @@ impl Storage {
     }
 }
 
-fn inspect_writer(dir: &Path) -> Result<(Config, Opened), OpenError> {
+fn inspect_writer(dir: &Path, is_gone: bool) -> Result<(Config, Opened), OpenError> {
     let config = Config {
         data_dir: Some(dir.to_owned()),
         cache_bytes: CACHE_BYTES,
@@ -65,7 +71,10 @@ fn inspect_writer(dir: &Path) -> Result<(Config, Opened), OpenError> {
     }
     let mut findings = Findings::new(&config);
     findings.tolerance = Tolerance::Inspection;
-    let engine = dry_start(dir, &config, findings)?;
+    let engine = match is_gone {
+        true => Start::check(Arc::new(Memory::default()), &config, findings)?.finish()?,
+        false => dry_start(dir, &config, findings)?,
+    };
     Ok((config, Opened { engine, lock }))
 }
 

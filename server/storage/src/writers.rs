@@ -84,6 +84,12 @@ impl Writers {
         Ok(count)
     }
 
+    /// Whether any of the data directories has the directory of this writer.
+    pub(super) fn has_anywhere(&self, first: &Path, writer: usize) -> bool {
+        let has = |dir: &Path| dir.join(name(writer)).is_dir();
+        has(first) || self.more_dirs.iter().any(|dir| has(dir))
+    }
+
     /// The directory of a writer other than the first.
     pub(super) fn dir_of(&self, first: &Path, writer: usize) -> PathBuf {
         let more = (writer % (1 + self.more_dirs.len())).checked_sub(1);

@@ -191,3 +191,30 @@ async fn a_foreign_volume_is_left_out_even_without_metadata() {
         assert!(first.starts_with("<b"), "{first}");
     }
 }
+
+#[tokio::test]
+async fn a_lost_data_directory_costs_only_the_partitions_of_its_writer() {
+    // The first writer has the catalog and partition 1, and the second has the other two.
+    for (gone, kept, topic, partition) in [("more", 1, "orders", 1), ("data", 0, "salvaged-1", 0)] {
+        let site = Site::empty();
+        drop(workload::run(&site, "data,more").await);
+        fs::remove_dir_all(site.path(gone)).expect("deleted");
+        let report = site.json("storage check --data-dir data,more -o json", DAMAGED);
+        assert_eq!(report["catalog_damaged"], gone == "data");
+        if gone == "more" {
+            assert_eq!(causes(&report), ["unknown_end"]);
+        }
+        let dumped = site.run("storage dump --data-dir data,more", DAMAGED);
+        assert!(dumped.stdout.contains(topic));
+        site.run("storage salvage --data-dir data,more --to saved", DAMAGED);
+        let mut batches = workload::visible(kept);
+        for it in &mut batches {
+            (it.topic, it.partition) = (topic.to_owned(), partition);
+        }
+        let saved = site.serve("saved").await.expect("it starts");
+        assert_eq!(
+            missing_batches(&saved, &batches).await.expect("it serves"),
+            Names::new()
+        );
+    }
+}

@@ -8,8 +8,9 @@ use std::sync::{Arc, Mutex};
 use kelda_types::{CATALOG_GROUP, RaftGroupId, lock::Locked as _};
 use tempfile::TempDir;
 
-use super::support::{append, assert_holds, config, entries, fill, hooks};
-use crate::{Hooks, OpenError, Storage, Writers};
+use super::support::{append, assert_holds, config, entries, fill, hooks, index};
+use crate::salvage::Remains;
+use crate::{Hooks, OpenError, Problem, Storage, Writers};
 
 const GROUPS: u64 = 12;
 
@@ -187,4 +188,36 @@ async fn the_age_counts_all_writers_and_the_newest_notes_count_whoever_wrote_the
         (4, vec![97])
     );
     storage.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_salvage_reads_the_other_writers_when_a_directory_is_gone() {
+    for (gone, lost) in [("b", &[1][..]), ("a/writer-2", &[2]), ("a", &[0, 2])] {
+        let root = TempDir::new().unwrap();
+        let ([a, b], gone) = (written(root.path()).await, root.path().join(gone));
+        let open = |more_dirs| {
+            Remains::open(
+                &a,
+                &Writers {
+                    count: None,
+                    more_dirs,
+                },
+            )
+        };
+        let misplaced = open(vec![root.path().join("other"), b.clone()]);
+        assert!(matches!(misplaced, Err(OpenError::WriterMissing { .. })));
+
+        fs::remove_dir_all(&gone).unwrap();
+        let remains = open(vec![b]).unwrap();
+        let findings = remains.findings();
+        assert!(findings.iter().all(|it| it.path.starts_with(&gone)));
+        assert!(findings.iter().any(|it| it.problem == Problem::Missing));
+        for id in (0..GROUPS).map(RaftGroupId) {
+            let (log, is_kept) = (remains.log(id).unwrap(), !lost.contains(&id.among(3)));
+            assert_eq!(log.end(), is_kept.then_some(index(3)));
+            assert_eq!(log.entry_from(index(0)).unwrap().is_some(), is_kept);
+            assert_eq!(remains.groups().unwrap().contains(&id), is_kept);
+        }
+        assert!(!gone.exists());
+    }
 }
