@@ -4,21 +4,43 @@
 //! the disk is full. But a trim, and the first entry of a new leader, commit only after all entries before them. So it takes those
 //! that no majority can commit without it. They are few, because the leader then accepts no more.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use openraft::{EntryPayload, async_runtime::WatchReceiver as _, raft::AppendEntriesRequest};
 
 use super::{Groups, TypeConfig, leadership::elections::has_majority, quiet::seat::Seat};
 use crate::{
     storage::Status,
-    types::{CATALOG_GROUP, NodeId},
+    types::{CATALOG_GROUP, NodeId, lock::Locked as _},
 };
 
-/// A full disk takes no further entries for a majority after this part of the floor, or so many bytes: its reserve is small.
+/// A full disk always takes entries for a majority up to this part of the floor, or so many bytes: small ones need no free space.
 const OVERDRAFT_PART: u64 = 32;
 const OVERDRAFT_BYTES_MAX: u64 = 8 << 20;
+/// Beyond that, it keeps this part of its room for the deletion itself.
+const KEPT_PART: u64 = 4;
 /// A replica that catches up for a majority leaves this part of the floor free.
 const FLOOR_PART: u64 = 4;
+
+/// The entries that a disk has taken since it is full. They are counted, since its room shows them only after their write.
+#[derive(Debug, Default)]
+pub(super) struct Overdraft {
+    taken_bytes: u64,
+    /// The most room that the disk has had in that time.
+    room_bytes: u64,
+}
+
+impl Overdraft {
+    /// Counts so many more bytes, if a disk with this room may take them.
+    fn take(&mut self, bytes: u64, room_bytes: u64, floor_bytes: u64) -> bool {
+        self.room_bytes = self.room_bytes.max(room_bytes);
+        let left = room_bytes.min(self.room_bytes.saturating_sub(self.taken_bytes));
+        let takes = self.taken_bytes <= (floor_bytes / OVERDRAFT_PART).min(OVERDRAFT_BYTES_MAX)
+            || bytes + self.room_bytes / KEPT_PART <= left;
+        if takes {
+            self.taken_bytes += bytes;
+        }
+        takes
+    }
+}
 
 impl Groups {
     /// The state of this node's disk, if its last space is kept for votes, trims and deletions.
@@ -53,7 +75,7 @@ impl Groups {
         };
         let is_full = self.is_full();
         if !is_full {
-            self.overdraft_bytes.store(0, Relaxed);
+            *self.overdraft.locked() = Overdraft::default();
         }
         let has_room = !is_full && (status.replicable() || seat.partition.is_none());
         let takes = has_room || self.takes_without_room(seat, append, &status);
@@ -101,8 +123,8 @@ impl Groups {
         }
         let is_full = self.is_full();
         if last >= append.leader_commit.map(|id| id.index) {
-            let bytes_max = (status.floor_bytes / OVERDRAFT_PART).min(OVERDRAFT_BYTES_MAX);
-            return !is_full || self.overdraft_bytes.fetch_add(bytes, Relaxed) <= bytes_max;
+            let (room, floor) = (self.storage.room_bytes(), status.floor_bytes);
+            return !is_full || self.overdraft.locked().take(bytes, room, floor);
         }
         // It may lack gigabytes. A majority has them, and takes the rest, unless some of it is silent.
         !is_full
@@ -123,4 +145,27 @@ fn bytes_after(seat: &Seat, append: &AppendEntriesRequest<TypeConfig>, last: Opt
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,
     });
     bytes.sum::<usize>() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_takes_entries_for_a_majority_until_a_quarter_of_its_room_is_left() {
+        // The room shrinks with each write, or not yet, or faster because another program writes.
+        for (shrinks_by, expected) in [(1, 24), (0, 24), (2, 12)] {
+            let mut overdraft = Overdraft::default();
+            let rooms = (0..32).map(|taken: u64| (32 - taken * shrinks_by) << 20);
+            let taken = rooms.take_while(|room| overdraft.take(1 << 20, *room, 1 << 30));
+            assert_eq!(taken.count(), expected);
+        }
+    }
+
+    #[test]
+    fn a_refused_append_does_not_count() {
+        let mut overdraft = Overdraft::default();
+        let taken = [10, 20, 10].map(|mib: u64| overdraft.take(mib << 20, 32 << 20, 1 << 30));
+        assert_eq!(taken, [true, false, true]);
+    }
 }

@@ -165,6 +165,12 @@ impl Storage {
             .any(|handle| handle.shared.backend.is_full())
     }
 
+    /// Bytes that every writer can still store after its next checkpoint, reserves included. Blocks for a moment.
+    pub fn room_bytes(&self) -> u64 {
+        let each = self.handles.iter().map(|it| it.shared.backend.room_bytes());
+        each.min().unwrap_or_default()
+    }
+
     /// Whether the last check found the disk below its floor.
     pub fn is_short(&self) -> watch::Receiver<bool> {
         self.free_space.short.subscribe()

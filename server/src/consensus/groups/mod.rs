@@ -8,7 +8,7 @@ pub(super) mod life;
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -44,7 +44,7 @@ pub struct Groups {
     runtimes: Arc<[Handle]>,
     purge_reads: Arc<Semaphore>,
     /// Bytes that majorities have needed this disk to take since it is full: see `room.rs`.
-    pub(super) overdraft_bytes: Arc<AtomicU64>,
+    pub(super) overdraft: Arc<Mutex<super::room::Overdraft>>,
     beat: Beat,
     /// Whether those who look after the groups do so also while all of them sleep.
     look_while_asleep: bool,
@@ -68,7 +68,7 @@ impl Groups {
             },
             runtimes: Arc::new([Handle::current()]),
             purge_reads: Arc::new(Semaphore::new(purge::READS_AT_ONCE)),
-            overdraft_bytes: Arc::default(),
+            overdraft: Arc::default(),
             beat: Beat::begin(),
             look_while_asleep: false,
         }

@@ -169,6 +169,15 @@ impl Backend {
         self.databases.reserve.is_used_up_by(checkpoint_bytes)
     }
 
+    /// See [`Storage::room_bytes`](super::Storage::room_bytes).
+    pub(super) fn room_bytes(&self) -> u64 {
+        let checkpoint_bytes = self.checkpoint_bytes.load(Ordering::Acquire);
+        self.databases
+            .reserve
+            .room()
+            .saturating_sub(checkpoint_bytes)
+    }
+
     /// Lets writes fail that wait for disk space, now or later.
     pub(super) fn stop_waiting(&self) {
         self.databases.reserve.forbid_waiting();

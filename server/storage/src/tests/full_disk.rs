@@ -122,6 +122,7 @@ async fn exhausted() -> (Disk, Storage) {
 async fn a_start_votes_and_a_deletion_need_no_space_at_all() {
     let (disk, storage) = exhausted().await;
     assert!(storage.is_full());
+    assert_eq!(storage.room_bytes(), 0);
     // More than make a checkpoint due.
     for _ in 0..5 {
         in_time(storage.group(JUNK).save_vote(Bytes::new()))
@@ -136,6 +137,7 @@ async fn a_start_votes_and_a_deletion_need_no_space_at_all() {
     disk.leave_free(CAPACITY);
     fill(&storage.group(KEPT), &kept(0..1)).await;
     assert!(!storage.is_full());
+    assert!(storage.room_bytes() > disk.free_bytes().unwrap());
     assert_eq!(
         [RESERVE_FILE, SPARE_FILE].map(|name| disk.size(name).unwrap()),
         [3 << 19; 2]
