@@ -14,10 +14,10 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 
 use super::progress::Progress;
 use super::{Job, Step};
-use crate::backend::METADATA_FILE;
+use crate::backend::{METADATA_FILE, wal_bytes};
 use crate::keys::Place;
 use crate::marker::{MARKER_FILE, remove};
-use crate::open::{check_magic, lock};
+use crate::open::{check_magic, fitted_to_disk, lock};
 use crate::reserve::free_bytes;
 use crate::writers::LABEL_FILE;
 use crate::{Applied, Config, Error, Hooks, OpenError, RaftGroupState, RaftGroupStore, Storage};
@@ -41,7 +41,7 @@ const _: () = assert!(
 const GROUPS_AT_ONCE: usize = 16;
 /// Room for copied pages of the active volume, at most.
 const WORKING_BYTES_MAX: u64 = 64 << 20;
-/// Room for the files that even an empty storage has.
+/// Room for the files that even an empty storage has, without the write-ahead log.
 const EMPTY_BYTES: u64 = 8 << 20;
 
 async fn build(job: Job) -> Result<(), OpenError> {
@@ -59,7 +59,8 @@ async fn build(job: Job) -> Result<(), OpenError> {
         path: path.clone(),
         source,
     })?;
-    check_room(&path, old.data_bytes, free)?;
+    let fitted = fitted_to_disk(&job.config, &path);
+    check_room(&path, &fitted, old.data_bytes, free)?;
     let config = Config {
         data_dir: Some(job.staging),
         free_floor_bytes: 0,
@@ -91,9 +92,17 @@ fn failure(dir: &Path, detail: String) -> OpenError {
     }
 }
 
-fn check_room(dir: &Path, data_bytes: u64, free_bytes: u64) -> Result<(), OpenError> {
-    let needed_bytes =
-        data_bytes + data_bytes / 8 + data_bytes.min(WORKING_BYTES_MAX) + EMPTY_BYTES;
+fn check_room(
+    dir: &Path,
+    config: &Config,
+    data_bytes: u64,
+    free_bytes: u64,
+) -> Result<(), OpenError> {
+    let needed_bytes = data_bytes
+        + data_bytes / 8
+        + data_bytes.min(WORKING_BYTES_MAX)
+        + EMPTY_BYTES
+        + wal_bytes(config);
     if needed_bytes <= free_bytes {
         return Ok(());
     }
@@ -249,10 +258,15 @@ mod tests {
 
     #[test]
     fn the_copy_needs_somewhat_more_room_than_the_data() {
-        let fits = |data: u64, free: u64| check_room(Path::new("data"), data << 20, free << 20);
-        assert!(fits(0, 8).is_ok() && fits(0, 7).is_err());
-        assert!(fits(8000, 9072).is_ok());
-        let refusal = fits(8000, 9071).unwrap_err().to_string();
-        assert!(refusal.contains("needs 9072 MiB of free disk space, but 9071 MiB are free"));
+        let config = Config {
+            volume_bytes: 256 << 20,
+            ..Config::in_memory()
+        };
+        let fits =
+            |data: u64, free: u64| check_room(Path::new("data"), &config, data << 20, free << 20);
+        assert!(fits(0, 16).is_ok() && fits(0, 15).is_err());
+        assert!(fits(8000, 9080).is_ok());
+        let refusal = fits(8000, 9079).unwrap_err().to_string();
+        assert!(refusal.contains("needs 9080 MiB of free disk space, but 9079 MiB are free"));
     }
 }
