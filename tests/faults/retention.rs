@@ -176,10 +176,15 @@ async fn retention_passes_a_damaged_partition_of_consumer_groups() {
         .expect("committed");
     node.node.shutdown().await;
     damage_head(directory.path(), b"marked-readers");
+    let began = std::time::Instant::now();
     let node = TestNode::start(eager(directory.path())).await;
     let refused = queue::commit(&node.channel, "marked-readers", &[1]).await;
     assert_eq!(refused.expect_err("damaged").code(), tonic::Code::DataLoss);
     retain(&node.channel, by_size(1500), 1).await;
+    assert!(
+        began.elapsed().as_secs() >= 5,
+        "a read error had no time to pass"
+    );
     node.node.shutdown().await;
 }
 

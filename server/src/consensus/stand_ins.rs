@@ -258,3 +258,37 @@ fn filler(length: u32) -> Part {
         bytes,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        storage::{Config, Error, Hooks, Storage},
+        types::RaftGroupId,
+    };
+
+    #[tokio::test]
+    async fn an_unapplied_entry_is_not_given_up_for_a_read_error() {
+        let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
+        let stand_ins = StandIns {
+            store: storage.group(RaftGroupId(1)),
+            inbox: Inbox::default(),
+            node: NodeId(1),
+            has_records: true,
+            unapplied: 3..4,
+            state: Mutex::default(),
+        };
+        let last = EntryId {
+            term: 1,
+            leader: NodeId(1),
+            index: LogIndex(3),
+        };
+        for (damage, is_given_up) in [
+            (Error::Damaged("a page".into()), true),
+            (Error::Read(io::Error::other("it may pass").into()), false),
+        ] {
+            let stand_in = stand_ins.for_this_replica(3, last, &damage).await.unwrap();
+            assert_eq!(stand_in.is_some(), is_given_up, "{damage}");
+        }
+    }
+}

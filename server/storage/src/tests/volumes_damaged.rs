@@ -320,3 +320,20 @@ async fn a_read_error_in_a_volume_without_a_tree_costs_nothing_once_it_has_passe
     disk.spoil(SECOND, 0..0);
     assert_holds(&group, &written(BAD)).await;
 }
+
+#[tokio::test]
+async fn a_read_error_in_both_heads_of_an_unapplied_entry_is_not_taken_for_damage() {
+    let disk = Disk::default();
+    let storage = open_on(&disk, VOLUME_BYTES);
+    append(&storage.group(BAD), written(BAD)).await.unwrap();
+    storage.close().await.unwrap();
+    let storage = open_on(&disk, VOLUME_BYTES);
+    storage.reclaimed().await;
+    let (bad, files) = (storage.group(BAD), disk.after_kill());
+    files.keys().for_each(|name| disk.spoil(name, 0..u64::MAX));
+    let error = bad.read_heads(index(0), END, 1).await.unwrap_err();
+    assert!(!error.is_corrupt(), "{error}");
+    files.keys().for_each(|name| disk.spoil(name, 0..0));
+    let heads = bad.read_heads(index(0), END, 1).await.unwrap();
+    assert_eq!(heads[0].id, written(BAD)[0].id);
+}

@@ -67,3 +67,24 @@ fn retention_passes_damage_that_a_queue_waits_for() {
     assert_eq!(rig.group.counts().skipped, VERY_MANY);
     assert_eq!(rig.throttles(), []);
 }
+
+#[test]
+fn a_queue_forgets_the_damage_of_records_that_it_reads_after_all() {
+    let mut rig = queue_of(1);
+    rig.group.note_damage(partition(0), 1..3);
+    assert_eq!(rig.throttles(), [ThrottleReason::Damaged]);
+    rig.feed(Found::default(), 2);
+    assert_eq!(rig.throttles(), []);
+}
+
+#[test]
+fn a_queue_forgets_the_damage_of_a_record_that_a_member_has_worked_on() {
+    use SettleAction::{Nack, Reject, Release};
+    for (action, stays) in [(Nack, false), (Reject, false), (Release, true)] {
+        let mut rig = queue_of(1);
+        let message = settle(vec![settlement(rig.receive(1).id, action)]);
+        rig.group.note_damage(partition(0), 0..1);
+        rig.submit(None, message).unwrap();
+        assert_eq!(rig.throttles().contains(&ThrottleReason::Damaged), stays);
+    }
+}
