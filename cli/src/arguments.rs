@@ -138,9 +138,9 @@ impl Arguments {
     }
 }
 
-/// What is wrong if a broker is given an option of those who talk to one.
+/// What is wrong if a command that connects to no broker is given an option for that.
 fn option_without_use(matches: &ArgMatches) -> Option<String> {
-    let (command @ ("serve" | "dev"), _) = matches.subcommand()? else {
+    let (command @ ("serve" | "dev" | "storage"), _) = matches.subcommand()? else {
         return None;
     };
     let options = ClientOptions::augment_args(clap::Command::new("kelda"));
@@ -149,8 +149,12 @@ fn option_without_use(matches: &ArgMatches) -> Option<String> {
         .get_arguments()
         .filter(|it| is_given(it.get_id().as_str()));
     let option = given.next()?.get_long()?;
+    let instead = match command {
+        "storage" => "reads local files: see --data-dir",
+        _ => "runs one: see --address, --port and --seeds",
+    };
     Some(format!(
-        "--{option} is for commands that connect to a broker, but {command} runs one: see --address, --port and --seeds"
+        "--{option} is for commands that connect to a broker, but {command} {instead}"
     ))
 }
 

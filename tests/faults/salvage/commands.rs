@@ -227,6 +227,7 @@ async fn a_running_node_a_used_target_and_wrong_names_are_refused() {
     );
     refused("storage check --data-dir saved", 1, "no data");
     refused("storage check --data-dir nowhere", 1, "no data");
+    refused(&format!("--server 127.0.0.1:1 {CHECK}"), 2, "local files");
     refused(&format!("{DUMP} other"), 4, "other");
     refused(&format!("{DUMP} orders -p 3"), 4, "partition 3");
     assert_eq!(fs::read_dir(site.path("saved")).expect("listed").count(), 1);
