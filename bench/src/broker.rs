@@ -62,7 +62,16 @@ impl Broker {
 
     /// Starts a broker and waits until it listens.
     pub(crate) fn start(workspace: &Workspace, directory: &Path) -> Result<Self> {
-        let mut broker = Self::spawn(workspace, directory)?;
+        Self::start_with(workspace, directory, &[])
+    }
+
+    /// The same with more variables.
+    pub(crate) fn start_with(
+        workspace: &Workspace,
+        directory: &Path,
+        environment: &[(&str, String)],
+    ) -> Result<Self> {
+        let mut broker = Self::spawn_with(workspace, directory, environment)?;
         broker.wait_until_listening()?;
         Ok(broker)
     }

@@ -35,7 +35,9 @@ const BATCHES: [(usize, f64); 2] = [(64 * KIB, 1.5), (MIB, 1.4)];
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     let directory = plan.workspace.directory()?;
     let data = directory.path().join("data");
-    let broker = Broker::start(&plan.workspace, directory.path())?;
+    // The scrub would take the holes for damage. A restarted node is killed before its scrub begins.
+    let no_scrub = [("KELDA_SCRUB_BYTES_PER_SECOND", "0".to_owned())];
+    let broker = Broker::start_with(&plan.workspace, directory.path(), &no_scrub)?;
     broker.client(&plan.workspace).create_topic(TOPIC)?;
     let (mut stored, mut all, mut measures) = (0, Vec::new(), Vec::new());
     for gib in &plan.stored_gib {

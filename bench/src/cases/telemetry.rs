@@ -89,8 +89,7 @@ impl Bench<'_> {
         };
         let workspace = &self.plan.workspace;
         let directory = workspace.directory()?;
-        let mut broker = Broker::spawn_with(workspace, directory.path(), &environment)?;
-        broker.wait_until_listening()?;
+        let broker = Broker::start_with(workspace, directory.path(), &environment)?;
         broker.client(workspace).create_topic(TOPIC)?;
         Ok((directory, broker))
     }

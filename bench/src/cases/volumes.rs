@@ -37,8 +37,7 @@ fn cold_reads(plan: &Plan) -> Result<Measure> {
     let stored = |volume_bytes: &str| {
         let directory = plan.workspace.directory()?;
         let environment = [("KELDA_VOLUME_BYTES", volume_bytes.to_owned())];
-        let mut broker = Broker::spawn_with(&plan.workspace, directory.path(), &environment)?;
-        broker.wait_until_listening()?;
+        let broker = Broker::start_with(&plan.workspace, directory.path(), &environment)?;
         broker.client(&plan.workspace).create_topic("stored")?;
         restart::fill(plan, &broker, READ_BYTES)?;
         anyhow::Ok((broker, directory))
@@ -87,8 +86,7 @@ fn deletion(plan: &Plan) -> Result<Vec<Measure>> {
 fn mixed_retention(plan: &Plan) -> Result<Vec<Measure>> {
     let directory = plan.workspace.directory()?;
     let environment = [("KELDA_RETENTION_INTERVAL", "1s".to_owned())];
-    let mut broker = Broker::spawn_with(&plan.workspace, directory.path(), &environment)?;
-    broker.wait_until_listening()?;
+    let broker = Broker::start_with(&plan.workspace, directory.path(), &environment)?;
     let client = broker.client(&plan.workspace);
     for (topic, kept, _) in MIXED {
         client.create_retained(topic, kept)?;

@@ -30,8 +30,7 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
 fn rates(plan: &Plan, writers: u32) -> Result<[f64; 2]> {
     let directory = plan.workspace.directory()?;
     let environment = [("KELDA_STORAGE_WRITERS", writers.to_string())];
-    let mut broker = Broker::spawn_with(&plan.workspace, directory.path(), &environment)?;
-    broker.wait_until_listening()?;
+    let broker = Broker::start_with(&plan.workspace, directory.path(), &environment)?;
     let client = broker.client(&plan.workspace);
     client.create_placed("spread", PARTITIONS, 1)?;
     let batches = batch_options(64 * KIB);

@@ -50,8 +50,7 @@ impl Rig {
         let directory = plan.workspace.directory()?;
         let (addresses, nodes) = if size == 1 {
             let variables = [("KELDA_STREAMS_MAX", STREAMS_MAX.to_owned())];
-            let mut broker = Broker::spawn_with(&plan.workspace, directory.path(), &variables)?;
-            broker.wait_until_listening()?;
+            let broker = Broker::start_with(&plan.workspace, directory.path(), &variables)?;
             (vec![broker.address()], Nodes::One(broker))
         } else {
             let options = ["--streams-max", STREAMS_MAX, "--rebalance-interval", "1h"];
