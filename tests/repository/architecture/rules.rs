@@ -4,7 +4,7 @@ use super::source::{Source, Violation};
 use super::tokens::Token;
 
 /// Our Rust sources that ship.
-const SHIPPED: [&str; 4] = ["server/", "cli/", "clients/", "proto/"];
+const SHIPPED: [&str; 5] = ["server/", "backup/", "cli/", "clients/", "proto/"];
 
 /// The sources of the server's crates.
 const SERVER: [&str; 5] = [
