@@ -11,6 +11,7 @@ use memberlist::{
     tokio::TokioRuntime,
     transport::Connection,
 };
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
     net::{
@@ -103,6 +104,8 @@ impl StreamLayer for Tcp {
 
     async fn bind(&self, address: SocketAddr) -> io::Result<Incoming> {
         let inner = TcpListener::bind(address).await?;
+        // The system lowers this backlog to its own limit.
+        SockRef::from(&inner).listen(i32::MAX)?;
         let address = inner.local_addr()?;
         Ok(Incoming {
             inner,

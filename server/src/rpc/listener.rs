@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use socket2::SockRef;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc,
@@ -73,6 +74,8 @@ impl Listener {
     pub fn bind(address: SocketAddr, flag: &'static str) -> Result<Self, BindError> {
         let listen = || {
             let inner = std::net::TcpListener::bind(address)?;
+            // The system lowers this to its own limit. With the 128 of std, clients that reconnect together wait for seconds.
+            SockRef::from(&inner).listen(i32::MAX)?;
             inner.set_nonblocking(true)?;
             let address = inner.local_addr()?;
             Ok(Self {
