@@ -51,6 +51,16 @@ impl Config {
             self.cluster_port != 0 || self.seeds.is_empty(),
             "--seeds needs a --cluster-port other than 0",
         );
+        require(
+            self.cluster_port != 0 || self.advertise_cluster_address.is_none(),
+            "--advertise-cluster-address needs a --cluster-port other than 0",
+        );
+        require(
+            self.advertised_to_nodes()
+                .port
+                .is_none_or(|port| port <= CLUSTER_PORT_MAX),
+            "the port of --advertise-cluster-address must be at most 64535: calls between nodes use the port + 1000",
+        );
         for seed in &self.seeds {
             require(
                 peer_address(seed).is_some(),

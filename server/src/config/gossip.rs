@@ -32,10 +32,11 @@ impl Config {
             })?,
             None => Vec::new(),
         };
+        let port = self.advertised_to_nodes().port.unwrap_or(self.cluster_port);
         Ok(membership::Config {
             name: self.node_id.clone(),
             bind: SocketAddr::new(self.address, self.cluster_port),
-            advertise: Some(SocketAddr::new(ip, self.cluster_port)),
+            advertise: Some(SocketAddr::new(ip, port)),
             cluster_id: self.cluster_id.clone(),
             seeds: self.seeds.iter().map(ToString::to_string).collect(),
             gossip_interval: self.gossip_interval,

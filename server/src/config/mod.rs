@@ -3,6 +3,7 @@
 //! It is also the one place that reads each kind of value, for the broker and for every command. Start at `sources` for the
 //! sum of the settings, and at `argument` for the kinds of values.
 
+mod advertised;
 pub mod argument;
 mod check;
 mod directories;
@@ -31,7 +32,12 @@ use clap::{
     builder::{BoolishValueParser, OsStringValueParser, TypedValueParser as _},
 };
 
-pub use self::{environment::unknown_variables, flags::Flags, sources::Loaded};
+pub use self::{
+    advertised::{Advertised, InvalidAdvertised},
+    environment::unknown_variables,
+    flags::Flags,
+    sources::Loaded,
+};
 
 use crate::{
     broker, middleware, storage,
@@ -53,7 +59,7 @@ pub struct Config {
     /// Name of the node; its data directory is bound to this name
     #[arg(long, value_name = "NAME", default_value = "node1")]
     pub node_id: String,
-    /// Address to listen on and advertise to clients; any other than loopback needs --insecure, since there is no TLS yet
+    /// Address to listen on; any other than loopback needs --insecure, since there is no TLS yet
     #[arg(long, value_name = "IP", value_parser = network::ip, default_value = "127.0.0.1")]
     pub address: IpAddr,
     /// Port for gRPC, gRPC-Web and HTTP; 0: any free port
@@ -67,6 +73,16 @@ pub struct Config {
     /// Port for gossip; calls between nodes use this port + 1000; 0, the default of dev: the node runs alone
     #[arg(long, value_name = "PORT", default_value = "0")]
     pub cluster_port: u16,
+    /// Address at which clients reach the node, as host:port, host or :port; by default --address and --port
+    ///
+    /// For NAT and published ports of containers. The host may be a name. See docs/cluster.md.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub advertise_address: Option<Advertised>,
+    /// Address at which other nodes reach --cluster-port, in the same forms; by default the host of --advertise-address
+    ///
+    /// The advertised port + 1000 must lead to --cluster-port + 1000.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub advertise_cluster_address: Option<Advertised>,
     /// Nodes through which to join a cluster, as host:cluster-port, separated by commas
     ///
     /// Needed only until the node has joined: after that its data directory knows the other nodes.
@@ -118,8 +134,8 @@ pub struct Config {
     pub allowed_origins: Vec<String>,
     /// Host names by which browsers and monitoring may call the node, separated by commas; .example.com: all subdomains
     ///
-    /// IP addresses, localhost, --node-id and the host name of the machine are always allowed. gRPC clients may use any
-    /// name.
+    /// IP addresses, localhost, --node-id, --advertise-address and the host name of the machine are always allowed. gRPC
+    /// clients may use any name.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub allowed_hosts: Vec<String>,
     /// Log level: off, error, warn, info or debug; or a list with levels of single parts, such as info,storage=debug
@@ -386,7 +402,8 @@ impl Config {
         let hosts = self
             .allowed_hosts
             .iter()
-            .map(|host| host.to_ascii_lowercase());
+            .map(|host| host.to_ascii_lowercase())
+            .chain(self.advertised_to_clients().host);
         middleware::BrowserConfig {
             // All of them are headers, or `check` would have refused them.
             allowed_origins: self

@@ -88,8 +88,8 @@ impl Announcement {
     fn texts(&self) -> [(&'static str, &str); 5] {
         [
             ("--cluster-id", &self.cluster_id),
-            ("--address", &self.client_address),
-            ("the address of --cluster-port", &self.peer_address),
+            ("--advertise-address", &self.client_address),
+            ("--advertise-cluster-address", &self.peer_address),
             ("--rack", &self.rack),
             ("the version", &self.version),
         ]

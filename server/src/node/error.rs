@@ -17,6 +17,16 @@ pub enum StartError {
     /// The port.
     #[error(transparent)]
     Bind(#[from] rpc::BindError),
+    /// The name that the node advertises to other nodes.
+    #[error(
+        "cannot resolve the advertised address {address}: {source}: set --advertise-cluster-address to an IP address, or to a name that this machine knows"
+    )]
+    Unresolved {
+        /// As host:port.
+        address: String,
+        /// Why.
+        source: io::Error,
+    },
     /// Gossip.
     #[error(transparent)]
     Gossip(#[from] membership::StartError),

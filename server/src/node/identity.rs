@@ -7,7 +7,7 @@ use kelda_proto::internal::v1::{
     catalog_command::{Command, FoundCluster, RaiseProtocol, RegisterNode},
 };
 
-use super::{StartError, bootstrap::Bootstrap, gossip::Gossip};
+use super::{StartError, bootstrap::Bootstrap, gossip::Gossip, reach};
 use crate::{
     config::{Config, peer_address},
     consensus::{CatalogGroup, ChangeError},
@@ -245,10 +245,7 @@ async fn ask_seed(
         .ok_or_else(|| "has too high a port: calls between nodes use the port + 1000".to_owned())?;
     let address = address.to_string();
     // All nodes may have the same seeds. It would wait for itself.
-    let lookup = tokio::time::timeout(SEED_TIMEOUT, tokio::net::lookup_host(&address)).await;
-    if let Ok(Ok(mut found)) = lookup
-        && found.any(|at| at.to_string() == own)
-    {
+    if reach::is_same(&address, own).await {
         return Err(
             "is this node itself: to found a cluster, leave out --seeds or use --bootstrap-expect"
                 .to_owned(),

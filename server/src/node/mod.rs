@@ -9,16 +9,13 @@ mod identity;
 mod reach;
 mod standing;
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use gossip::Gossip;
 use identity::Identity;
 use kelda_proto::internal::v1::catalog_command::RegisterNode;
+use reach::Reach;
 use standing::Standing;
 use tokio::{sync::watch, task::JoinSet};
 
@@ -92,6 +89,7 @@ impl Node {
         let bind = |port: Option<u16>, flag| port.map(|it| rpc::Listener::bind(address(it), flag));
         let peer_listener = bind(config.raft_port(), "--cluster-port").transpose()?;
         let legacy_listener = bind(config.legacy_port, "--legacy-port").transpose()?;
+        let reach = Reach::find(&config, listener.address().port()).await?;
         let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
@@ -99,12 +97,11 @@ impl Node {
         let roll = Roll::new(gossip::start_number()?);
         let storage = open_storage(&config, &metrics, &roll).await?;
         standing::begin(&config, &storage).await;
-        let ip = reach::address(&config).await;
-        let this = describe(&config, ip, &listener, peer_listener.as_ref());
+        let this = describe(&config, &reach);
         let others = watch::Sender::default();
         let gossip = Gossip::start(
             &config,
-            ip,
+            reach.gossip,
             &this,
             marker.as_ref(),
             &metrics,
@@ -146,7 +143,7 @@ impl Node {
         started
     }
 
-    /// Where clients reach the node.
+    /// Where the node listens for clients.
     pub fn address(&self) -> SocketAddr {
         self.server.address()
     }
@@ -417,20 +414,14 @@ impl Start {
     }
 }
 
-/// What the catalog is to know of this node, which others reach at `ip`.
-fn describe(
-    config: &Config,
-    ip: IpAddr,
-    listener: &rpc::Listener,
-    peer_listener: Option<&rpc::Listener>,
-) -> RegisterNode {
-    let at = |it: &rpc::Listener| SocketAddr::new(ip, it.address().port()).to_string();
+/// What the catalog is to know of this node.
+fn describe(config: &Config, reach: &Reach) -> RegisterNode {
     RegisterNode {
         id: 0,
         name: config.node_id.clone(),
-        address: at(listener),
+        address: reach.client.clone(),
         version: VERSION.to_owned(),
-        peer_address: peer_listener.map_or_else(String::new, at),
+        peer_address: reach.peer.clone(),
         rack: config.rack.clone(),
         token: String::new(),
         protocol: PROTOCOL,

@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use clap::{Args, value_parser};
-use kelda_server::{config::Config, node::Node, types::Address};
+use kelda_server::{
+    config::{Advertised, Config},
+    node::Node,
+    types::Address,
+};
 
 use super::{directory, flags::Flags, run::run};
 use crate::{
@@ -19,8 +23,8 @@ const DEFAULT_SERVER: &str = "127.0.0.1:8080";
 /// Run a broker for development: like serve, but alone by default, and prints commands to try
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// Number of nodes to run in this process, as a cluster; they use consecutive ports from --port, --legacy-port
-    /// and --cluster-port, and subdirectories of --data-dir
+    /// Number of nodes to run in this process, as a cluster; they use consecutive ports from --port, --legacy-port,
+    /// --cluster-port and the advertised ports, and subdirectories of --data-dir
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
     #[command(flatten)]
@@ -62,7 +66,7 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
     let behind = |port: u16, number: u16| {
         let next = port.checked_add(number);
         next.ok_or_else(|| {
-            refuse("--nodes needs more ports: lower --port, --legacy-port or --cluster-port")
+            refuse("--nodes needs more ports: lower --port, --legacy-port, --cluster-port or the advertised ports")
         })
     };
     let mut cluster_ports = Vec::new();
@@ -81,7 +85,14 @@ fn cluster(config: &Config, count: u16) -> Result<Vec<Config>, Failure> {
             0 => Ok(0),
             port => behind(port, number),
         };
+        let advertised = |first: Advertised| {
+            let port = first.port.map(|port| behind(port, number)).transpose();
+            port.map(|port| Advertised { port, ..first })
+        };
+        let (to_clients, to_nodes) = (&config.advertise_address, &config.advertise_cluster_address);
         let node = Config {
+            advertise_address: to_clients.clone().map(advertised).transpose()?,
+            advertise_cluster_address: to_nodes.clone().map(advertised).transpose()?,
             port: client_port(config.port)?,
             legacy_port: config.legacy_port.map(client_port).transpose()?,
             cluster_port,

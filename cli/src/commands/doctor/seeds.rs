@@ -58,7 +58,14 @@ pub(super) async fn check(config: &Config, timeout: Duration) -> Vec<Finding> {
 async fn reach(seed: &Address, config: &Config, timeout: Duration) -> Result<Seed, String> {
     let found = within(timeout, lookup_host(seed.to_string())).await;
     let mut found = found.map_err(|error| format!("cannot resolve seed {seed}: {error}"))?;
-    if found.any(|it| is_own(it, config)) {
+    let listener = SocketAddr::new(config.address, config.cluster_port);
+    let advertised = within(
+        timeout,
+        lookup_host(config.advertised_to_nodes().or(listener)),
+    )
+    .await;
+    let advertised = Vec::from_iter(advertised.into_iter().flatten());
+    if found.any(|it| is_own(it, config) || advertised.contains(&it)) {
         return Ok(Seed::ThisNode);
     }
     for address in [seed.clone()].into_iter().chain(peer_address(seed)) {

@@ -68,6 +68,7 @@ fn a_setting_has_one_name_and_one_value_wherever_it_is_written() {
             ("gossip-packet-bytes", _) => "2KB",
             ("address", _) => "127.0.0.2",
             ("cluster-port" | "gossip-key-file" | "seeds" | "bootstrap-expect", _) => continue,
+            ("advertise-cluster-address", _) => continue,
             ("quotas", _) => "node:requests=5,topic/a:bytes-in=1KiB",
             ("peer-messages-per-second", _) => "700",
             (_, "SIZE") => "1023MiB",
