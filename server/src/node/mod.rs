@@ -8,6 +8,7 @@ mod gossip;
 mod identity;
 mod reach;
 mod standing;
+mod stopping;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -179,33 +180,6 @@ impl Node {
                 // The node has ended.
                 None => std::future::pending().await,
             }
-        }
-    }
-
-    /// Stops taking calls, lets those under way end for a while, and closes the storage. What was acknowledged is
-    /// durable before this is called; nothing depends on its being called.
-    pub async fn shutdown(mut self) {
-        self.broker.hand_over().await;
-        self.broker.stop_taking_calls();
-        // Once it leads nothing more, so that nobody looks for leaders that it is about to hand over.
-        let (finished, ()) =
-            tokio::join!(self.server.shutdown(self.stop_timeout), self.gossip.leave());
-        if !finished {
-            tracing::warn!("some calls did not finish within --stop-timeout and were cut off");
-        }
-        // It may have been given a lead meanwhile.
-        self.broker.hand_over().await;
-        self.tasks.shutdown().await;
-        drop(self.following);
-        self.broker.stop().await;
-        if let Some(server) = self.peer_server {
-            server.shutdown(Duration::ZERO).await;
-        }
-        if let Err(error) = self.storage.close().await {
-            tracing::error!(%error, "storage did not close cleanly");
-        }
-        if let Some(export) = self.threads.export.take() {
-            export.end().await;
         }
     }
 }

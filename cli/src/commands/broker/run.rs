@@ -24,7 +24,7 @@ use crate::{
 /// Signals so close together are one.
 const MOMENT: Duration = Duration::from_millis(500);
 
-/// Runs nodes, most often one, until SIGINT or SIGTERM, then lets them end their work one after the other; a second signal
+/// Runs nodes, most often one, until SIGINT or SIGTERM, then lets them end their work; a second signal
 /// ends them at once. Logs and threads are as the first one says.
 pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(), Failure> {
     let Some(config) = configs.first() else {
@@ -59,7 +59,7 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
         }
         tokio::select! {
             // Nothing depends on an orderly end: what was acknowledged is durable.
-            () = stop(nodes) => Ok(()),
+            () = Node::shutdown_all(nodes) => Ok(()),
             () = stop_signals.next() => Err(cut_short()),
         }
     })
@@ -130,7 +130,7 @@ async fn start(configs: Vec<Config>) -> Result<Vec<Node>, StartError> {
     match failed {
         None => Ok(nodes),
         Some(error) => {
-            stop(nodes).await;
+            Node::shutdown_all(nodes).await;
             Err(error)
         }
     }
@@ -156,13 +156,6 @@ async fn disowned(nodes: &[Node]) -> Disowned {
         Some(Ok(disowned)) => disowned,
         // There is none, or the runtime ends.
         _ => std::future::pending().await,
-    }
-}
-
-/// Stops one after the other, the last first: while most of them run, each hands over what it leads.
-async fn stop(mut nodes: Vec<Node>) {
-    while let Some(node) = nodes.pop() {
-        node.shutdown().await;
     }
 }
 
