@@ -5,5 +5,6 @@ mod directory;
 mod flags;
 mod run;
 mod serve;
+mod systemd;
 
 pub(crate) use self::{dev::Dev, flags::load, serve::Serve};

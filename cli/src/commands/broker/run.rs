@@ -16,11 +16,14 @@ use tokio::{
     task::JoinSet,
 };
 
+use super::systemd;
 use crate::{
     allocator,
     failure::{Exit, Failure},
 };
 
+/// For `--log`, the lines about the process belong to the part `node`.
+pub(super) const LOG_TARGET: &str = "kelda_server::node";
 /// Signals so close together are one.
 const MOMENT: Duration = Duration::from_millis(500);
 
@@ -45,6 +48,7 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
         .build()?;
     runtime.block_on(async {
         let mut stop_signals = StopSignals::listen()?;
+        systemd::notify(systemd::STARTING);
         let nodes = tokio::select! {
             // A node that waits for its cluster has acknowledged nothing: it may be dropped wherever it is.
             nodes = start(configs) => nodes?,
@@ -57,6 +61,8 @@ pub(super) fn run(configs: Vec<Config>, ready: impl FnOnce(&[Node])) -> Result<(
             disowned = disowned(&nodes) => return Err(StartError::from(disowned).into()),
             () = stop_signals.next() => {}
         }
+        tracing::info!(target: LOG_TARGET, "stopping");
+        systemd::notify(systemd::STOPPING);
         tokio::select! {
             // Nothing depends on an orderly end: what was acknowledged is durable.
             () = Node::shutdown_all(nodes) => Ok(()),
@@ -73,10 +79,11 @@ fn allow_all_files() {
     let _ = setrlimit(Resource::Nofile, limit);
 }
 
-/// SIGINT and SIGTERM.
+/// SIGINT and SIGTERM. SIGHUP is only logged: log rotation and lost terminals send it, and mean no stop.
 struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
+    hangup: Signal,
     last: Option<Instant>,
 }
 
@@ -85,6 +92,7 @@ impl StopSignals {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
+            hangup: signal(SignalKind::hangup())?,
             last: None,
         })
     }
@@ -93,9 +101,13 @@ impl StopSignals {
     async fn next(&mut self) {
         loop {
             tokio::select! {
-                // Nothing is lost by cancelling the wait for the other.
+                // Nothing is lost by cancelling the wait for the others.
                 _ = self.interrupt.recv() => {}
                 _ = self.terminate.recv() => {}
+                Some(()) = self.hangup.recv() => {
+                    tracing::info!(target: LOG_TARGET, "ignored SIGHUP: restart the node to change its settings, or stop it with SIGTERM");
+                    continue;
+                }
             }
             if self.last.is_none_or(|last| last.elapsed() > MOMENT) {
                 self.last = Some(Instant::now());
@@ -142,6 +154,7 @@ async fn serve(nodes: &[Node], ready: impl FnOnce(&[Node])) {
         // It ends with an error only with its node, which then says nothing more.
         let _ = node.broker().readiness().wait_for(|ready| *ready).await;
     }
+    systemd::notify(systemd::READY);
     ready(nodes);
     std::future::pending::<()>().await;
 }
