@@ -11,7 +11,7 @@ use crate::{
     machine::consumer_group::Refusal,
     middleware::Exceeded,
     storage::Damage,
-    types::{NodeId, Offset, PartitionNumber, TopicId},
+    types::{NamedNode, NodeId, Offset, PartitionNumber, TopicId},
 };
 
 /// A field of a request that is out of its bounds.
@@ -173,7 +173,7 @@ pub enum Error {
         "free disk space is below the floor on {}, which must store these records: free space there",
         list(.nodes)
     )]
-    ReplicasFull { nodes: Vec<NodeId> },
+    ReplicasFull { nodes: Vec<NamedNode> },
     #[error(
         "partition {partition} of topic {topic} has reached its {limit_bytes} bytes of unsettled records: {}, or raise retention_bytes",
         backlog_advice(.group.as_deref())
@@ -235,18 +235,18 @@ pub enum Error {
     #[error(
         "node {node} still holds replicas (partitions: {partitions}): drain it, wait until it is empty, then remove it"
     )]
-    NodeInUse { node: NodeId, partitions: usize },
+    NodeInUse { node: NamedNode, partitions: usize },
     #[error("node {node} is the last node of the cluster: stop it instead")]
-    LastNode { node: NodeId },
+    LastNode { node: NamedNode },
     #[error(
         "node {node} is alive, or was heard from in the last 30 seconds: drain it, or if it is dead try again in 30 seconds"
     )]
-    NodeAlive { node: NodeId },
+    NodeAlive { node: NamedNode },
     #[error(
         "a partition needs {replication_factor} nodes, but without node {node} the cluster has {nodes}: add a node, or lower the replication factor"
     )]
     TooFewNodesLeft {
-        node: NodeId,
+        node: NamedNode,
         replication_factor: usize,
         nodes: usize,
     },
@@ -256,7 +256,7 @@ pub enum Error {
     NotAReplica {
         topic: String,
         partition: PartitionNumber,
-        node: NodeId,
+        node: NamedNode,
     },
     #[error(
         "most replicas of partition {partition} of topic {topic} are on silent nodes: start these nodes, or delete the topic"
@@ -271,7 +271,7 @@ pub enum Error {
     ReplicaBehind {
         topic: String,
         partition: PartitionNumber,
-        node: NodeId,
+        node: NamedNode,
     },
     #[error("consumer group {group} {refusal}")]
     Group { group: String, refusal: Refusal },
@@ -315,7 +315,7 @@ fn out_of_order(session: &str, sequence: i64, expected_sequence: i64) -> String 
     )
 }
 
-fn list(nodes: &[NodeId]) -> String {
+fn list(nodes: &[NamedNode]) -> String {
     let nodes: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
     nodes.join(" and ")
 }

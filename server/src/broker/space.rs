@@ -47,7 +47,10 @@ pub(super) fn check_majority(
         return Ok(());
     }
     let voters = raft_group.members().voters;
-    let nodes = full.intersection(&voters).copied().collect();
+    let nodes = full
+        .intersection(&voters)
+        .map(|node| raft_groups.peers().name(*node))
+        .collect();
     Err(Error::ReplicasFull { nodes })
 }
 
@@ -70,6 +73,7 @@ pub(super) fn check_partitions(
     let full = raft_groups.peers().rooms().full().into_iter();
     let nodes: Vec<_> = full
         .filter(|node| replicas(node) > NEW_REPLICAS_MAX)
+        .map(|node| raft_groups.peers().name(node))
         .collect();
     if nodes.is_empty() {
         Ok(())

@@ -86,7 +86,8 @@ fn merge(
             it.peer_address.clone(),
         )
     });
-    AddressBook::new(logged.chain(known).chain(told))
+    let names = catalog.nodes().map(|node| (node.id, node.name.clone()));
+    AddressBook::new(logged.chain(known).chain(told)).with_names(names.collect())
 }
 
 #[cfg(test)]

@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::types::NodeId;
+use crate::types::{NodeId, NodeNames};
 
 /// Where each node is, as the catalog and gossip have it. Clones share it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AddressBook(Arc<BTreeMap<NodeId, Addresses>>);
+pub struct AddressBook {
+    addresses: Arc<BTreeMap<NodeId, Addresses>>,
+    names: Arc<NodeNames>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Addresses {
@@ -20,24 +23,39 @@ impl AddressBook {
     pub fn new(nodes: impl IntoIterator<Item = (NodeId, String, String)>) -> Self {
         let nodes = nodes.into_iter();
         let entries = nodes.map(|(node, client, raft)| (node, Addresses { client, raft }));
-        Self(Arc::new(entries.collect()))
+        Self {
+            addresses: Arc::new(entries.collect()),
+            names: Arc::default(),
+        }
+    }
+
+    /// The same with the names of the nodes.
+    #[must_use]
+    pub fn with_names(mut self, names: NodeNames) -> Self {
+        self.names = Arc::new(names);
+        self
+    }
+
+    /// The names of the nodes, for messages.
+    pub fn names(&self) -> &NodeNames {
+        &self.names
     }
 
     /// Where other nodes reach a node.
     pub fn peer_address(&self, node: NodeId) -> Option<&str> {
-        self.0.get(&node).map(|entry| entry.raft.as_str())
+        self.addresses.get(&node).map(|entry| entry.raft.as_str())
     }
 
     /// Where other nodes reach each of them.
     pub fn peer_addresses(&self) -> impl Iterator<Item = (NodeId, &str)> {
-        self.0
+        self.addresses
             .iter()
             .map(|(node, entry)| (*node, entry.raft.as_str()))
     }
 
     /// Where clients reach a node.
     pub fn client_address(&self, node: NodeId) -> Option<&str> {
-        let entry = self.0.get(&node)?;
+        let entry = self.addresses.get(&node)?;
         (!entry.client.is_empty()).then_some(entry.client.as_str())
     }
 }

@@ -165,7 +165,8 @@ impl Stream {
     fn meet(&mut self, headers: &MetadataMap) -> Result<(), String> {
         let Some(claim) = Claim::read(headers) else {
             // It would misread the messages, and store entries that it does not understand.
-            let refusal = format!("node {} {FIRST_RELEASE}", self.to);
+            let node = self.book.borrow().names().get(self.to);
+            let refusal = format!("node {node} {FIRST_RELEASE}");
             if self.lane == Lane::Control && !std::mem::replace(&mut self.said, true) {
                 tracing::error!(refusal, "refused to talk to another node");
             }
@@ -184,16 +185,17 @@ impl Stream {
         }
         self.asides.roll.look_again();
         let (node, refusal) = (self.to, status.message());
+        let node_name = self.book.borrow().names().get(node);
         if refusal.ends_with(REMOVED) {
             if !self.asides.said_removed.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
-                    %node,
+                    %node, %node_name,
                     "another node does not know this one: if it was removed from the cluster, stop it; to add it again as a new node, start it with a new --data-dir and with --seeds; `kelda storage dump` prints the records in the old one"
                 );
             }
         } else if self.lane == Lane::Control && !self.said {
             self.said = true;
-            tracing::error!(%node, refusal, "another node refuses this one");
+            tracing::error!(%node, %node_name, refusal, "another node refuses this one");
         }
     }
 

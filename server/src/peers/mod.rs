@@ -42,7 +42,7 @@ pub use room::Rooms;
 use crate::{
     middleware::Keys,
     telemetry::{Metrics, Plane, Traffic},
-    types::{NodeId, lock::Locked as _},
+    types::{NamedNode, NodeId, lock::Locked as _},
 };
 use connect::{connector, endpoint};
 use lane::LaneSender;
@@ -306,6 +306,11 @@ impl Peers {
     /// What nodes tell of themselves beside their messages.
     pub fn asides(&self) -> &Asides {
         &self.shared.asides
+    }
+
+    /// A node by its name, for messages.
+    pub fn name(&self, node: NodeId) -> NamedNode {
+        self.shared.book.borrow().names().get(node)
     }
 
     /// Changes of where nodes are.

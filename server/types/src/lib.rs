@@ -2,11 +2,13 @@
 
 mod address;
 pub mod lock;
+mod node_names;
 pub mod quota;
 
 use std::fmt;
 
 pub use address::{Address, NotAnAddress};
+pub use node_names::{NamedNode, NodeNames};
 
 /// A number of records, and the bytes of their payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

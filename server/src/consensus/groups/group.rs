@@ -37,7 +37,7 @@ use crate::{
     peers::Peers,
     storage::{self, Applied, Part, RaftGroupState, RaftGroupStore},
     telemetry::Metrics,
-    types::{LogIndex, NodeId, RaftGroupId},
+    types::{LogIndex, NamedNode, NodeId, RaftGroupId},
 };
 
 /// Why a group could not be opened.
@@ -177,6 +177,11 @@ impl Group {
     /// The metrics of its node.
     pub fn metrics(&self) -> &Metrics {
         self.peers.metrics()
+    }
+
+    /// A node by its name, for messages.
+    pub fn node_name(&self, node: NodeId) -> NamedNode {
+        self.peers.name(node)
     }
 
     /// Where its tasks run. One that proposes from there wakes no other thread.

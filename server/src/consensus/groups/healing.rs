@@ -40,7 +40,7 @@ impl Group {
         // Most of those who vote now, and of those who then do.
         let is_enough = sound.len() * 2 > members.voters.len() && sound.len() * 2 > others.len();
         if is_voter && !(is_enough && self.keep_pace(&sound).await) {
-            tracing::warn!(raft_group = %self.id(), %node, "a damaged replica is not replaced yet: too few others have all records");
+            tracing::warn!(raft_group = %self.id(), %node, node_name = %self.peers.name(node), "a damaged replica is not replaced yet: too few others have all records");
             return None;
         }
         let left_out = async {

@@ -127,7 +127,7 @@ impl Way {
         let Some(offset) = self.partition.as_ref().and_then(|it| it.point_ahead()) else {
             return self.ask(Lane::Bulk, message, SNAPSHOT_TIMEOUT).await;
         };
-        tracing::warn!(raft_group = %self.group, node = %self.to, %offset, "a new replica waits until the records before this offset are deleted, because the log was damaged: trim them, or wait for retention");
+        tracing::warn!(raft_group = %self.group, node = %self.to, node_name = %self.peers.name(self.to), %offset, "a new replica waits until the records before this offset are deleted, because the log was damaged: trim them, or wait for retention");
         sleep(HELD_BACK_PAUSE).await;
         Err(unreachable(&PeerError::Unreachable {
             node: self.to,

@@ -178,10 +178,10 @@ impl Pulse {
             let lives = self.signs().lives(node);
             if !lives && self.dead.insert(node) {
                 changed = true;
-                tracing::warn!(%node, "a node is silent: others take over the partitions that it leads");
+                tracing::warn!(%node, node_name = %self.groups.peers().name(node), "a node is silent: others take over the partitions that it leads");
             } else if lives && self.dead.remove(&node) {
                 changed = true;
-                tracing::info!(%node, "a node that was silent is back");
+                tracing::info!(%node, node_name = %self.groups.peers().name(node), "a node that was silent is back");
                 self.signs().has_returned(node);
             }
         }

@@ -209,7 +209,7 @@ fn reply(error: &Error) -> Reply {
             .with("floor_bytes", floor_bytes)
             .with_quota("disk"),
         Error::ReplicasFull { nodes } => {
-            let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
+            let nodes: Vec<_> = nodes.iter().map(|node| node.id.to_string()).collect();
             say(ErrorReason::ReplicasFull)
                 .with("node_ids", &nodes.join(","))
                 .with_quota("disk")
@@ -267,16 +267,16 @@ fn reply(error: &Error) -> Reply {
             .with("node_count", nodes),
         Error::UnknownNode { node } => say(ErrorReason::UnknownNode).with("node_id", node),
         Error::NodeInUse { node, partitions } => say(ErrorReason::NodeInUse)
-            .with("node_id", node)
+            .with("node_id", &node.id)
             .with("partition_count", partitions),
-        Error::LastNode { node } => say(ErrorReason::LastNode).with("node_id", node),
-        Error::NodeAlive { node } => say(ErrorReason::NodeAlive).with("node_id", node),
+        Error::LastNode { node } => say(ErrorReason::LastNode).with("node_id", &node.id),
+        Error::NodeAlive { node } => say(ErrorReason::NodeAlive).with("node_id", &node.id),
         Error::TooFewNodesLeft {
             node,
             replication_factor,
             nodes,
         } => say(ErrorReason::TooFewNodesLeft)
-            .with("node_id", node)
+            .with("node_id", &node.id)
             .with("replication_factor", replication_factor)
             .with("node_count", nodes),
         Error::NotAReplica {
@@ -286,7 +286,7 @@ fn reply(error: &Error) -> Reply {
         } => say(ErrorReason::NotAReplica)
             .with("topic", topic)
             .with("partition", partition)
-            .with("node_id", node),
+            .with("node_id", &node.id),
         Error::QuorumLost { topic, partition } => say(ErrorReason::QuorumLost)
             .with("topic", topic)
             .with("partition", partition),
@@ -297,7 +297,7 @@ fn reply(error: &Error) -> Reply {
         } => say(ErrorReason::ReplicaBehind)
             .with("topic", topic)
             .with("partition", partition)
-            .with("node_id", node)
+            .with("node_id", &node.id)
             .with_retry_after(LEADER_RETRY_AFTER),
         Error::Group {
             refusal: Refusal::Limit { what, limit },

@@ -13,7 +13,7 @@ use crate::{
     middleware::Exceeded,
     storage::Damage,
     types::{
-        NodeId, Offset, PartitionNumber, TopicId,
+        NamedNode, NodeId, Offset, PartitionNumber, TopicId,
         quota::{Key, Kind, Subject},
     },
 };
@@ -86,8 +86,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "too much is in flight (bytes): wait and try again"),
         (Error::DiskFull { free_bytes: 500, reusable_bytes: 0, floor_bytes: 1000 },
             "free disk space of 500 bytes is below the floor of 1000: free space or lower --free-floor-bytes"),
-        (Error::ReplicasFull { nodes: vec![NodeId(2), NodeId(3)] },
-            "free disk space is below the floor on node 2 and node 3, which must store these records: free space there"),
+        (Error::ReplicasFull { nodes: vec![node(2), node(3)] },
+            "free disk space is below the floor on node n2 and node n3, which must store these records: free space there"),
         (Error::BacklogFull { topic: topic(), partition: PartitionNumber(1), limit_bytes: 500, group: Some("workers".to_owned()) },
             "partition 1 of topic orders has reached its 500 bytes of unsettled records: let consumer group workers catch up, delete it, or raise retention_bytes"),
         (Error::NotUpgraded { protocol: 2 },
@@ -114,20 +114,20 @@ fn errors() -> Vec<(Error, &'static str)> {
             "replication factor 3 needs 3 nodes, but the cluster has 1: ask for fewer replicas, or add nodes"),
         (Error::UnknownNode { node: NodeId(9) },
             "node 9 does not exist: list the nodes and choose one of them"),
-        (Error::NodeInUse { node: NodeId(2), partitions: 1 },
-            "node 2 still holds replicas (partitions: 1): drain it, wait until it is empty, then remove it"),
-        (Error::LastNode { node: NodeId(1) },
-            "node 1 is the last node of the cluster: stop it instead"),
-        (Error::NodeAlive { node: NodeId(2) },
-            "node 2 is alive, or was heard from in the last 30 seconds: drain it, or if it is dead try again in 30 seconds"),
-        (Error::TooFewNodesLeft { node: NodeId(2), replication_factor: 3, nodes: 2 },
-            "a partition needs 3 nodes, but without node 2 the cluster has 2: add a node, or lower the replication factor"),
-        (Error::NotAReplica { topic: topic(), partition: PartitionNumber(1), node: NodeId(2) },
-            "node 2 has no replica of partition 1 of topic orders: choose a node that has one"),
+        (Error::NodeInUse { node: node(2), partitions: 1 },
+            "node n2 still holds replicas (partitions: 1): drain it, wait until it is empty, then remove it"),
+        (Error::LastNode { node: node(1) },
+            "node n1 is the last node of the cluster: stop it instead"),
+        (Error::NodeAlive { node: node(2) },
+            "node n2 is alive, or was heard from in the last 30 seconds: drain it, or if it is dead try again in 30 seconds"),
+        (Error::TooFewNodesLeft { node: node(2), replication_factor: 3, nodes: 2 },
+            "a partition needs 3 nodes, but without node n2 the cluster has 2: add a node, or lower the replication factor"),
+        (Error::NotAReplica { topic: topic(), partition: PartitionNumber(1), node: node(2) },
+            "node n2 has no replica of partition 1 of topic orders: choose a node that has one"),
         (Error::QuorumLost { topic: topic(), partition: PartitionNumber(1) },
             "most replicas of partition 1 of topic orders are on silent nodes: start these nodes, or delete the topic"),
-        (Error::ReplicaBehind { topic: topic(), partition: PartitionNumber(1), node: NodeId(2) },
-            "node 2 lacks records of partition 1 of topic orders, has damaged ones, or does not answer: try again"),
+        (Error::ReplicaBehind { topic: topic(), partition: PartitionNumber(1), node: node(2) },
+            "node n2 lacks records of partition 1 of topic orders, has damaged ones, or does not answer: try again"),
         (refused(Refusal::Unknown),
             "consumer group workers does not exist: list the consumer groups, or create it by consuming a topic"),
         (refused(Refusal::OtherMode(GroupMode::Log)),
@@ -268,4 +268,11 @@ fn a_message_that_cannot_be_decoded_is_the_clients_fault() {
     assert_eq!(status.code(), Code::InvalidArgument);
     let given_up = received(Status::cancelled("gone"));
     assert_eq!(given_up.code(), Code::Cancelled);
+}
+
+fn node(id: u64) -> NamedNode {
+    NamedNode {
+        id: NodeId(id),
+        name: format!("n{id}"),
+    }
 }

@@ -81,6 +81,7 @@ async fn check_balance(placement: &Placement, scope: Scope) -> bool {
     };
     let begun = placement.begin_moves(&overview, scope).await;
     tracing::debug!(moves = begun.len(), "checked the balance");
+    let book = placement.raft_groups.peers().book().borrow().clone();
     for made in &begun {
         tracing::info!(
             topic = made.topic,
@@ -89,6 +90,10 @@ async fn check_balance(placement: &Placement, scope: Scope) -> bool {
             new_replicas = ?made.new_replica_ids,
             old_leader = made.old_leader_id,
             new_leader = made.new_leader_id,
+            old_replica_names = book.names().list(&made.old_replica_ids),
+            new_replica_names = book.names().list(&made.new_replica_ids),
+            old_leader_name = book.names().list(made.old_leader_id.as_slice()),
+            new_leader_name = book.names().list(made.new_leader_id.as_slice()),
             reason = made.reason().as_str_name(),
             "moving a partition"
         );

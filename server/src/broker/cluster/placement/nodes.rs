@@ -24,7 +24,7 @@ use crate::{
         catalog::{Node, Rejection, TopicRange},
         placement,
     },
-    types::{NodeId, PartitionNumber},
+    types::{NamedNode, NodeId, PartitionNumber},
 };
 
 /// How long a node that is to go may take to give its vote on the catalog up.
@@ -94,7 +94,9 @@ impl Placement {
     async fn remove(&self, node: NodeId, force: bool) -> Result<v1::RemoveNodeResponse, Error> {
         let catalog = self.catalog.view();
         if catalog.nodes().count() == 1 {
-            return Err(Error::LastNode { node });
+            return Err(Error::LastNode {
+                node: self.name(node),
+            });
         }
         if force && catalog.replicas_on(node) > 0 {
             self.replace_dead(node).await?;
@@ -112,7 +114,10 @@ impl Placement {
                 });
             }
             if partitions > 0 {
-                return Err(Error::NodeInUse { node, partitions });
+                return Err(Error::NodeInUse {
+                    node: self.name(node),
+                    partitions,
+                });
             }
             self.take_vote(node).await?;
             if self.remove_empty(node, catalog.version()).await? {
@@ -124,7 +129,10 @@ impl Placement {
         }
         // It is given partitions all the time.
         let partitions = self.catalog.view().replicas_on(node).max(1);
-        Err(Error::NodeInUse { node, partitions })
+        Err(Error::NodeInUse {
+            node: self.name(node),
+            partitions,
+        })
     }
 
     /// Removes a node that was empty in `checked_version` of the catalog. False if it was given a partition since, which is
@@ -143,7 +151,7 @@ impl Placement {
                     .await
                     .map(|()| false)
             }
-            Err(error) => Err(failed(node, error)),
+            Err(error) => Err(failed(self.name(node), error)),
         }
     }
 
@@ -164,7 +172,9 @@ impl Placement {
     async fn replace_dead(&self, node: NodeId) -> Result<(), Error> {
         let overview = self.overviews.overview().await?;
         if overview.alive.contains(&node) {
-            return Err(Error::NodeAlive { node });
+            return Err(Error::NodeAlive {
+                node: self.name(node),
+            });
         }
         self.check_leave(node)?;
         let catalog = self.catalog.view();
@@ -199,7 +209,7 @@ impl Placement {
         match placement::cannot_leave(&self.cluster(&catalog, &overview), node) {
             None => Ok(()),
             Some(replication_factor) => Err(Error::TooFewNodesLeft {
-                node,
+                node: self.name(node),
                 replication_factor,
                 nodes,
             }),
@@ -217,9 +227,13 @@ impl Placement {
 
     async fn change_nodes(&self, node: NodeId, command: command::Command) -> Result<(), Error> {
         let changed = catalog::commit(&self.catalog, command).await;
-        let changed = changed.map_err(|error| failed(node, error))?;
+        let changed = changed.map_err(|error| failed(self.name(node), error))?;
         // Whoever asks this node next is to see it.
         wait_for_version(&self.catalog, changed.version).await
+    }
+
+    pub(super) fn name(&self, node: NodeId) -> NamedNode {
+        self.raft_groups.peers().name(node)
     }
 
     pub(super) fn known_node(&self, node: NodeId) -> Result<Node, Error> {
@@ -228,9 +242,9 @@ impl Placement {
     }
 }
 
-fn failed(node: NodeId, error: ChangeError) -> Error {
+fn failed(node: NamedNode, error: ChangeError) -> Error {
     match error {
-        ChangeError::Rejected(Rejection::UnknownNode) => Error::UnknownNode { node },
+        ChangeError::Rejected(Rejection::UnknownNode) => Error::UnknownNode { node: node.id },
         ChangeError::Rejected(Rejection::NodeInUse { partitions }) => {
             Error::NodeInUse { node, partitions }
         }

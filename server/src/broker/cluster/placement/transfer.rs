@@ -75,7 +75,7 @@ impl Partition {
         Err(Error::ReplicaBehind {
             topic: self.topic.clone(),
             partition: self.number,
-            node: to,
+            node: raft_group.node_name(to),
         })
     }
 }
@@ -112,7 +112,7 @@ impl Placement {
             return Err(Error::NotAReplica {
                 topic: topic.to_owned(),
                 partition,
-                node: to,
+                node: self.name(to),
             });
         }
         self.router
