@@ -11,6 +11,7 @@ pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod man_pages;
+mod node_names;
 mod options;
 pub(crate) mod produce;
 pub(crate) mod profile;

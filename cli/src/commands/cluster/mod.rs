@@ -19,6 +19,7 @@ use kelda_proto::v1;
 
 use crate::{
     client::ClientOptions,
+    commands::node_names::NodeNames,
     failure::{Exit, Failure},
 };
 
@@ -78,7 +79,10 @@ fn state(node: &v1::Node) -> &'static str {
 /// The id of a node that is meant by its name, or else by its id.
 async fn find(client: &Client, node: &str) -> Result<u64, Failure> {
     let nodes = client.cluster().nodes().await?;
-    let named = nodes.iter().find(|it| it.name == node);
+    let names = NodeNames::of(&nodes);
+    let named = nodes
+        .iter()
+        .find(|it| it.name == node || names.name(it.id) == node);
     let id = named.map(|it| it.id).or_else(|| node.parse().ok());
     id.ok_or_else(|| {
         let message = format!("node {node} does not exist: see kelda cluster nodes");

@@ -2,10 +2,15 @@
 
 use kelda_proto::v1::AssignmentMove;
 
-use crate::output::Table;
+use crate::{commands::node_names::NodeNames, output::Table};
 
 /// The moves in a table, or `nothing` if there are none.
-pub(super) fn text(moves: &[AssignmentMove], moving_partition_count: i32, nothing: &str) -> String {
+pub(super) fn text(
+    moves: &[AssignmentMove],
+    moving_partition_count: i32,
+    nothing: &str,
+    names: &NodeNames,
+) -> String {
     let moving = format!("partitions moving: {moving_partition_count}\n");
     if moves.is_empty() {
         return format!("{nothing}\n{moving}");
@@ -15,8 +20,14 @@ pub(super) fn text(moves: &[AssignmentMove], moving_partition_count: i32, nothin
         table.row([
             made.topic.clone(),
             made.partition.to_string(),
-            change(&ids(&made.old_replica_ids), &ids(&made.new_replica_ids)),
-            change(&leader(made.old_leader_id), &leader(made.new_leader_id)),
+            change(
+                &names.list(&made.old_replica_ids),
+                &names.list(&made.new_replica_ids),
+            ),
+            change(
+                &names.name_or_none(made.old_leader_id),
+                &names.name_or_none(made.new_leader_id),
+            ),
             made.reason().to_string(),
         ]);
     }
@@ -29,13 +40,4 @@ fn change(before: &str, after: &str) -> String {
     } else {
         format!("{before} -> {after}")
     }
-}
-
-fn leader(id: Option<u64>) -> String {
-    id.map_or_else(|| "none".to_owned(), |id| id.to_string())
-}
-
-fn ids(nodes: &[u64]) -> String {
-    let nodes: Vec<_> = nodes.iter().map(u64::to_string).collect();
-    nodes.join(",")
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use kelda_client::Client;
 
 use super::moves::text;
-use crate::{failure::Failure, output::OutputOption};
+use crate::{commands::node_names::NodeNames, failure::Failure, output::OutputOption};
 
 /// Show which replicas and leaders would be moved to balance the cluster, and why
 ///
@@ -19,9 +19,10 @@ pub(crate) struct Plan {
 impl Plan {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let plan = client.cluster().assignment_plan().await?;
+        let names = NodeNames::for_output(client, self.output.output).await;
         let nothing = "nothing to move: the cluster is balanced";
         self.output.output.print(&plan, |plan| {
-            text(&plan.moves, plan.moving_partition_count, nothing)
+            text(&plan.moves, plan.moving_partition_count, nothing, &names)
         })
     }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use kelda_client::Client;
 
 use super::moves::text;
-use crate::{failure::Failure, output::OutputOption};
+use crate::{commands::node_names::NodeNames, failure::Failure, output::OutputOption};
 
 /// Start to balance the cluster now; shows the first moves, the others follow in the background
 ///
@@ -18,9 +18,10 @@ pub(crate) struct Rebalance {
 impl Rebalance {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let begun = client.cluster().rebalance().await?;
+        let names = NodeNames::for_output(client, self.output.output).await;
         let nothing = "no moves were started";
         self.output.output.print(&begun, |begun| {
-            text(&begun.moves, begun.moving_partition_count, nothing)
+            text(&begun.moves, begun.moving_partition_count, nothing, &names)
         })
     }
 }

@@ -5,6 +5,7 @@ use kelda_client::Client;
 use kelda_proto::v1::GetStatusResponse;
 
 use crate::{
+    commands::node_names::NodeNames,
     failure::Failure,
     output::{OutputOption, pairs},
     parse::size,
@@ -26,17 +27,19 @@ pub(crate) struct Status {
 impl Status {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let status = client.cluster().status().await?;
-        self.output.output.print(&status, description)
+        let names = NodeNames::for_output(client, self.output.output).await;
+        self.output
+            .output
+            .print(&status, |it| description(it, &names))
     }
 }
 
-fn description(status: &GetStatusResponse) -> String {
+fn description(status: &GetStatusResponse, names: &NodeNames) -> String {
     let node = status.node.clone().unwrap_or_default();
     let storage = status.storage.unwrap_or_default();
     let started = status.start_time.map(|time| time.to_string());
     let yes_or = |yes: bool, no: &str| if yes { "yes".to_owned() } else { no.to_owned() };
-    let leader = status.catalog_leader_id.map(|id| format!("node {id}"));
-    let leader = leader.unwrap_or_else(|| "none".to_owned());
+    let leader = names.name_or_none(status.catalog_leader_id);
     let untold = || "hidden without --gossip-key-file".to_owned();
     let cluster = status.cluster_id.clone().unwrap_or_else(untold);
     pairs(&[
@@ -49,8 +52,8 @@ fn description(status: &GetStatusResponse) -> String {
         (
             "node",
             format!(
-                "{} ({}, {}, version {})",
-                node.id, node.name, node.address, node.version
+                "{} (id {}, {}, version {})",
+                node.name, node.id, node.address, node.version
             ),
         ),
         ("started", started.unwrap_or_default()),

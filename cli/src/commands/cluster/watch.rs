@@ -1,5 +1,7 @@
 //! `kelda cluster watch`.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use kelda_client::{Client, Error};
 use kelda_proto::v1::{
@@ -11,6 +13,7 @@ use tokio::time::sleep;
 
 use super::{AGAIN, state};
 use crate::{
+    commands::node_names::NodeNames,
     failure::Failure,
     output::{OutputOption, closed_stdout, counted},
 };
@@ -60,9 +63,10 @@ impl Watch {
     async fn watch(&self, client: &Client) -> Result<(), Failure> {
         loop {
             let mut stream = client.cluster().watch().await?;
+            let mut nodes = BTreeMap::new();
             let broken = loop {
                 match stream.message().await {
-                    Ok(Some(message)) => self.show(message)?,
+                    Ok(Some(message)) => self.show(message, &mut nodes)?,
                     Ok(None) => break None,
                     Err(status) => break Some(Error::from(status)),
                 }
@@ -75,14 +79,22 @@ impl Watch {
         }
     }
 
-    fn show(&self, message: WatchClusterResponse) -> Result<(), Failure> {
+    /// `nodes` are those that the stream has told of.
+    fn show(
+        &self,
+        message: WatchClusterResponse,
+        nodes: &mut BTreeMap<u64, Node>,
+    ) -> Result<(), Failure> {
         let (event, update) = match message.event {
             Some(Event::State(update)) => ("state", update),
             Some(Event::Change(update)) => ("change", update),
             Some(Event::Heartbeat(_)) | None => return Ok(()),
         };
+        nodes.extend(update.nodes.iter().map(|node| (node.id, node.clone())));
+        let names = NodeNames::of(nodes.values());
+        nodes.retain(|id, _| !update.removed_node_ids.contains(id));
         for what in whats(update) {
-            let text = |line: &Line| format!("{event:<6}  {}", line.what.sentence());
+            let text = |line: &Line| format!("{event:<6}  {}", line.what.sentence(&names));
             self.output.output.print_line(&Line { event, what }, text)?;
         }
         Ok(())
@@ -105,17 +117,17 @@ fn whats(update: ClusterUpdate) -> impl Iterator<Item = What> {
 }
 
 impl What {
-    fn sentence(&self) -> String {
+    fn sentence(&self, names: &NodeNames) -> String {
         match self {
             Self::Node(node) => format!(
-                "node {} ({}) is {}: {}, leads {}",
-                node.id,
+                "node {} (id {}) is {}: {}, leads {}",
                 node.name,
+                node.id,
                 state(node),
                 counted(node.replica_count, "replica"),
                 node.leader_count
             ),
-            Self::RemovedNode(id) => format!("node {id} was removed"),
+            Self::RemovedNode(id) => format!("node {} was removed", names.name(*id)),
             Self::Topic {
                 name,
                 partition_count,
@@ -127,18 +139,16 @@ impl What {
             ),
             Self::RemovedTopic(name) => format!("topic {name} was deleted"),
             Self::Partition(place) => format!(
-                "partition {} of topic {} is assigned to nodes {:?}{}, leader: {}",
+                "partition {} of topic {} is assigned to nodes {}{}, leader: {}",
                 place.partition,
                 place.topic,
-                place.replica_ids,
+                names.list(&place.replica_ids),
                 if place.settled {
                     ""
                 } else {
                     " (not complete yet)"
                 },
-                place
-                    .leader_id
-                    .map_or_else(|| "none".to_owned(), |leader| format!("node {leader}")),
+                names.name_or_none(place.leader_id),
             ),
         }
     }

@@ -4,7 +4,7 @@ use clap::Args;
 use kelda_client::Client;
 
 use super::{topic_exists, view};
-use crate::{failure::Failure, output::OutputOption};
+use crate::{commands::node_names::NodeNames, failure::Failure, output::OutputOption};
 
 /// Show a consumer group's settings, members, and lag in each partition
 ///
@@ -37,8 +37,9 @@ impl Describe {
                 missing.push(name.as_str());
             }
         }
+        let names = NodeNames::for_output(client, self.output.output).await;
         self.output
             .output
-            .print(&described, |it| view::description(it, &missing))
+            .print(&described, |it| view::description(it, &missing, &names))
     }
 }

@@ -6,6 +6,7 @@ use kelda_proto::v1::{
 };
 
 use crate::{
+    commands::node_names::NodeNames,
     output::{Table, counted, pairs},
     parse::duration::human,
 };
@@ -26,7 +27,11 @@ pub(super) fn table(groups: &[ConsumerGroup]) -> String {
 }
 
 /// Everything that is known about a consumer group. The topics in `missing` do not exist.
-pub(super) fn description(described: &DescribeGroupResponse, missing: &[&str]) -> String {
+pub(super) fn description(
+    described: &DescribeGroupResponse,
+    missing: &[&str],
+    names: &NodeNames,
+) -> String {
     let group = described.group.clone().unwrap_or_default();
     let counts = described.counts.unwrap_or_default();
     let config = group.config.unwrap_or_default();
@@ -36,7 +41,7 @@ pub(super) fn description(described: &DescribeGroupResponse, missing: &[&str]) -
         ("state", state(&group)),
         ("topics", topics(&group, missing)),
         ("epoch", described.epoch.to_string()),
-        ("coordinator", format!("node {}", described.coordinator_id)),
+        ("coordinator", names.name(described.coordinator_id)),
     ];
     let partitions = if group.mode() == GroupMode::Log {
         facts.push(("total rebalances", counts.rebalances.to_string()));
@@ -73,7 +78,12 @@ pub(super) fn description(described: &DescribeGroupResponse, missing: &[&str]) -
     }
     let throttles = described.throttles.iter();
     facts.extend(throttles.map(|it| ("held back", it.message.clone())));
-    [pairs(&facts), members(&described.members), partitions].join("\n")
+    [
+        pairs(&facts),
+        members(&described.members, names),
+        partitions,
+    ]
+    .join("\n")
 }
 
 /// How long the oldest record has waited, in seconds.
@@ -92,7 +102,7 @@ fn causes(counts: &GroupCounts) -> String {
     )
 }
 
-fn members(members: &[GroupMember]) -> String {
+fn members(members: &[GroupMember], names: &NodeNames) -> String {
     if members.is_empty() {
         return "no members\n".to_owned();
     }
@@ -113,7 +123,7 @@ fn members(members: &[GroupMember]) -> String {
             member.state().to_string(),
             or_dash(&member.client_address),
             or_dash(&member.client_version),
-            member.node_id.to_string(),
+            names.name(member.node_id),
             member.partition_count.to_string(),
             member.leased_records.to_string(),
             member

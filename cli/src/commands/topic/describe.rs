@@ -3,7 +3,9 @@
 use clap::Args;
 
 use super::view;
-use crate::{client::ClientOptions, failure::Failure, output::OutputOption};
+use crate::{
+    client::ClientOptions, commands::node_names::NodeNames, failure::Failure, output::OutputOption,
+};
 
 /// Show a topic's configuration and partitions
 ///
@@ -23,6 +25,9 @@ impl Describe {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let client = options.connect().await?;
         let topic = client.topics().get(&self.name).await?;
-        self.output.output.print(&topic, view::description)
+        let names = NodeNames::for_output(&client, self.output.output).await;
+        self.output
+            .output
+            .print(&topic, |it| view::description(it, &names))
     }
 }

@@ -6,7 +6,7 @@ use kelda_proto::{
 };
 
 use crate::{
-    commands::replica::trouble,
+    commands::{node_names::NodeNames, replica::trouble},
     output::{Table, counted, pairs},
     parse::{duration, size},
     printable::printable,
@@ -23,7 +23,7 @@ pub(super) fn sentence(topic: &Topic, verb: &str) -> String {
 }
 
 /// Everything that is known about a topic.
-pub(super) fn description(topic: &Topic) -> String {
+pub(super) fn description(topic: &Topic, names: &NodeNames) -> String {
     let config = config(topic);
     let mut text = pairs(&[
         ("topic", topic.name.clone()),
@@ -59,7 +59,7 @@ pub(super) fn description(topic: &Topic) -> String {
         "SIZE",
     ]);
     for partition in &topic.partitions {
-        table.row(cells(partition));
+        table.row(cells(partition, names));
     }
     text.push('\n');
     text.push_str(&table.render());
@@ -87,14 +87,13 @@ fn created(topic: &Topic) -> String {
     time.unwrap_or_default()
 }
 
-fn cells(partition: &PartitionInfo) -> [String; 7] {
+fn cells(partition: &PartitionInfo, names: &NodeNames) -> [String; 7] {
     let replicas = partition.replicas.iter();
     let replicas = replicas.map(|replica| match trouble(replica) {
-        none if none.is_empty() => replica.node_id.to_string(),
-        trouble => format!("{} ({trouble})", replica.node_id),
+        none if none.is_empty() => names.name(replica.node_id),
+        trouble => format!("{} ({trouble})", names.name(replica.node_id)),
     });
     let replicas: Vec<String> = replicas.collect();
-    let leader = partition.leader_id;
     let unknown = || "-".to_owned();
     let number = |number: Option<i64>| number.map_or_else(unknown, |it| it.to_string());
     let records = || {
@@ -106,7 +105,7 @@ fn cells(partition: &PartitionInfo) -> [String; 7] {
     };
     [
         partition.partition.to_string(),
-        leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+        names.name_or_none(partition.leader_id),
         replicas.join(","),
         number(partition.log_start_offset),
         number(partition.end_offset),
@@ -148,7 +147,7 @@ fn bytes_or_unlimited(bytes: Option<i64>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kelda_proto::v1::{Replica, ReplicaState};
+    use kelda_proto::v1::{Node, Replica, ReplicaState};
 
     use super::*;
 
@@ -188,7 +187,12 @@ mod tests {
 
     #[test]
     fn a_description_has_the_configuration_and_the_partitions() {
-        let text = description(&topic());
+        let nodes = [(1, "b"), (2, "a")].map(|(id, name)| Node {
+            id,
+            name: name.to_owned(),
+            ..Node::default()
+        });
+        let text = description(&topic(), &NodeNames::of(&nodes));
         assert!(text.contains("retention:           7d\n"), "{text}");
         assert!(text.contains("retention bytes:     unlimited\n"), "{text}");
         assert!(
@@ -197,7 +201,7 @@ mod tests {
         );
         assert!(
             text.ends_with(
-                "0           1        1,2 (damaged)   10      30    20        2.00 KiB\n"
+                "0           b        b,a (damaged)   10      30    20        2.00 KiB\n"
             ),
             "{text}"
         );
