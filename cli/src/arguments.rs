@@ -108,6 +108,8 @@ impl Arguments {
             write_stderr(&format!("note: {note}"));
         }
         let mut arguments = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        arguments.client.is_timeout_given =
+            matches.value_source("timeout") != Some(ValueSource::DefaultValue);
         arguments.client.is_server_given =
             matches.value_source("server") != Some(ValueSource::DefaultValue);
         arguments

@@ -48,6 +48,9 @@ pub(crate) struct ClientOptions {
         value_parser = duration
     )]
     pub(crate) timeout: Duration,
+    /// Whether the flag or its variable sets it, and not the default.
+    #[arg(skip)]
+    pub(crate) is_timeout_given: bool,
 }
 
 impl ClientOptions {

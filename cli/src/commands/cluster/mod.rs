@@ -52,7 +52,7 @@ impl Cluster {
             Self::Watch(command) => command.run(&client).await,
             Self::Plan(command) => command.run(&client).await,
             Self::Rebalance(command) => command.run(&client).await,
-            Self::Drain(command) => command.run(&client).await,
+            Self::Drain(command) => command.run(&client, options).await,
             Self::Remove(command) => command.run(&client, options).await,
             Self::Transfer(command) => command.run(&client).await,
         }
