@@ -57,6 +57,13 @@ impl Terminal {
         self.read_until(|written| condition(&screen(written)));
     }
 
+    /// The screen as it was first drawn. Each frame ends by hiding the cursor.
+    pub(crate) fn first_frame(&mut self) -> String {
+        const END: &str = "\x1b[?25l";
+        let written = self.read_until(|written| written.contains(END));
+        screen(written.split_once(END).expect("it was there").0)
+    }
+
     /// Types a key, after which the program must succeed and leave the terminal as it was.
     pub(crate) fn ends_with(mut self, key: u8) {
         let keyboard = self.script.stdin.as_mut().expect("it is piped");

@@ -1,6 +1,6 @@
 //! `kelda top`; also `kelda health`, where it needs a cluster.
 
-use std::{fs, io::Write as _, net::TcpListener, thread};
+use std::{fs, io::Write as _, net::TcpListener, thread, time::Instant};
 
 use rustix::process::{Signal, kill_process};
 
@@ -38,6 +38,21 @@ fn is_positive(screen: &str, node: &str, heading: &str) -> bool {
     let [headings, cells] = ["NODE", node].map(|it| line(screen, it).split_whitespace().rev());
     let cell = headings.zip(cells).find(|(it, _)| *it == heading);
     cell.is_some_and(|(_, cell)| cell.contains(|it| matches!(it, '1'..='9')))
+}
+
+fn assert_first_frame_has_all_nodes(broker: &Broker) {
+    eventually("a first frame that is not overdue", || {
+        let started = Instant::now();
+        let frame =
+            Terminal::run(&format!("top --interval 1h --server {}", broker.address)).first_frame();
+        // A share of the CPU is a rate, so it takes two answers.
+        let is_whole = ["node1", "node2", "node3"]
+            .iter()
+            .all(|it| line(&frame, it).contains('%'));
+        // A very busy machine may make a node look frozen.
+        assert!(is_whole || started.elapsed().as_secs() >= 2, "{frame}");
+        is_whole
+    });
 }
 
 #[test]
@@ -82,6 +97,7 @@ fn top_and_health_follow_a_cluster_whose_nodes_freeze_and_die() {
         "--timeout",
         "1m",
     ]);
+    assert_first_frame_has_all_nodes(&first);
     // It finds the other nodes, and needs no timeout to notice a frozen one.
     let mut terminal = Terminal::run(&format!("top --timeout 1h --server {}", first.address));
 

@@ -10,16 +10,18 @@ use ratatui::crossterm::{cursor, execute};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::mpsc,
-    time::MissedTickBehavior,
+    time::{MissedTickBehavior, timeout},
 };
 
-use super::{poll::Poll, screen::Screen, snapshot::Snapshot};
+use super::{INTERVAL_MIN, poll::Poll, screen::Screen, snapshot::Snapshot};
 use crate::failure::Failure;
 
 /// How long an answer may be overdue. A sound node takes a second while the catalog has no leader.
 const OVERDUE_MAX: Duration = Duration::from_secs(3);
 
-pub(super) async fn run(poll: Poll, interval: Duration) -> Result<(), Failure> {
+pub(super) async fn run(mut poll: Poll, interval: Duration) -> Result<(), Failure> {
+    // An earlier frame would show sound nodes without an answer, and a busy cluster as idle. A frozen node is left behind.
+    let _ = timeout(INTERVAL_MIN + OVERDUE_MAX, poll.measure()).await;
     let outcome = watch(poll, interval).await;
     outcome
         .and(ratatui::try_restore())

@@ -58,18 +58,17 @@ impl Top {
         for server in &options.options().servers {
             page::host_and_port(server)?;
         }
-        let mut poll = Poll::new(options, self.interval);
+        let output = self.output.output;
+        let is_live = !self.once && output == Output::Text && io::stdout().is_terminal();
+        let mut poll = Poll::new(options, self.interval, is_live);
         while !poll.sources.is_any_answering() {
             poll.next().await;
             poll.sources.check_reachable()?;
         }
-        let output = self.output.output;
-        if !self.once && output == Output::Text && io::stdout().is_terminal() {
+        if is_live {
             return live::run(poll, self.interval).await;
         }
-        while !poll.sources.are_measured() {
-            poll.next().await;
-        }
+        poll.measure().await;
         poll.sources.check_reachable()?;
         output.print(&Snapshot::of(&poll.sources), text::plain)
     }

@@ -7,7 +7,7 @@ use std::{
 
 use futures::{StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
 
-use super::sources::Sources;
+use super::{INTERVAL_MIN, sources::Sources};
 use crate::{
     client::ClientOptions,
     commands::reading::{Reader, Reading},
@@ -19,6 +19,8 @@ type Request = LocalBoxFuture<'static, (Reader, Result<Reading, Failure>)>;
 /// The sources, and one request for each of them.
 pub(super) struct Poll {
     pub(super) sources: Sources,
+    /// Between the first two answers of an address.
+    first_interval: Duration,
     interval: Duration,
     timeout: Duration,
     requests: FuturesUnordered<Request>,
@@ -27,13 +29,22 @@ pub(super) struct Poll {
 }
 
 impl Poll {
-    pub(super) fn new(options: &ClientOptions, interval: Duration) -> Self {
+    pub(super) fn new(options: &ClientOptions, interval: Duration, is_live: bool) -> Self {
         Self {
             sources: Sources::new(&options.options().servers),
+            // The first frame waits for rates.
+            first_interval: if is_live { INTERVAL_MIN } else { interval },
             interval,
             timeout: options.timeout,
             requests: FuturesUnordered::new(),
             asked: BTreeSet::new(),
+        }
+    }
+
+    /// Waits until each address has rates, or has failed. Safe to cancel.
+    pub(super) async fn measure(&mut self) {
+        while !self.sources.are_measured() {
+            self.next().await;
         }
     }
 
@@ -48,7 +59,9 @@ impl Poll {
         let next = self.requests.next().await;
         let (reader, outcome) = next.expect("the addresses of --server are always asked");
         self.sources.note(&reader.address, outcome, Instant::now());
-        if self.sources.addresses().any(|it| it == reader.address) {
+        if self.sources.has_answered_once(&reader.address) {
+            self.requests.push(request(reader, self.first_interval));
+        } else if self.sources.addresses().any(|it| it == reader.address) {
             self.requests.push(request(reader, self.interval));
         } else {
             self.asked.remove(&reader.address);

@@ -84,6 +84,14 @@ impl Sources {
         self.all.iter().any(|it| it.answer().is_some())
     }
 
+    /// Whether an address has answered, but not yet the second time that rates need.
+    pub(super) fn has_answered_once(&self, address: &str) -> bool {
+        let source = self.all.iter().find(|it| it.address == address);
+        source
+            .and_then(Source::answer)
+            .is_some_and(|it| it.is_first)
+    }
+
     /// Whether each address has answered twice, or has failed.
     pub(super) fn are_measured(&self) -> bool {
         let mut all = self.all.iter();
