@@ -215,3 +215,22 @@ async fn a_connection_has_so_many_streams_that_its_settings_cost_little() {
     ready = ready.ready().await.expect("it is open");
     assert_eq!(ready.current_max_send_streams(), 256);
 }
+
+#[tokio::test]
+async fn a_new_connection_can_watch_health_however_many_others_do() {
+    let node = TestNode::ephemeral().await;
+    let (mut watches, mut refused) = (Vec::new(), 0);
+    for _ in 0..24 {
+        let mut health = HealthClient::new(connect(node.node.address()).await);
+        let first = health.watch(HealthCheckRequest::default()).await;
+        watches.push(first.expect("the first watch of a connection is taken"));
+        for _ in 0..200 {
+            let Ok(further) = health.watch(HealthCheckRequest::default()).await else {
+                refused += 1;
+                break;
+            };
+            watches.push(further);
+        }
+    }
+    assert!(refused > 0, "further watches have a limit");
+}

@@ -40,7 +40,9 @@ pub enum Kind {
     Streams,
     /// Questions whether the node is well, which are answered at once.
     Checks,
-    /// Health watches, reflection and other pages.
+    /// The first health watch of each connection.
+    Watches,
+    /// Further health watches, reflection and other pages.
     Probes,
     /// Partitions that streams read.
     Partitions,
@@ -137,9 +139,20 @@ impl Client {
 
     /// Whether a request of it is being answered.
     pub fn is_busy(&self) -> bool {
-        [Kind::Calls, Kind::Streams, Kind::Checks, Kind::Probes]
-            .into_iter()
-            .any(|kind| self.connection.of(kind).load(Relaxed) > 0)
+        [
+            Kind::Calls,
+            Kind::Streams,
+            Kind::Checks,
+            Kind::Watches,
+            Kind::Probes,
+        ]
+        .into_iter()
+        .any(|kind| self.holds(kind))
+    }
+
+    /// Whether its connection has taken anything of this kind.
+    pub(super) fn holds(&self, kind: Kind) -> bool {
+        self.connection.of(kind).load(Relaxed) > 0
     }
 }
 

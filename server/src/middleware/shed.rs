@@ -3,6 +3,8 @@
 //! Unary calls, streams, health checks, and the rest of what watches the node (health watches, reflection and pages) take
 //! permits of a [`Pool`] each, so that none can starve another. A permit lives as long as the response body, for that is
 //! where a stream lives.
+//!
+//! The first health watch of a connection is never refused: a gRPC library with health checks makes no call without it.
 
 use std::{
     pin::Pin,
@@ -29,6 +31,7 @@ use crate::telemetry::{Metrics, Shed};
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Requests of what watches the node, at a time.
 const PROBES_MAX: usize = 1024;
+const WATCH: &str = "/grpc.health.v1.Health/Watch";
 
 /// How much may go on at a time, in the node as a whole.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +59,7 @@ pub(super) struct ShedLayer {
     calls: Arc<Pool>,
     streams: Arc<Pool>,
     checks: Arc<Pool>,
+    watches: Arc<Pool>,
     probes: Arc<Pool>,
     pages: bool,
 }
@@ -75,6 +79,8 @@ impl ShedLayer {
             calls: Pool::new(Kind::Calls, config.calls_max),
             streams: Pool::new(Kind::Streams, config.streams_max),
             checks: Pool::new(Kind::Checks, PROBES_MAX),
+            // The limit of connections bounds them.
+            watches: Pool::new(Kind::Watches, usize::MAX),
             probes: Pool::new(Kind::Probes, PROBES_MAX),
             pages: false,
         }
@@ -95,8 +101,11 @@ impl ShedLayer {
             true => path.starts_with("/health"),
             false => method.probe && !method.streaming,
         };
+        let client = Client::of(request.extensions());
         let (pool, kind, what) = if is_check {
             (&self.checks, Shed::Probe, "health checks")
+        } else if path == WATCH && !client.holds(Kind::Watches) {
+            (&self.watches, Shed::Probe, "health watches")
         } else if self.pages || method.probe {
             (&self.probes, Shed::Probe, "probes")
         } else if method.streaming {
@@ -104,7 +113,6 @@ impl ShedLayer {
         } else {
             (&self.calls, Shed::Call, "calls")
         };
-        let client = Client::of(request.extensions());
         pool.take(&client, 1).map_err(|full| {
             self.metrics.rpc().shed(kind);
             Box::new(overloaded(full, what))
@@ -227,7 +235,6 @@ mod tests {
 
     const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
     const CONSUME: &str = "/kelda.v1.ConsumeService/Consume";
-    const WATCH: &str = "/grpc.health.v1.Health/Watch";
     const CHECK: &str = "/grpc.health.v1.Health/Check";
 
     type Answer = Response<Empty<Bytes>>;
@@ -311,7 +318,7 @@ mod tests {
         let (mut service, mut handle) = service(&Metrics::new("1"));
         let _call = answered(&mut service, &mut handle, PRODUCE).await;
         let _stream = answered(&mut service, &mut handle, CONSUME).await;
-        let mut watching = Vec::new();
+        let mut watching = vec![answered(&mut service, &mut handle, WATCH).await];
         // A connection leaves as many to others.
         for _ in 0..=PROBES_MAX / 2 {
             watching.push(answered(&mut service, &mut handle, WATCH).await);
