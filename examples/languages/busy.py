@@ -1,12 +1,17 @@
-"""Passes calls on to a broker, but refuses the first of each method as a busy one would: busy.py HOST:PORT
+"""Passes calls on to a broker, but refuses the first of each method as a busy one would: busy.py HOST:PORT [unready]
 
 It prints its own port. A client gets through only if it retries by clients/service-config.json.
+With `unready`, its health is NOT_SERVING, and a client with that config must not get through.
 """
 
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
+
+WATCH = "/grpc.health.v1.Health/Watch"
+NOT_SERVING = b"\x08\x02"
 
 
 class Busy(grpc.GenericRpcHandler):
@@ -19,7 +24,11 @@ class Busy(grpc.GenericRpcHandler):
         return grpc.unary_stream_rpc_method_handler(lambda *arguments: self.answer(call.method, *arguments))
 
     def answer(self, method, request, context):
-        if method not in self.refused:
+        if method == WATCH and "unready" in sys.argv:
+            yield NOT_SERVING
+            threading.Event().wait()
+        # A broker never refuses the health watch of a connection.
+        if method != WATCH and method not in self.refused:
             self.refused.add(method)
             context.set_trailing_metadata([("grpc-retry-pushback-ms", "1")])
             reading = method.startswith("/kelda.v1.ConsumeService/")

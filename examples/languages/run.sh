@@ -34,11 +34,24 @@ block() {
     sed -n "/^cd examples\/languages\/$1\$/,/^\`\`\`\$/{/^\`\`\`\$/d;p}" examples/languages/README.md
 }
 
+# run LANGUAGE ADDRESS: its program.
+run() {
+    local command
+    command=$(block "$1" | tail -n 1)
+    (cd "$work/examples/languages/$1" && timeout 60 bash -c "${command/127.0.0.1:8080/$2}")
+}
+
+# start_busy [unready]: busy.py before the broker.
+start_busy() {
+    exec {answers}< <(exec python examples/languages/busy.py "127.0.0.1:$port" "$@" 2>"$work/busy.log")
+    busy=$!
+    read -r busy_port <&"$answers"
+}
+
 # expect WHAT LANGUAGE ADDRESS OUTPUT: the program prints this and exits with 0.
 expect() {
-    local what=$1 language=$2 address=$3 output=$4 run said
-    run=$(block "$language" | tail -n 1)
-    said=$(cd "$work/examples/languages/$language" && timeout 60 bash -c "${run/127.0.0.1:8080/$address}") ||
+    local what=$1 language=$2 address=$3 output=$4 said
+    said=$(run "$language" "$address") ||
         { echo "FAILED: $what: the program has failed" >&2; exit 1; }
     [[ $said == "$output" ]] || { printf 'FAILED: %s: the program has printed\n%s\n' "$what" "$said" >&2; exit 1; }
     passed=$((passed + 1))
@@ -67,10 +80,15 @@ done
 # Those with the service config get through to a busy broker too, and store nothing twice.
 for language in "${languages[@]}"; do
     [[ $language == go || $language == java ]] || continue
-    exec {answers}< <(exec python examples/languages/busy.py "127.0.0.1:$port" 2>"$work/busy.log")
-    busy=$!
-    read -r busy_port <&"$answers"
+    start_busy
     expect "$language retries" "$language" "127.0.0.1:$busy_port" "$values"$'\n'"$values"
+    kill "$busy"
+
+    start_busy unready
+    said=$(run "$language" "127.0.0.1:$busy_port" 2>&1) || true
+    [[ $said == *NOT_SERVING* ]] || { printf 'FAILED: %s ignores health checks:\n%s\n' "$language" "$said" >&2; exit 1; }
+    passed=$((passed + 1))
+    echo "ok: $language checks health"
     kill "$busy"
 done
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	_ "google.golang.org/grpc/health" // Without it, the health checks of the service config are off.
 	"google.golang.org/grpc/status"
 
 	kelda "hello/kelda/v1"
