@@ -7,6 +7,7 @@ mod bootstrap;
 mod clients;
 mod clocks;
 mod creating;
+mod daily;
 mod damage;
 mod elsewhere;
 mod floods;

@@ -49,6 +49,17 @@ impl Ports {
         }
     }
 
+    /// Of the first of so many nodes with consecutive cluster ports, as `kelda dev --nodes` runs them.
+    pub fn consecutive(count: u16) -> Self {
+        let distances = (0..count).flat_map(|node| [node, node + RAFT_ABOVE]);
+        let (cluster, leases) = lease(&Vec::from_iter(distances));
+        Self {
+            client: 0,
+            cluster: Some(cluster),
+            _leases: Arc::new(leases),
+        }
+    }
+
     /// Of a node in a network of its own.
     pub fn alone() -> Self {
         Self {

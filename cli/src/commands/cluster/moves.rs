@@ -41,3 +41,27 @@ fn change(before: &str, after: &str) -> String {
         format!("{before} -> {after}")
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kelda_proto::v1::Node;
+
+    use super::*;
+
+    #[test]
+    fn a_move_has_the_names_of_its_nodes() {
+        let nodes = [(1, "oak"), (2, "elm")].map(|(id, name)| Node {
+            id,
+            name: name.to_owned(),
+            ..Node::default()
+        });
+        let made = AssignmentMove {
+            old_replica_ids: vec![1],
+            new_replica_ids: vec![1, 2],
+            new_leader_id: Some(2),
+            ..AssignmentMove::default()
+        };
+        let text = text(&[made], 0, "", &NodeNames::of(&nodes));
+        assert!(text.contains("oak -> oak,elm   none -> elm"), "{text}");
+    }
+}
