@@ -147,9 +147,9 @@ pub struct Config {
     /// Format of the log; json writes one object per line
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub log_format: LogFormat,
-    /// Collector that gets traces and metrics over OTLP/gRPC, such as http://collector:4317
+    /// Collector that gets traces and metrics over OTLP, such as http://collector:4317
     ///
-    /// Overrides OTEL_EXPORTER_OTLP_ENDPOINT. The other OTEL_ variables set headers, sampler, service name and timeouts.
+    /// Overrides OTEL_EXPORTER_OTLP_ENDPOINT. The other OTEL_ variables set the protocol (gRPC by default), headers and sampler.
     /// With OTEL_LOGS_EXPORTER=otlp the collector gets the log too.
     #[arg(long, value_name = "URL", help_heading = TELEMETRY)]
     pub otlp_endpoint: Option<String>,
@@ -387,9 +387,10 @@ impl Config {
         }
     }
 
-    /// What the flag and the `OTEL_…` variables of the process say, if anything is to be exported.
-    pub(crate) fn otlp(&self) -> Result<Option<otlp::Settings>, Error> {
-        otlp::Settings::of_process(self.otlp_endpoint.as_deref()).map_err(Error)
+    /// What the flag and the `OTEL_…` variables of the process say.
+    pub(crate) fn otlp(&self) -> Result<otlp::Settings, Error> {
+        otlp::Settings::of_process(self.otlp_endpoint.as_deref())
+            .map_err(|error| Error(vec![error.to_string()]))
     }
 
     pub(crate) fn browsers(&self) -> middleware::BrowserConfig {

@@ -20,17 +20,7 @@ use super::{
     Method, Methods,
     guarded::{Guard, GuardedBody},
 };
-use crate::telemetry::{Metrics, Span, SpanKind, Trace, trace_context};
-
-/// Codes that make the span of a server an error, by the semantic conventions for gRPC.
-const SERVER_FAULTS: [&str; 6] = [
-    "UNKNOWN",
-    "DEADLINE_EXCEEDED",
-    "UNIMPLEMENTED",
-    "INTERNAL",
-    "UNAVAILABLE",
-    "DATA_LOSS",
-];
+use crate::telemetry::{Metrics, SERVER_FAULTS, Span, SpanKind, Trace, trace_context};
 
 /// Makes [`Observe`].
 #[derive(Clone, Debug)]

@@ -215,7 +215,6 @@ struct Threads {
 
 impl Threads {
     fn start(config: &Config) -> Result<Self, StartError> {
-        let export = |settings| Export::start(&settings, &config.node_id, VERSION);
         let start = |name| Thread::start(name).map_err(StartError::Thread);
         let raft = (0..config.worker_count()).map(|_| start("kelda-raft"));
         Ok(Self {
@@ -223,7 +222,7 @@ impl Threads {
             metadata: start("metadata")?,
             background: start("background")?,
             pulse: start("pulse")?,
-            export: config.otlp()?.map(export).transpose()?,
+            export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
         })
     }
 }
@@ -254,6 +253,9 @@ impl Start {
         let others = is_founder.then(|| self.others.subscribe());
         let identity = identity::find(&self.config, marker, &self.this, &self.gossip).await?;
         self.gossip.joined(&identity)?;
+        if let Some(export) = &self.threads.export {
+            export.joined(&identity.cluster_id);
+        }
         let (book, addresses) = watch::channel(AddressBook::default());
         let peers = Peers::new(
             (identity.cluster_id.clone(), self.gossip.keys()),

@@ -37,7 +37,7 @@ pub use limit_metrics::{Budget, LimitMetrics, Waiting};
 pub use log_metrics::LogMetrics;
 pub use metrics::{Metrics, NamedMax};
 pub use network::{Counted, Plane, Traffic};
-pub use rpc_metrics::{RpcMetrics, Shed};
+pub use rpc_metrics::{RpcMetrics, SERVER_FAULTS, Shed};
 pub use scrub_metrics::ScrubMetrics;
 pub use stream_trace::StreamTrace;
 pub use thread::Thread;

@@ -16,6 +16,16 @@ use opentelemetry::{
 
 use super::Instruments;
 
+/// Codes that count as an error of the server, by the semantic conventions for gRPC.
+pub const SERVER_FAULTS: [&str; 6] = [
+    "UNKNOWN",
+    "DEADLINE_EXCEEDED",
+    "UNIMPLEMENTED",
+    "INTERNAL",
+    "UNAVAILABLE",
+    "DATA_LOSS",
+];
+
 /// Metrics of the RPCs that a node answers.
 pub struct RpcMetrics {
     duration: Histogram<f64>,

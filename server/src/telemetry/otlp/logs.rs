@@ -14,7 +14,7 @@ use tracing_subscriber::{Layer, layer::Context, registry::LookupSpan};
 use super::{THREAD, queue::Queue};
 use crate::telemetry::{Trace, line_limit::Kinds};
 
-type Line = (SdkLogRecord, InstrumentationScope);
+pub(super) type Line = (SdkLogRecord, InstrumentationScope);
 
 static BRIDGE: OnceLock<OpenTelemetryTracingBridge<SdkLoggerProvider, SdkLogger>> = OnceLock::new();
 

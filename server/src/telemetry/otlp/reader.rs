@@ -1,4 +1,4 @@
-//! Pushes the metrics at intervals. The periodic reader of the SDK would take another thread, and block whoever drops it
+//! Reads the metrics for a push. The periodic reader of the SDK would take another thread, and block whoever drops it
 //! while the collector is slow.
 
 use std::{
@@ -6,20 +6,12 @@ use std::{
     time::Duration,
 };
 
-use opentelemetry_otlp::MetricExporter;
 use opentelemetry_sdk::{
     error::OTelSdkResult,
     metrics::{
         InstrumentKind, ManualReader, Pipeline, Temporality, data::ResourceMetrics,
-        exporter::PushMetricExporter as _, reader::MetricReader,
+        reader::MetricReader,
     },
-};
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
-
-use super::{
-    queue::{Outcomes, Signal},
-    settings::Times,
 };
 
 /// A reader that the provider and the task that pushes share.
@@ -27,34 +19,9 @@ use super::{
 pub(super) struct Reader(Arc<ManualReader>);
 
 impl Reader {
-    pub(super) fn new(exporter: &MetricExporter) -> Self {
-        let reader = ManualReader::builder().with_temporality(exporter.temporality());
+    pub(super) fn new(temporality: Temporality) -> Self {
+        let reader = ManualReader::builder().with_temporality(temporality);
         Self(Arc::new(reader.build()))
-    }
-
-    /// Pushes until it is `ending`, and then once more.
-    pub(super) async fn push(
-        self,
-        exporter: MetricExporter,
-        times: Times,
-        outcomes: Arc<Outcomes>,
-        ending: CancellationToken,
-    ) {
-        let mut is_last = false;
-        while !is_last {
-            is_last = ending
-                .run_until_cancelled(sleep(times.interval))
-                .await
-                .is_none();
-            let export = async {
-                let mut metrics = ResourceMetrics::default();
-                self.collect(&mut metrics)?;
-                exporter.export(&metrics).await
-            };
-            outcomes
-                .send(Signal::Metrics, 1, times.timeout, export)
-                .await;
-        }
     }
 }
 
