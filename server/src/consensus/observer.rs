@@ -33,7 +33,10 @@ pub(super) struct Traces(BTreeMap<u64, Trace>);
 impl Traces {
     pub(super) fn of(request: &RaftRequest, root: &Trace) -> Self {
         let sent = request.traceparents.iter().take(TRACES_MAX);
-        let traces = sent.filter_map(|(index, it)| Some((*index, root.adopt(it.as_bytes())?)));
+        let traces = sent.filter_map(|(index, it)| {
+            let state = request.tracestates.get(index).map(String::as_bytes);
+            Some((*index, root.adopt(it.as_bytes(), state)?))
+        });
         Self(traces.collect())
     }
 

@@ -11,16 +11,19 @@ use std::{
     time::Instant,
 };
 
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Request, Response, header::HOST, uri::Authority};
 use pin_project_lite::pin_project;
 use tower::Service;
 use tower_layer::Layer;
 
 use super::{
-    Method, Methods,
+    Client, Method, Methods,
     guarded::{Guard, GuardedBody},
 };
-use crate::telemetry::{Metrics, SERVER_FAULTS, Span, SpanKind, Trace, trace_context};
+use crate::telemetry::{Metrics, SERVER_FAULTS, Span, SpanKind, Trace, trace_context, trace_state};
+
+/// Longest name of a host. The client chooses it, and spans wait in memory.
+const HOST_BYTES_MAX: usize = 253;
 
 /// Makes [`Observe`].
 #[derive(Clone, Debug)]
@@ -49,10 +52,17 @@ pub struct Call {
 }
 
 impl Call {
-    fn begin(layer: &ObserveLayer, path: &str, headers: &HeaderMap) -> Self {
-        let method = layer.methods.get(path).clone();
-        let traceparent = trace_context::from_headers(headers);
-        let (span, trace) = begin_span(layer.metrics.trace_root(), &method, traceparent);
+    fn begin<Q>(layer: &ObserveLayer, request: &Request<Q>) -> Self {
+        let method = layer.methods.get(request.uri().path()).clone();
+        let traceparent = trace_context::from_headers(request.headers());
+        let root = layer.metrics.trace_root();
+        let caller = traceparent
+            .filter(|_| root.is_on())
+            .and_then(|it| root.adopt(it, Some(&trace_state::from_headers(request.headers()))));
+        let (mut span, trace) = begin_span(root, &method, caller.as_ref());
+        if trace.is_sampled() {
+            span = with_addresses(span, request);
+        }
         let log = trace_context::log_span(&method.name, &trace, traceparent);
         layer.metrics.rpc().began();
         if method.streaming {
@@ -111,9 +121,8 @@ impl Drop for Call {
 }
 
 /// The span of a call, and where the spans of its work go.
-fn begin_span(root: &Trace, method: &Method, traceparent: Option<&[u8]>) -> (Span, Trace) {
-    let caller = traceparent.and_then(|it| root.adopt(it));
-    let parent = match &caller {
+fn begin_span(root: &Trace, method: &Method, caller: Option<&Trace>) -> (Span, Trace) {
+    let parent = match caller {
         Some(caller) => caller,
         // Probes and other nodes begin no traces, or an idle cluster would.
         None if !method.name.starts_with("kelda.v1.") => return Default::default(),
@@ -128,6 +137,23 @@ fn begin_span(root: &Trace, method: &Method, traceparent: Option<&[u8]>) -> (Spa
         .with_text("rpc.method", &method.name);
     let trace = span.trace();
     (span, trace)
+}
+
+/// Adds where the call came from, and the address that the client has dialled.
+fn with_addresses<Q>(mut span: Span, request: &Request<Q>) -> Span {
+    if let Some(ip) = Client::of(request.extensions()).ip() {
+        span = span.with_text("network.peer.address", &ip);
+    }
+    // gRPC-Web may come over HTTP/1.1.
+    let host = || Authority::try_from(request.headers().get(HOST)?.as_bytes()).ok();
+    let server = request.uri().authority().cloned().or_else(host);
+    if let Some(server) = server.filter(|it| it.host().len() <= HOST_BYTES_MAX) {
+        span = span.with_text("server.address", &server.host().trim_matches(['[', ']']));
+        if let Some(port) = server.port_u16() {
+            span = span.with_number("server.port", port.into());
+        }
+    }
+    span
 }
 
 /// Name of a code that is sent as a number.
@@ -177,7 +203,7 @@ where
     }
 
     fn call(&mut self, request: Request<Q>) -> Self::Future {
-        let mut call = Call::begin(&self.layer, request.uri().path(), request.headers());
+        let mut call = Call::begin(&self.layer, &request);
         let inner = call.run(|| self.inner.call(request));
         ObserveFuture {
             inner,

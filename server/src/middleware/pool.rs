@@ -114,6 +114,11 @@ impl Client {
         self.ip.map(site)
     }
 
+    /// Its whole address.
+    pub(super) fn ip(&self) -> Option<IpAddr> {
+        self.ip.map(|ip| ip.to_canonical())
+    }
+
     /// Whether it connects from a loopback address.
     pub fn is_loopback(&self) -> bool {
         self.ip.is_some_and(|ip| ip.to_canonical().is_loopback())

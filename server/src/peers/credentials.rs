@@ -8,7 +8,9 @@ use tonic::{Request, Status, metadata::AsciiMetadataValue, service::Interceptor}
 use super::Roll;
 use crate::{
     middleware::{CLUSTER_HEADER, FROM_HEADER, JOIN, Keys, PROOF_HEADER, TO_HEADER, said},
-    telemetry::{Metrics, Plane, Trace, Traffic, trace_context::TRACEPARENT},
+    telemetry::{
+        Metrics, Plane, Trace, Traffic, trace_context::TRACEPARENT, trace_state::TRACESTATE,
+    },
     types::NodeId,
 };
 
@@ -83,8 +85,12 @@ impl Interceptor for Credentials {
         headers.insert(FROM_HEADER, self.from.clone());
         headers.insert(TO_HEADER, self.to.clone());
         self.roll.claim().write(headers);
-        if let Some(Ok(parent)) = Trace::current().traceparent().map(|it| it.parse()) {
+        let trace = Trace::current();
+        if let Some(Ok(parent)) = trace.traceparent().map(|it| it.parse()) {
             headers.insert(TRACEPARENT, parent);
+        }
+        if let Some(Ok(state)) = trace.tracestate().map(|it| it.parse()) {
+            headers.insert(TRACESTATE, state);
         }
         self.count_sent();
         self.proof.call(request)

@@ -153,12 +153,14 @@ impl PeerService for PeerApi {
         let ForwardRequest {
             appends,
             traceparents,
+            tracestates,
         } = request.into_inner();
         let root = self.groups.peers().metrics().trace_root();
         for (at, append) in (0..).zip(appends) {
+            let state = tracestates.get(&at).map(String::as_bytes);
             let trace = traceparents
                 .get(&at)
-                .and_then(|it| root.adopt(it.as_bytes()));
+                .and_then(|it| root.adopt(it.as_bytes(), state));
             let trace = trace.unwrap_or_default();
             let begun = match (&not_led, produce_messages::request(append)) {
                 // None behind one that was not taken is taken either, or they would change places.

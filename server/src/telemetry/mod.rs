@@ -26,6 +26,7 @@ mod thread;
 mod topic_metrics;
 mod trace;
 pub mod trace_context;
+pub mod trace_state;
 #[cfg(test)]
 mod trace_tests;
 

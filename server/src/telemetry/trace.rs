@@ -19,7 +19,7 @@ use opentelemetry::{
 use opentelemetry_sdk::trace::{self as sdk, SdkTracer};
 use pin_project_lite::pin_project;
 
-use super::trace_context;
+use super::{trace_context, trace_state};
 
 /// Most links of a span.
 pub const LINKS_MAX: usize = 32;
@@ -80,9 +80,18 @@ impl Trace {
     }
 
     /// Below the span of another process; `None` if spans go nowhere, or `traceparent` is not well-formed.
-    pub fn adopt(&self, traceparent: &[u8]) -> Option<Self> {
+    pub fn adopt(&self, traceparent: &[u8], tracestate: Option<&[u8]>) -> Option<Self> {
         let here = self.0.as_ref()?;
-        Some(here.below(trace_context::parse(traceparent)?, true))
+        let span = trace_context::parse(traceparent)?;
+        let state = tracestate.map(trace_state::parse).unwrap_or_default();
+        let span = SpanContext::new(
+            span.trace_id(),
+            span.span_id(),
+            span.trace_flags(),
+            true,
+            state,
+        );
+        Some(here.below(span, true))
     }
 
     /// The root of the same node.
@@ -99,6 +108,12 @@ impl Trace {
             context.trace_id(),
             context.span_id()
         ))
+    }
+
+    /// Goes with [`Trace::traceparent`], if the caller has sent one.
+    pub fn tracestate(&self) -> Option<String> {
+        let context = self.context().filter(SpanContext::is_sampled)?;
+        Some(context.trace_state().header()).filter(|it| !it.is_empty())
     }
 
     pub(super) fn context(&self) -> Option<SpanContext> {
@@ -123,7 +138,8 @@ impl Trace {
 
     /// Begins the span `send` or `receive` of a topic, by the semantic conventions for messaging.
     pub fn messaging(&self, operation: &'static str, topic: &str) -> Span {
-        self.span(operation)
+        // They keep PRODUCER for a span whose context goes into the records, and CONSUMER for one that processes them.
+        self.span_of(SpanKind::Client, operation)
             .named(&format_args!("{operation} {topic}"))
             .with("messaging.system", "kelda")
             .with("messaging.operation.name", operation)

@@ -1,7 +1,5 @@
 //! Trace context of a caller: the `traceparent` header of the W3C recommendation, read strictly. A header that is
 //! wrong is as good as none, as the recommendation demands: the call goes on in a trace of its own.
-//!
-//! `tracestate` is not read: nothing here adds to it, and a span's parent is fully named without it.
 
 use http::HeaderMap;
 use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
@@ -138,7 +136,7 @@ mod tests {
     #[test]
     fn a_span_joins_the_trace_of_its_caller() {
         let provider = SdkTracerProvider::builder().build();
-        let caller = Trace::root(provider.tracer("test")).adopt(EXAMPLE.as_bytes());
+        let caller = Trace::root(provider.tracer("test")).adopt(EXAMPLE.as_bytes(), None);
         let own = caller.unwrap().span("call").trace().traceparent().unwrap();
         assert!(own.starts_with("00-0af7651916cd43dd8448eb211c80319c-"));
         assert_ne!(own, EXAMPLE);

@@ -19,7 +19,9 @@ fn root(sampler: Sampler) -> Trace {
 }
 
 fn caller() -> Trace {
-    root(Sampler::AlwaysOn).adopt(CALLER.as_bytes()).unwrap()
+    root(Sampler::AlwaysOn)
+        .adopt(CALLER.as_bytes(), None)
+        .unwrap()
 }
 
 #[test]
@@ -35,7 +37,7 @@ fn a_span_that_is_not_recorded_formats_nothing_and_has_no_children() {
         assert!(!span.trace().is_on());
         span.fail(&Costly);
     }
-    assert!(Trace::NONE.adopt(CALLER.as_bytes()).is_none());
+    assert!(Trace::NONE.adopt(CALLER.as_bytes(), None).is_none());
 }
 
 #[test]

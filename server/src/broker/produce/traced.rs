@@ -4,7 +4,9 @@
 use kelda_proto::{batch::header_of, v1::LogRecord};
 
 use super::pending::Origin;
-use crate::telemetry::{LINKS_MAX, Metrics, Span, Trace, trace_context::TRACEPARENT};
+use crate::telemetry::{
+    LINKS_MAX, Metrics, Span, Trace, trace_context::TRACEPARENT, trace_state::TRACESTATE,
+};
 
 /// The contexts of the first records of a produce. Validation collects them, so a batch is decompressed only once.
 #[derive(Default)]
@@ -31,21 +33,20 @@ impl Contexts {
     /// Inspects the next record of a packed batch.
     pub(super) fn see_encoded(&mut self, record: &[u8]) {
         if self.left > 0 {
-            self.note(header_of(record, TRACEPARENT));
+            self.note(|key| header_of(record, key));
         }
     }
 
     pub(super) fn see(&mut self, records: &[LogRecord]) {
         for record in records.iter().take(self.left) {
-            let header = record.headers.iter().find(|it| it.key == TRACEPARENT);
-            self.note(header.map(|it| &it.value[..]));
+            self.note(|key| Some(&record.headers.iter().find(|it| it.key == key)?.value[..]));
         }
     }
 
-    fn note(&mut self, traceparent: Option<&[u8]>) {
+    fn note<'r>(&mut self, header: impl Fn(&'static str) -> Option<&'r [u8]>) {
         self.left -= 1;
-        self.found
-            .extend(traceparent.and_then(|it| self.root.adopt(it)));
+        let adopt = |traceparent| self.root.adopt(traceparent, header(TRACESTATE));
+        self.found.extend(header(TRACEPARENT).and_then(adopt));
     }
 
     /// `counts` are the numbers of records in the batches of the produce.

@@ -160,11 +160,13 @@ impl Way {
         timeout: Duration,
     ) -> impl Future<Output = Result<response::Message, RpcError>> + use<'w> {
         let traceparent = |(index, span): &(u64, Span)| Some((*index, span.trace().traceparent()?));
+        let tracestate = |(index, span): &(u64, Span)| Some((*index, span.trace().tracestate()?));
         let request = RaftRequest {
             call: 0,
             group: self.group.0,
             message: Some(message),
             traceparents: spans.iter().filter_map(traceparent).collect(),
+            tracestates: spans.iter().filter_map(tracestate).collect(),
             ..RaftRequest::default()
         };
         let answer = self.peers.raft(self.to, lane, request, timeout);

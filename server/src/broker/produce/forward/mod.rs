@@ -190,8 +190,10 @@ impl Forwarder {
         };
         let (spans, began): (Vec<Span>, _) = (batches.iter().map(span).collect(), Instant::now());
         let traceparent = |(at, span): (u64, &Span)| Some((at, span.trace().traceparent()?));
+        let tracestate = |(at, span): (u64, &Span)| Some((at, span.trace().tracestate()?));
         let request = ForwardRequest {
             traceparents: (0..).zip(&spans).filter_map(traceparent).collect(),
+            tracestates: (0..).zip(&spans).filter_map(tracestate).collect(),
             appends: batches.iter().map(|it| append(key, it)).collect(),
         };
         let deadline = batches.iter().map(|it| it.deadline).max();
