@@ -48,7 +48,7 @@ fn response(status: ServingStatus) -> HealthCheckResponse {
     }
 }
 
-fn serving(ready: bool) -> HealthCheckResponse {
+pub(super) fn serving(ready: bool) -> HealthCheckResponse {
     response(if ready {
         ServingStatus::Serving
     } else {

@@ -15,6 +15,7 @@ mod encoded;
 mod framing;
 mod groups;
 mod health;
+mod health_list;
 mod http;
 mod legacy;
 mod listener;

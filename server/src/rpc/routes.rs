@@ -34,6 +34,7 @@ use super::{
     framing::Single,
     groups::ConsumerGroupService,
     health::HealthService,
+    health_list::{self, HealthList},
     produce::Produce,
     reflection::{self, Boxed},
     status::unimplemented,
@@ -61,6 +62,7 @@ struct Services {
     topics: TopicServiceServer<Topics>,
     cluster: ClusterServiceServer<Cluster>,
     health: HealthServer<HealthService>,
+    health_list: HealthList,
     reflection_v1: Boxed,
     reflection_v1alpha: Boxed,
 }
@@ -101,6 +103,10 @@ impl Routes {
             reader: broker.reader().clone(),
             catalog: broker.catalog().clone(),
         };
+        let health_list = HealthList {
+            services: names.clone(),
+            readiness: broker.readiness(),
+        };
         let health = HealthService::server(names, broker.readiness(), stopping.clone());
         let cluster = Cluster {
             status: Arc::clone(broker.status()),
@@ -121,6 +127,7 @@ impl Routes {
                 cluster: ClusterServiceServer::new(cluster)
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
                 health,
+                health_list,
                 reflection_v1,
                 reflection_v1alpha,
             }),
@@ -150,6 +157,7 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
                 services.topics.clone().call(request.map(Single::new))
             }
             cluster_service_server::SERVICE_NAME => services.cluster.clone().call(request),
+            _ if request.uri().path() == health_list::PATH => services.health_list.call(request),
             health_server::SERVICE_NAME => services.health.clone().call(request),
             REFLECTION_V1 => services.reflection_v1.clone().call(request),
             REFLECTION_V1ALPHA => services.reflection_v1alpha.clone().call(request),
