@@ -1,5 +1,6 @@
-//! Which partition a key belongs to: the arithmetic of Kafka's default partitioner, so that a topic moved over from
-//! there keeps every key in its partition. Kelda's brokers and clients both use it.
+//! Which partition a key belongs to: the arithmetic of Kafka's Java producer, so that a topic that it has filled keeps
+//! every key in its partition. librdkafka uses CRC-32 unless it is set to `murmur2_random`. Kelda's brokers and clients both
+//! use this module.
 
 /// Kafka's seed.
 const SEED: u32 = 0x9747_b28c;
