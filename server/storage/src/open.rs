@@ -205,11 +205,20 @@ fn make_dir(dir: &Path) -> io::Result<()> {
 
 /// Makes a directory that somebody else has made for the node, and that is new to it, its own.
 fn close_to_others(dir: &Path) {
-    if let Err(error) = fs::set_permissions(dir, Permissions::from_mode(DIRECTORY_MODE)) {
+    if let Err(error) = fs::set_permissions(dir, Permissions::from_mode(DIRECTORY_MODE))
+        && !is_shared_with_group(dir)
+    {
         // The files are closed in any case.
         let directory = dir.display();
         tracing::warn!(%directory, %error, "cannot restrict access to the data directory: other users may see its file names");
     }
+}
+
+/// Kubernetes hands a volume over in this way with `fsGroup`: root stays its owner, and the operator can change nothing.
+fn is_shared_with_group(dir: &Path) -> bool {
+    const SETGID_AND_GROUP_ACCESS: u32 = 0o2070;
+    let mode = fs::metadata(dir).map_or(0, |it| it.permissions().mode());
+    mode & SETGID_AND_GROUP_ACCESS == SETGID_AND_GROUP_ACCESS
 }
 
 fn holds_foreign_files(dir: &Path) -> io::Result<bool> {
