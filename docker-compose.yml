@@ -25,6 +25,7 @@ x-node: &node
     KELDA_SEEDS: node1:7946,node2:7946,node3:7946
     # Taken from your shell, if they are set there.
     OTEL_EXPORTER_OTLP_ENDPOINT:
+    OTEL_EXPORTER_OTLP_PROTOCOL:
     OTEL_TRACES_SAMPLER:
     OTEL_TRACES_SAMPLER_ARG:
 
@@ -63,7 +64,7 @@ services:
     image: otel/opentelemetry-collector:0.135.0
     read_only: true
     # For the spans of your own producers and consumers.
-    ports: ["127.0.0.1:4317:4317"]
+    ports: ["127.0.0.1:4317:4317", "127.0.0.1:4318:4318"]
     volumes: ["./deploy/observability/collector.yml:/etc/otelcol/config.yaml:ro"]
     depends_on: [jaeger]
 
