@@ -4,6 +4,7 @@
 mod ask;
 mod balance;
 mod bootstrap;
+mod catching_up;
 mod clients;
 mod clocks;
 mod creating;

@@ -11,7 +11,7 @@ use crate::{client::ClientOptions, failure::Failure, output::write_line, page};
 /// Check whether a node is ready to serve: exit code 0 if it is, otherwise 1
 ///
 /// Made for health checks of containers. It asks each node of --server once for /health/ready, and all must be ready.
-/// `cluster health` checks the whole cluster.
+/// A restarted node is ready once it has caught up. `cluster health` checks the whole cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Health {
     /// Check only that the process works, with /health/live; a node that has lost the others is live, but not ready

@@ -90,6 +90,8 @@ pub struct Config {
     pub scrub_interval: Duration,
     /// Whether clients are told the id of the cluster. Nodes without keys know each other by nothing else.
     pub tells_cluster_id: bool,
+    /// Whether the replicas of an earlier node of this name count as not caught up.
+    pub ready_after_replacement: bool,
     /// Quotas that count where the catalog has none with the same key.
     pub quotas: Vec<Quota>,
 }
@@ -105,6 +107,7 @@ impl Default for Config {
             scrub_bytes_per_second: 1 << 20,
             scrub_interval: Duration::from_secs(24 * 3600),
             tells_cluster_id: true,
+            ready_after_replacement: false,
             quotas: Vec::new(),
         }
     }
@@ -208,6 +211,11 @@ impl Broker {
     /// has the current catalog, and is not stopping.
     pub fn readiness(&self) -> watch::Receiver<bool> {
         self.readiness.watch()
+    }
+
+    /// Number of replicas that have not caught up since this node began to serve; none until it has counted them.
+    pub fn catching_up(&self) -> watch::Receiver<Option<usize>> {
+        self.readiness.catching_up()
     }
 
     /// Hands the groups that this node leads to others, so that nobody has to wait for an election.

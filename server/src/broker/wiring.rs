@@ -159,6 +159,13 @@ impl Broker {
             raft_groups.clone(),
         );
         tasks.spawn_on(readiness, metadata);
+        let catch_up = maintenance::catch_up::CatchUp {
+            readiness: Arc::clone(&self.readiness),
+            lookup: Arc::clone(&self.lookup),
+            raft_groups: raft_groups.clone(),
+            ready_after_replacement: config.ready_after_replacement,
+        };
+        tasks.spawn_on(catch_up.run(), metadata);
         tasks.spawn_on(Arc::clone(&self.quotas).follow_catalog(), metadata);
         let report = placement::report(Arc::clone(&self.placement), config.load_report_interval);
         tasks.spawn_on(report, metadata);

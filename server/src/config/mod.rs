@@ -162,6 +162,9 @@ pub struct Config {
     /// Serve CPU profiles and heap statistics under /debug/pprof, to loopback clients only
     #[arg(long, help_heading = TELEMETRY)]
     pub profiling: bool,
+    /// Fail /health/ready until the replicas of an earlier node of this name are replaced, as after a lost volume
+    #[arg(long, help_heading = TELEMETRY)]
+    pub ready_after_replacement: bool,
     /// Default quotas per second, separated by commas, such as address:requests=1000,topic/orders:bytes-in=10MiB
     ///
     /// Give every node the same ones. `kelda quota set` overrides them, and its help explains subjects and kinds.
@@ -376,6 +379,7 @@ impl Config {
             scrub_bytes_per_second: self.scrub_bytes_per_second,
             scrub_interval: self.scrub_interval,
             quotas: self.quotas.clone(),
+            ready_after_replacement: self.ready_after_replacement,
             tells_cluster_id: self.cluster_port == 0 || self.gossip_key_file.is_some(),
         }
     }

@@ -19,7 +19,10 @@ use tokio::{sync::watch, time::timeout};
 
 use super::{
     CatalogView, Groups, Raft, TypeConfig, encode,
-    leadership::loss::{Loss, Losses},
+    leadership::{
+        loss::{Loss, Losses},
+        progress::Contact,
+    },
     observer::Traces,
     quiet::{seat::Seat, signs::Signs, stir::Stir},
     wire::{self, Known},
@@ -299,9 +302,9 @@ impl Inbox {
                 speaks_for_itself(from, append.vote.leader_id().node_id)?;
                 self.losses.check_append(seat, &append).await?;
                 if !groups.takes_entries(seat, &append) {
-                    return follow_without_room(from, seat, append, log_start).await;
+                    return follow_without_room(seat, append, log_start).await;
                 }
-                let answer = follow(from, seat, append).await?;
+                let answer = follow(seat, append).await?;
                 Ok(wire::append_response(&answer))
             }
             request::Message::Snapshot(_) if !groups.takes_snapshot(seat) => Ok(NO_ROOM),
@@ -404,7 +407,6 @@ impl Inbox {
 
 /// Takes entries or a heartbeat of a leader.
 async fn follow(
-    from: NodeId,
     seat: &Seat,
     append: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<TypeConfig>, Refusal> {
@@ -414,7 +416,7 @@ async fn follow(
         let own = seat.raft.server_metrics().borrow_watched().vote;
         let is_deposed = append.vote.leader_id().term < own.leader_id().term;
         if !is_deposed && !seat.has_resigned(&append.vote) {
-            seat.follow(from);
+            seat.follow(Contact::of(&append));
         }
     }
     let answer = seat.raft.append_entries(append).await;
@@ -423,13 +425,12 @@ async fn follow(
 
 /// Takes all of an append but its entries: the leader, what is committed, and where the log starts.
 async fn follow_without_room(
-    from: NodeId,
     seat: &Seat,
     mut append: AppendEntriesRequest<TypeConfig>,
     log_start: Offset,
 ) -> Result<response::Message, Refusal> {
     append.entries.clear();
-    let answer = follow(from, seat, append).await?;
+    let answer = follow(seat, append).await?;
     // By a conflict, the leader learns that it must send a snapshot.
     if !matches!(answer, AppendEntriesResponse::Success) {
         return Ok(wire::append_response(&answer));

@@ -43,6 +43,7 @@ pub use groups::Groups;
 pub use groups::group::{Group, OpenError, PartitionGroup, Proposal, ProposeError};
 pub use groups::leaving::Standing;
 pub use leadership::members::{Led, Members};
+pub use leadership::progress::Progress;
 pub use machines::{CatalogView, PartitionView, TableGroup};
 #[cfg(feature = "simulation")]
 pub use observe::{ELECTIONS_AT_ONCE, Observation, Observations, seeded};

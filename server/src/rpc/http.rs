@@ -14,7 +14,10 @@ use axum::{
 };
 use bytes::Bytes;
 use serde_json::json;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 use super::answers::wait_to_list;
 use crate::{
@@ -26,11 +29,14 @@ use crate::{
 
 /// How long a page of metrics is served: to make one costs much more than to send it, and all who read it share its memory.
 const METRICS_AGE_MAX: Duration = Duration::from_secs(1);
+/// How long a probe waits for a node that has just begun to serve, and has not checked its replicas yet.
+const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the pages show.
 #[derive(Clone)]
 pub(super) struct Pages {
     readiness: watch::Receiver<bool>,
+    catching_up: watch::Receiver<Option<usize>>,
     status: Arc<NodeStatus>,
     placement: Arc<Placement>,
     metrics: Arc<MetricsPage>,
@@ -40,6 +46,7 @@ impl Pages {
     pub(super) fn new(broker: &Broker, metrics: Arc<Metrics>) -> Self {
         Self {
             readiness: broker.readiness(),
+            catching_up: broker.catching_up(),
             status: Arc::clone(broker.status()),
             placement: Arc::clone(broker.placement()),
             metrics: Arc::new(MetricsPage::new(metrics)),
@@ -79,7 +86,7 @@ pub(super) fn router(pages: Pages, profiles: Router<Pages>) -> Router {
     Router::new()
         .route("/health", get(health))
         .route("/health/live", get(live))
-        .route("/health/ready", get(health))
+        .route("/health/ready", get(ready))
         .route("/cluster/status", get(cluster_status))
         .route("/admin/assignment-plan", get(assignment_plan))
         .route("/metrics", get(metrics))
@@ -89,13 +96,33 @@ pub(super) fn router(pages: Pages, profiles: Router<Pages>) -> Router {
         .with_state(pages)
 }
 
-async fn health(State(pages): State<Pages>) -> impl IntoResponse {
-    if *pages.readiness.borrow() {
-        (StatusCode::OK, Json(json!({ "status": "serving" })))
+async fn health(State(pages): State<Pages>) -> Response {
+    serving(*pages.readiness.borrow())
+}
+
+fn serving(serves: bool) -> Response {
+    if serves {
+        Json(json!({ "status": "serving" })).into_response()
     } else {
         let status = json!({ "status": "not_serving" });
-        (StatusCode::SERVICE_UNAVAILABLE, Json(status))
+        (StatusCode::SERVICE_UNAVAILABLE, Json(status)).into_response()
     }
+}
+
+/// As [`health`], but the node must also have caught up: orchestrators stop the next node when this passes.
+async fn ready(State(mut pages): State<Pages>) -> Response {
+    if !*pages.readiness.borrow() {
+        return serving(false);
+    }
+    let checked = pages.catching_up.wait_for(Option::is_some);
+    // A node that has not checked in time is not ready.
+    let _ = timeout(FIRST_CHECK_TIMEOUT, checked).await;
+    let replicas = *pages.catching_up.borrow();
+    if replicas == Some(0) {
+        return serving(true);
+    }
+    let status = json!({ "status": "catching_up", "replicas": replicas });
+    (StatusCode::SERVICE_UNAVAILABLE, Json(status)).into_response()
 }
 
 /// A worker answers, so the process works. A node that has lost the others lives: a restart would not help it.

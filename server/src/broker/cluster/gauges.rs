@@ -54,6 +54,11 @@ fn cluster(status: &Arc<NodeStatus>, metrics: &Metrics) {
         |status| Some(i64::from(status.readiness.is_ready())),
     );
     register(
+        "kelda.catching_up_replicas",
+        "Number of replicas that must catch up before /health/ready passes.",
+        |status| i64::try_from(status.readiness.catching_up().borrow().unwrap_or(0)).ok(),
+    );
+    register(
         "kelda.topics",
         "Number of topics in the cluster.",
         |status| i64::try_from(status.catalog.view().topic_count()).ok(),

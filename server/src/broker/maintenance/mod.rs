@@ -3,6 +3,7 @@
 
 pub(super) mod age;
 mod candidate;
+pub(super) mod catch_up;
 pub(super) mod deleting;
 pub(super) mod disk;
 pub(super) mod leaving;

@@ -5,3 +5,4 @@ pub(super) mod elections;
 pub(super) mod loss;
 pub(super) mod members;
 pub(super) mod pace;
+pub(super) mod progress;

@@ -12,6 +12,7 @@ use crate::{
     consensus::{
         Raft, Vote,
         groups::leaving,
+        leadership::progress::Contact,
         machines::PartitionMachine,
         timing::{GRACE, LEASE},
     },
@@ -29,7 +30,7 @@ pub(in crate::consensus) struct Seat {
     /// The entry that once left this node out of the group.
     left: Option<LogIndex>,
     /// The leader whose entries or heartbeats were taken last, and when.
-    followed: Mutex<Option<(NodeId, Instant)>>,
+    followed: Mutex<Option<Contact>>,
     /// When this node last gave its vote to another.
     voted: Mutex<Option<Instant>>,
     /// Held while this node votes or begins to stand, and while it promises a leader to do neither.
@@ -101,7 +102,7 @@ impl Seat {
         leaving::has_come_back(&self.raft, self.left)
     }
 
-    fn followed(&self) -> MutexGuard<'_, Option<(NodeId, Instant)>> {
+    fn followed(&self) -> MutexGuard<'_, Option<Contact>> {
         self.followed.locked()
     }
 
@@ -110,9 +111,13 @@ impl Seat {
     }
 
     /// A leader's entries or heartbeat are taken: it may count on this node for a lease.
-    pub(in crate::consensus) fn follow(&self, leader: NodeId) {
-        *self.followed() = Some((leader, Instant::now()));
+    pub(in crate::consensus) fn follow(&self, contact: Contact) {
+        *self.followed() = Some(contact);
         self.in_doubt.store(false, Ordering::Relaxed);
+    }
+
+    pub(in crate::consensus) fn contact(&self) -> Option<Contact> {
+        *self.followed()
     }
 
     /// Lets this node promise nothing to anybody else until the guard is dropped.
@@ -122,8 +127,8 @@ impl Seat {
 
     /// The leader that may count on this node not to elect another.
     pub(in crate::consensus) fn promised_to(&self) -> Option<NodeId> {
-        let (leader, when) = (*self.followed())?;
-        (when.elapsed() < LEASE).then_some(leader)
+        let contact = self.contact()?;
+        (contact.at.elapsed() < LEASE).then_some(contact.leader)
     }
 
     /// This node has given its vote to another.

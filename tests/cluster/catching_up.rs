@@ -1,0 +1,149 @@
+//! `/health/ready` passes only once a node has caught up, while the node serves calls all along.
+
+use std::net::SocketAddr;
+
+use super::ask::{self, TOPIC};
+use support::{
+    cluster::{Cluster, operator},
+    pages,
+    wait::eventually,
+};
+
+/// A follower with this floor takes no records, so it stays behind for as long as a test needs.
+const NO_ROOM: &str = "--free-floor-bytes=1000000GiB";
+const WAITS: &str = "/health/ready fails until";
+
+async fn passes(address: SocketAddr) {
+    eventually("the readiness probe passes", async || {
+        (pages::get(address, "/health/ready").await.status == 200).then_some(())
+    })
+    .await;
+}
+
+/// Waits until a node serves, and checks that it is not ready: at once, and after it has had the time to log that.
+async fn stays_behind(cluster: &Cluster, at: usize, log_start: usize) {
+    eventually("the node says that it catches up", async || {
+        let has_logged = cluster[at].log()[log_start..].contains(WAITS);
+        let address = cluster[at].address();
+        let page = pages::get(address, "/health/ready").await;
+        assert_eq!(page.status, 503, "{}", page.text());
+        let serves = pages::get(address, "/health").await.status == 200;
+        let counts = pages::metric(address, "kelda_catching_up_replicas").await == Some(1.0);
+        (has_logged && serves && counts && page.text().contains("catching_up")).then_some(())
+    })
+    .await;
+}
+
+async fn produce(address: SocketAddr, value: &str) {
+    eventually("a record is acknowledged", async || {
+        ask::produce(address, value).await.ok()
+    })
+    .await;
+}
+
+async fn cluster_with_topic() -> Cluster {
+    let cluster = Cluster::start(3).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    operator::settled(&cluster, 0, 3).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_node_serves_at_once_and_is_ready_once_it_has_caught_up_under_load() {
+    let mut cluster = cluster_with_topic().await;
+    let (other, restarted) = (cluster[0].address(), cluster[2].address());
+    cluster[2].terminate().await;
+    for _ in 0..20 {
+        produce(other, &"missed".repeat(50_000)).await;
+    }
+    let log_start = cluster[2].log().len();
+    cluster[2].options.arguments.push(NO_ROOM.to_owned());
+    cluster[2].start();
+    cluster.ready().await;
+    stays_behind(&cluster, 2, log_start).await;
+    eventually("it serves calls", async || ask::end(restarted).await.ok()).await;
+
+    cluster[2].kill();
+    cluster[2].options.arguments.pop();
+    let load = tokio::spawn(async move {
+        loop {
+            produce(other, "more").await;
+        }
+    });
+    cluster[2].start();
+    cluster.ready().await;
+    passes(restarted).await;
+    load.abort();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_was_cut_off_has_to_catch_up_again() {
+    let mut cluster = cluster_with_topic().await;
+    let (other, cut_off) = (cluster[0].address(), cluster[2].address());
+    cluster[2].terminate().await;
+    cluster[2].options.arguments.push(NO_ROOM.to_owned());
+    cluster[2].start();
+    cluster.ready().await;
+    passes(cut_off).await;
+    for _ in 0..20 {
+        produce(other, "refused by one follower").await;
+    }
+    let log_start = cluster[2].log().len();
+    cluster[0].pause();
+    cluster[1].pause();
+    eventually("it has lost the others", async || {
+        (pages::get(cut_off, "/health").await.status == 503).then_some(())
+    })
+    .await;
+    cluster[0].resume();
+    cluster[1].resume();
+    stays_behind(&cluster, 2, log_start).await;
+    passes(other).await;
+    passes(cluster[1].address()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_all_nodes_stopped_a_majority_gets_ready_although_some_partitions_have_none() {
+    let mut cluster = cluster_with_topic().await;
+    cluster.create_topic("pairs", 3, 2).await;
+    cluster.create_topic("singles", 3, 1).await;
+    produce(cluster[0].address(), "before").await;
+    for node in cluster.nodes() {
+        node.kill();
+    }
+    cluster[0].start();
+    cluster[1].start();
+    for at in 0..2 {
+        cluster[at].ready(3).await;
+        passes(cluster[at].address()).await;
+    }
+    cluster[2].start();
+    cluster.ready().await;
+    for address in cluster.addresses() {
+        passes(address).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_an_empty_directory_can_wait_until_its_predecessor_is_replaced() {
+    let mut cluster = cluster_with_topic().await;
+    let predecessor = cluster.ids().await[2];
+    produce(cluster[0].address(), "before").await;
+    cluster[2].kill();
+    cluster[2].wipe();
+    let log_start = cluster[2].log().len();
+    let flag = "--ready-after-replacement".to_owned();
+    cluster[2].options.arguments.push(flag);
+    cluster[2].start();
+    cluster[2].ready(4).await;
+    stays_behind(&cluster, 2, log_start).await;
+    let advice = format!("kelda cluster remove {predecessor} --force");
+    assert!(cluster[2].log().contains(&advice));
+
+    // Unlike a removal, a drain needs no 30 seconds of silence.
+    eventually("the predecessor is drained", async || {
+        operator::drain(&cluster, predecessor, false).await.ok()
+    })
+    .await;
+    passes(cluster[2].address()).await;
+}
