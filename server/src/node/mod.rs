@@ -95,6 +95,7 @@ impl Node {
         let threads = Threads::start(&config)?;
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
         heap.register(metrics.instruments());
+        crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
         let roll = Roll::new(gossip::start_number()?);
         let storage = open_storage(&config, &metrics, &roll).await?;
         standing::begin(&config, &storage).await;

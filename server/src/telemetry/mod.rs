@@ -5,6 +5,7 @@
 //! [`Trace`] and [`logging`].
 
 pub mod clock;
+mod cpu_budget;
 mod gossip_metrics;
 mod group_metrics;
 mod heap;
@@ -30,6 +31,7 @@ pub mod trace_state;
 #[cfg(test)]
 mod trace_tests;
 
+pub use cpu_budget::register_cpu_budget;
 pub use gossip_metrics::{GossipMetrics, GossipOutcome};
 pub use group_metrics::{GroupMetrics, GroupState, Lag};
 pub use heap::{AllocatorBytes, Heap};
