@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::LazyLock};
 
 use http::{Request, Response};
-use prost::Message;
+use prost::{DecodeError, Message as _};
 use prost_types::FileDescriptorProto;
 use tonic::body::Body;
 use tonic_reflection::server::{Builder, Error};
@@ -30,32 +30,33 @@ pub(super) static DESCRIPTORS: LazyLock<Vec<&[u8]>> = LazyLock::new(|| {
 /// Package of what nodes say to each other, on another port.
 const INTERNAL: &str = "kelda.internal.v1";
 
-/// A `FileDescriptorSet` whose files stay encoded: prost would drop custom options, such as those of `ErrorReason`.
-#[derive(Message)]
-struct EncodedFiles {
-    #[prost(bytes = "vec", repeated, tag = "1")]
-    files: Vec<Vec<u8>>,
-}
-
 /// The services of v1 and v1alpha, for a port with the contract of these descriptors.
-pub(super) fn services(contract: &[u8]) -> Result<(Boxed, Boxed), Error> {
-    let mut files = Vec::new();
-    for descriptors in [&contract].into_iter().chain(&DESCRIPTORS[1..]) {
-        for file in EncodedFiles::decode(*descriptors)?.files {
-            if FileDescriptorProto::decode(&file[..])?.package() != INTERNAL {
-                files.push(file);
-            }
-        }
-    }
-    let public = EncodedFiles { files }.encode_to_vec();
+pub(super) fn services(contract: &'static [u8]) -> Result<(Boxed, Boxed), Error> {
+    let mut files = public_files(contract)?;
+    files.extend(&DESCRIPTORS[1..]);
     let builder = || {
-        Builder::configure()
-            .register_encoded_file_descriptor_set(&public)
-            // They are among the descriptors, both of them.
-            .include_reflection_service(false)
+        // They are among the descriptors, both of them.
+        let builder = Builder::configure().include_reflection_service(false);
+        files
+            .iter()
+            .copied()
+            .fold(builder, Builder::register_encoded_file_descriptor_set)
     };
     Ok((
         BoxCloneSyncService::new(builder().build_v1()?),
         BoxCloneSyncService::new(builder().build_v1alpha()?),
     ))
+}
+
+/// Cuts a set into sets of one file. They stay encoded, since prost would drop custom options, such as those of `ErrorReason`.
+fn public_files(mut set: &[u8]) -> Result<Vec<&[u8]>, DecodeError> {
+    let mut files = Vec::new();
+    // Each file follows a tag of one byte.
+    while let Some(mut rest) = set.get(1..) {
+        if FileDescriptorProto::decode_length_delimited(&mut rest)?.package() != INTERNAL {
+            files.push(&set[..set.len() - rest.len()]);
+        }
+        set = rest;
+    }
+    Ok(files)
 }
