@@ -20,12 +20,15 @@ RUN if [ "$BINARY" = prebuilt ]; then \
     else \
         cargo build --locked --profile "$PROFILE" -p kelda-cli && mv target/*/kelda /kelda && rm -r target; \
     fi
+# For collectors and buckets behind https. Only the Rust image has CA certificates.
+RUN mkdir /certs && if [ -f /etc/ssl/certs/ca-certificates.crt ]; then cp /etc/ssl/certs/ca-certificates.crt /certs; fi
 
 FROM docker.io/library/debian:trixie-slim
 LABEL org.opencontainers.image.title="Kelda" \
       org.opencontainers.image.description="A durable, partitioned log that speaks gRPC" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY LICENSE /usr/share/doc/kelda/
+COPY --from=binary /certs /etc/ssl/certs
 COPY --from=binary /kelda /usr/local/bin/kelda
 # A binary for another platform fails here, not in production. A new volume inherits the owner of the directory.
 RUN kelda --version && install -d -o 10001 -g 10001 -m 700 /var/lib/kelda
