@@ -44,6 +44,7 @@
 //! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
 //! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
+mod backups;
 mod choice;
 mod client;
 mod close;
@@ -68,6 +69,7 @@ mod trace;
 mod transport;
 mod value;
 
+pub use backups::Backups;
 pub use client::{Client, Options};
 pub use cluster::Cluster;
 pub use consumer::{ConsumedRecord, Consumer, Event, PartitionPosition};
