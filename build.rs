@@ -10,7 +10,7 @@ use std::{
 
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 21] = [
+const FILES: [&str; 23] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
@@ -32,6 +32,8 @@ const FILES: [&str; 21] = [
     "kelda/internal/v1/partition.proto",
     "kelda/internal/v1/peer_service.proto",
     "kelda/internal/v1/storage.proto",
+    "kelda/v1/group_export.proto",
+    "kelda/v1/backup_service.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -67,6 +69,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         config = config.field_attribute(field, attribute);
     }
     config
+        .field_attribute(
+            ".kelda.v1.Topic.restore",
+            r#"#[serde(rename = "restore_state", serialize_with = "crate::json::restore")]"#,
+        )
         .bytes(".")
         // Maps that are stored have one byte form, whatever the order of insertion.
         .btree_map(".kelda.internal")
@@ -179,7 +185,7 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec.rs`.
-const GUARDED: [&str; 12] = [
+const GUARDED: [&str; 16] = [
     "v1.PreviewTrimRequest",
     "v1.CommitOffsetsRequest",
     "v1.ReceiveRequest",
@@ -192,6 +198,10 @@ const GUARDED: [&str; 12] = [
     "v1.ProduceRequest",
     "v1.ProduceStreamRequest",
     "v1.UpdateTopicRequest",
+    "v1.BeginRestoreRequest",
+    "v1.RestoreRecordsRequest",
+    "v1.ImportGroupRequest",
+    "v1.FinishRestoreRequest",
 ];
 
 /// A macro that is given the types of all requests of clients, for tests that must not forget one.

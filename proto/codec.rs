@@ -14,11 +14,14 @@ use tonic_prost::ProstEncoder;
 
 use crate::{
     batch::nested_items,
-    limits::{GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX},
+    limits::{
+        GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX, PARTITIONS_MAX, RESTORE_BATCHES_MAX,
+    },
     v1::{
-        CommitOffsetsRequest, ConsumeRequest, DeleteRecordsRequest, PreviewTrimRequest,
-        ProduceRequest, ProduceStreamRequest, ReceiveRequest, ResetOffsetsRequest, SettleRequest,
-        SubscribeRequest, UpdateGroupRequest, UpdateTopicRequest,
+        BeginRestoreRequest, CommitOffsetsRequest, ConsumeRequest, DeleteRecordsRequest,
+        FinishRestoreRequest, ImportGroupRequest, PreviewTrimRequest, ProduceRequest,
+        ProduceStreamRequest, ReceiveRequest, ResetOffsetsRequest, RestoreRecordsRequest,
+        SettleRequest, SubscribeRequest, UpdateGroupRequest, UpdateTopicRequest,
     },
 };
 
@@ -157,6 +160,45 @@ impl Guard for CommitOffsetsRequest {
 impl Guard for ResetOffsetsRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         check_group_request(encoded, &[])
+    }
+}
+
+impl Guard for ImportGroupRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        // Topics, prefixes, endings and records of partitions, and redriven ranges.
+        check_group_request(
+            encoded,
+            &[&[1, 4, 1], &[1, 5], &[1, 12, 10], &[1, 12, 11], &[1, 14]],
+        )
+    }
+}
+
+impl Guard for BeginRestoreRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        let refusal = "too many partitions and replicas: leave them out of the source";
+        // A partition that moves may have ten replicas.
+        check_items(encoded, &[2, 7, 3], 12 * PARTITIONS_MAX, refusal)
+    }
+}
+
+impl Guard for RestoreRecordsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_items(
+            encoded,
+            &[5],
+            RESTORE_BATCHES_MAX,
+            "too many batches: send fewer at once",
+        )
+    }
+}
+
+impl Guard for FinishRestoreRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        // An offset takes at most 11 bytes.
+        if encoded.len() > 12 * PARTITIONS_MAX {
+            return Err("too many offsets: no topic has so many partitions");
+        }
+        Ok(())
     }
 }
 

@@ -7,7 +7,8 @@ use prost_types::Timestamp;
 use serde::{Serialize as _, Serializer};
 
 use crate::v1::{
-    AssignmentReason, DeadLetterReason, GroupMode, MemberState, ReplicaState, ThrottleReason,
+    AssignmentReason, DeadLetterReason, GroupMode, MemberState, ReplicaState, RestoreState,
+    ThrottleReason, TopicRestore,
 };
 
 /// A time as in RFC 3339.
@@ -45,7 +46,19 @@ lower_case!(assignment_reason, AssignmentReason, "ASSIGNMENT_REASON_");
 lower_case!(group_mode, GroupMode, "GROUP_MODE_");
 lower_case!(member_state, MemberState, "MEMBER_STATE_");
 lower_case!(replica_state, ReplicaState, "REPLICA_STATE_");
+lower_case!(restore_state, RestoreState, "RESTORE_STATE_");
 lower_case!(throttle_reason, ThrottleReason, "THROTTLE_REASON_");
+
+/// Only its state: the id of a restore may exceed 2^53.
+pub(crate) fn restore<S: Serializer>(
+    restore: &Option<TopicRestore>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    match restore {
+        Some(restore) => restore_state(&restore.state, to),
+        None => to.serialize_none(),
+    }
+}
 
 impl fmt::Display for DeadLetterReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

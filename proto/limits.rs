@@ -45,6 +45,8 @@ pub const GROUP_PARTITIONS_MAX: usize = PARTITIONS_MAX;
 pub const GROUP_REQUEST_BYTES_MAX: usize = MIB;
 /// Most offsets, settlements and ranges in such a request.
 pub const GROUP_REQUEST_ITEMS_MAX: usize = 20_000;
+/// Most batches of a `RestoreRecordsRequest`.
+pub const RESTORE_BATCHES_MAX: usize = 4096;
 /// Longest delay of a record in a queue: 366 days.
 pub const DELAY_MS_MAX: i64 = 366 * 24 * 3600 * 1000;
 
