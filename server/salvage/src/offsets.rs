@@ -146,6 +146,10 @@ impl Walk {
                 let start = u64::try_from(trim.log_start_offset).unwrap_or_default();
                 self.log_start = self.log_start.max(start.min(self.end));
             }
+            Some(Command::StartAt(offset)) if self.end == 0 => {
+                self.end = u64::try_from(offset).unwrap_or_default();
+                self.log_start = self.end;
+            }
             _ => {}
         }
         Ok(Some(Vec::new()))
@@ -160,7 +164,7 @@ impl Walk {
     ) -> Result<Vec<Batch>, Error> {
         let mut batches = Vec::new();
         let mut replayed = replayed.iter().copied().peekable();
-        let time_ms = times::next(self.append_time_ms, append.append_time_ms);
+        let mut time_ms = times::next(self.append_time_ms, append.append_time_ms);
         self.append_time_ms = time_ms;
         for ((number, header), part) in (0..).zip(append.batches).zip(entry.parts) {
             let at = (entry.head.id.index.0, number);
@@ -184,6 +188,10 @@ impl Walk {
                 None if self.follows(log, at, &header)? => self.end..self.end + count,
                 None => continue,
             };
+            time_ms = header.append_time_ms.unwrap_or(time_ms);
+            if stored.is_none() && header.append_time_ms.is_some() {
+                self.append_time_ms = time_ms;
+            }
             // Without extents, this may be a copy that another leader's entry has replaced.
             let fits = offsets.end - offsets.start == count
                 && (log.has_metadata || self.append_time_ms == time_ms);

@@ -253,6 +253,7 @@ impl Partition {
         match &command.command {
             Some(Command::Append(append)) => self.append(index, append, part_bytes),
             Some(Command::Trim(trim)) => self.trim(trim.log_start_offset),
+            Some(Command::StartAt(offset)) => self.start_at(*offset),
             #[cfg(feature = "tomorrow")]
             Some(Command::Note(_)) => Effects::default(),
             None => Effects::default(),
@@ -267,10 +268,13 @@ impl Partition {
             return effects;
         }
         let times_before = (self.state.append_time_ms, self.state.active_ms);
-        let now_ms = match append.format_2 {
+        match append.format_2 {
             true => self.tick_as_format_2(append.append_time_ms),
-            false => self.tick(append.append_time_ms),
-        };
+            false => self.tick(times::next(
+                self.state.append_time_ms,
+                append.append_time_ms,
+            )),
+        }
         let active_ms = self.state.active_ms;
         let mut changed: BTreeSet<Arc<str>> = self.sessions.expire(active_ms).into_iter().collect();
         for (part, (batch, bytes)) in (0..).zip(append.batches.iter().zip(part_bytes)) {
@@ -287,7 +291,7 @@ impl Partition {
                     effects.rows.push(row);
                     Outcome::Appended {
                         base_offset: row.base_offset,
-                        append_time_ms: now_ms,
+                        append_time_ms: row.append_time_ms,
                     }
                 }
             };
@@ -307,11 +311,10 @@ impl Partition {
         effects
     }
 
-    /// Takes a leader's clock for the time of the batches that follow, and returns that time.
-    fn tick(&mut self, clock_ms: i64) -> i64 {
+    /// Sets the time of the batches that follow.
+    fn tick(&mut self, mut now_ms: i64) {
         let state = &mut self.state;
         let newest = state.append_time_ms;
-        let mut now_ms = times::next(newest, clock_ms);
         if now_ms < newest {
             if state.falls.len() < times::FALLS_MAX {
                 let timestamp_ms = state.max_timestamp_ms.min(now_ms);
@@ -330,16 +333,14 @@ impl Partition {
         let step = now_ms.saturating_sub(newest).clamp(0, ACTIVE_STEP_MAX_MS);
         state.active_ms = state.active_ms.saturating_add(step);
         state.append_time_ms = now_ms;
-        now_ms
     }
 
     /// As [`Partition::tick`], by the rules of storage format 2. A new replica applies upgraded entries again, and must forget
     /// the same sessions as their first replicas did, or it would accept other batches.
-    fn tick_as_format_2(&mut self, clock_ms: i64) -> i64 {
+    fn tick_as_format_2(&mut self, clock_ms: i64) {
         let now_ms = clock_ms.max(self.state.append_time_ms);
         self.state.append_time_ms = now_ms;
         self.state.active_ms = self.state.active_ms.max(now_ms);
-        now_ms
     }
 
     /// Moves the state behind the batch, or says that it is a repeat.
@@ -372,6 +373,10 @@ impl Partition {
         {
             let next_offset = self.next_offset();
             return Err(Rejection::UnexpectedOffset { next_offset });
+        }
+        if let Some(time_ms) = batch.append_time_ms {
+            // Where the old log's time fell, this one remembers a fall, too.
+            self.tick(time_ms.max(0));
         }
         let state = &mut self.state;
         state.next_offset = next_offset;
@@ -406,6 +411,14 @@ impl Partition {
         let forgotten = self.sessions.remember(stamp, append, self.state.active_ms);
         let id: Arc<str> = stamp.id.as_str().into();
         forgotten.into_iter().chain([id]).collect()
+    }
+
+    fn start_at(&mut self, offset: i64) -> Effects {
+        if self.state.next_offset > 0 || offset.cast_unsigned() > COUNTER_MAX {
+            return Effects::default();
+        }
+        self.state.next_offset = offset;
+        self.trim(offset)
     }
 
     fn trim(&mut self, log_start_offset: i64) -> Effects {

@@ -123,6 +123,7 @@ impl Open {
                 session: first.session.clone(),
                 expected_offset: first.expected_offset,
                 lost: false,
+                append_time_ms: None,
             },
             parts: Vec::new(),
             bytes: 0,
