@@ -6,6 +6,7 @@ mod quotas;
 mod raising;
 mod recent;
 mod replicas;
+mod restore;
 mod stored;
 mod topics;
 
@@ -14,7 +15,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogCommand, MachineKind, catalog_command::Command};
-use kelda_proto::v1::TopicConfig;
+use kelda_proto::v1::{TopicConfig, TopicRestore};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, quota};
 use recent::Recent;
 use rpds::RedBlackTreeMapSync;
@@ -24,6 +25,7 @@ use super::protocol::FIRST;
 pub use description::{
     ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX, validate_node, validate_node_name, validate_rack,
 };
+pub use restore::SOURCE_ID_MAX;
 
 // A catalog that is full to all limits still fits into one message between nodes, which a node that is far behind needs.
 
@@ -103,6 +105,8 @@ pub struct Topic {
     pub unopened: bool,
     /// State machine of its partitions: a `MachineKind`, or a number that only a later version knows.
     pub machine: i32,
+    /// Only if it comes from a backup.
+    pub restore: Option<TopicRestore>,
 }
 
 /// A partition of a topic.
@@ -376,6 +380,8 @@ impl Catalog {
             Some(Command::Format2CreateTopic(create)) => {
                 self.add_topic(create, command.time_ms, false)
             }
+            Some(Command::BeginRestore(begin)) => self.begin_restore(begin, command.time_ms),
+            Some(Command::AdvanceRestore(advance)) => self.advance_restore(advance),
             Some(Command::OpenTopic(open)) => self.open(open),
             Some(Command::UpdateTopic(update)) => self.update(update),
             Some(Command::DeleteTopic(delete)) => self.delete(delete),

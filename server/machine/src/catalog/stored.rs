@@ -126,6 +126,7 @@ impl Catalog {
             },
             unopened: stored.unopened,
             machine: stored.machine,
+            restore: stored.restore,
             partitions,
         };
         let is_new = !self.topics.contains_key(&name);
@@ -210,6 +211,7 @@ impl Topic {
             replication_factor: self.replication_factor,
             unopened: self.unopened,
             machine: self.machine,
+            restore: self.restore,
         }
     }
 }

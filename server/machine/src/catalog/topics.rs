@@ -51,6 +51,7 @@ impl Catalog {
             replication_factor: replication_factor(create.partitions.first()),
             unopened,
             machine: create.machine,
+            restore: None,
         };
         let name: Arc<str> = create.name.as_str().into();
         self.grow(&name, &mut topic, &create.partitions);
