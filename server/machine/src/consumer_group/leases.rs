@@ -91,7 +91,7 @@ impl ConsumerGroup {
                 && let Some(at) = self.next_of(selection)
             {
                 let record = self.queue.record(at);
-                if record.has_expired(self.now.wall_ms) {
+                if record.has_expired(self.now.wall_ms) && !self.is_expiry_held(at) {
                     self.expire(at);
                     continue;
                 }

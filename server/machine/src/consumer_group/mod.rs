@@ -11,8 +11,10 @@ mod budget;
 mod chunks;
 mod damage;
 mod dead;
+mod export;
 mod failures;
 mod history;
+mod import;
 mod intake;
 mod leases;
 mod loss;
@@ -26,6 +28,7 @@ mod retention;
 mod routing;
 mod rows;
 mod settings;
+mod staged;
 mod submit;
 #[cfg(test)]
 mod tests;
@@ -37,6 +40,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use budget::Usage;
 pub use damage::damage_throttle;
 pub use dead::{Dead, Death};
+pub use export::Export;
+pub use import::{imported_letters, imported_topic};
 pub use intake::Found;
 use kelda_proto::{
     internal::v1::{GroupHistory, GroupSettings, Redriven, StoredPosition},
@@ -50,7 +55,7 @@ use queue::Queue;
 pub use redrive::{REDRIVEN_RANGES_MAX, join_ranges};
 pub use retention::Eviction;
 use rows::Key;
-pub use rows::summary;
+pub use rows::{are_counters, summary};
 pub use settings::Defaults;
 pub use topics::selected;
 pub use views::most_lagging;
@@ -98,6 +103,7 @@ pub struct ConsumerGroup {
     damage: BTreeMap<queue::At, i64>,
     redriven: Redriven,
     history: GroupHistory,
+    staged: staged::Staged,
     /// These two as in their row.
     wake_ms: Option<i64>,
     letter_offset: Option<i64>,

@@ -111,7 +111,7 @@ impl ConsumerGroup {
 fn can_be_stored(offset: &GroupOffset, catalog: &Catalog) -> bool {
     let topic = catalog.topic(&offset.topic);
     let topic = topic.filter(|it| {
-        it.has_records() && !it.unopened && offset.topic_id.is_none_or(|id| id == it.id.0)
+        it.has_records() && it.is_open() && offset.topic_id.is_none_or(|id| id == it.id.0)
     });
     let partition = topic.and_then(|it| it.partition(offset.partition.into()));
     partition.is_some() && is_counter(offset.offset)

@@ -10,7 +10,7 @@ use crate::{Invalid, catalog::Catalog, table::Rows};
 /// See the module. It shows what is committed.
 pub struct Outline {
     group: ConsumerGroup,
-    /// False if rows of protocol version 1 have records, since these lack a summary.
+    /// False if it has records without a summary: in rows of protocol version 1, or of an import.
     is_whole: bool,
 }
 
@@ -29,8 +29,10 @@ impl Outline {
             },
             0,
         )?;
-        let is_whole = group.settings.is_version_2 || rows.range(chunks).next().is_none();
+        let (is_version_2, staged) = (group.settings.is_version_2, group.staged.partition_count());
         group.follow(catalog);
+        let has_summaries = is_version_2 && group.staged.partition_count() == staged;
+        let is_whole = has_summaries || rows.range(chunks).next().is_none();
         Ok(Self { group, is_whole })
     }
 

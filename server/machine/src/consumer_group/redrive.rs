@@ -43,7 +43,7 @@ impl ConsumerGroup {
         if !all.ranges.is_empty() && all.topic_id >= self.redriven.topic_id && all != self.redriven
         {
             if all.topic_id != self.redriven.topic_id {
-                self.lose_letters(i64::MAX);
+                self.switch_dead_letters(all.topic_id);
             }
             self.redriven = all.clone();
             self.changed.insert(Key::Redriven);
@@ -52,6 +52,17 @@ impl ConsumerGroup {
             all.needed_offset = self.needed_letter_offset();
         }
         Ok(all)
+    }
+
+    /// Gives up all that refers to the old dead-letter topic.
+    pub(super) fn switch_dead_letters(&mut self, topic_id: u64) {
+        self.lose_letters(i64::MAX);
+        self.changed.extend(self.staged.forget_letters());
+        self.redriven = Redriven {
+            topic_id,
+            ..Redriven::default()
+        };
+        self.changed.insert(Key::Redriven);
     }
 
     /// Puts dead letters back into the queue, all or none, except those that are redriven already. Returns as
@@ -66,7 +77,11 @@ impl ConsumerGroup {
                 })
                 && self
                     .partitions
-                    .contains_key(&PartitionId::new(it.topic_id, it.partition))
+                    .get(&PartitionId::new(it.topic_id, it.partition))
+                    // Otherwise another record has its offset now.
+                    .is_some_and(|source| {
+                        !it.predates_restore || it.offset < source.stored.restored_end_offset
+                    })
         };
         if retry.topic_id < self.redriven.topic_id || !retry.letters.iter().all(is_read) {
             return Err(Refusal::SourceGone);

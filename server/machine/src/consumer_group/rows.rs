@@ -1,6 +1,6 @@
 //! A consumer group as rows of a table, and back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut as _, Bytes};
 use kelda_proto::{
@@ -60,7 +60,7 @@ pub fn summary(rows: &Rows) -> v1::ConsumerGroup {
     views::summary(&settings, rows.range(members).count())
 }
 
-fn decode(value: &Bytes) -> Result<Row, Invalid> {
+pub(super) fn decode(value: &Bytes) -> Result<Row, Invalid> {
     let row = GroupRow::decode(value.clone()).map_err(|_| Invalid("a row cannot be decoded"))?;
     // Unknown fields would be lost when the row is written again.
     ensure(
@@ -73,6 +73,41 @@ fn decode(value: &Bytes) -> Result<Row, Invalid> {
 /// Whether a row may have this offset or count. One that has another could never be loaded again.
 pub(super) fn is_counter(number: i64) -> bool {
     u64::try_from(number).is_ok_and(|number| number <= COUNTER_MAX)
+}
+
+/// Whether a row may have these counts.
+pub fn are_counters(counts: v1::GroupCounts) -> bool {
+    let v1::GroupCounts {
+        rebalances,
+        acked,
+        redeliveries,
+        dead_letters,
+        expired,
+        skipped,
+        dropped,
+        redeliveries_nacked,
+        redeliveries_lease_expired,
+        redeliveries_member_lost,
+        redeliveries_released,
+        redeliveries_redriven,
+        damaged,
+    } = counts;
+    let numbers = [
+        rebalances,
+        acked,
+        redeliveries,
+        dead_letters,
+        expired,
+        skipped,
+        dropped,
+        redeliveries_nacked,
+        redeliveries_lease_expired,
+        redeliveries_member_lost,
+        redeliveries_released,
+        redeliveries_redriven,
+        damaged,
+    ];
+    numbers.into_iter().all(is_counter)
 }
 
 /// Adds to a count, no further than a row allows.
@@ -147,7 +182,7 @@ impl ConsumerGroup {
         let encode = |row| GroupRow { row: Some(row) }.encode_to_vec().into();
         self.usage.set_written_records(self.queue.len());
         keys.map(|key| {
-            let row = self.row(&key);
+            let row = self.row(&key).or_else(|| self.staged.row(&key));
             let row = if self.settings.is_version_2 {
                 row
             } else {
@@ -226,7 +261,7 @@ impl ConsumerGroup {
             balance: Balance::Freed,
             ..Self::default()
         };
-        let mut names = BTreeMap::new();
+        let (mut names, mut restoring) = (BTreeMap::new(), BTreeSet::new());
         let mut rows = rows.into_iter().peekable();
         let is_new = rows.peek().is_none();
         for (key, value) in rows {
@@ -238,11 +273,16 @@ impl ConsumerGroup {
                             .iter()
                             .map(|(name, id)| (*id, name.clone())),
                     );
+                    restoring.extend(settings.restoring_topic_ids.values().copied());
                     group.settings = settings;
                     Key::Settings
                 }
                 Row::Counters(counters) => group.restore_counters(counters)?,
                 Row::Member(member) => group.restore_member(member)?,
+                Row::Position(it) if restoring.contains(&it.topic_id) => {
+                    group.staged.put_position(it)
+                }
+                Row::Chunk(it) if restoring.contains(&it.topic_id) => group.staged.put_chunk(it),
                 Row::Position(position) => group.restore_position(position, &names)?,
                 Row::Chunk(chunk) => {
                     let first = group.restore_chunk(&chunk)?;
@@ -268,38 +308,7 @@ impl ConsumerGroup {
 
     fn restore_counters(&mut self, counters: GroupCounters) -> Result<Key, Invalid> {
         let counts = counters.counts.unwrap_or_default();
-        let v1::GroupCounts {
-            rebalances,
-            acked,
-            redeliveries,
-            dead_letters,
-            expired,
-            skipped,
-            dropped,
-            redeliveries_nacked,
-            redeliveries_lease_expired,
-            redeliveries_member_lost,
-            redeliveries_released,
-            redeliveries_redriven,
-            damaged,
-        } = counts;
-        let numbers = [
-            rebalances,
-            acked,
-            redeliveries,
-            dead_letters,
-            expired,
-            skipped,
-            dropped,
-            redeliveries_nacked,
-            redeliveries_lease_expired,
-            redeliveries_member_lost,
-            redeliveries_released,
-            redeliveries_redriven,
-            damaged,
-        ];
-        let is_sound = numbers.into_iter().all(is_counter)
-            && counters.epoch.max(counters.lease_id) <= COUNTER_MAX;
+        let is_sound = are_counters(counts) && counters.epoch.max(counters.lease_id) <= COUNTER_MAX;
         ensure(is_sound, "a counter is out of range")?;
         (self.epoch, self.lease_id, self.counts) = (counters.epoch, counters.lease_id, counts);
         self.deaths =
@@ -321,7 +330,7 @@ impl ConsumerGroup {
         Ok(Key::Member(id))
     }
 
-    fn restore_position(
+    pub(super) fn restore_position(
         &mut self,
         stored: StoredPosition,
         names: &BTreeMap<u64, String>,

@@ -109,7 +109,7 @@ impl ConsumerGroup {
         self.settings.config.unwrap_or(CONFIG_DEFAULT)
     }
 
-    fn configure(&mut self, change: QueueConfig) {
+    pub(super) fn configure(&mut self, change: QueueConfig) {
         let old = self.config();
         let new = QueueConfig {
             lease_ms: change.lease_ms.or(old.lease_ms),
@@ -169,6 +169,7 @@ impl ConsumerGroup {
         self.check_exists()?;
         self.check_inactive()?;
         self.keep_topics(&[]);
+        self.changed.extend(self.staged.keys());
         self.changed
             .extend([Key::Settings, Key::Counters, Key::Redriven, Key::History]);
         *self = Self {

@@ -45,14 +45,14 @@ fn selected_with<'a>(
         let matching = matching.filter(|topic| matches(prefix, &topic.name));
         found.extend(matching.map(|topic| &**topic));
     }
-    found.retain(|topic| topic.has_records() && !topic.unopened);
+    found.retain(|topic| topic.has_records() && topic.is_open());
     found.sort_unstable_by_key(|topic| topic.id);
     found.dedup_by_key(|topic| topic.id);
     found
 }
 
 impl Refusal {
-    const TOO_MANY_PARTITIONS: Self = Self::Limit {
+    pub(super) const TOO_MANY_PARTITIONS: Self = Self::Limit {
         what: "partitions",
         limit: GROUP_PARTITIONS_MAX,
     };
@@ -164,7 +164,10 @@ impl ConsumerGroup {
                         .iter()
                         .any(|it| matches(it, topic))
             }
-            None => self.settings.topic_ids.contains_key(topic),
+            None => {
+                self.settings.topic_ids.contains_key(topic)
+                    || self.settings.restoring_topic_ids.contains_key(topic)
+            }
         }
     }
 
@@ -180,6 +183,7 @@ impl ConsumerGroup {
 
     /// Adds and removes partitions, as the catalog has them now.
     pub fn follow(&mut self, catalog: &Catalog) {
+        self.follow_restores(catalog);
         let topics = self
             .settings
             .topics
@@ -203,7 +207,8 @@ impl ConsumerGroup {
         self.follow_protocol(catalog.protocol());
         let wanted: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
         let topics = &topics[..topics.len().min(GROUP_PARTITIONS_MAX)];
-        if self.keep_topics(topics) {
+        let have_holds_changed = self.follow_holds(topics);
+        if self.keep_topics(topics) || have_holds_changed {
             self.settings.catalog_version = catalog.version();
             self.changed.insert(Key::Settings);
         }
@@ -262,7 +267,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn partitions_changed(&mut self) {
+    pub(super) fn partitions_changed(&mut self) {
         self.revisions.partitions += 1;
         self.balance = Balance::Changed;
     }

@@ -226,6 +226,7 @@ fn retry_of(dead: &Dead, letter: i64, key: Option<u64>) -> GroupRetry {
         key,
         size_bytes: dead.size_bytes,
         due_ms: dead.due_ms,
+        predates_restore: false,
     };
     GroupRetry {
         topic_id: LETTERS,
