@@ -270,9 +270,15 @@ install-git-test: tools ## Runs cargo install on a git URL outside the checkout,
 	tests/install/version.sh
 	tests/install/git.sh
 
+manifests: ## Regenerates deploy/kubernetes from the Helm chart.
+	@tools/install helm
+	tools/manifests
+
 # The API types are large: optimising and vetting them would take longer than the test.
-kubernetes: tools ## Checks deploy/kubernetes against the API types, and starts nodes with the arguments of its pods.
-	@tools/install go
+kubernetes: tools ## Checks the Helm chart and its manifests, and updates running nodes under a real API server and controller manager.
+	@tools/install kubernetes
+	helm lint --strict --quiet deploy/helm/kelda
+	@tools/unchanged tools/manifests deploy/kubernetes
 	@$(BINARY)
 	cd tests/kubernetes && go test -count=1 -vet=off -gcflags='k8s.io/...=-N -l' . -kelda "$(abspath $(KELDA))"
 

@@ -1,3 +1,4 @@
+# Generated from deploy/helm/kelda by `make manifests`.
 # A partition with three replicas survives the loss of one node, however many nodes there are.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -7,6 +8,8 @@ metadata:
     app.kubernetes.io/name: kelda
 spec:
   maxUnavailable: 1
+  # A pod that is catching up is not ready, but a majority may need its vote.
+  unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels:
       app.kubernetes.io/name: kelda

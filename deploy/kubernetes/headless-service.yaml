@@ -1,3 +1,4 @@
+# Generated from deploy/helm/kelda by `make manifests`.
 # Gives each node the DNS name that --seeds uses.
 apiVersion: v1
 kind: Service

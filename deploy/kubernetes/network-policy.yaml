@@ -1,3 +1,4 @@
+# Generated from deploy/helm/kelda by `make manifests`.
 # There is no TLS and no authentication yet: everyone who reaches port 8080 can read and write everything.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

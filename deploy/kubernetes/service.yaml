@@ -1,3 +1,4 @@
+# Generated from deploy/helm/kelda by `make manifests`.
 # The address for clients. Any ready node takes any call.
 apiVersion: v1
 kind: Service

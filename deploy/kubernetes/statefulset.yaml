@@ -1,4 +1,5 @@
-# The nodes. They need your image and the secret kelda-gossip; see docs/deploy.md.
+# Generated from deploy/helm/kelda by `make manifests`.
+# The nodes. They need your image and a secret with the gossip keys; see docs/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -10,7 +11,12 @@ spec:
   serviceName: kelda-nodes
   # No node becomes ready alone, so an ordered start would never get past the first.
   podManagementPolicy: Parallel
-  # Gives a restarted node time to catch up before an update stops the next one.
+  # A rolling update ignores the disruption budget, and deletes a pod while another is down. Run deploy/update-pods instead.
+  updateStrategy:
+    type: OnDelete
+    # Clears the default of an existing stateful set, which OnDelete does not allow.
+    rollingUpdate: null
+  # The pause of deploy/update-pods before each eviction.
   minReadySeconds: 30
   selector:
     matchLabels:
@@ -20,8 +26,8 @@ spec:
       labels:
         app.kubernetes.io/name: kelda
       annotations:
-        prometheus.io/scrape: "true"
         prometheus.io/port: "8080"
+        prometheus.io/scrape: "true"
     spec:
       automountServiceAccountToken: false
       # Their variables would start with KELDA_, like settings.
@@ -54,13 +60,14 @@ spec:
       containers:
         - name: kelda
           image: kelda:local
+          imagePullPolicy: IfNotPresent
           args:
             - serve
             - --node-id=$(POD_NAME)
             - --rack=$(ZONE)
             - --address=0.0.0.0
             - --insecure
-            # Keep these two when you add nodes.
+            # A new cluster forms with exactly these nodes. Later ones join it.
             - --bootstrap-expect=3
             - --seeds=kelda-0.kelda-nodes:7946,kelda-1.kelda-nodes:7946,kelda-2.kelda-nodes:7946
             - --gossip-key-file=/etc/kelda/keys
@@ -84,6 +91,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            # A pod with a new, empty volume holds up evictions until the lost replicas are replaced.
+            # Unlike a flag, a variable does not stop an older image.
+            - name: KELDA_READY_AFTER_REPLACEMENT
+              value: "true"
           ports:
             - {name: client, containerPort: 8080, protocol: TCP}
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
@@ -100,6 +111,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # Passes once the node has caught up.
           readinessProbe:
             httpGet: {path: /health/ready, port: client}
             periodSeconds: 5
@@ -109,10 +121,13 @@ spec:
             # The service stops sending new connections before the node refuses them.
             preStop:
               sleep: {seconds: 5}
-          # No CPU limit: throttling delays heartbeats, which causes elections.
+          # Avoid a CPU limit: throttling delays heartbeats, which causes elections.
           resources:
-            requests: {cpu: "1", memory: 2Gi}
-            limits: {memory: 2Gi}
+            limits:
+              memory: 2Gi
+            requests:
+              cpu: "1"
+              memory: 2Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -125,7 +140,7 @@ spec:
       volumes:
         - name: gossip
           secret:
-            secretName: kelda-gossip
+            secretName: "kelda-gossip"
             # A node refuses keys that everyone can read.
             defaultMode: 0440
         # CPU profiles need a temporary file.

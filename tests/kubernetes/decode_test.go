@@ -1,4 +1,4 @@
-// Package kubernetes checks deploy/kubernetes against the API types, against itself and against the binary.
+// Package kubernetes checks the Helm chart and its manifests against the API types, the binary and a real control plane.
 package kubernetes
 
 import (
@@ -29,6 +29,10 @@ type manifests struct {
 
 // read returns the text of every manifest by the name of its file.
 func read(t *testing.T) map[string]string {
+	return readFrom(t, directory)
+}
+
+func readFrom(t *testing.T, directory string) map[string]string {
 	entries, err := os.ReadDir(directory)
 	must(t, err)
 	files := map[string]string{}

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -26,7 +27,7 @@ func TestNodesWithTheArgumentsOfThePodsFormAClusterAndPassTheProbes(t *testing.T
 	m, err := decode(read(t))
 	must(t, err)
 	for index := range zones {
-		start(t, m, index)
+		spawn(t, nodeCommand(t, m, m.container(), index, t.TempDir()))
 	}
 	node := m.container()
 	at := func(index int, port string) string {
@@ -57,6 +58,31 @@ func TestNodesWithTheArgumentsOfThePodsFormAClusterAndPassTheProbes(t *testing.T
 	}
 }
 
+func TestAVolumeOfRootWithAnFsGroupGivesNoWarning(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root can start a node as another user")
+	}
+	const user = 10001
+	volume, program := t.TempDir(), filepath.Join(t.TempDir(), "kelda")
+	output(t, exec.Command("install", *binary, program))
+	must(t, os.Chmod(filepath.Dir(volume), 0o755))
+	must(t, os.Chmod(filepath.Dir(program), 0o755))
+	must(t, os.Chown(volume, 0, user))
+	must(t, os.Chmod(volume, 0o775|os.ModeSetgid))
+	command := exec.CommandContext(t.Context(), program, "serve", "--address="+address(0), "--cluster-port=0", "--data-dir="+volume)
+	command.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
+	reach := exec.Command("test", "-x", program)
+	reach.SysProcAttr = command.SysProcAttr
+	if reach.Run() != nil {
+		t.Skip("other users cannot run programs in the temporary directory")
+	}
+	node := spawn(t, command)
+	waitFor(t, func() error { return get(address(0)+":8080/health/ready", address(0)) })
+	must(t, node.Process.Signal(syscall.SIGTERM))
+	must(t, node.Wait())
+	must(t, expect(!strings.Contains(node.log(t), "cannot restrict access"), "the node warns about its volume"))
+}
+
 func (m *manifests) pod(index int) string {
 	return fmt.Sprintf("%s-%d", m.set.Name, index)
 }
@@ -66,18 +92,18 @@ func address(index int) string {
 	return fmt.Sprintf("127.%d.%d.%d", 128+os.Getpid()/256%128, os.Getpid()%256, index+1)
 }
 
-// start runs a node as the kubelet would, except for addresses and mount points.
-func start(t *testing.T, m *manifests, index int) {
+// nodeCommand runs a node as the kubelet would, except for addresses and mount points.
+func nodeCommand(t *testing.T, m *manifests, container core.Container, index int, volume string) *exec.Cmd {
 	keys := filepath.Join(t.TempDir(), "keys")
 	must(t, os.WriteFile(keys, bytes.Repeat([]byte("a1"), 32), 0o600))
-	pairs := []string{"0.0.0.0", address(index), m.flag("--data-dir"), t.TempDir(), m.flag("--gossip-key-file"), keys}
+	pairs := []string{"0.0.0.0", address(index), m.flag("--data-dir"), volume, m.flag("--gossip-key-file"), keys}
 	for other := range zones {
 		pairs = append(pairs, m.pod(other)+"."+m.headless.Name, address(other))
 	}
 	fields := map[string]string{"metadata.name": m.pod(index), "metadata.namespace": "shop"}
 	fields["metadata.labels['"+core.LabelTopologyZone+"']"] = zones[index]
 	node := exec.CommandContext(t.Context(), *binary)
-	for _, variable := range m.container().Env {
+	for _, variable := range container.Env {
 		value := variable.Value
 		if variable.ValueFrom != nil {
 			value = fields[variable.ValueFrom.FieldRef.FieldPath]
@@ -85,17 +111,10 @@ func start(t *testing.T, m *manifests, index int) {
 		node.Env = append(node.Env, variable.Name+"="+value)
 		pairs = append(pairs, "$("+variable.Name+")", value)
 	}
-	for _, argument := range m.container().Args {
+	for _, argument := range container.Args {
 		node.Args = append(node.Args, strings.NewReplacer(pairs...).Replace(argument))
 	}
-	var log bytes.Buffer
-	node.Stdout, node.Stderr = &log, &log
-	must(t, node.Start())
-	t.Cleanup(func() {
-		if end := node.Wait(); t.Failed() {
-			t.Logf("%s: %v\n%s", m.pod(index), end, &log)
-		}
-	})
+	return node
 }
 
 func get(page, host string) error {
@@ -117,7 +136,7 @@ func get(page, host string) error {
 
 func waitFor(t *testing.T, condition func() error) {
 	t.Helper()
-	deadline := time.Now().Add(time.Minute)
+	deadline := time.Now().Add(3 * time.Minute)
 	for err := condition(); err != nil; err = condition() {
 		if time.Now().After(deadline) {
 			t.Fatal(err)

@@ -31,6 +31,8 @@ func TestPlantedMistakesAreFound(t *testing.T) {
 		{"statefulset", "replicas: 3", `replicas: "3"`, "cannot unmarshal"},
 		{"statefulset", "50Gi", "50GB", "quantities"},
 		{"statefulset", "Parallel", "OrderedReady", "in parallel"},
+		{"statefulset", "type: OnDelete", "type: RollingUpdate", "ignores the disruption budget"},
+		{"statefulset", "_AFTER_REPLACEMENT", "", "lost volume"},
 		{"statefulset", "kelda-2.kelda-nodes", "kelda-2.kelda", "--seeds"},
 		{"statefulset", "stop-timeout=10s", "stop-timeout=30s", "grace period"},
 		{"statefulset", "data-dir=/var/lib/kelda", "data-dir=/data", "--data-dir"},
@@ -132,6 +134,9 @@ func (m *manifests) volumes(require requirement) {
 func (m *manifests) availability(require requirement) {
 	node := m.container()
 	require(m.budget.Spec.MaxUnavailable.String() == "1", "evict one pod at a time, otherwise partitions lose their majority")
+	require(m.set.Spec.UpdateStrategy.Type == apps.OnDeleteStatefulSetStrategyType, "a rolling update ignores the disruption budget")
+	require(slices.Contains(node.Env, core.EnvVar{Name: "KELDA_READY_AFTER_REPLACEMENT", Value: "true"}),
+		"a pod with a lost volume must not be ready at once")
 	stop, err := time.ParseDuration(m.flag("--stop-timeout"))
 	grace := *m.set.Spec.Template.Spec.TerminationGracePeriodSeconds - node.Lifecycle.PreStop.Sleep.Seconds
 	require(err == nil && time.Duration(grace)*time.Second > stop+handOver, "the grace period must outlast a graceful stop")

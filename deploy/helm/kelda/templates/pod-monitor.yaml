@@ -1,0 +1,20 @@
+{{- if .Values.podMonitor.enabled }}
+{{- $name := include "kelda.name" . -}}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- merge (dict "app.kubernetes.io/name" $name) .Values.podMonitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: {{ $name }}
+  podMetricsEndpoints:
+    - port: client
+      relabelings:
+        # The dashboards show one job as one cluster.
+        - {targetLabel: job, replacement: kelda/{{ .Release.Namespace }}/{{ $name }}}
+        # The name of the node, as in the label `peer` of other nodes.
+        - {targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}

@@ -1,0 +1,13 @@
+{{- $name := include "kelda.name" . -}}
+# The address for clients. Any ready node takes any call.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels:
+    app.kubernetes.io/name: {{ $name }}
+spec:
+  selector:
+    app.kubernetes.io/name: {{ $name }}
+  ports:
+    - {name: client, port: 8080, targetPort: client, protocol: TCP}

@@ -1,0 +1,60 @@
+# docs/kubernetes.md explains how to install and update. values.schema.json refuses unknown keys.
+
+# The name of all objects. Empty: the name of the release, with "-kelda" unless it contains "kelda".
+fullnameOverride: ""
+
+# Number of nodes. Drain and remove a node before you lower it.
+replicas: 3
+
+image:
+  repository: kelda
+  tag: local
+  pullPolicy: IfNotPresent
+# Such as [{name: registry}].
+imagePullSecrets: []
+
+# An existing secret whose entry `keys` has the gossip keys. Empty: the name of the objects, with "-gossip".
+gossipSecret: ""
+
+# Threads that serve connections, and as many that run partitions. Raise it with the CPU request.
+workers: 2
+# No CPU limit: throttling delays heartbeats, which causes elections.
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# Kubernetes refuses to change these after the installation.
+storage:
+  size: 50Gi
+  # Empty: the default storage class.
+  className: ""
+
+# deploy/update-pods evicts a pod after all pods have been ready for this long.
+minReadySeconds: 30
+
+clusterDomain: cluster.local
+# More names by which HTTP clients call the nodes.
+allowedHosts: []
+# More flags of `kelda serve`, such as [--profiling].
+extraArgs: []
+# More variables, such as [{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: "http://collector:4317"}].
+extraEnv: []
+
+# Turn it off only for trials: a machine with two pods takes a majority down with it.
+onePodPerMachine: true
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations:
+  prometheus.io/scrape: "true"
+  prometheus.io/port: "8080"
+
+networkPolicy:
+  enabled: true
+
+# For the Prometheus Operator.
+podMonitor:
+  enabled: false
+  # The labels by which your Prometheus selects its monitors.
+  labels: {}
