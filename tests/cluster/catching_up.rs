@@ -61,6 +61,14 @@ async fn a_restarted_node_serves_at_once_and_is_ready_once_it_has_caught_up_unde
     cluster[2].start();
     cluster.ready().await;
     stays_behind(&cluster, 2, log_start).await;
+    eventually("kelda health says why", async || {
+        let mut health = cluster[2].options.command();
+        health.args(["health", "--server", &restarted.to_string()]);
+        let error = health.output().expect("it starts").stderr;
+        let error = String::from_utf8_lossy(&error);
+        error.contains("it is catching up").then_some(())
+    })
+    .await;
     eventually("it serves calls", async || ask::end(restarted).await.ok()).await;
 
     cluster[2].kill();

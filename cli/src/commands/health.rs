@@ -37,8 +37,13 @@ impl Health {
 
 async fn check(server: &str, state: &str, timeout: Duration) -> Result<(), String> {
     let response = page::get(server, &format!("/health/{state}"), timeout).await;
-    match response.map_err(|failure| failure.to_string())?.status() {
+    let response = response.map_err(|failure| failure.to_string())?;
+    let body: serde_json::Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    match response.status() {
         StatusCode::OK => Ok(()),
+        _ if body["status"] == "catching_up" => {
+            Err(format!("{server} is not {state}: it is catching up"))
+        }
         status => Err(format!("{server} is not {state}: it answers {status}")),
     }
 }
