@@ -8,7 +8,7 @@ rule_files:
   - rules/*.yml
 
 scrape_configs:
-  # One job for each cluster. The rules need a name that starts with "kelda".
+  # One job for each cluster. If its name starts with "kelda", a node that was never up alerts too.
   - job_name: kelda
     # `instance` is the --node-id, as in the label `peer` of other nodes.
     static_configs:

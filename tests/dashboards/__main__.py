@@ -120,7 +120,7 @@ def main():
         for n in NODES:
             stack.start_node(n)
         promtool("check", "config", SHIPPED / "prometheus.yml")
-        promtool("test", "rules", CASES)
+        promtool("test", "rules", CASES, CASES.with_name("pods.yml"))
         healthy_load(stack)
         losses(stack)
         faults(stack)

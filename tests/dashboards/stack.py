@@ -113,11 +113,12 @@ class Stack:
         self.nodes[n].wait()
 
     def start_prometheus(self):
-        """With the shipped configuration and rules; only addresses and intervals differ."""
+        """With the shipped configuration and rules; only addresses and intervals differ, and the nodes have the label of pods."""
         config = (SHIPPED / "prometheus.yml").read_text()
         for old, new in [("_interval: 15s", "_interval: 1s"), *((f"node{n}:8080", self.address(n)) for n in NODES)]:
             require(old in config, f"prometheus.yml lacks {old}")
             config = config.replace(old, new)
+        config = config.replace("labels: {", "labels: {app_kubernetes_io_name: kelda, ")
         (self.work / "prometheus.yml").write_text(config)
         (self.work / "rules").symlink_to(SHIPPED / "rules")
         self.spawn(

@@ -1,4 +1,5 @@
 # docs/alerts.md has a section for each alert, and tests/alerts.yml its cases.
+# Pods may share a job, so a cluster is known by job, namespace and app_kubernetes_io_name. The last two may be absent.
 groups:
   - name: kelda-alerts
     rules:
@@ -19,7 +20,7 @@ groups:
           runbook: docs/alerts.md#keldaunderreplicated
 
       - alert: KeldaNodeDown
-        expr: up{job=~"kelda.*"} == 0
+        expr: instance:kelda_up:bool == 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -36,7 +37,7 @@ groups:
 
       # A node with a bad link blames all others, so all nodes must agree.
       - alert: KeldaMemberFlapping
-        expr: min by (job, peer) (round(increase(kelda_peer_silences_total[15m]))) >= 3
+        expr: min by (job, namespace, app_kubernetes_io_name, peer) (round(increase(kelda_peer_silences_total[15m]))) >= 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.peer }} falls silent again and again."
@@ -74,7 +75,7 @@ groups:
 
       # A single step, such as a cache that fills, leaves the window before the alert fires.
       - alert: KeldaMemoryGrowth
-        expr: deriv(process_resident_memory_bytes{job=~"kelda.*"}[30m]) * 3600 > 100 * 2^20
+        expr: deriv(instance:kelda_resident_memory:bytes[30m]) * 3600 > 100 * 2^20
         for: 1h
         labels: {severity: warning}
         annotations:
@@ -109,7 +110,7 @@ groups:
 
       # The node with the wrong clock blames all others, so all nodes must agree.
       - alert: KeldaClockSkew
-        expr: min by (job, peer) (abs(kelda_clock_skew_seconds)) > 2
+        expr: min by (job, namespace, app_kubernetes_io_name, peer) (abs(kelda_clock_skew_seconds)) > 2
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -118,8 +119,8 @@ groups:
 
       - alert: KeldaClientsThrottled
         expr: |
-          sum by (job, scope, kind) (rate(kelda_throttled_seconds_total[5m])) > 0.1
-          or sum by (job, scope, kind) (rate(kelda_throttled_calls_total[5m])) > 0.1
+          sum by (job, namespace, app_kubernetes_io_name, scope, kind) (rate(kelda_throttled_seconds_total[5m])) > 0.1
+          or sum by (job, namespace, app_kubernetes_io_name, scope, kind) (rate(kelda_throttled_calls_total[5m])) > 0.1
         for: 10m
         labels: {severity: info}
         annotations:
@@ -145,9 +146,9 @@ groups:
       # By time, not records: that also finds a stuck consumer of a topic with little traffic.
       - alert: KeldaGroupLagGrowing
         expr: |
-          max by (job, group) (kelda_group_lag_seconds) > 60
-          and max by (job, group) (kelda_group_lag_seconds) > max by (job, group) (kelda_group_lag_seconds offset 5m)
-          unless max by (job, group) (kelda_group_paused) == 1
+          max by (job, namespace, app_kubernetes_io_name, group) (kelda_group_lag_seconds) > 60
+          and max by (job, namespace, app_kubernetes_io_name, group) (kelda_group_lag_seconds) > max by (job, namespace, app_kubernetes_io_name, group) (kelda_group_lag_seconds offset 5m)
+          unless max by (job, namespace, app_kubernetes_io_name, group) (kelda_group_paused) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -156,7 +157,7 @@ groups:
 
       # A paused consumer group counts, too: retention does not wait for it.
       - alert: KeldaGroupNearRetention
-        expr: max by (job, group) (kelda_group_retention_used_ratio) > 0.8
+        expr: max by (job, namespace, app_kubernetes_io_name, group) (kelda_group_retention_used_ratio) > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -167,7 +168,7 @@ groups:
       # compares with the hour before, so that a missed scrape does not report an old loss again.
       - alert: KeldaGroupRecordsLost
         expr: |
-          sum by (job, group) (
+          sum by (job, namespace, app_kubernetes_io_name, group) (
             increase(kelda_group_skipped_records_total[1h]) > 0
             or (
               max_over_time(kelda_group_skipped_records_total[1h]) > 0
@@ -181,7 +182,7 @@ groups:
 
       # The range bridges a change of coordinator, during which no node shows the gauge.
       - alert: KeldaGroupDeadLettersWaiting
-        expr: max by (job, group) (last_over_time(kelda_group_waiting_dead_letters[5m])) > 0
+        expr: max by (job, namespace, app_kubernetes_io_name, group) (last_over_time(kelda_group_waiting_dead_letters[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -189,7 +190,7 @@ groups:
           runbook: docs/alerts.md#keldagroupdeadletterswaiting
 
       - alert: KeldaGroupBreakerTripped
-        expr: max by (job, group) (kelda_group_paused{reason="breaker"}) == 1
+        expr: max by (job, namespace, app_kubernetes_io_name, group) (kelda_group_paused{reason="breaker"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -197,7 +198,7 @@ groups:
           runbook: docs/alerts.md#keldagroupbreakertripped
 
       - alert: KeldaCoordinatorNearLimit
-        expr: max by (job, partition) (kelda_coordinator_used_bytes / ignoring (partition) group_left kelda_coordinator_limit_bytes) > 0.6
+        expr: max by (job, namespace, app_kubernetes_io_name, partition) (kelda_coordinator_used_bytes / ignoring (partition) group_left kelda_coordinator_limit_bytes) > 0.6
         for: 10m
         labels: {severity: warning}
         annotations:
