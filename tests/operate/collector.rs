@@ -44,6 +44,8 @@ use support::{
 pub(super) const TOPIC: &str = "orders";
 /// Id of the span of every caller.
 pub(super) const CALLER: u128 = 0xca11;
+/// The `tracestate` of every caller.
+pub(super) const TRACESTATE: &str = "ot=th:8,vendor=x";
 
 /// See the module. It ends with the runtime of its test.
 #[derive(Clone)]
@@ -62,6 +64,10 @@ pub(super) struct State {
     pub(super) headers: MetadataMap,
     /// Whether calls with spans are never answered.
     pub(super) hangs: bool,
+    /// Calls with spans so far.
+    pub(super) calls: usize,
+    /// The response to each of them.
+    pub(super) response: ExportTraceServiceResponse,
 }
 
 #[derive(Clone, Debug)]
@@ -71,6 +77,7 @@ pub(super) struct Span {
     pub(super) trace: u128,
     pub(super) id: u128,
     pub(super) parent: u128,
+    pub(super) tracestate: String,
     /// The traces that it links to.
     pub(super) links: Vec<u128>,
     /// With those of its resource.
@@ -170,11 +177,12 @@ impl Span {
             attributes: resource.iter().chain(&span.attributes).map(pair).collect(),
             failed: span.status.is_some_and(|it| it.code() == StatusCode::Error),
             name: span.name,
+            tracestate: span.trace_state,
         }
     }
 
     pub(super) fn node(&self) -> &str {
-        &self.attributes["service.instance.id"]
+        &self.attributes["kelda.node.name"]
     }
 
     /// Asserts attributes, given as `key=value`.
@@ -191,6 +199,7 @@ impl TraceService for Collector {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        self.state().calls += 1;
         if self.state().hangs {
             pending::<()>().await;
         }
@@ -201,7 +210,7 @@ impl TraceService for Collector {
             let spans = sent.scope_spans.into_iter().flat_map(|it| it.spans);
             state.spans.extend(spans.map(|it| Span::new(it, &resource)));
         }
-        Ok(Response::new(Default::default()))
+        Ok(Response::new(state.response.clone()))
     }
 }
 
@@ -263,6 +272,8 @@ pub(super) fn with_parent<T>(traceparent: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let value = traceparent.parse().expect("it is text");
     request.metadata_mut().insert("traceparent", value);
+    let value = TRACESTATE.parse().expect("it is text");
+    request.metadata_mut().insert("tracestate", value);
     request
 }
 

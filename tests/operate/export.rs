@@ -7,19 +7,18 @@ use std::{
 
 use kelda_proto::v1;
 use opentelemetry_proto::tonic::{
+    collector::trace::v1::ExportTracePartialSuccess,
     common::v1::KeyValue,
     metrics::v1::{Metric, NumberDataPoint, metric::Data, number_data_point::Value},
 };
 
-use super::collector::{Collector, id, one_record, pair, pairs, produces, sampled, with_parent};
-use support::{
-    cluster::{Cluster, Node, Options, Ports},
-    pages,
-    wait::eventually,
-};
+use super::collector::{Collector, id, one_record, pair, produces, sampled, with_parent};
+use support::{cluster::Node, pages, wait::eventually};
 
 const PRODUCE: &str = "kelda.v1.ProduceService/Produce";
 const DROPPED: &str = "telemetry was dropped";
+/// The one metric that is only pushed.
+const CONVENTIONAL: &str = "rpc_server_call_duration_seconds";
 
 /// Waits until more than `count` spans are `exported` or `dropped`, and returns how many.
 async fn spans_over(node: &Node, outcome: &str, count: f64) -> f64 {
@@ -73,36 +72,52 @@ async fn the_export_is_off_until_the_flag_is_given_and_a_stop_sends_the_rest() {
 }
 
 #[tokio::test]
-async fn a_wrong_setting_stops_the_start_with_one_error_that_names_it() {
-    for (wrong, named) in [
-        (
-            "KELDA_OTLP_ENDPOINT=no url",
-            "--otlp-endpoint is \"no url\": use a URL",
-        ),
-        (
-            "OTEL_EXPORTER_OTLP_ENDPOINT=host:1",
-            "OTEL_EXPORTER_OTLP_ENDPOINT is",
-        ),
-        ("OTEL_TRACES_SAMPLER=often", "OTEL_TRACES_SAMPLER is"),
-        (
-            "OTEL_EXPORTER_OTLP_HEADERS=secret",
-            "OTEL_EXPORTER_OTLP_HEADERS is",
-        ),
-    ] {
-        let mut cluster = Cluster::empty();
-        cluster.add(Options {
-            environment: pairs(&["OTEL_EXPORTER_OTLP_ENDPOINT=http://localhost:1", wrong]),
-            ..Options::new("node1", &Ports::client())
+async fn rejected_spans_are_counted_and_logged_and_not_sent_again() {
+    // A message without a count is a warning, and no more can be rejected than were sent.
+    for (rejected_spans, of_two) in [(0, 0), (1, 1), (i64::MAX, 2)] {
+        let collector = Collector::start().await;
+        collector.state().response.partial_success = Some(ExportTracePartialSuccess {
+            rejected_spans,
+            error_message: "over the limit".to_owned(),
         });
-        cluster[0].start();
-        assert!(!cluster[0].ended().await.success());
-        let log = cluster[0].log();
-        assert_eq!(log.matches(named).count(), 1, "{log}");
-        assert!(
-            !log.contains("secret") && !log.contains("panicked"),
-            "{log}"
+        let in_pairs = [
+            "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=2",
+            "OTEL_BSP_SCHEDULE_DELAY=3600000",
+        ];
+        let cluster = collector.nodes(1, &in_pairs).await;
+        let node = &cluster[0];
+        assert!(produces(node, one_record()).await);
+        eventually("the reason", || ready(node.log().find("over the limit"))).await;
+        eventually("both ends agree", || async {
+            let counted = [
+                spans_over(node, "dropped", -1.0).await,
+                spans_over(node, "exported", -1.0).await,
+            ];
+            let calls = collector.state().calls;
+            (counted == [of_two, 2 - of_two].map(|it| (it * calls) as f64)).then_some(())
+        })
+        .await;
+        let spans = &collector.state().spans;
+        assert_eq!(
+            BTreeSet::from_iter(spans.iter().map(|it| it.id)).len(),
+            spans.len()
         );
     }
+}
+
+#[tokio::test]
+async fn spans_outlive_the_absence_of_their_collector() {
+    let collector = Collector::down();
+    let cluster = collector
+        .nodes(1, &["OTEL_BSP_EXPORT_TIMEOUT=3600000"])
+        .await;
+    let node = &cluster[0];
+    assert!(produces(node, with_parent(&sampled(1), one_record())).await);
+    eventually("a retry", || ready(node.log().find("is retried"))).await;
+    collector.listen().await;
+    collector.top(1, PRODUCE).await;
+    assert_eq!(spans_over(node, "dropped", -1.0).await, 0.0);
+    assert_eq!(node.log().matches("is retried").count(), 1);
 }
 
 #[tokio::test]
@@ -169,12 +184,30 @@ async fn a_collector_that_hangs_holds_up_no_client_and_no_stop() {
 }
 
 #[tokio::test]
-async fn an_export_without_an_answer_is_given_up_and_the_next_one_arrives() {
+async fn a_call_without_an_answer_is_repeated() {
     let collector = Collector::start().await;
     collector.state().hangs = true;
     let variables = [
         "OTEL_BSP_EXPORT_TIMEOUT=3600000",
         "OTEL_EXPORTER_OTLP_TIMEOUT=500",
+    ];
+    let cluster = collector.nodes(1, &variables).await;
+    eventually("a second call", || {
+        ready((collector.state().calls > 1).then_some(()))
+    })
+    .await;
+    collector.state().hangs = false;
+    spans_arrive(&collector, &cluster[0]).await;
+    assert_eq!(spans_over(&cluster[0], "dropped", -1.0).await, 0.0);
+}
+
+#[tokio::test]
+async fn an_export_without_an_answer_is_given_up_and_the_next_one_arrives() {
+    let collector = Collector::start().await;
+    collector.state().hangs = true;
+    let variables = [
+        "OTEL_BSP_EXPORT_TIMEOUT=500",
+        "OTEL_EXPORTER_OTLP_TIMEOUT=3600000",
     ];
     let cluster = collector.nodes(1, &variables).await;
     spans_over(&cluster[0], "dropped", 0.0).await;
@@ -208,10 +241,9 @@ async fn push_and_scrape_have_the_same_series_and_values() {
     eventually("push and scrape agree on three records", || async {
         let page = scraped(&pages::get(cluster[0].address(), "/metrics").await.text());
         let is_fresh = page["kelda_produce_records_total"] == 3.0;
-        let (page, push) = (
-            comparable(page),
-            comparable(pushed(&collector.state().metrics)),
-        );
+        let mut push = pushed(&collector.state().metrics);
+        push.retain(|name, _| !name.starts_with(CONVENTIONAL));
+        let (page, push) = (comparable(page), comparable(push));
         let first = page.symmetric_difference(&push).next();
         let first = first.inspect(|(_, name)| eprintln!("{name} differs"));
         (is_fresh && first.is_none()).then_some(())
@@ -219,6 +251,9 @@ async fn push_and_scrape_have_the_same_series_and_values() {
     .await;
     let is_named = |it: &Metric| it.name == "kelda.produce.duration" && it.unit == "s";
     assert!(collector.state().metrics.iter().any(is_named));
+    let labels = r#"rpc_response_status_code="OK",rpc_system_name="grpc""#;
+    let series = format!("{CONVENTIONAL}_count{{rpc_method={PRODUCE:?},{labels}}}");
+    assert_eq!(pushed(&collector.state().metrics)[&series], 3.0);
 }
 
 /// The series of a page, without buckets.

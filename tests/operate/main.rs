@@ -2,6 +2,7 @@
 
 mod collector;
 mod export;
+mod export_settings;
 mod metrics;
 mod peer_caps;
 mod profiles;

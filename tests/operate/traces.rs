@@ -8,7 +8,9 @@ use kelda_proto::{
 };
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 
-use super::collector::{Collector, Span, TOPIC, one_record, produces, sampled, with_parent};
+use super::collector::{
+    Collector, Span, TOPIC, TRACESTATE, one_record, produces, sampled, with_parent,
+};
 use support::{
     appender::{Appender, hello},
     cluster::Cluster,
@@ -24,12 +26,15 @@ const RECEIVE: &str = "receive orders";
 const ONLY_CALLERS: &str = "OTEL_TRACES_SAMPLER=parentbased_always_off";
 
 fn record_in(traceparent: String) -> v1::LogRecord {
-    let header = v1::Header {
-        key: "traceparent".to_owned(),
-        value: traceparent.into(),
+    let header = |key: &str, value: String| v1::Header {
+        key: key.to_owned(),
+        value: value.into(),
     };
     v1::LogRecord {
-        headers: vec![header],
+        headers: vec![
+            header("traceparent", traceparent),
+            header("tracestate", "of=record".to_owned()),
+        ],
         ..record("x")
     }
 }
@@ -69,8 +74,13 @@ async fn a_produce_on_a_follower_is_one_trace_over_three_nodes() {
         "rpc.system.name=grpc",
         &format!("rpc.method={PRODUCE}"),
         "rpc.response.status_code=OK",
+        "server.address=127.0.0.1",
+        "network.peer.address=127.0.0.1",
     ]);
+    let port: u16 = call.attributes["server.port"].parse().unwrap();
+    assert!(cluster.addresses().iter().any(|it| it.port() == port));
     let send = collector.child(&call, SEND).await;
+    assert_eq!(send.kind, SpanKind::Client);
     send.has(&[
         "messaging.system=kelda",
         "messaging.operation.type=send",
@@ -86,6 +96,9 @@ async fn a_produce_on_a_follower_is_one_trace_over_three_nodes() {
     propose.has(&["messaging.destination.partition.id=0"]);
 
     let spans = collector.trace(trace);
+    for span in &spans {
+        assert_eq!(span.tracestate, TRACESTATE, "{span:?}");
+    }
     let replicated = spans
         .iter()
         .filter(|it| it.name == "replicate" && it.parent == propose.id);
@@ -145,6 +158,7 @@ async fn a_produce_joins_the_trace_of_a_record_and_links_to_the_first_32() {
         assert!(produces(&cluster[0], request(payload)).await);
         let send = collector.top(first, SEND).await;
         assert_eq!(send.links, Vec::from_iter(first..first + 32));
+        assert_eq!(send.tracestate, "of=record");
         collector.child(&send, "propose").await;
     }
 

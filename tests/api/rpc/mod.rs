@@ -6,5 +6,6 @@ mod errors;
 mod lists;
 mod pages;
 mod produce_stream;
+mod standard;
 mod support;
 mod wide;
