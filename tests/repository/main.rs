@@ -2,5 +2,6 @@
 
 mod architecture;
 mod checker;
+mod dashboards;
 mod decoders;
 mod docs;
