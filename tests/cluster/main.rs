@@ -27,6 +27,7 @@ mod quiet;
 mod recreated;
 mod refusals;
 mod releases;
+mod restarted_reads;
 mod rolling;
 mod room;
 mod scrub;

@@ -1,5 +1,8 @@
 //! openraft's log on the storage room. Votes and entries of a group go through storage's one queue, so they never
 //! reorder; entries are readable when `append` returns, and their callback fires after the fsync.
+//!
+//! The commit index is not saved, which spares a write for each commit. So a restarted replica may be behind its former state,
+//! and a read begins only at a leader that has applied all earlier commits (`confirm_lead`).
 
 use std::{
     fmt::Debug,
@@ -38,6 +41,8 @@ struct Ends {
     /// Index of the first entry ever appended in this process to an empty log. Raft's is 0; openraft's own tests
     /// begin at 1, and then look below it.
     begin: u64,
+    /// Number of truncations in this process.
+    truncations: u64,
 }
 
 /// The log of one group. Clones share their state.
@@ -72,6 +77,7 @@ impl LogStore {
             purged: state.purged.map(encode::log_id).transpose()?,
             last: state.last.map(encode::log_id).transpose()?,
             begin: 0,
+            truncations: 0,
         };
         Ok(Self {
             store,
@@ -185,7 +191,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let mut from = match range.start_bound() {
+        let from = match range.start_bound() {
             Bound::Included(index) => *index,
             Bound::Excluded(index) => index + 1,
             Bound::Unbounded => 0,
@@ -195,14 +201,23 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
-        let mut entries = Vec::new();
-        while from < to {
-            let step = self.read(from, to, Recipient::ThisReplica).await?;
-            let Some(last) = step.last() else { break };
-            from = last.log_id.index + 1;
-            entries.extend(step);
+        // A read takes several steps, but must show one state of the log. It starts again if the log was cut meanwhile.
+        let cuts = || {
+            let first = from.max(self.first_index());
+            (first, self.ends().truncations)
+        };
+        loop {
+            let (before, mut next, mut entries) = (cuts(), from, Vec::new());
+            while next < to {
+                let step = self.read(next, to, Recipient::ThisReplica).await?;
+                let Some(last) = step.last() else { break };
+                next = last.log_id.index + 1;
+                entries.extend(step);
+            }
+            if cuts() == before {
+                return Ok(entries);
+            }
         }
-        Ok(entries)
     }
 
     /// openraft calls this one for replication, and for nothing else.
@@ -294,6 +309,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let from = last.map_or(0, |id| id.index + 1);
         self.store.truncate(LogIndex(from)).await?;
         let mut ends = self.ends();
+        ends.truncations += 1;
         ends.last = ends.last.min(last.or(ends.purged));
         Ok(())
     }
@@ -307,9 +323,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         {
             return Err(encode::Invalid::new("snapshot behind the purge").into());
         }
+        // First, so that a read which misses these entries knows why.
+        self.ends().purged = Some(upto);
         self.store.purge(encode::entry_id(&upto), snapshot).await?;
         let mut ends = self.ends();
-        ends.purged = Some(upto);
         ends.last = ends.last.max(Some(upto));
         Ok(())
     }
