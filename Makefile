@@ -70,7 +70,7 @@ test: tools ## Runs every Rust test that needs no root, a short simulation and t
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
 	@BUILT=yes tools/steps 'install-all build-all | latest-release' \
 		'root-tests cookbook h2spec python legacy workers dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test fuzz-build' \
-		'generate-check clients browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
+		'generate-check clients collector browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
 	@[[ -n '$(T)' ]] || { echo "name a test, or a part of its name: make one T=acknowledged_records" >&2; exit 2; }
@@ -241,6 +241,11 @@ dashboards: tools ## Runs every panel query and rule of deploy/observability in 
 	@tools/install prometheus
 	@$(BINARY)
 	python3 -B tests/dashboards $(KELDA)
+
+collector: tools ## Lets nodes export to the OTLP receiver of the OpenTelemetry Collector, with both protocols, TLS and failures.
+	@tools/install go
+	@$(BINARY)
+	cd tests/collector && go test -count=1 -vet=off -parallel=6 . -kelda "$(abspath $(KELDA))"
 
 languages: tools ## Runs programs on generated stubs in Go, Java, Python, TypeScript, C++ and Ruby.
 	@tools/install languages
