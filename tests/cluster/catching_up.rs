@@ -10,7 +10,7 @@ use support::{
 };
 
 /// A follower with this floor takes no records, so it stays behind for as long as a test needs.
-const NO_ROOM: &str = "--free-floor-bytes=1000000GiB";
+const NO_ROOM: [&str; 2] = ["--free-floor-bytes", "1000000GiB"];
 const WAITS: &str = "/health/ready fails until";
 
 async fn passes(address: SocketAddr) {
@@ -57,7 +57,7 @@ async fn a_restarted_node_serves_at_once_and_is_ready_once_it_has_caught_up_unde
         produce(other, &"missed".repeat(50_000)).await;
     }
     let log_start = cluster[2].log().len();
-    cluster[2].options.arguments.push(NO_ROOM.to_owned());
+    cluster[2].options.arguments = NO_ROOM.map(str::to_owned).to_vec();
     cluster[2].start();
     cluster.ready().await;
     stays_behind(&cluster, 2, log_start).await;
@@ -72,7 +72,7 @@ async fn a_restarted_node_serves_at_once_and_is_ready_once_it_has_caught_up_unde
     eventually("it serves calls", async || ask::end(restarted).await.ok()).await;
 
     cluster[2].kill();
-    cluster[2].options.arguments.pop();
+    cluster[2].options.arguments.clear();
     let load = tokio::spawn(async move {
         loop {
             produce(other, "more").await;
@@ -89,7 +89,7 @@ async fn a_node_that_was_cut_off_has_to_catch_up_again() {
     let mut cluster = cluster_with_topic().await;
     let (other, cut_off) = (cluster[0].address(), cluster[2].address());
     cluster[2].terminate().await;
-    cluster[2].options.arguments.push(NO_ROOM.to_owned());
+    cluster[2].options.arguments = NO_ROOM.map(str::to_owned).to_vec();
     cluster[2].start();
     cluster.ready().await;
     passes(cut_off).await;

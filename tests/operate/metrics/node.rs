@@ -39,6 +39,16 @@ async fn produce_in_sessions(node: &TestNode) {
 }
 
 #[tokio::test]
+async fn the_cpu_budget_is_no_more_than_the_workers() {
+    let one_worker = Config {
+        workers: 1,
+        ..config(None)
+    };
+    let node = TestNode::start(one_worker).await;
+    within(node.node.address(), "kelda_cpu_budget_cores", 0.001..=1.0).await;
+}
+
+#[tokio::test]
 async fn a_produce_shows_in_network_queue_sessions_and_storage() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = TestNode::start(config(Some(directory.path()))).await;
