@@ -9,3 +9,4 @@ mod profiles;
 mod quotas;
 mod starting;
 mod traces;
+mod volumes;
