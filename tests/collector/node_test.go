@@ -33,7 +33,8 @@ func startNode(t *testing.T, protocol string, variables ...string) *node {
 	log, err := os.Create(n.logPath)
 	require.NoError(t, err)
 	defer log.Close()
-	process := exec.CommandContext(t.Context(), *kelda, "dev", "--ephemeral", "--port=0", "--workers=1")
+	process := exec.CommandContext(t.Context(), *kelda, "serve", "--node-id=node1", "--address=127.0.0.1", "--port=0",
+		"--cluster-port=0", "--workers=1", "--free-floor-bytes=1MiB", "--data-dir", t.TempDir())
 	process.Env = append(variables, "OTEL_EXPORTER_OTLP_PROTOCOL="+protocol, "OTEL_BSP_SCHEDULE_DELAY=0")
 	process.Stdout, process.Stderr = log, log
 	require.NoError(t, process.Start())
@@ -44,7 +45,7 @@ func startNode(t *testing.T, protocol string, variables ...string) *node {
 			t.Log(n.log())
 		}
 	})
-	ready := regexp.MustCompile(`(?m)^ready .*?(127\.0\.0\.1:\d+)\D`)
+	ready := regexp.MustCompile(`ready (127\.0\.0\.1:\d+)\n`)
 	eventually(t, "the node is ready", func() bool { return ready.MatchString(n.log()) })
 	n.address = ready.FindStringSubmatch(n.log())[1]
 	n.call()
