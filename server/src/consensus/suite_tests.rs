@@ -9,13 +9,14 @@ use std::{
 };
 
 use openraft::{
-    StorageError,
+    EntryPayload, RaftLogReader as _, StorageError,
+    storage::{RaftLogStorage as _, RaftLogStorageExt as _},
     testing::log::{StoreBuilder, Suite},
 };
 
 use super::{
-    TypeConfig,
-    encode::AppliedState,
+    RaftEntry, TypeConfig,
+    encode::{self, AppliedState},
     log_store::LogStore,
     machines::{CatalogMachine, Machine, PartitionMachine, RetentionPoint},
     session_memory::SessionShare,
@@ -23,8 +24,8 @@ use super::{
 };
 use crate::{
     machine::{catalog::Catalog, partition::Partition},
-    storage::{Config, Hooks, Storage},
-    types::RaftGroupId,
+    storage::{Config, EntryId, Hooks, Storage},
+    types::{LogIndex, NodeId, RaftGroupId},
 };
 
 #[path = "../../../tests/support/watchdog.rs"]
@@ -131,4 +132,44 @@ async fn a_partition_in_memory_passes_the_suite() {
 #[tokio::test]
 async fn the_catalog_passes_the_suite() {
     run(Kind::Catalog, false).await;
+}
+
+#[tokio::test]
+async fn a_read_that_a_truncation_overtakes_does_not_mix_two_logs() {
+    // More than the tail holds, so that the read waits for the disk.
+    const COUNT: u64 = 20_000;
+    let log_of = |term| {
+        let id = move |index| EntryId {
+            term,
+            leader: NodeId(1),
+            index: LogIndex(index),
+        };
+        (0..COUNT).map(move |index| RaftEntry {
+            log_id: encode::log_id(id(index)).unwrap(),
+            payload: EntryPayload::Blank,
+        })
+    };
+    let builder = Builder {
+        kind: Kind::Partition,
+        on_disk: true,
+        built: Arc::default(),
+    };
+    let (_guard, mut log, _machine) = builder.build().await.unwrap();
+    log.blocking_append(log_of(1)).await.unwrap();
+
+    let mut reader = log.clone();
+    let mut read = Box::pin(futures::future::maybe_done(reader.try_get_log_entries(..)));
+    let _ = futures::poll!(&mut read);
+    log.truncate_after(None).await.unwrap();
+    log.blocking_append(log_of(2)).await.unwrap();
+    read.as_mut().await;
+
+    let entries = read.as_mut().take_output().unwrap().unwrap();
+    let expected = log_of(entries[0].log_id.leader_id.term);
+    assert!(
+        entries
+            .iter()
+            .map(|it| it.log_id)
+            .eq(expected.map(|it| it.log_id))
+    );
 }
