@@ -9,10 +9,12 @@
  */
 
 export * from "./gen/google/rpc/status_pb.js";
+export * from "./gen/kelda/v1/backup_service_pb.js";
 export * from "./gen/kelda/v1/cluster_service_pb.js";
 export * from "./gen/kelda/v1/consume_service_pb.js";
 export * from "./gen/kelda/v1/dead_letter_pb.js";
 export * from "./gen/kelda/v1/errors_pb.js";
+export * from "./gen/kelda/v1/group_export_pb.js";
 export * from "./gen/kelda/v1/group_pb.js";
 export * from "./gen/kelda/v1/group_service_pb.js";
 export * from "./gen/kelda/v1/limits_pb.js";

@@ -158,7 +158,7 @@ fn stand_in(reason: New, code: Code, metadata: &mut Metadata) -> Old {
             (Old::DiskFull, unknown.into())
         }
         (_, Code::ResourceExhausted) => (Old::Overloaded, one("limit", reason.name())),
-        (_, Code::Unavailable) => (Old::NotReady, Metadata::new()),
+        (New::TopicRestoring, _) | (_, Code::Unavailable) => (Old::NotReady, Metadata::new()),
         // Those of consumer groups, which no old method has.
         _ => (Old::Internal, Metadata::new()),
     };

@@ -45,5 +45,6 @@ pub(super) fn describe_topic(topic: &Topic) -> v1::Topic {
         config: Some(topic_config::Effective::of(&topic.config).into()),
         create_time: Some(timestamp(topic.create_time_ms)),
         partitions: Vec::new(),
+        restore: topic.restore,
     }
 }

@@ -63,6 +63,10 @@ pub enum Error {
     #[error("topic {topic} already exists: use it, or choose another name")]
     TopicExists { topic: String },
     #[error(
+        "topic {topic} is being restored: wait for that, run the same kelda backup restore again if it has stopped, or delete the topic"
+    )]
+    TopicRestoring { topic: String },
+    #[error(
         "record {record_index} has {size_bytes} bytes, more than the limit of {limit_bytes}: split it, or store it elsewhere and produce a reference"
     )]
     RecordTooLarge {

@@ -58,7 +58,7 @@ pub use consumer_groups::{
     ConsumerGroupCaller, ConsumerGroups, Delivery, Outcome, Submitted, random,
 };
 pub use error::{Error, Violation};
-pub use produce::{PendingProduce, Producer};
+pub use produce::{PendingProduce, Producer, restore::Restorer};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
 pub use read::{
     PartitionReader, Reader,
@@ -154,6 +154,7 @@ pub struct Broker {
     quotas: Arc<Quotas>,
     reader: Reader,
     producer: Arc<Producer>,
+    restorer: Arc<Restorer>,
     placement: Arc<Placement>,
     topics: Arc<TopicAdmin>,
     consumer_groups: Arc<ConsumerGroups>,
@@ -165,6 +166,11 @@ impl Broker {
     /// Appends records.
     pub fn producer(&self) -> &Arc<Producer> {
         &self.producer
+    }
+
+    /// Appends the records of a backup.
+    pub fn restorer(&self) -> &Arc<Restorer> {
+        &self.restorer
     }
 
     /// Reads records. Use [`Reader::for_client`] on behalf of a client.

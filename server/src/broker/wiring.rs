@@ -9,7 +9,7 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
     Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader, Registrar,
-    Resources, Threads, TopicAdmin,
+    Resources, Restorer, Threads, TopicAdmin,
     blocking::Decompression,
     cluster::{gauges, liveness::NodeHealth, placement},
     directory::{Directory, lookup::TopicLookup},
@@ -133,6 +133,7 @@ impl Broker {
             quotas: Arc::new(quotas),
             reader,
             producer: producer(),
+            restorer: Arc::new(Restorer::new(producer(), router())),
             placement: placement(),
             topics: topics(),
             consumer_groups: Arc::new(consumer_groups),

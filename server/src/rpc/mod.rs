@@ -4,6 +4,7 @@
 //! Start reading at [`Server::start`], then `produce.rs`. Errors become statuses in `status/` and nowhere else.
 
 mod answers;
+mod backup;
 mod checked;
 mod cluster;
 mod connections;

@@ -9,7 +9,7 @@ use kelda_proto::internal::v1::{
     HandOverResponse, HeartbeatRequest, HeartbeatResponse, IntroduceRequest, IntroduceResponse,
     JoinRequest, JoinResponse, LeftOutRequest, LeftOutResponse, RaftRequest, RaftResponse,
     ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse, ReportRequest, ReportResponse,
-    TrimRequest, TrimResponse,
+    RestoreRequest, RestoreResponse, TrimRequest, TrimResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     introduce_response,
@@ -222,6 +222,20 @@ impl PeerService for PeerApi {
             error: Some(item(&error)),
             ..TrimResponse::default()
         })))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<RestoreRequest>,
+    ) -> Result<Response<RestoreResponse>, Status> {
+        let restorer = self.broker_for(&request).await?.restorer();
+        let client = Client::of(request.extensions());
+        let records = request.into_inner().records.unwrap_or_default();
+        let end = restorer.restore_here(&records, &client).await;
+        Ok(Response::new(RestoreResponse {
+            error: end.as_ref().err().map(item),
+            end_offset: end.unwrap_or_default(),
+        }))
     }
 
     async fn coordinate(

@@ -15,6 +15,7 @@ use http::{Request, Response};
 use kelda_proto::{
     limits::{GROUP_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX},
     v1::{
+        backup_service_server::{self, BackupServiceServer},
         cluster_service_server::{self, ClusterServiceServer},
         consume_service_server,
         group_service_server::{self, GroupServiceServer},
@@ -29,6 +30,7 @@ use tower::Service;
 
 use super::{
     Options,
+    backup::Backup,
     cluster::Cluster,
     consume::Consume,
     framing::Single,
@@ -61,6 +63,7 @@ struct Services {
     groups: GroupServiceServer<ConsumerGroupService>,
     topics: TopicServiceServer<Topics>,
     cluster: ClusterServiceServer<Cluster>,
+    backup: BackupServiceServer<Backup>,
     health: HealthServer<HealthService>,
     health_list: HealthList,
     reflection_v1: Boxed,
@@ -75,6 +78,7 @@ impl Routes {
             group_service_server::SERVICE_NAME,
             topic_service_server::SERVICE_NAME,
             cluster_service_server::SERVICE_NAME,
+            backup_service_server::SERVICE_NAME,
         ];
         let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_proto::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
@@ -97,6 +101,11 @@ impl Routes {
             quotas: Arc::clone(broker.quotas()),
             stopping: stopping.clone(),
         };
+        let backup = BackupServiceServer::new(Backup {
+            groups: groups.clone(),
+            topics: Arc::clone(broker.topics()),
+            restorer: Arc::clone(broker.restorer()),
+        });
         let topics = Topics {
             consumer_groups: Arc::clone(broker.consumer_groups()),
             topics: Arc::clone(broker.topics()),
@@ -119,6 +128,7 @@ impl Routes {
             services: Arc::new(Services {
                 produce,
                 consume,
+                backup: backup.max_decoding_message_size(REQUEST_BYTES_MAX),
                 groups: GroupServiceServer::new(groups)
                     .max_decoding_message_size(GROUP_REQUEST_BYTES_MAX),
                 // As GetStatus says to all clients; tonic would take less.
@@ -155,6 +165,9 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
             }
             topic_service_server::SERVICE_NAME => {
                 services.topics.clone().call(request.map(Single::new))
+            }
+            backup_service_server::SERVICE_NAME => {
+                services.backup.clone().call(request.map(Single::new))
             }
             cluster_service_server::SERVICE_NAME => services.cluster.clone().call(request),
             _ if request.uri().path() == health_list::PATH => services.health_list.call(request),

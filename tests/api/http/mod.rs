@@ -28,7 +28,8 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 5] = [
+const SERVICES: [&str; 6] = [
+    "kelda.v1.BackupService",
     "kelda.v1.ProduceService",
     "kelda.v1.ConsumeService",
     "kelda.v1.GroupService",

@@ -57,6 +57,7 @@ pub use retention::Eviction;
 use rows::Key;
 pub use rows::{are_counters, summary};
 pub use settings::Defaults;
+pub use submit::DETAIL_BYTES_MAX;
 pub use topics::selected;
 pub use views::most_lagging;
 

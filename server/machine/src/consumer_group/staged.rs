@@ -3,7 +3,7 @@
 //! Imported rows are stored under their usual keys, but stay apart from the running state until their topic opens. So members
 //! go on with other topics meanwhile, and never see a restored partition without its position.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use kelda_proto::internal::v1::{QueueChunk, QueueRecord, StoredPosition, group_row::Row};
 
@@ -107,16 +107,20 @@ impl Staged {
             PartitionId::new(topic_id, i32::MAX),
         );
         Self {
-            positions: self
-                .positions
-                .extract_if(first..=last, |_, _| true)
-                .collect(),
-            chunks: self
-                .chunks
-                .extract_if((first, i64::MIN)..=(last, i64::MAX), |_, _| true)
-                .collect(),
+            positions: take_range(&mut self.positions, first..=last),
+            chunks: take_range(&mut self.chunks, (first, i64::MIN)..=(last, i64::MAX)),
         }
     }
+}
+
+fn take_range<K: Copy + Ord, V>(
+    map: &mut BTreeMap<K, V>,
+    range: RangeInclusive<K>,
+) -> BTreeMap<K, V> {
+    let keys: Vec<K> = map.range(range).map(|(key, _)| *key).collect();
+    keys.iter()
+        .filter_map(|key| map.remove_entry(key))
+        .collect()
 }
 
 impl ConsumerGroup {

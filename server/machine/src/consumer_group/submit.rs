@@ -19,7 +19,7 @@ use super::{
 };
 
 /// Bytes of a settlement's detail that are kept.
-const DETAIL_BYTES_MAX: usize = 256;
+pub const DETAIL_BYTES_MAX: usize = 256;
 /// Dead records of a partition that keep their detail while they wait for their dead letters.
 const DETAILS_MAX: i64 = 10_000;
 

@@ -5,6 +5,7 @@
 //! `wire.rs` lists the calls between them. The rules are in `machine/consumer_group`.
 
 mod admin;
+mod backup;
 pub(super) mod coordinator;
 mod dead_letters;
 pub(super) mod deletions;
@@ -29,7 +30,7 @@ use kelda_proto::{
     partitioner::partition_for_key,
 };
 use routed::Routed;
-use tokio::{runtime::Handle, task::JoinSet};
+use tokio::{runtime::Handle, sync::Semaphore, task::JoinSet};
 use topic::GroupsTopic;
 use wire::Header;
 
@@ -61,6 +62,7 @@ pub struct ConsumerGroups {
     topic: Arc<GroupsTopic>,
     dead_letters: Arc<DeadLetterWriter>,
     coordinators: Arc<CoordinatorContext>,
+    exports: Arc<Semaphore>,
 }
 
 /// Calls the coordinator of one consumer group for one client. The fields of requests must have been checked.
@@ -119,6 +121,7 @@ impl ConsumerGroups {
             topic: Arc::new(topic),
             dead_letters,
             coordinators: Arc::new(coordinators),
+            exports: Arc::new(Semaphore::new(backup::EXPORTS_MAX)),
         }
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use kelda_proto::{
     internal::v1::{
-        CoordinateRequest, Deletions, GroupJoin, GroupLeases, GroupLeave, GroupNews, GroupRetry,
-        GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds, MemberStream,
-        Redriven, coordinate_request::Call, coordinate_response::Answer,
+        CoordinateRequest, Deletions, GroupImport, GroupJoin, GroupLeases, GroupLeave, GroupNews,
+        GroupRetry, GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds,
+        MemberStream, Redriven, TableWrite, coordinate_request::Call, coordinate_response::Answer,
     },
     v1,
 };
@@ -111,6 +111,8 @@ coordinator_call!(Redriven: Redriven => Redriven);
 coordinator_call!(Retry: GroupRetry => Redriven);
 coordinator_call!(Record: v1::DescribeRecordRequest => v1::DescribeRecordResponse);
 coordinator_call!(Deletions: Deletions => Holds);
+coordinator_call!(ExportRows: v1::ExportGroupRequest => TableWrite);
+coordinator_call!(ImportPage: GroupImport => v1::ImportGroupResponse, creates: |_| true);
 
 fn names_topics(terms: Option<&GroupTerms>) -> bool {
     terms.is_some_and(|terms| terms.topics.is_some())

@@ -84,6 +84,7 @@ impl TopicLookup {
         id: Option<TopicId>,
     ) -> Result<Arc<TopicHandle>, Error> {
         match self.find(name, id).await {
+            Ok(found) if found.topic.is_restoring() => self.find_restored(name, id).await,
             Ok(found) if !found.topic.has_records() => Err(Error::own_topic("topic")),
             Err(Error::UnknownTopic { .. }) if name == GROUPS_TOPIC => {
                 Err(Error::own_topic("topic"))
@@ -92,7 +93,37 @@ impl TopicLookup {
         }
     }
 
-    async fn find(&self, name: &str, id: Option<TopicId>) -> Result<Arc<TopicHandle>, Error> {
+    /// Another node may have told the client that the restore is finished.
+    fn find_restored<'a>(
+        &'a self,
+        name: &'a str,
+        id: Option<TopicId>,
+    ) -> BoxFuture<'a, Result<Arc<TopicHandle>, Error>> {
+        Box::pin(async move {
+            self.catch_up_soon().await?;
+            let found = self.find(name, id).await?;
+            if found.topic.is_restoring() {
+                return Err(Error::TopicRestoring {
+                    topic: name.to_owned(),
+                });
+            }
+            Ok(found)
+        })
+    }
+
+    /// As [`TopicLookup::catch_up`], but it gives up after a moment.
+    pub(in crate::broker) async fn catch_up_soon(&self) -> Result<(), Error> {
+        timeout(CATCH_UP_TIMEOUT, self.catch_up())
+            .await
+            .map_err(|_| Error::NotReady)
+    }
+
+    /// As [`TopicLookup::find_topic`], also for a topic that is being restored or has no records.
+    pub(in crate::broker) async fn find(
+        &self,
+        name: &str,
+        id: Option<TopicId>,
+    ) -> Result<Arc<TopicHandle>, Error> {
         if !self.is_current.load(Ordering::Relaxed) {
             // The topic may have been deleted while this node was down. If nobody can say, it serves what it has.
             let until = self.started + START_TIMEOUT;
@@ -104,8 +135,7 @@ impl TopicLookup {
         match (&found, id) {
             // Another node may have told the client of a topic that this one has not heard of yet.
             (Err(Error::NotReady | Error::UnknownTopic { .. }), Some(_)) => {
-                let caught_up = timeout(CATCH_UP_TIMEOUT, self.catch_up()).await;
-                caught_up.map_err(|_| Error::NotReady)?;
+                self.catch_up_soon().await?;
             }
             (Ok(topic), _) if topic.topic.unopened => self.opened(name).await,
             _ => return found,

@@ -27,7 +27,7 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    /// The records before either offset, if there are any, and no others are being deleted.
+    /// The records before either offset, if there are any, the topic is not held, and no others are being deleted.
     pub(super) fn expired(
         topic: &TopicHandle,
         log: &Arc<Log>,
@@ -36,7 +36,7 @@ impl Candidate {
     ) -> Option<Self> {
         let mut unanswered = Arc::clone(&log.deleting).try_lock_owned().ok()?;
         let (start, end) = (log.bounds().log_start, by_age.max(by_size));
-        if end <= start {
+        if end <= start || topic.topic.is_held() {
             *unanswered = None;
             return None;
         }

@@ -7,6 +7,7 @@ mod fields;
 pub(super) mod forward;
 pub(super) mod pending;
 mod repeat;
+pub(super) mod restore;
 mod streams;
 mod traced;
 pub(super) mod validate;

@@ -15,6 +15,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         replication_factor: 1,
         unopened: false,
         machine: 0,
+        restore: None,
     });
     let part = |(number, responded)| {
         let (sender, response) = oneshot::channel();

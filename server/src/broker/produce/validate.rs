@@ -247,7 +247,7 @@ async fn check_packed(
 }
 
 /// As [`refused`], with fields named as the request has them, whose records are in `parent`.
-fn refused_in(parent: &str, error: &batch::Error) -> Error {
+pub(super) fn refused_in(parent: &str, error: &batch::Error) -> Error {
     let mut error = refused(error);
     if let Error::InvalidFields(violations) = &mut error {
         for violation in violations {

@@ -36,6 +36,8 @@ pub struct Throttle {
 pub enum Cost<'a> {
     /// Produce these records.
     Produce(&'a Content),
+    /// Restore so many records.
+    Restore(Amount),
     /// Fetch, or open a consume stream.
     FirstRead,
     /// Go on with a consume stream.
@@ -72,6 +74,7 @@ impl Cost<'_> {
                     batch.records.len(),
                 )
             }
+            Self::Restore(amount) => (amount.records as usize, amount.bytes as usize),
             Self::FirstRead | Self::NextRead => {
                 return [
                     (Kind::Requests, 1),

@@ -5,7 +5,7 @@ use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 use futures::{StreamExt as _, future::BoxFuture};
 use kelda_proto::{
     internal::v1::{
-        catalog_command::{Command, CreateTopic, DeleteTopic, OpenTopic},
+        catalog_command::{Command, DeleteTopic, OpenTopic},
         read_request::Question,
     },
     v1::StartPosition,
@@ -32,17 +32,16 @@ const FINISH_AFTER: Duration = Duration::from_secs(10);
 
 impl TopicAdmin {
     /// Creates a topic and opens it, also if the caller does not wait. With [`Error::NoLeader`] there is none.
-    pub(super) async fn create(self: &Arc<Self>, create: CreateTopic) -> Result<(), Error> {
-        let topics = Arc::clone(self);
+    pub(super) async fn create(self: &Arc<Self>, name: &str, create: Command) -> Result<(), Error> {
+        let (topics, name) = (Arc::clone(self), name.to_owned());
         self.changes
-            .to_the_end(async move { topics.create_now(create).await })
+            .to_the_end(async move { topics.create_now(name, create).await })
             .await
     }
 
-    fn create_now(&self, create: CreateTopic) -> BoxFuture<'_, Result<(), Error>> {
+    fn create_now(&self, name: String, create: Command) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let name = create.name.clone();
-            let created = self.change(&name, Command::CreateTopic(create)).await;
+            let created = self.change(&name, create).await;
             if matches!(&created, Err(error) if !matches!(error, Error::TopicExists { .. })) {
                 return created;
             }

@@ -3,6 +3,7 @@
 pub(super) mod creating;
 
 pub(super) mod describe;
+mod restore;
 mod trim;
 
 use std::{sync::Arc, time::Duration};
@@ -121,7 +122,8 @@ impl TopicAdmin {
             config: Some(config),
             machine: MachineKind::Log.into(),
         };
-        self.create(create).await?;
+        self.create(name, command::Command::CreateTopic(create))
+            .await?;
         self.get_topic(name, None).await
     }
 
@@ -143,7 +145,8 @@ impl TopicAdmin {
             config: None,
             machine: machine.into(),
         };
-        self.create(create).await
+        self.create(name, command::Command::CreateTopic(create))
+            .await
     }
 
     #[cfg(test)]
@@ -326,6 +329,9 @@ impl TopicAdmin {
         let added: &[ReplicaSet] = match &command {
             // A program that creates its topics at each start must still hear that they exist.
             command::Command::CreateTopic(it) if !self.catalog.has_topic(name) => &it.partitions,
+            command::Command::BeginRestore(command::BeginRestore {
+                create: Some(it), ..
+            }) if !self.catalog.has_topic(name) => &it.partitions,
             command::Command::UpdateTopic(it) => &it.partitions,
             command::Command::AddPartitions(it) => &it.partitions,
             _ => &[],
@@ -382,6 +388,7 @@ impl TopicAdmin {
             config: Some(topic_config::Effective::of(&config).into()),
             create_time: None,
             partitions: Vec::new(),
+            restore: None,
         })
     }
 }

@@ -6,7 +6,7 @@ use kelda_proto::{
         Snapshot, TableRow, TableWrite, raft_request,
     },
     limits::TOPIC_NAME_BYTES_MAX,
-    v1::{Quota, QuotaKey, QuotaKind, QuotaScope, TopicConfig},
+    v1::{Quota, QuotaKey, QuotaKind, QuotaScope, TopicConfig, TopicRestore},
 };
 use prost::Message as _;
 
@@ -65,6 +65,12 @@ fn topic(number: usize) -> CatalogTopic {
         replication_factor: 5,
         unopened: true,
         machine: MachineKind::Log.into(),
+        restore: Some(TopicRestore {
+            state: 3,
+            restore_id: u64::MAX,
+            source_topic_id: id,
+            start_time_ms: i64::MAX,
+        }),
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod admin;
 mod checks;
+mod import;
 mod queue;
 
 use std::sync::Arc;
@@ -19,12 +20,14 @@ use crate::{
     middleware::Client,
 };
 
+pub(super) use import::check_import;
 pub(super) use queue::{first_topic, outcome};
 
 /// Elements that an answer has room for before it is made: 1 MiB. Only the coordinator knows how many there are.
 const ELEMENTS: usize = 2048;
 
 /// Consumer groups for operators, and for workers that do not stream.
+#[derive(Clone)]
 pub(super) struct ConsumerGroupService {
     pub(super) consumer_groups: Arc<ConsumerGroups>,
     pub(super) reader: Reader,
@@ -32,14 +35,18 @@ pub(super) struct ConsumerGroupService {
     pub(super) stopping: CancellationToken,
 }
 
-type Answered<T> = Result<Response<T>, Status>;
+pub(super) type Answered<T> = Result<Response<T>, Status>;
 
-fn respond<T>(answer: Result<T, Error>) -> Answered<T> {
+pub(super) fn respond<T>(answer: Result<T, Error>) -> Answered<T> {
     answer.map(Response::new).map_err(|error| status(&error))
 }
 
 impl ConsumerGroupService {
-    fn caller<T>(&self, request: &Request<T>, group: &str) -> Result<ConsumerGroupCaller, Status> {
+    pub(super) fn caller<T>(
+        &self,
+        request: &Request<T>,
+        group: &str,
+    ) -> Result<ConsumerGroupCaller, Status> {
         let client = Client::of(request.extensions());
         let throttle = Throttle::new(&self.quotas, &client);
         self.consumer_groups

@@ -102,6 +102,7 @@ fn reply(error: &Error) -> Reply {
             .with("topic", topic)
             .with("partition", partition)
             .with("partition_count", partition_count),
+        Error::TopicRestoring { topic } => say(ErrorReason::TopicRestoring).with("topic", topic),
         Error::TopicExists { topic } => say(ErrorReason::TopicExists).with("topic", topic),
         Error::RecordTooLarge {
             record_index,

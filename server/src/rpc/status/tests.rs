@@ -90,6 +90,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "free disk space is below the floor on node n2 and node n3, which must store these records: free space there"),
         (Error::BacklogFull { topic: topic(), partition: PartitionNumber(1), limit_bytes: 500, group: Some("workers".to_owned()) },
             "partition 1 of topic orders has reached its 500 bytes of unsettled records: let consumer group workers catch up, delete it, or raise retention_bytes"),
+        (Error::TopicRestoring { topic: topic() },
+            "topic orders is being restored: wait for that, run the same kelda backup restore again if it has stopped, or delete the topic"),
         (Error::NotUpgraded { protocol: 2 },
             "not all nodes support protocol version 2, which this call needs: start the newest kelda on each"),
         (refused(Refusal::SourceGone),

@@ -244,6 +244,7 @@ fn any_batch() -> impl Strategy<Value = BatchHeader> {
                 session,
                 expected_offset,
                 lost: false,
+                append_time_ms: None,
             },
         )
 }

@@ -59,6 +59,7 @@ fn needs_space(call: &Call) -> bool {
             | Call::Commit(_)
             | Call::Update(_)
             | Call::Retry(_)
+            | Call::ImportPage(_)
     )
 }
 
@@ -99,6 +100,8 @@ impl Coordinator {
             Some(Call::Retry(call)) => self.serve_boxed(context, header, call),
             Some(Call::Record(call)) => self.serve_boxed(context, header, call),
             Some(Call::Deletions(call)) => self.serve_boxed(context, header, call),
+            Some(Call::ExportRows(call)) => self.serve_boxed(context, header, call),
+            Some(Call::ImportPage(call)) => self.serve_boxed(context, header, call),
             None => {
                 self.tenure().await?;
                 return Err(Error::invalid("call", "must be given"));

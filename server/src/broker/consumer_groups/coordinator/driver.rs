@@ -154,6 +154,9 @@ impl Driver<'_> {
     /// Starts what is to be done, and says when to check again.
     fn step(&mut self, state: &mut State) -> Option<Instant> {
         let (now, running) = (Instant::now(), self.running);
+        if std::mem::take(&mut state.has_imported_counts) {
+            (self.counts, self.warnings) = (state.group.counts(), Warnings::new(&state.group));
+        }
         state
             .group
             .tick(|topic, number| running.context.rack_of(topic, number));

@@ -4,6 +4,7 @@
 //! taking over costs one commit however many there are. From then on it is `running.rs`, ahead of the table, and `driver.rs`
 //! commits its changes. After any doubt about a commit the tenure ends, and with it all that was not committed.
 
+mod backup;
 mod calls;
 pub(super) mod context;
 mod deletions;

@@ -62,6 +62,8 @@ pub(super) struct State {
     pub(super) takers: VecDeque<Arc<Taker>>,
     /// Whether anybody has asked for records or joined: a queue that is only looked at reads nothing.
     pub(super) is_consumed: bool,
+    /// Whether its counts have just come from a backup. Then they are no news for metrics and warnings.
+    pub(super) has_imported_counts: bool,
     /// Its part of the node's count of partitions.
     counted: usize,
 }

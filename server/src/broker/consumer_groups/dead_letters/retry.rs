@@ -84,5 +84,8 @@ fn retried(letter: &Letter, catalog: &Catalog) -> Option<RetriedLetter> {
         key: record.key.as_deref().map(key_hash),
         size_bytes: record.encoded_len() as u32,
         due_ms: message.due_time_ms,
+        predates_restore: topic
+            .restore
+            .is_some_and(|it| message.dead_time_ms < it.start_time_ms),
     })
 }

@@ -1,0 +1,99 @@
+//! `kelda.v1.BackupService`.
+
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream::BoxStream};
+use kelda_proto::v1::{self, backup_service_server::BackupService};
+use prost::Message as _;
+use tonic::{Request, Response, Status};
+
+use super::{
+    answers::room_of,
+    groups::{Answered, ConsumerGroupService, check_import, respond},
+    status::status,
+};
+use crate::{
+    broker::{Restorer, Throttle, TopicAdmin},
+    middleware::Client,
+    types::TopicId,
+};
+
+/// The calls of backup programs.
+pub(super) struct Backup {
+    pub(super) groups: ConsumerGroupService,
+    pub(super) topics: Arc<TopicAdmin>,
+    pub(super) restorer: Arc<Restorer>,
+}
+
+#[tonic::async_trait]
+impl BackupService for Backup {
+    type ExportGroupStream = BoxStream<'static, Result<v1::ExportGroupResponse, Status>>;
+
+    async fn export_group(
+        &self,
+        request: Request<v1::ExportGroupRequest>,
+    ) -> Answered<Self::ExportGroupStream> {
+        let caller = self.groups.caller(&request, &request.get_ref().group)?;
+        let answer = room_of(&request);
+        let pages = caller.export().await.map_err(|error| status(&error))?;
+        let responses = pages.then(move |page| {
+            let answer = Arc::clone(&answer);
+            async move {
+                let page = page.map_err(|error| status(&error))?;
+                answer.hold(page.encoded_len()).await;
+                Ok(v1::ExportGroupResponse { page: Some(page) })
+            }
+        });
+        Ok(Response::new(responses.boxed()))
+    }
+
+    async fn begin_restore(
+        &self,
+        request: Request<v1::BeginRestoreRequest>,
+    ) -> Answered<v1::BeginRestoreResponse> {
+        let begun = self.topics.begin_restore(request.into_inner()).await;
+        respond(begun.map(|it| v1::BeginRestoreResponse { topic: Some(it) }))
+    }
+
+    async fn restore_records(
+        &self,
+        request: Request<v1::RestoreRecordsRequest>,
+    ) -> Answered<v1::RestoreRecordsResponse> {
+        let client = Client::of(request.extensions());
+        let throttle = Throttle::new(&self.groups.quotas, &client);
+        let restored = self
+            .restorer
+            .restore(request.get_ref(), &client, &throttle)
+            .await;
+        respond(restored.map(|end_offset| v1::RestoreRecordsResponse { end_offset }))
+    }
+
+    async fn import_group(
+        &self,
+        request: Request<v1::ImportGroupRequest>,
+    ) -> Answered<v1::ImportGroupResponse> {
+        let group = check_import(request.get_ref()).map_err(|error| status(&error))?;
+        let caller = self.groups.caller(&request, group)?;
+        respond(caller.import(request.into_inner()).await)
+    }
+
+    async fn finish_restore(
+        &self,
+        request: Request<v1::FinishRestoreRequest>,
+    ) -> Answered<v1::FinishRestoreResponse> {
+        let finished = self.topics.finish_restore(request.get_ref()).await;
+        respond(finished.map(|()| v1::FinishRestoreResponse {}))
+    }
+
+    async fn release_topic(
+        &self,
+        request: Request<v1::ReleaseTopicRequest>,
+    ) -> Answered<v1::ReleaseTopicResponse> {
+        let v1::ReleaseTopicRequest { topic, topic_id } = request.into_inner();
+        let released = self
+            .topics
+            .release_topic(&topic, topic_id.map(TopicId))
+            .await;
+        respond(released.map(|released| v1::ReleaseTopicResponse { released }))
+    }
+}
