@@ -83,6 +83,11 @@ impl Backups {
         call!(self, service.import_group(request))
     }
 
+    /// Lets retention apply to a restored topic again. Returns whether it was held.
+    pub async fn release_topic(&self, request: v1::ReleaseTopicRequest) -> Result<bool, Error> {
+        Ok(call!(self, service.release_topic(request))?.released)
+    }
+
     /// Opens a restored topic to clients.
     pub async fn finish_restore(&self, request: v1::FinishRestoreRequest) -> Result<(), Error> {
         call!(self, service.finish_restore(request)).map(drop)

@@ -6,6 +6,7 @@ mod create;
 mod delete;
 mod describe;
 mod list;
+mod release;
 mod trim;
 pub(crate) mod view;
 
@@ -22,6 +23,7 @@ pub(crate) enum Topic {
     Alter(alter::Alter),
     Delete(delete::Delete),
     Trim(trim::Trim),
+    Release(release::Release),
 }
 
 impl Topic {
@@ -33,6 +35,7 @@ impl Topic {
             Self::Describe(command) => command.run(options).await,
             Self::Alter(command) => command.run(options).await,
             Self::Delete(command) => command.run(options).await,
+            Self::Release(command) => command.run(options).await,
             Self::Trim(command) => command.run(options).await,
         }
     }

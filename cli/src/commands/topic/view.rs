@@ -2,7 +2,7 @@
 
 use kelda_proto::{
     GROUPS_TOPIC,
-    v1::{PartitionInfo, Topic, TopicConfig},
+    v1::{PartitionInfo, RestoreState, Topic, TopicConfig},
 };
 
 use crate::{
@@ -25,7 +25,7 @@ pub(super) fn sentence(topic: &Topic, verb: &str) -> String {
 /// Everything that is known about a topic.
 pub(super) fn description(topic: &Topic, names: &NodeNames) -> String {
     let config = config(topic);
-    let mut text = pairs(&[
+    let mut facts = vec![
         ("topic", topic.name.clone()),
         ("id", topic.id.to_string()),
         ("partitions", topic.partition_count.to_string()),
@@ -48,7 +48,9 @@ pub(super) fn description(topic: &Topic, names: &NodeNames) -> String {
             "keep until settled",
             config.keep_until_settled().to_string(),
         ),
-    ]);
+    ];
+    facts.extend(restore(topic).map(|it| ("restore", it)));
+    let mut text = pairs(&facts);
     let mut table = Table::new([
         "PARTITION",
         "LEADER",
@@ -70,7 +72,33 @@ fn config(topic: &Topic) -> TopicConfig {
     topic.config.unwrap_or_default()
 }
 
+pub(super) fn restore_state(topic: &Topic) -> Option<RestoreState> {
+    topic.restore.map(|it| it.state())
+}
+
+fn restore(topic: &Topic) -> Option<String> {
+    Some(match restore_state(topic)? {
+        RestoreState::Restoring => "not finished, so clients are refused".to_owned(),
+        RestoreState::Held => format!(
+            "retention is held until `kelda topic release {}`",
+            topic.name
+        ),
+        other => other.to_string(),
+    })
+}
+
+/// One word, since scripts split the table at spaces.
 fn retention(topic: &Topic) -> String {
+    let setting = retention_setting(topic);
+    match restore_state(topic) {
+        Some(state @ (RestoreState::Restoring | RestoreState::Held)) => {
+            format!("{setting},{state}")
+        }
+        _ => setting,
+    }
+}
+
+fn retention_setting(topic: &Topic) -> String {
     // It holds no records, so its setting has no effect.
     if topic.name == GROUPS_TOPIC {
         return "none".to_owned();
@@ -182,6 +210,7 @@ mod tests {
                 end_offset: Some(30),
                 size_bytes: Some(2048),
             }],
+            restore: None,
         }
     }
 
