@@ -1,1 +1,25 @@
-//! Backups of a running cluster.
+//! Backups of a running cluster in a directory or an S3 bucket: the work of `kelda backup`.
+//!
+//! This crate is a client of the public contract, and knows nothing of a node's files. `format` has the stored bytes, which
+//! `docs/backup-format.md` specifies, and `store` reads and writes them. Each command has a module; start at `create`.
+
+mod create;
+mod error;
+mod format;
+mod list;
+mod meter;
+mod prune;
+mod restore;
+mod store;
+mod task;
+mod verify;
+
+pub use create::{CreateOptions, Created, create};
+pub use error::{Damage, Error};
+pub use format::manifest::{Gap, GapCause};
+pub use list::{Listed, Summary, list};
+pub use meter::{Meter, Progress};
+pub use prune::{PruneOptions, Pruned, prune};
+pub use restore::{RestoreOptions, Restored, RestoredTopic, restore};
+pub use store::{Location, Store};
+pub use verify::{DamagedObject, Verified, verify};

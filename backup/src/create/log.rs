@@ -1,0 +1,106 @@
+//! Reads a partition of the cluster. Every call demands the id of the topic, so a new topic of its name is never mixed in.
+
+use std::ops::Range;
+
+use kelda_client::Client;
+use kelda_proto::v1::{self, RecordFormat, StartPosition};
+
+use crate::{
+    Error, Gap, GapCause,
+    format::{
+        names,
+        segment::{self, Segment},
+    },
+};
+
+#[derive(Clone, Copy)]
+pub(super) struct Log<'a> {
+    pub(super) client: &'a Client,
+    pub(super) topic: &'a v1::Topic,
+    pub(super) partition: i32,
+}
+
+impl Log<'_> {
+    /// Packed batches from the one that has `offset`, or the damaged range there.
+    pub(super) async fn fetch(
+        self,
+        offset: i64,
+        bytes_max: usize,
+    ) -> Result<v1::FetchResponse, Error> {
+        let (name, partition) = (&self.topic.name, self.partition);
+        let request = v1::FetchRequest {
+            topic: name.clone(),
+            topic_id: Some(self.topic.id),
+            partition,
+            start: Some(StartPosition::at(offset)),
+            bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
+            format: RecordFormat::Batches.into(),
+            skip_damaged: true,
+            ..Default::default()
+        };
+        let fetched = self.client.backups().fetch(request).await;
+        let fetched = fetched.map_err(Error::cannot(format!(
+            "read partition {partition} of topic {name}"
+        )))?;
+        if fetched.next_offset <= offset {
+            return Err(self.broken(offset));
+        }
+        Ok(fetched)
+    }
+
+    /// Whether a segment is a part of this log, and not of one that a recovery has cut off.
+    pub(super) async fn has(self, segment: &Segment) -> Result<bool, Error> {
+        let fetched = self.fetch(segment.end_offset - 1, 1).await?;
+        // If the cluster cannot read the batch, the segment has the only sound copy.
+        let last = fetched.batches.first();
+        Ok(last.is_none_or(|it| segment::fingerprint(it) == segment.last_batch))
+    }
+
+    pub(super) async fn start_offset(self) -> Result<i64, Error> {
+        let found = bounds(self.client, self.topic, vec![self.partition]).await?;
+        Ok(found.first().map_or(0, |it| it.log_start_offset))
+    }
+
+    pub(super) fn folder(self) -> String {
+        names::partition(self.topic, self.partition)
+    }
+
+    pub(super) fn gap(self, offsets: Range<i64>, cause: GapCause) -> Option<Gap> {
+        (!offsets.is_empty()).then(|| Gap {
+            topic: self.topic.name.clone(),
+            partition: self.partition,
+            start_offset: offsets.start,
+            end_offset: offsets.end,
+            cause,
+        })
+    }
+
+    pub(super) fn broken(self, offset: i64) -> Error {
+        Error::BrokenLog {
+            topic: self.topic.name.clone(),
+            partition: self.partition,
+            offset,
+        }
+    }
+}
+
+/// Where the logs of these partitions start and end; none: of all.
+pub(super) async fn bounds(
+    client: &Client,
+    topic: &v1::Topic,
+    partitions: Vec<i32>,
+) -> Result<Vec<v1::PartitionOffset>, Error> {
+    let request = v1::ListOffsetsRequest {
+        topic: topic.name.clone(),
+        topic_id: Some(topic.id),
+        partitions,
+        position: Some(StartPosition::latest()),
+    };
+    let listed = client.topics().list_offsets_with(request).await;
+    let action = format!("find the offsets of topic {}", topic.name);
+    Ok(listed.map_err(Error::cannot(action))?.offsets)
+}
+
+pub(super) fn keeps_until_settled(topic: &v1::Topic) -> bool {
+    topic.config.is_some_and(|it| it.keep_until_settled())
+}

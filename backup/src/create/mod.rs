@@ -1,0 +1,120 @@
+//! Makes a backup: consumer groups first, then the records up to the ends of that moment, and the manifest last.
+//!
+//! In this order no consumer group refers to a record that the backup lacks. `reuse` finds the segments that earlier runs have
+//! written, whether they finished or not, and `partition` copies the rest.
+
+mod groups;
+mod log;
+mod partition;
+mod reuse;
+mod topics;
+mod upload;
+
+use std::sync::Arc;
+
+use chrono::DateTime;
+use kelda_client::Client;
+use serde::Serialize;
+use tokio::sync::Semaphore;
+
+use self::reuse::Earlier;
+use crate::{
+    Error, Meter, Store, Summary,
+    format::{
+        manifest::{Encoded, Manifest},
+        names,
+    },
+    store::{
+        lock::{Access, Lock},
+        random,
+    },
+};
+
+/// What to back up, and how.
+pub struct CreateOptions {
+    /// Only these topics, with their consumer groups and dead letters. None: everything.
+    pub topics: Vec<String>,
+    /// Whether to copy also the records that the location has.
+    pub is_full: bool,
+    /// A segment ends with the batch that takes it to this size.
+    pub segment_bytes: usize,
+    /// The wall clock.
+    pub now_ms: i64,
+}
+
+/// The new backup.
+#[derive(Serialize)]
+pub struct Created {
+    #[serde(flatten)]
+    pub backup: Summary,
+    /// Bytes of batches that this run has copied.
+    pub copied_bytes: u64,
+    /// Topics that were deleted meanwhile, or whose restore is unfinished.
+    pub skipped_topics: Vec<String>,
+}
+
+/// What all steps of one run share.
+struct Run<'a> {
+    client: &'a Client,
+    store: &'a Store,
+    options: &'a CreateOptions,
+    meter: &'a Meter,
+    /// One permit for each segment on its way to the store.
+    uploads: Arc<Semaphore>,
+}
+
+/// Makes a backup. Records that it could not get are gaps of its summary, not errors.
+pub async fn create(
+    client: &Client,
+    store: &Store,
+    options: &CreateOptions,
+    meter: &Meter,
+) -> Result<Created, Error> {
+    let run = Run {
+        client,
+        store,
+        options,
+        meter,
+        uploads: Arc::new(Semaphore::new(store.writes_at_once())),
+    };
+    let lock = Lock::new(store, Access::Write);
+    lock.hold(meter, Box::pin(run.back_up(&lock))).await
+}
+
+impl Run<'_> {
+    async fn back_up(&self, lock: &Lock<'_>) -> Result<Created, Error> {
+        let ids = self.store.ids().await?;
+        let now = DateTime::from_timestamp_millis(self.options.now_ms).unwrap_or_default();
+        let mut manifest = Manifest {
+            id: names::backup_id(now, ids.last().map(String::as_str), random() as u16),
+            start_time_ms: self.options.now_ms,
+            selection: self.options.topics.clone(),
+            ..Manifest::default()
+        };
+        manifest.selection.sort_unstable();
+        manifest.selection.dedup();
+        let earlier = Earlier::read(self.store, &ids, &manifest.selection).await?;
+
+        let quotas = self.client.cluster().quotas().await;
+        let quotas = quotas.map_err(Error::cannot("list the quotas"))?;
+        let stored = quotas.into_iter().filter(|it| !it.from_configuration);
+        manifest.quotas = stored.filter_map(|it| it.quota.map(Encoded)).collect();
+        groups::copy(self, &mut manifest).await?;
+        let skipped_topics = topics::copy(self, &earlier, &mut manifest).await?;
+
+        // Without the lock, a prune may have deleted segments that the manifest names.
+        lock.confirm().await?;
+        self.store.put_manifest(&manifest).await?;
+        if let Err(error) = lock.confirm().await {
+            self.store
+                .delete(vec![names::manifest(&manifest.id)])
+                .await?;
+            return Err(error);
+        }
+        Ok(Created {
+            backup: Summary::of(&manifest),
+            copied_bytes: self.meter.progress().bytes,
+            skipped_topics,
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! Copies the offsets of one partition that no segment has yet.
+
+use std::ops::Range;
+
+use kelda_proto::v1::ErrorReason;
+use prost::Message as _;
+
+use super::{
+    Run,
+    log::{self, Log},
+    reuse::Earlier,
+    upload::Uploader,
+};
+use crate::{
+    Error, Gap, GapCause,
+    format::{
+        manifest::Partition,
+        segment::{self, Segment},
+    },
+};
+
+struct Copier<'a> {
+    run: &'a Run<'a>,
+    log: Log<'a>,
+    /// The offsets to copy. Its start follows the log's when retention overtakes the copy.
+    range: Range<i64>,
+    /// The meter knows of the records before this offset.
+    counted: i64,
+}
+
+/// Describes the copy of `range`, and the records that it lacks.
+pub(super) async fn copy(
+    run: &Run<'_>,
+    earlier: &Earlier,
+    log: Log<'_>,
+    range: Range<i64>,
+) -> Result<(Partition, Vec<Gap>), Error> {
+    let mut copier = Copier {
+        run,
+        log,
+        range: range.clone(),
+        counted: range.start,
+    };
+    let segments = loop {
+        match copier.copy_all(earlier).await {
+            Err(error) if error.reason() == Some(ErrorReason::OffsetOutOfRange) => {
+                // The copy starts where the log does now: a hole would stop every reader of the restored topic.
+                let start = log.start_offset().await?.min(range.end);
+                if start <= copier.range.start {
+                    return Err(error);
+                }
+                copier.range.start = start;
+            }
+            segments => break segments?,
+        }
+    };
+
+    let mut gaps = Vec::new();
+    let deleted = range.start..copier.range.start;
+    if log::keeps_until_settled(log.topic) {
+        gaps.extend(log.gap(deleted, GapCause::Settled));
+    } else {
+        let backed_up = earlier.end_offset(log).unwrap_or(range.start);
+        gaps.extend(log.gap(backed_up..range.start, GapCause::Missed));
+        gaps.extend(log.gap(deleted, GapCause::Overtaken));
+    }
+    let damaged = holes(&copier.range, &segments).into_iter();
+    gaps.extend(damaged.filter_map(|it| log.gap(it, GapCause::Damaged)));
+    let partition = Partition {
+        log_start_offset: copier.range.start,
+        end_offset: range.end,
+        segments,
+    };
+    Ok((partition, gaps))
+}
+
+impl Copier<'_> {
+    async fn copy_all(&mut self, earlier: &Earlier) -> Result<Vec<Segment>, Error> {
+        let mut segments = if self.run.options.is_full {
+            Vec::new()
+        } else {
+            earlier.segments(self.log, &self.range).await?
+        };
+        let mut uploader = Uploader::new(self.run, self.log.folder());
+        for hole in holes(&self.range, &segments) {
+            self.copy_hole(hole, &mut uploader).await?;
+        }
+        segments.extend(uploader.finish().await?);
+        segments.sort_unstable();
+        self.count(self.range.end);
+        Ok(segments)
+    }
+
+    async fn copy_hole(
+        &mut self,
+        hole: Range<i64>,
+        uploader: &mut Uploader<'_>,
+    ) -> Result<(), Error> {
+        let mut next = hole.start;
+        while next < hole.end {
+            self.count(next);
+            let mut fetched = self.log.fetch(next, self.run.meter.call_bytes()).await?;
+            if fetched.gap.is_some() {
+                next = fetched.next_offset;
+                continue;
+            }
+            fetched.batches.retain(|it| it.base_offset < hole.end);
+            if fetched.batches.is_empty() {
+                return Err(self.log.broken(next));
+            }
+            let bytes = fetched.batches.iter().map(|it| it.encoded_len()).sum();
+            self.run.meter.transfer(bytes).await;
+            for batch in fetched.batches {
+                let (base, end) = (batch.base_offset, segment::end_offset(&batch));
+                // Only the start of a log may lie inside a batch.
+                let follows = base == next || (base < next && next == self.range.start);
+                if !follows || end <= next || end > hole.end || !segment::is_sound(&batch) {
+                    return Err(self.log.broken(next));
+                }
+                next = end;
+                uploader.push(batch).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, offset: i64) {
+        self.run.meter.advance((offset - self.counted).max(0));
+        self.counted = self.counted.max(offset);
+    }
+}
+
+/// The parts of `range` that none of these ascending segments has.
+fn holes(range: &Range<i64>, segments: &[Segment]) -> Vec<Range<i64>> {
+    let starts = [range.start]
+        .into_iter()
+        .chain(segments.iter().map(|it| it.end_offset));
+    let ends = segments.iter().map(|it| it.start_offset).chain([range.end]);
+    let between = starts.zip(ends).map(|(start, end)| start..end);
+    between.filter(|it| !it.is_empty()).collect()
+}

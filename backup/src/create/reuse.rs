@@ -1,0 +1,102 @@
+//! Finds the segments that need not be copied again: those of the last backup, and those of runs that were killed since.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    ops::Range,
+};
+
+use super::log::Log;
+use crate::{
+    Error, Store,
+    format::{manifest::Partition, names, segment::Segment},
+};
+
+/// What the location holds, by the folder of each partition.
+#[derive(Default)]
+pub(super) struct Earlier {
+    listed: HashMap<String, BTreeSet<Segment>>,
+    /// As the newest manifest that has the partition describes it.
+    backed_up: HashMap<String, Partition>,
+}
+
+impl Earlier {
+    /// Reads the manifests back to the last one that covers `selection`.
+    pub(super) async fn read(
+        store: &Store,
+        ids: &[String],
+        selection: &[String],
+    ) -> Result<Self, Error> {
+        let mut earlier = Self::default();
+        for object in store.list(names::SEGMENTS).await? {
+            if let Some((folder, segment)) = names::parse_segment(&object.name, object.bytes) {
+                earlier
+                    .listed
+                    .entry(folder.to_owned())
+                    .or_default()
+                    .insert(segment);
+            }
+        }
+        for id in ids.iter().rev() {
+            let manifest = match store.manifest(id).await {
+                // That is one more reason for a new backup.
+                Err(Error::Damaged { .. }) => continue,
+                manifest => manifest?,
+            };
+            for topic in manifest.topics {
+                for (number, partition) in (0..).zip(topic.partitions) {
+                    let folder = names::partition(&topic.source.0, number);
+                    earlier.backed_up.entry(folder).or_insert(partition);
+                }
+            }
+            if manifest.selection.is_empty() || manifest.selection == selection {
+                break;
+            }
+        }
+        Ok(earlier)
+    }
+
+    /// Where the last backup of a log ended.
+    pub(super) fn end_offset(&self, log: Log<'_>) -> Option<i64> {
+        self.backed_up.get(&log.folder()).map(|it| it.end_offset)
+    }
+
+    /// Segments of this log that end within `range`, in ascending order and without overlap.
+    pub(super) async fn segments(
+        &self,
+        log: Log<'_>,
+        range: &Range<i64>,
+    ) -> Result<Vec<Segment>, Error> {
+        let folder = log.folder();
+        let Some(listed) = self.listed.get(&folder) else {
+            return Ok(Vec::new());
+        };
+        let backed_up = self
+            .backed_up
+            .get(&folder)
+            .map_or(&[][..], |it| &it.segments);
+        let fits = |it: &Segment| range.start < it.end_offset && it.end_offset <= range.end;
+
+        // They are of one log. So if the cluster has one of them, it has all before it.
+        let mut kept = backed_up.to_vec();
+        kept.retain(|it| fits(it) && listed.contains(it));
+        while let Some(last) = kept.last()
+            && !log.has(last).await?
+        {
+            kept.pop();
+        }
+
+        // Nothing says which runs wrote the others, so each is compared.
+        let judged = BTreeSet::from_iter(backed_up.iter().map(|it| (it.start_offset, it.crc32c)));
+        for segment in listed.iter().filter(|it| fits(it)) {
+            if kept
+                .last()
+                .is_none_or(|last| last.end_offset <= segment.start_offset)
+                && !judged.contains(&(segment.start_offset, segment.crc32c))
+                && log.has(segment).await?
+            {
+                kept.push(*segment);
+            }
+        }
+        Ok(kept)
+    }
+}

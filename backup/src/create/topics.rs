@@ -1,0 +1,144 @@
+//! Chooses the topics, fixes the offsets to copy, and runs their partitions a few at a time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kelda_proto::{
+    DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
+    v1::{self, ErrorReason},
+};
+
+use super::{
+    Run,
+    log::{self, Log},
+    partition,
+    reuse::Earlier,
+};
+use crate::{
+    Error,
+    format::{
+        group::Group,
+        manifest::{Encoded, Manifest, Topic},
+    },
+    restore::is_unfinished,
+};
+
+/// Each fills a segment in memory.
+const PARTITIONS_AT_ONCE: usize = 8;
+
+/// A topic with the bounds of its logs.
+type Planned<'a> = (&'a v1::Topic, Vec<v1::PartitionOffset>);
+
+/// Adds the topics and their gaps to a manifest that has its consumer groups. Returns the names of those that it left out.
+pub(super) async fn copy(
+    run: &Run<'_>,
+    earlier: &Earlier,
+    manifest: &mut Manifest,
+) -> Result<Vec<String>, Error> {
+    let chosen = choose(run, manifest).await?;
+    let planned = plan(run, &chosen).await?;
+    let logs = planned
+        .iter()
+        .flat_map(|(topic, all)| all.iter().map(move |it| (*topic, it)));
+    let copying = logs.map(|(topic, bounds)| async move {
+        let log = Log {
+            client: run.client,
+            topic,
+            partition: bounds.partition,
+        };
+        let range = bounds.log_start_offset..bounds.end_offset;
+        let copied = Box::pin(partition::copy(run, earlier, log, range)).await;
+        Ok::<_, Error>((
+            (topic.id, bounds.partition),
+            unless_gone(run, topic, copied)?,
+        ))
+    });
+    let copying = stream::iter(copying).buffer_unordered(PARTITIONS_AT_ONCE);
+    let mut copied: BTreeMap<_, _> = copying.try_collect().await?;
+
+    let mut skipped = BTreeSet::from_iter(chosen.iter().map(|it| &it.name));
+    for (topic, bounds) in &planned {
+        let all = bounds
+            .iter()
+            .map(|it| copied.remove(&(topic.id, it.partition))?);
+        let Some((partitions, gaps)) = all.collect::<Option<(Vec<_>, Vec<_>)>>() else {
+            continue;
+        };
+        skipped.remove(&topic.name);
+        manifest.gaps.extend(gaps.into_iter().flatten());
+        manifest.topics.push(Topic {
+            name: topic.name.clone(),
+            source: Encoded(v1::Topic {
+                // It may have grown since it was listed.
+                partition_count: partitions.len() as i32,
+                ..(*topic).clone()
+            }),
+            partitions,
+        });
+    }
+    manifest.topics.sort_by(|a, b| a.name.cmp(&b.name));
+    manifest.gaps.sort();
+    Ok(skipped.into_iter().cloned().collect())
+}
+
+async fn choose(run: &Run<'_>, manifest: &Manifest) -> Result<Vec<v1::Topic>, Error> {
+    for name in &manifest.selection {
+        let found = run.client.topics().get(name).await;
+        found.map_err(Error::cannot(format!("back up topic {name}")))?;
+    }
+    let topics = run.client.topics().list("").await;
+    let mut topics = topics.map_err(Error::cannot("list the topics"))?;
+    let letters = BTreeSet::from_iter(manifest.groups.iter().map(Group::dead_letter_topic));
+    topics.retain(|it| match manifest.selection.as_slice() {
+        [] => it.name != GROUPS_TOPIC,
+        names => names.contains(&it.name) || letters.contains(&it.name),
+    });
+    Ok(topics)
+}
+
+async fn plan<'a>(run: &Run<'_>, topics: &'a [v1::Topic]) -> Result<Vec<Planned<'a>>, Error> {
+    let open = topics
+        .iter()
+        .filter(|it| !is_unfinished(it) || run.options.topics.contains(&it.name));
+    // Dead letters refer to records of other topics, so their ends come first.
+    let (letters, others): (Vec<_>, Vec<_>) =
+        open.partition(|it| it.name.ends_with(DEAD_LETTER_SUFFIX));
+    let mut planned = Vec::new();
+    for topics in [letters, others] {
+        let asking = topics
+            .into_iter()
+            .map(|topic| async move { (topic, log::bounds(run.client, topic, Vec::new()).await) });
+        let mut answers = stream::iter(asking).buffered(PARTITIONS_AT_ONCE);
+        while let Some((topic, bounds)) = answers.next().await {
+            if let Some(bounds) = unless_gone(run, topic, bounds)? {
+                run.meter.plan(
+                    bounds
+                        .iter()
+                        .map(|it| it.end_offset - it.log_start_offset)
+                        .sum(),
+                );
+                planned.push((topic, bounds));
+            }
+        }
+    }
+    // These delete their records soonest.
+    planned.sort_by_key(|(topic, _)| !log::keeps_until_settled(topic));
+    Ok(planned)
+}
+
+/// Nothing if the topic was deleted, which must not cost the backup of all others, unless the user has named it.
+fn unless_gone<T>(
+    run: &Run<'_>,
+    topic: &v1::Topic,
+    result: Result<T, Error>,
+) -> Result<Option<T>, Error> {
+    let reason = result.as_ref().err().and_then(Error::reason);
+    let is_gone = matches!(
+        reason,
+        Some(ErrorReason::UnknownTopic | ErrorReason::TopicReplaced | ErrorReason::TopicRestoring)
+    );
+    if is_gone && !run.options.topics.contains(&topic.name) {
+        return Ok(None);
+    }
+    result.map(Some)
+}

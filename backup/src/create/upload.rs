@@ -1,0 +1,85 @@
+//! Cuts the batches of one partition into segments, and writes them while the next ones are read.
+
+use std::{mem, sync::Arc};
+
+use futures::{FutureExt as _, StreamExt as _, future::RemoteHandle, stream::FuturesUnordered};
+use kelda_proto::v1::StoredBatch;
+use prost::Message as _;
+
+use super::Run;
+use crate::{
+    Error,
+    format::{
+        names,
+        segment::{self, Segment},
+    },
+    task,
+};
+
+/// Tiny batches take several times their size in memory.
+const SEGMENT_BATCHES_MAX: usize = 65_536;
+
+pub(super) struct Uploader<'a> {
+    run: &'a Run<'a>,
+    folder: String,
+    batches: Vec<StoredBatch>,
+    bytes: usize,
+    writing: FuturesUnordered<RemoteHandle<Result<Segment, Error>>>,
+    written: Vec<Segment>,
+}
+
+impl<'a> Uploader<'a> {
+    pub(super) fn new(run: &'a Run<'a>, folder: String) -> Self {
+        Self {
+            run,
+            folder,
+            batches: Vec::new(),
+            bytes: 0,
+            writing: FuturesUnordered::new(),
+            written: Vec::new(),
+        }
+    }
+
+    /// Takes the next batch. It waits while the store is behind.
+    pub(super) async fn push(&mut self, batch: StoredBatch) -> Result<(), Error> {
+        if self.batches.last().map(segment::end_offset) != Some(batch.base_offset) {
+            self.seal().await?;
+        }
+        self.bytes += batch.encoded_len();
+        self.batches.push(batch);
+        if self.bytes >= self.run.options.segment_bytes || self.batches.len() >= SEGMENT_BATCHES_MAX
+        {
+            self.seal().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns all segments, in any order, once they are durable.
+    pub(super) async fn finish(mut self) -> Result<Vec<Segment>, Error> {
+        self.seal().await?;
+        while let Some(segment) = self.writing.next().await {
+            self.written.push(segment?);
+        }
+        Ok(self.written)
+    }
+
+    async fn seal(&mut self) -> Result<(), Error> {
+        if self.batches.is_empty() {
+            return Ok(());
+        }
+        let permit = Arc::clone(&self.run.uploads).acquire_owned().await;
+        while let Some(Some(segment)) = self.writing.next().now_or_never() {
+            self.written.push(segment?);
+        }
+        self.bytes = 0;
+        let batches = mem::take(&mut self.batches);
+        let (store, folder) = (self.run.store.clone(), self.folder.clone());
+        self.writing.push(task::spawn(async move {
+            let _permit = permit;
+            let (segment, bytes) = task::blocking(move || segment::encode(&batches)).await;
+            store.put(&names::segment(&folder, &segment), bytes).await?;
+            Ok(segment)
+        }));
+        Ok(())
+    }
+}

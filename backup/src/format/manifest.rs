@@ -1,0 +1,196 @@
+//! The manifest: JSON that names every object of one backup. A backup exists once its manifest does.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use kelda_proto::{batch::crc32c, v1};
+use prost::Message;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+use serde_json::value::RawValue;
+
+use super::{group::Group, names, segment::Segment};
+use crate::{Damage, Error};
+
+/// Rises with anything that an earlier version would drop or misread, in any object.
+const FORMAT: u32 = 1;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Manifest {
+    pub(crate) id: String,
+    pub(crate) start_time_ms: i64,
+    /// The topics that were asked for, in ascending order. None: the whole cluster.
+    pub(crate) selection: Vec<String>,
+    pub(crate) topics: Vec<Topic>,
+    pub(crate) groups: Vec<Group>,
+    pub(crate) quotas: Vec<Encoded<v1::Quota>>,
+    pub(crate) gaps: Vec<Gap>,
+    /// Partitions of `__groups` whose consumer groups are missing.
+    pub(crate) damaged_group_partitions: Vec<i32>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    pub(crate) source: Encoded<v1::Topic>,
+    /// In the order of their numbers.
+    pub(crate) partitions: Vec<Partition>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Partition {
+    pub(crate) log_start_offset: i64,
+    pub(crate) end_offset: i64,
+    /// In ascending order. The first may begin before the log start. Offsets in none of them were damaged.
+    pub(crate) segments: Vec<Segment>,
+}
+
+/// Records that a backup lacks.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Gap {
+    pub topic: String,
+    pub partition: i32,
+    pub start_offset: i64,
+    /// The offset after the last.
+    pub end_offset: i64,
+    pub cause: GapCause,
+}
+
+/// Why a backup lacks records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GapCause {
+    /// They came after the previous backup, and were deleted before this one began.
+    Missed,
+    /// Retention or a trim deleted them while this one ran.
+    Overtaken,
+    /// A topic with `keep_until_settled` deleted them while this one ran, as a busy one does all the time.
+    Settled,
+    /// They could not be read.
+    Damaged,
+}
+
+/// A message of the contract in Base64, so that a new setting needs no code here.
+#[derive(Debug)]
+pub(crate) struct Encoded<M>(pub(crate) M);
+
+/// The same in every format.
+#[derive(Serialize, Deserialize)]
+struct Envelope<'a> {
+    format: u32,
+    crc32c: u32,
+    #[serde(borrow)]
+    backup: &'a RawValue,
+}
+
+impl Manifest {
+    pub(crate) fn encode(&self) -> Bytes {
+        let backup = serde_json::value::to_raw_value(self).expect("it is plain data");
+        let envelope = Envelope {
+            format: FORMAT,
+            crc32c: crc32c(backup.get().as_bytes()),
+            backup: &backup,
+        };
+        serde_json::to_vec(&envelope)
+            .expect("it is plain data")
+            .into()
+    }
+
+    pub(crate) fn decode(id: &str, bytes: &[u8]) -> Result<Self, Error> {
+        let object = names::manifest(id);
+        let too_new = || Error::TooNew { id: id.to_owned() };
+        let envelope: Envelope<'_> =
+            serde_json::from_slice(bytes).map_err(|_| Damage::Malformed.of(&object))?;
+        if envelope.format > FORMAT {
+            return Err(too_new());
+        }
+        if crc32c(envelope.backup.get().as_bytes()) != envelope.crc32c {
+            return Err(Damage::Checksum.of(&object));
+        }
+        // The bytes are as they were written, so a field that does not fit is one of a later version.
+        let manifest: Self = serde_json::from_str(envelope.backup.get()).map_err(|_| too_new())?;
+        if envelope.format == 0 || manifest.id != id || !manifest.topics.iter().all(Topic::is_valid)
+        {
+            return Err(Damage::Malformed.of(&object));
+        }
+        Ok(manifest)
+    }
+
+    pub(crate) fn topic(&self, name: &str) -> Option<&Topic> {
+        self.topics.iter().find(|it| it.name == name)
+    }
+
+    /// All segments, with the names of their objects.
+    pub(crate) fn segments(&self) -> impl Iterator<Item = (String, &Segment)> {
+        let partitions = self.topics.iter().flat_map(Topic::folders);
+        partitions.flat_map(|(folder, partition)| {
+            let segments = partition.segments.iter();
+            segments.map(move |it| (names::segment(&folder, it), it))
+        })
+    }
+
+    /// Whether it has everything that the cluster had when it began, and still needed.
+    pub(crate) fn is_complete(&self) -> bool {
+        let is_loss = |gap: &Gap| matches!(gap.cause, GapCause::Overtaken | GapCause::Damaged);
+        self.damaged_group_partitions.is_empty() && !self.gaps.iter().any(is_loss)
+    }
+}
+
+impl Topic {
+    /// Its partitions, with the folders of their segments.
+    pub(crate) fn folders(&self) -> impl Iterator<Item = (String, &Partition)> {
+        let folders = (0..).map(|number| names::partition(&self.source.0, number));
+        folders.zip(&self.partitions)
+    }
+
+    fn is_valid(&self) -> bool {
+        usize::try_from(self.source.0.partition_count) == Ok(self.partitions.len())
+            && self.partitions.iter().all(Partition::is_valid)
+    }
+}
+
+impl Partition {
+    /// How many records it has from the log start on.
+    pub(crate) fn records(&self) -> i64 {
+        let visible = |it: &Segment| it.end_offset - it.start_offset.max(self.log_start_offset);
+        self.segments.iter().map(visible).sum()
+    }
+
+    fn is_valid(&self) -> bool {
+        let bounds = self
+            .segments
+            .iter()
+            .flat_map(|it| [it.start_offset, it.end_offset]);
+        (0..=self.end_offset).contains(&self.log_start_offset)
+            && self
+                .segments
+                .iter()
+                .all(|it| it.end_offset > self.log_start_offset)
+            && [0]
+                .into_iter()
+                .chain(bounds)
+                .chain([self.end_offset])
+                .is_sorted()
+    }
+}
+
+impl<M: Message> Serialize for Encoded<M> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(self.0.encode_to_vec()))
+    }
+}
+
+impl<'de, M: Message + Default> Deserialize<'de> for Encoded<M> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        let bytes = STANDARD.decode(text).map_err(D::Error::custom)?;
+        let message = M::decode(bytes.as_slice()).map_err(D::Error::custom)?;
+        // prost drops unknown fields, and a restore must not drop a setting in silence.
+        if message.encoded_len() < bytes.len() {
+            return Err(D::Error::custom("the message has an unknown field"));
+        }
+        Ok(Self(message))
+    }
+}

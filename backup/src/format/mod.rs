@@ -1,0 +1,9 @@
+//! The names and bytes of objects, as `docs/backup-format.md` specifies them. Nothing here does I/O, and no input may panic.
+
+pub(crate) mod group;
+pub(crate) mod manifest;
+pub(crate) mod names;
+pub(crate) mod segment;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,91 @@
+//! Describes backups by their manifests alone.
+
+use chrono::{DateTime, SecondsFormat};
+use serde::Serialize;
+
+use crate::{
+    Damage, Error, Gap, Store,
+    format::manifest::{Manifest, Partition},
+};
+
+/// One backup.
+#[derive(Serialize)]
+pub struct Summary {
+    pub id: String,
+    /// In RFC 3339.
+    pub start_time: String,
+    /// The topics that were asked for. None: the whole cluster.
+    pub selection: Vec<String>,
+    pub topics: Vec<String>,
+    pub groups: Vec<String>,
+    pub records: i64,
+    /// Of its segments, including those that other backups share.
+    pub size_bytes: u64,
+    /// False if retention overtook it, or data of the cluster was damaged.
+    pub complete: bool,
+    pub gaps: Vec<Gap>,
+    /// Partitions of `__groups` whose consumer groups it lacks.
+    pub damaged_group_partitions: Vec<i32>,
+}
+
+/// The backups of a location.
+#[derive(Default)]
+pub struct Listed {
+    /// Oldest first.
+    pub backups: Vec<Summary>,
+    /// One for each manifest that is damaged or too new.
+    pub unreadable: Vec<Error>,
+}
+
+/// Lists all backups, or those that have `topic`, with only its figures.
+pub async fn list(store: &Store, topic: Option<&str>) -> Result<Listed, Error> {
+    let mut listed = Listed::default();
+    for id in store.ids().await? {
+        let mut manifest = match store.manifest(&id).await {
+            // A prune has deleted it since the listing.
+            Err(Error::Damaged {
+                damage: Damage::Missing,
+                ..
+            }) => continue,
+            Err(error @ (Error::Damaged { .. } | Error::TooNew { .. })) => {
+                listed.unreadable.push(error);
+                continue;
+            }
+            manifest => manifest?,
+        };
+        if let Some(topic) = topic {
+            manifest.topics.retain(|it| it.name == topic);
+            manifest.groups.retain(|it| it.uses(topic));
+            manifest.gaps.retain(|it| it.topic == topic);
+        }
+        if topic.is_none() || !manifest.topics.is_empty() {
+            listed.backups.push(Summary::of(&manifest));
+        }
+    }
+    Ok(listed)
+}
+
+impl Summary {
+    pub(crate) fn of(manifest: &Manifest) -> Self {
+        let start = DateTime::from_timestamp_millis(manifest.start_time_ms).unwrap_or_default();
+        let partitions = manifest.topics.iter().flat_map(|it| &it.partitions);
+        let sizes = partitions
+            .clone()
+            .flat_map(|it| &it.segments)
+            .map(|it| it.bytes);
+        Self {
+            id: manifest.id.clone(),
+            start_time: start.to_rfc3339_opts(SecondsFormat::Millis, true),
+            selection: manifest.selection.clone(),
+            topics: manifest.topics.iter().map(|it| it.name.clone()).collect(),
+            groups: manifest.groups.iter().map(|it| it.name.clone()).collect(),
+            records: partitions
+                .map(Partition::records)
+                .fold(0, i64::saturating_add),
+            size_bytes: sizes.fold(0, u64::saturating_add),
+            complete: manifest.is_complete(),
+            gaps: manifest.gaps.clone(),
+            damaged_group_partitions: manifest.damaged_group_partitions.clone(),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Counts the work of a command, and holds it to its rate.
+
+use std::{
+    num::NonZeroU64,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep_until};
+
+/// Most bytes of batches in one call. Larger calls are no faster, and delay the node's other clients.
+const CALL_BYTES: u64 = 2 << 20;
+/// How far a command may catch up after it was slower than its rate.
+const BURST: Duration = Duration::from_millis(100);
+
+/// Shared by all partitions of a command, and by whoever shows its progress.
+pub struct Meter {
+    bytes_per_second: Option<NonZeroU64>,
+    state: Mutex<State>,
+}
+
+/// How far a command is.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress {
+    /// Records that are done, including those that an earlier run has copied.
+    pub records: i64,
+    /// Records that there are to do.
+    pub records_total: i64,
+    /// Bytes that this run has transferred.
+    pub bytes: u64,
+    /// Whether it waits for a prune to end.
+    pub is_waiting: bool,
+}
+
+struct State {
+    progress: Progress,
+    /// When the rate has paid for all bytes so far.
+    paid_at: Instant,
+}
+
+impl Meter {
+    /// A meter with this limit, or without any.
+    pub fn new(bytes_per_second: Option<NonZeroU64>) -> Self {
+        let state = Mutex::new(State {
+            progress: Progress::default(),
+            paid_at: Instant::now(),
+        });
+        Self {
+            bytes_per_second,
+            state,
+        }
+    }
+
+    /// The progress now.
+    pub fn progress(&self) -> Progress {
+        self.state().progress
+    }
+
+    pub(crate) fn plan(&self, records: i64) {
+        let progress = &mut self.state().progress;
+        progress.records_total = progress.records_total.saturating_add(records);
+    }
+
+    pub(crate) fn advance(&self, records: i64) {
+        let progress = &mut self.state().progress;
+        progress.records = progress.records.saturating_add(records);
+    }
+
+    pub(crate) fn set_waiting(&self, is_waiting: bool) {
+        self.state().progress.is_waiting = is_waiting;
+    }
+
+    /// The size of a call, small enough to keep a limited rate even.
+    pub(crate) fn call_bytes(&self) -> usize {
+        let tenth = self.bytes_per_second.map_or(CALL_BYTES, |it| it.get() / 10);
+        tenth.clamp(1, CALL_BYTES) as usize
+    }
+
+    /// Waits until the rate allows these bytes, and counts them.
+    pub(crate) async fn transfer(&self, bytes: usize) {
+        if let Some(rate) = self.bytes_per_second {
+            let price = Duration::from_secs_f64(bytes as f64 / rate.get() as f64);
+            let paid_at = {
+                let mut state = self.state();
+                state.paid_at = state.paid_at.max(Instant::now() - BURST) + price;
+                state.paid_at
+            };
+            sleep_until(paid_at).await;
+        }
+        self.state().progress.bytes += bytes as u64;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,59 @@
+//! Imports the consumer groups. The cluster maps the ids of topics, and cuts positions off at the ends of the logs.
+
+use futures::{StreamExt as _, stream};
+use kelda_proto::v1::{ErrorReason, ImportGroupRequest};
+
+use super::{Restored, Run};
+use crate::{Error, format::group::Group};
+
+const GROUPS_AT_ONCE: usize = 4;
+
+pub(super) async fn import(run: &Run<'_>, restored: &mut Restored) -> Result<(), Error> {
+    let topic = run.options.topic.as_ref();
+    let groups = run
+        .manifest
+        .groups
+        .iter()
+        .filter(|it| topic.is_none_or(|topic| it.uses(topic)));
+    let importing = groups.map(|it| async move { (it.name.clone(), import_one(run, it).await) });
+    let mut results = stream::iter(importing).buffered(GROUPS_AT_ONCE);
+    while let Some((name, result)) = results.next().await {
+        let reason = match result {
+            Ok(false) if run.options.new_name.is_some() => {
+                "it does not read the topic under its new name".to_owned()
+            }
+            Ok(_) => {
+                restored.groups.push(name);
+                continue;
+            }
+            Err(error @ Error::Damaged { .. }) if run.options.skips_damaged => error.to_string(),
+            Err(Error::Cluster { cause, .. })
+                if cause.reason() == Some(ErrorReason::GroupMismatch) =>
+            {
+                cause.to_string()
+            }
+            Err(error) => return Err(error),
+        };
+        restored.skipped_groups.insert(name, reason);
+    }
+    Ok(())
+}
+
+/// Returns whether the cluster took any of its partitions.
+async fn import_one(run: &Run<'_>, group: &Group) -> Result<bool, Error> {
+    let renamed = run.options.topic.clone().zip(run.options.new_name.clone());
+    let (from, to) = renamed.unwrap_or_default();
+    let mut has_partitions = false;
+    for page in run.store.group(&run.manifest.id, group).await? {
+        let request = ImportGroupRequest {
+            page: Some(page),
+            restore_id: run.restore_id,
+            renamed_from: from.clone(),
+            renamed_to: to.clone(),
+        };
+        let imported = run.client.backups().import_group(request).await;
+        let action = format!("import consumer group {}", group.name);
+        has_partitions |= imported.map_err(Error::cannot(action))?.partition_count > 0;
+    }
+    Ok(has_partitions)
+}

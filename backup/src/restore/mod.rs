@@ -1,0 +1,252 @@
+//! Restores a backup: creates closed topics, fills them, imports consumer groups and quotas, and opens the topics last.
+//!
+//! The cluster knows how far a restore is, and every step can be repeated. So a second run resumes without any state of its own.
+
+mod groups;
+mod partition;
+mod plan;
+mod send;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kelda_client::Client;
+use kelda_proto::{
+    DEAD_LETTER_SUFFIX,
+    v1::{self, QuotaScope, RestoreState},
+};
+use serde::Serialize;
+use tokio::sync::Semaphore;
+
+use crate::{
+    Error, Gap, GapCause, Meter, Store,
+    format::manifest::{Manifest, Topic},
+    store::lock::{Access, Lock},
+};
+
+/// Each holds a few segments in memory.
+const PARTITIONS_AT_ONCE: usize = 4;
+const TOPICS_AT_ONCE: usize = 8;
+const REQUESTS_AT_ONCE: usize = 8;
+
+/// What to restore, and how.
+pub struct RestoreOptions {
+    /// Its id. None: the newest that fits the other options.
+    pub backup: Option<String>,
+    /// Only this topic, with its consumer groups. None: everything, into an empty cluster.
+    pub topic: Option<String>,
+    /// Another name for that topic.
+    pub new_name: Option<String>,
+    /// Each log ends before its first batch that was appended later.
+    pub until_ms: Option<i64>,
+    /// None: as before, or as many as the cluster has nodes for.
+    pub replication_factor: Option<i32>,
+    /// Whether to go on without the content of damaged objects.
+    pub skips_damaged: bool,
+}
+
+/// What was restored.
+#[derive(Default, Serialize)]
+pub struct Restored {
+    /// Its id.
+    pub backup: String,
+    pub topics: Vec<RestoredTopic>,
+    /// Topics that an earlier run has opened. This one left them as they are.
+    pub finished_before: Vec<String>,
+    pub groups: Vec<String>,
+    /// Consumer groups that were left out, each with the reason.
+    pub skipped_groups: BTreeMap<String, String>,
+    pub quotas: usize,
+    /// Bytes of batches that this run has copied.
+    pub copied_bytes: u64,
+    /// Records that the topics lack, under the names of the backup.
+    pub gaps: Vec<Gap>,
+    /// Partitions of `__groups` whose consumer groups the backup lacks.
+    pub damaged_group_partitions: Vec<i32>,
+}
+
+/// A topic that this run has opened.
+#[derive(Serialize)]
+pub struct RestoredTopic {
+    pub name: String,
+    pub id: u64,
+    pub replication_factor: i32,
+    /// Offsets between the starts and the ends of its logs.
+    pub records: i64,
+    /// Of each partition.
+    pub end_offsets: Vec<i64>,
+}
+
+/// What all steps of one run share.
+struct Run<'a> {
+    client: &'a Client,
+    store: &'a Store,
+    options: &'a RestoreOptions,
+    meter: &'a Meter,
+    manifest: Manifest,
+    restore_id: u64,
+    /// One permit for each request with batches.
+    requests: Arc<Semaphore>,
+}
+
+/// A topic of the backup, and the one that it becomes.
+struct Target<'a> {
+    saved: &'a Topic,
+    topic: v1::Topic,
+}
+
+/// Restores a backup, or resumes its restore. After an error, the unfinished topics stay closed to clients.
+pub async fn restore(
+    client: &Client,
+    store: &Store,
+    options: &RestoreOptions,
+    meter: &Meter,
+) -> Result<Restored, Error> {
+    // A wrong location gets no lock.
+    store.chosen_ids(options.backup.as_deref()).await?;
+    let work = async {
+        let existing = client.topics().list("").await;
+        let existing = existing.map_err(Error::cannot("list the topics"))?;
+        let manifest = plan::backup(store, options, &existing).await?;
+        let run = Run {
+            client,
+            store,
+            options,
+            meter,
+            restore_id: plan::restore_id(&manifest.id, options),
+            manifest,
+            requests: Arc::new(Semaphore::new(REQUESTS_AT_ONCE)),
+        };
+        run.restore(&existing).await
+    };
+    Lock::new(store, Access::Read)
+        .hold(meter, Box::pin(work))
+        .await
+}
+
+/// Whether a restore has begun the topic, and not opened it.
+pub(crate) fn is_unfinished(topic: &v1::Topic) -> bool {
+    topic
+        .restore
+        .is_some_and(|it| it.state() == RestoreState::Restoring)
+}
+
+impl Run<'_> {
+    async fn restore(&self, existing: &[v1::Topic]) -> Result<Restored, Error> {
+        let beginning = plan::topics(self, existing)?
+            .into_iter()
+            .map(|it| self.begin(it));
+        let targets: Vec<_> = stream::iter(beginning)
+            .buffered(TOPICS_AT_ONCE)
+            .try_collect()
+            .await?;
+        let (targets, finished): (Vec<_>, Vec<_>) =
+            targets.into_iter().partition(|it| is_unfinished(&it.topic));
+        let mut restored = Restored {
+            backup: self.manifest.id.clone(),
+            finished_before: finished.into_iter().map(|it| it.topic.name).collect(),
+            damaged_group_partitions: self.manifest.damaged_group_partitions.clone(),
+            ..Restored::default()
+        };
+        if targets.is_empty() && !restored.finished_before.is_empty() {
+            return Ok(restored);
+        }
+        self.fill(&targets, &mut restored).await?;
+        groups::import(self, &mut restored).await?;
+        // After the records, which they would throttle.
+        restored.quotas = self.set_quotas().await?;
+        // A queue may need its dead letters as soon as its topic opens.
+        let mut topics = Vec::from_iter(&restored.topics);
+        topics.sort_by_key(|it| !it.name.ends_with(DEAD_LETTER_SUFFIX));
+        for topic in topics {
+            let request = v1::FinishRestoreRequest {
+                topic: topic.name.clone(),
+                topic_id: topic.id,
+                end_offsets: topic.end_offsets.clone(),
+            };
+            let finished = self.client.backups().finish_restore(request).await;
+            finished.map_err(Error::cannot(format!("open topic {}", topic.name)))?;
+        }
+        Ok(restored)
+    }
+
+    async fn begin<'a>(&self, saved: &'a Topic) -> Result<Target<'a>, Error> {
+        let name = self.options.new_name.as_ref().unwrap_or(&saved.name);
+        let request = v1::BeginRestoreRequest {
+            name: name.clone(),
+            source: Some(saved.source.0.clone()),
+            replication_factor: self.options.replication_factor.unwrap_or(0),
+            restore_id: self.restore_id,
+        };
+        let topic = self.client.backups().begin_restore(request).await;
+        let topic = topic.map_err(Error::cannot(format!("create topic {name}")))?;
+        Ok(Target { saved, topic })
+    }
+
+    async fn fill(&self, targets: &[Target<'_>], restored: &mut Restored) -> Result<(), Error> {
+        let mut logs = Vec::new();
+        for target in targets {
+            for (number, log) in (0..).zip(&target.saved.partitions) {
+                self.meter.plan(log.end_offset - log.log_start_offset);
+                logs.push((target, number, log));
+            }
+        }
+        let filling = logs.into_iter().map(|(target, number, log)| async move {
+            let filled = Box::pin(partition::fill(self, target, number, log)).await?;
+            Ok::<_, Error>(((target.topic.id, number), filled))
+        });
+        let filling = stream::iter(filling).buffer_unordered(PARTITIONS_AT_ONCE);
+        let filled: BTreeMap<_, _> = filling.try_collect().await?;
+        for Target { saved, topic } in targets {
+            let logs = filled
+                .range((topic.id, 0)..(topic.id, i32::MAX))
+                .map(|it| it.1);
+            let is_lacked = |it: &&Gap| it.topic == saved.name && it.cause != GapCause::Missed;
+            restored
+                .gaps
+                .extend(self.manifest.gaps.iter().filter(is_lacked).cloned());
+            restored
+                .gaps
+                .extend(logs.clone().flat_map(|it| &it.skipped).cloned());
+            restored.topics.push(RestoredTopic {
+                name: topic.name.clone(),
+                id: topic.id,
+                replication_factor: topic.replication_factor,
+                records: logs
+                    .clone()
+                    .map(|it| it.offsets.end - it.offsets.start)
+                    .sum(),
+                end_offsets: logs.map(|it| it.offsets.end).collect(),
+            });
+        }
+        restored.copied_bytes = self.meter.progress().bytes;
+        Ok(())
+    }
+
+    /// Sets those that the cluster lacks, and returns their number.
+    async fn set_quotas(&self) -> Result<usize, Error> {
+        let cluster = self.client.cluster();
+        let existing = cluster
+            .quotas()
+            .await
+            .map_err(Error::cannot("list the quotas"))?;
+        let existing = existing.into_iter().filter(|it| !it.from_configuration);
+        let existing = Vec::from_iter(existing.filter_map(|it| it.quota?.key));
+        let mut count = 0;
+        for saved in &self.manifest.quotas {
+            let mut quota = saved.0.clone();
+            let key = quota.key.get_or_insert_default();
+            let is_wanted = self.options.topic.is_none()
+                || (key.scope() == QuotaScope::Topic && key.name == self.options.topic);
+            key.name = self.options.new_name.clone().or(key.name.take());
+            if is_wanted && !existing.contains(key) {
+                cluster
+                    .set_quota(quota)
+                    .await
+                    .map_err(Error::cannot("set a quota"))?;
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+}

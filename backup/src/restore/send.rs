@@ -1,0 +1,152 @@
+//! Joins the batches of one partition into requests, and keeps a few of them in flight.
+
+use std::{collections::VecDeque, mem, sync::Arc};
+
+use futures::future::RemoteHandle;
+use kelda_proto::v1::{
+    self, ErrorReason, OffsetRange, RestoreRecordsRequest, RestoredBatch, StoredBatch,
+    restored_batch::Content,
+};
+use prost::Message as _;
+
+use super::Run;
+use crate::{Error, format::segment, task};
+
+const IN_FLIGHT_MAX: usize = 3;
+/// The limit of the contract.
+const REQUEST_BATCHES_MAX: usize = 4096;
+
+/// A request, and the end of the log after it.
+type Sent = (RestoreRecordsRequest, Result<i64, kelda_client::Error>);
+
+pub(super) struct Sender<'a> {
+    run: &'a Run<'a>,
+    /// The next request, as far as it is filled.
+    request: RestoreRecordsRequest,
+    bytes: usize,
+    next_offset: i64,
+    in_flight: VecDeque<RemoteHandle<Sent>>,
+}
+
+impl<'a> Sender<'a> {
+    /// Goes on where the log of the cluster ends.
+    pub(super) async fn resume(
+        run: &'a Run<'a>,
+        topic: &v1::Topic,
+        partition: i32,
+        log_start_offset: i64,
+    ) -> Result<Self, Error> {
+        let request = RestoreRecordsRequest {
+            topic: topic.name.clone(),
+            topic_id: topic.id,
+            partition,
+            log_start_offset,
+            ..Default::default()
+        };
+        let next_offset = call(run, &request).await?.max(log_start_offset);
+        run.meter.advance(next_offset - log_start_offset);
+        Ok(Self {
+            run,
+            request,
+            bytes: 0,
+            next_offset,
+            in_flight: VecDeque::new(),
+        })
+    }
+
+    /// The first offset that is neither restored nor on its way.
+    pub(super) fn next_offset(&self) -> i64 {
+        self.next_offset
+    }
+
+    /// Takes the next batch, unless the cluster has it.
+    pub(super) async fn push(&mut self, batch: StoredBatch) -> Result<(), Error> {
+        let (end, bytes) = (segment::end_offset(&batch), batch.encoded_len());
+        self.add(Content::Stored(batch), end, bytes).await
+    }
+
+    /// Marks the offsets up to this one as damaged, if there are any.
+    pub(super) async fn lose_until(&mut self, end_offset: i64) -> Result<(), Error> {
+        let lost = OffsetRange {
+            start_offset: self.next_offset,
+            end_offset,
+        };
+        self.add(Content::Lost(lost), end_offset, 0).await
+    }
+
+    /// Returns the end of the log once all is committed.
+    pub(super) async fn finish(mut self) -> Result<i64, Error> {
+        self.send().await?;
+        self.wait_until_in_flight(0).await?;
+        if self.next_offset == self.request.log_start_offset && self.next_offset > 0 {
+            self.request.no_records = true;
+            call(self.run, &self.request).await?;
+        }
+        Ok(self.next_offset)
+    }
+
+    async fn add(&mut self, content: Content, end_offset: i64, bytes: usize) -> Result<(), Error> {
+        if end_offset <= self.next_offset {
+            return Ok(());
+        }
+        if self.bytes + bytes > self.run.meter.call_bytes()
+            || self.request.batches.len() == REQUEST_BATCHES_MAX
+        {
+            self.send().await?;
+        }
+        let content = Some(content);
+        self.request.batches.push(RestoredBatch { content });
+        self.bytes += bytes;
+        self.run.meter.advance(end_offset - self.next_offset);
+        self.next_offset = end_offset;
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result<(), Error> {
+        if self.request.batches.is_empty() {
+            return Ok(());
+        }
+        self.wait_until_in_flight(IN_FLIGHT_MAX - 1).await?;
+        self.run.meter.transfer(mem::take(&mut self.bytes)).await;
+        let permit = Arc::clone(&self.run.requests).acquire_owned().await;
+        let batches = mem::take(&mut self.request.batches);
+        let request = RestoreRecordsRequest {
+            batches,
+            ..self.request.clone()
+        };
+        let backups = self.run.client.backups();
+        self.in_flight.push_back(task::spawn(async move {
+            let _permit = permit;
+            let result = backups.restore_records(&request).await;
+            (request, result)
+        }));
+        Ok(())
+    }
+
+    async fn wait_until_in_flight(&mut self, count_max: usize) -> Result<(), Error> {
+        while self.in_flight.len() > count_max
+            && let Some(oldest) = self.in_flight.pop_front()
+        {
+            match oldest.await {
+                // It overtook a request that had to be repeated, and that is committed by now.
+                (request, Err(error)) if error.reason() == Some(ErrorReason::UnexpectedOffset) => {
+                    call(self.run, &request).await?
+                }
+                (request, result) => result.map_err(Error::cannot(action(&request)))?,
+            };
+        }
+        Ok(())
+    }
+}
+
+async fn call(run: &Run<'_>, request: &RestoreRecordsRequest) -> Result<i64, Error> {
+    let end = Box::pin(run.client.backups().restore_records(request)).await;
+    end.map_err(Error::cannot(action(request)))
+}
+
+fn action(request: &RestoreRecordsRequest) -> String {
+    format!(
+        "restore partition {} of topic {}",
+        request.partition, request.topic
+    )
+}
