@@ -9,6 +9,7 @@ use kelda_server::config::unknown_variables;
 use crate::{
     client::ClientOptions,
     commands::{
+        backup::Backup,
         bench::Bench,
         broker::{Dev, Serve},
         cluster::Cluster,
@@ -65,6 +66,9 @@ enum Command {
     /// Set, list and delete limits on the rates of clients
     #[command(subcommand)]
     Quota(Quotas),
+    /// Back up a running cluster to a directory or an S3 bucket, and restore it
+    #[command(subcommand)]
+    Backup(Backup),
     Top(Top),
     Health(Health),
     Doctor(Doctor),
@@ -132,6 +136,7 @@ impl Arguments {
             Command::Doctor(command) => block_on(command.run(&options)),
             Command::Storage(command) => command.run(),
             Command::Quota(command) => block_on(command.run(&options)),
+            Command::Backup(command) => block_on(command.run(&options)),
             Command::Bench(command) => command.run(&options),
             Command::Profile(command) => block_on(command.run(&options)),
             Command::Completions(command) => command.run(),

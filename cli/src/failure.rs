@@ -12,11 +12,11 @@ pub(crate) enum Exit {
     Usage = 2,
     /// No broker could be reached, or none answers.
     Unreachable = 3,
-    /// The topic, partition, consumer group or node does not exist.
+    /// The topic, partition, consumer group, node or backup does not exist.
     NotFound = 4,
     /// `produce` or `bench`: not every record was acknowledged.
     Unacknowledged = 5,
-    /// `storage`: the command has done its work, and has found damage or losses.
+    /// `storage` or `backup`: the command has done its work, and has found damage or losses.
     Damaged = 6,
     /// The command was interrupted.
     Interrupted = 130,
@@ -29,9 +29,9 @@ Exit codes:
     1  the operation failed
     2  the command line or the configuration is wrong
     3  no broker can be reached, or none answers
-    4  the topic, partition, consumer group or node does not exist
+    4  the topic, partition, consumer group, node or backup does not exist
     5  not every record was acknowledged
-    6  kelda storage has found damaged or lost data
+    6  kelda storage or kelda backup has found damaged or lost data
    74  a node could not write to its disk, and ended
   130  interrupted by Ctrl-C";
 

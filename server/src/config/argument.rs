@@ -15,13 +15,14 @@ use super::{network, number, path, text};
 /// Names of values that are no plain numbers, whatever their type: their parsers read units.
 const MEASURES: [&str; 6] = ["DURATION", "POSITION", "RATE", "SECONDS", "SIZE", "TIME"];
 /// Names of values that are names or addresses, which never begin or end with a space.
-const NAMES: [&str; 13] = [
+const NAMES: [&str; 14] = [
     "ADDRESSES",
     "GROUP",
     "HOST:PORT",
     "ID",
     "IP",
     "KIND",
+    "LOCATION",
     "NAME",
     "NODE",
     "PREFIX",

@@ -9,7 +9,13 @@ use std::{
 const BINARY: &str = "KELDA_TEST_BINARY";
 
 /// What the binary is built from.
-const SOURCES: [&str; 4] = ["server", "cli/src", "clients/rust/src", "proto"];
+const SOURCES: [&str; 5] = [
+    "server",
+    "backup/src",
+    "cli/src",
+    "clients/rust/src",
+    "proto",
+];
 
 /// Which `kelda` a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

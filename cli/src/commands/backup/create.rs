@@ -1,0 +1,94 @@
+//! `kelda backup create`.
+
+use clap::Args;
+use kelda_backup::{CreateOptions, Created, Meter, Store};
+use kelda_server::telemetry::clock::now_ms;
+
+use super::{RateOption, StoreOptions, connect, progress, view};
+use crate::{
+    client::ClientOptions,
+    failure::{Exit, Failure},
+    output::{OutputOption, counted, write_stderr},
+    parse::size::size,
+};
+
+const SEGMENT_BYTES: u64 = 8 << 20;
+
+/// Back up the topics, records, consumer groups and quotas of a running cluster
+///
+/// It copies only the records that the location lacks, so it also resumes a run that was killed. If retention overtakes it, or
+/// records are damaged, it saves the rest and exits with 6.
+///
+/// JSON: the fields of backup list, copied_bytes, skipped_topics.
+#[derive(Debug, Args)]
+pub(crate) struct Create {
+    #[command(flatten)]
+    store: StoreOptions,
+    /// Only these topics, with their consumer groups and dead letters
+    #[arg(long, value_name = "TOPIC")]
+    topic: Vec<String>,
+    #[command(flatten)]
+    limit: RateOption,
+    /// Exit with 0 although the backup is incomplete
+    #[arg(long)]
+    allow_gaps: bool,
+    /// Copy all records again, also those that the location has
+    #[arg(long)]
+    full: bool,
+    /// Size of each object, from 1KiB to 64MiB [default: 8MiB, or a second of --rate if that is less]
+    #[arg(long, value_name = "SIZE", value_parser = segment_bytes)]
+    segment_bytes: Option<u64>,
+    #[command(flatten)]
+    output: OutputOption,
+}
+
+impl Create {
+    pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        let client = connect(options).await?;
+        let store = Store::open_or_create(&self.store.location, self.store.store_timeout)?;
+        // A kill costs the segments that are being filled.
+        let default_bytes = SEGMENT_BYTES.min(self.limit.rate.map_or(u64::MAX, u64::from));
+        let options = CreateOptions {
+            topics: self.topic,
+            is_full: self.full,
+            segment_bytes: self.segment_bytes.unwrap_or(default_bytes) as usize,
+            now_ms: now_ms(),
+        };
+        let meter = Meter::new(self.limit.rate);
+        let work = kelda_backup::create(&client, &store, &options, &meter);
+        let created = progress::shown(&meter, work).await?;
+        self.output.output.print(&created, text)?;
+
+        let backup = &created.backup;
+        view::warn_of_gaps(&backup.gaps, &backup.damaged_group_partitions);
+        for topic in &created.skipped_topics {
+            write_stderr(&format!(
+                "warning: the backup lacks topic {topic}: it was deleted meanwhile, or is being restored"
+            ));
+        }
+        if backup.complete || self.allow_gaps {
+            return Ok(());
+        }
+        let advice = "see docs/backup.md#gaps, or accept that with --allow-gaps";
+        let message = format!("backup {} is saved, but incomplete: {advice}", backup.id);
+        Err(Failure::new(Exit::Damaged, message))
+    }
+}
+
+fn segment_bytes(typed: &str) -> Result<u64, String> {
+    let bytes = Some(size(typed)?).filter(|it| (1 << 10..=64 << 20).contains(it));
+    bytes.ok_or_else(|| "expected 1KiB to 64MiB".to_owned())
+}
+
+fn text(created: &Created) -> String {
+    let backup = &created.backup;
+    format!(
+        "created backup {}: {}, {}, {} in {}; copied {}",
+        backup.id,
+        counted(backup.topics.len(), "topic"),
+        counted(backup.groups.len(), "consumer group"),
+        counted(backup.records, "record"),
+        view::bytes(backup.size_bytes),
+        view::bytes(created.copied_bytes),
+    )
+}

@@ -1,0 +1,99 @@
+//! `kelda backup`: backups of a running cluster. The crate `kelda_backup` does the work.
+
+mod create;
+mod list;
+mod progress;
+mod prune;
+mod restore;
+mod verify;
+mod view;
+
+use std::{num::NonZeroU64, time::Duration};
+
+use clap::{Args, Subcommand};
+use kelda_backup::{Error, Location, Store};
+use kelda_client::{Client, Options};
+
+use crate::{
+    client::ClientOptions,
+    failure::{Exit, Failure},
+    parse::{duration::duration, size::size},
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Backup {
+    Create(create::Create),
+    List(list::List),
+    Verify(verify::Verify),
+    Restore(restore::Restore),
+    Prune(prune::Prune),
+}
+
+#[derive(Debug, Args)]
+struct StoreOptions {
+    /// A directory, or s3://bucket/prefix
+    ///
+    /// A bucket takes its settings from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+    location: Location,
+    /// How long to wait for a bucket that is silent or failing
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration)]
+    store_timeout: Duration,
+}
+
+#[derive(Debug, Args)]
+struct RateOption {
+    /// Most bytes per second, such as 50MiB [default: no limit]
+    #[arg(long, value_name = "RATE", value_parser = rate)]
+    rate: Option<NonZeroU64>,
+}
+
+impl Backup {
+    pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        match self {
+            Self::Create(command) => command.run(options).await,
+            Self::List(command) => command.run().await,
+            Self::Verify(command) => command.run().await,
+            Self::Restore(command) => command.run(options).await,
+            Self::Prune(command) => command.run().await,
+        }
+    }
+}
+
+impl StoreOptions {
+    fn open(&self) -> Result<Store, Failure> {
+        Ok(Store::open(&self.location, self.store_timeout)?)
+    }
+}
+
+fn rate(typed: &str) -> Result<NonZeroU64, String> {
+    // A bare 50 most likely means megabytes, and would take for ever.
+    let rate = NonZeroU64::new(size(typed)?).filter(|it| it.get() >= 1000);
+    rate.ok_or_else(|| "expected at least 1kB, such as 50MiB".to_owned())
+}
+
+async fn connect(options: &ClientOptions) -> Result<Client, Failure> {
+    let options = Options {
+        // Pings wait behind megabytes of batches.
+        keepalive_timeout: Options::default().keepalive_timeout,
+        ..options.options()
+    };
+    Ok(Client::try_connect(options).await?)
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        let exit = match error {
+            Error::Cluster { action, cause } => {
+                return Self::from(*cause).context(format!("cannot {action}"));
+            }
+            Error::Damaged { .. } => {
+                let advice = "see docs/backup.md#damaged-objects";
+                return Self::new(Exit::Damaged, format!("{error}: {advice}"));
+            }
+            Error::Setting { .. } => Exit::Usage,
+            Error::NoBackup { .. } => Exit::NotFound,
+            _ => Exit::Failed,
+        };
+        Self::new(exit, error.to_string())
+    }
+}

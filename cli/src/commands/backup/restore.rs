@@ -1,0 +1,109 @@
+//! `kelda backup restore`.
+
+use clap::Args;
+use kelda_backup::{Meter, RestoreOptions, Restored};
+
+use super::{RateOption, StoreOptions, connect, progress, view};
+use crate::{
+    client::ClientOptions,
+    failure::Failure,
+    output::{OutputOption, counted, write_stderr},
+    parse::start::moment,
+};
+
+/// Restore a backup into an empty cluster, or one topic into any cluster
+///
+/// Records keep their offsets and times. Topics open to clients at the end, and retention deletes nothing in them until
+/// `kelda topic release`. After a failure or a kill, the same command resumes.
+///
+/// JSON: backup, topics [{name, id, replication_factor, records, end_offsets}], finished_before, groups, skipped_groups, quotas,
+/// copied_bytes, gaps, damaged_group_partitions.
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    #[command(flatten)]
+    store: StoreOptions,
+    /// Backup to restore [default: the newest that has the topic; with --until, the first after that time]
+    #[arg(long, value_name = "ID")]
+    backup: Option<String>,
+    /// Only this topic, with its consumer groups and quotas
+    #[arg(long)]
+    topic: Option<String>,
+    /// New name of the topic
+    #[arg(long = "as", value_name = "NAME", requires = "topic")]
+    new_name: Option<String>,
+    /// Only the records that were appended up to this time, such as 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = moment)]
+    until: Option<i64>,
+    /// Replicas of each partition: 1, 3 or 5 [default: as before, or the most that the cluster has nodes for]
+    #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
+    replication_factor: Option<i32>,
+    /// Go on without damaged objects; readers see their records as damaged
+    #[arg(long)]
+    skip_damaged: bool,
+    #[command(flatten)]
+    limit: RateOption,
+    #[command(flatten)]
+    output: OutputOption,
+}
+
+impl Restore {
+    pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        let (store, client) = (self.store.open()?, connect(options).await?);
+        let options = RestoreOptions {
+            backup: self.backup,
+            new_name: self.new_name.filter(|it| Some(it) != self.topic.as_ref()),
+            topic: self.topic,
+            until_ms: self.until,
+            replication_factor: self.replication_factor,
+            skips_damaged: self.skip_damaged,
+        };
+        let meter = Meter::new(self.limit.rate);
+        let work = kelda_backup::restore(&client, &store, &options, &meter);
+        let restored = progress::shown(&meter, work).await;
+        if restored.is_err() && meter.progress().records_total > 0 {
+            write_stderr(
+                "note: unfinished topics stay closed: repeat the command to resume, or delete them",
+            );
+        }
+        let restored = restored?;
+        self.output.output.print(&restored, text)?;
+
+        view::warn_of_gaps(&restored.gaps, &restored.damaged_group_partitions);
+        for (group, reason) in &restored.skipped_groups {
+            write_stderr(&format!(
+                "warning: consumer group {group} was not restored: {reason}"
+            ));
+        }
+        if !restored.topics.is_empty() {
+            write_stderr(
+                "note: retention is held: check the topics, then run kelda topic release NAME, or --all",
+            );
+        } else if restored.finished_before.is_empty() {
+            write_stderr("warning: this backup has no topics: choose another with --backup");
+        }
+        Ok(())
+    }
+}
+
+fn text(restored: &Restored) -> String {
+    let before = restored.finished_before.iter();
+    let before =
+        before.map(|name| format!("topic {name} was restored before, and stays as it is\n"));
+    let topics = restored.topics.iter().map(|topic| {
+        format!(
+            "restored topic {}: {} in {}, replication factor {}\n",
+            topic.name,
+            counted(topic.records, "record"),
+            counted(topic.end_offsets.len(), "partition"),
+            topic.replication_factor,
+        )
+    });
+    format!(
+        "{}restored {}, {} and {} from backup {}",
+        String::from_iter(before.chain(topics)),
+        counted(restored.topics.len(), "topic"),
+        counted(restored.groups.len(), "consumer group"),
+        counted(restored.quotas, "quota"),
+        restored.backup,
+    )
+}

@@ -1,0 +1,42 @@
+//! Text that several of the commands print.
+
+use kelda_backup::{Gap, GapCause};
+
+use crate::{output::write_stderr, parse::size};
+
+/// Retention may overtake thousands of partitions at once.
+const GAPS_SHOWN_MAX: usize = 20;
+
+pub(super) fn bytes(bytes: u64) -> String {
+    size::human(i64::try_from(bytes).unwrap_or(i64::MAX))
+}
+
+/// Names the records and consumer groups that a backup lacks.
+pub(super) fn warn_of_gaps(gaps: &[Gap], damaged_group_partitions: &[i32]) {
+    for gap in gaps.iter().take(GAPS_SHOWN_MAX) {
+        let cause = match gap.cause {
+            GapCause::Missed => {
+                "retention or a trim deleted them between the last backup and this one"
+            }
+            GapCause::Overtaken => "retention or a trim overtook the backup",
+            GapCause::Settled => "they were settled and deleted while the backup ran",
+            GapCause::Damaged => "they are damaged",
+        };
+        let (first, last) = (gap.start_offset, gap.end_offset.saturating_sub(1));
+        write_stderr(&format!(
+            "warning: the backup lacks offsets {first} to {last} in partition {} of topic {}: {cause}",
+            gap.partition, gap.topic
+        ));
+    }
+    if gaps.len() > GAPS_SHOWN_MAX {
+        let count = gaps.len();
+        write_stderr(&format!(
+            "warning: it has {count} such gaps; -o json lists all"
+        ));
+    }
+    for partition in damaged_group_partitions {
+        write_stderr(&format!(
+            "warning: the backup lacks the consumer groups in the damaged partition {partition} of __groups"
+        ));
+    }
+}
