@@ -173,6 +173,7 @@ fn old_code(reason: Old, code: Code) -> Code {
         Old::NotEnoughNodes => Code::InvalidArgument,
         Old::DecompressedTooLarge | Old::LimitReached => Code::ResourceExhausted,
         Old::UnknownTopic => Code::NotFound,
+        Old::NotReady => Code::Unavailable,
         Old::Internal => Code::Internal,
         _ => code,
     }

@@ -21,7 +21,6 @@ use crate::{
         route::Leaders,
     },
     consensus::{CatalogGroup, Groups, PartitionView, Sleep},
-    machine::topic_config::Effective,
     storage::{self, Search},
     types::{Offset, OffsetRow},
 };
@@ -198,7 +197,7 @@ async fn check(
         candidates.extend(Candidate::settled(topic, log));
         return outlook;
     }
-    match first_kept(log, &topic.config, clock).await {
+    match first_kept(log, topic, clock).await {
         Ok(kept) => {
             outlook.expires_ms = kept.expires_ms;
             candidates.extend(Candidate::expired(topic, log, kept.by_age, kept.by_size));
@@ -222,10 +221,10 @@ struct Kept {
 
 async fn first_kept(
     log: &Log,
-    config: &Effective,
+    topic: &TopicHandle,
     clock: &AgeClock,
 ) -> Result<Kept, storage::Error> {
-    let view = log.raft_group.view();
+    let (view, config) = (log.raft_group.view(), &topic.config);
     let mut kept = Kept {
         by_age: view.log_start,
         by_size: view.log_start,
@@ -255,8 +254,14 @@ async fn first_kept(
         {
             let age_max = i64::try_from(age_max.as_millis()).unwrap_or(i64::MAX);
             let left_ms = retention_ms.saturating_sub(age_max);
-            if left_ms > 0 {
-                young = opened_with.end;
+            let mut older = opened_with.end;
+            // Restored records are older than this start, too.
+            if let Some(restore) = topic.topic.restore {
+                let later = raft_group.appended_since(restore.start_time_ms, now_ms);
+                older = older.max(first_match(log, &view, later).await?.0);
+            }
+            if left_ms > 0 && young > older {
+                young = older;
                 kept.expires_ms = now_ms.saturating_add(left_ms);
             }
         }
