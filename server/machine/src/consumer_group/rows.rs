@@ -282,7 +282,11 @@ impl ConsumerGroup {
                 Row::Position(it) if restoring.contains(&it.topic_id) => {
                     group.staged.put_position(it)
                 }
-                Row::Chunk(it) if restoring.contains(&it.topic_id) => group.staged.put_chunk(it),
+                Row::Chunk(it) if restoring.contains(&it.topic_id) => {
+                    let first = group.staged.put_chunk(it);
+                    group.usage.set_chunk(first, Some(value.len()));
+                    Key::Chunk(first)
+                }
                 Row::Position(position) => group.restore_position(position, &names)?,
                 Row::Chunk(chunk) => {
                     let first = group.restore_chunk(&chunk)?;

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::catalog::{Catalog, Topic};
 
-/// The rows of topics that are being restored. Each change returns the key that is to be written.
+/// The rows of topics that are being restored. Each change says which row is to be written.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Staged {
     positions: BTreeMap<PartitionId, StoredPosition>,
@@ -52,13 +52,13 @@ impl Staged {
         Key::Position(id)
     }
 
-    pub(super) fn put_chunk(&mut self, chunk: QueueChunk) -> Key {
+    pub(super) fn put_chunk(&mut self, chunk: QueueChunk) -> At {
         let first = (
             PartitionId::new(chunk.topic_id, chunk.partition),
             chunk.base_offset,
         );
         self.chunks.insert(first, chunk);
-        Key::Chunk(first)
+        first
     }
 
     /// Adds or replaces a record. `as_of` makes it for the time of its chunk.

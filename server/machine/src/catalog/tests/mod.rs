@@ -7,6 +7,7 @@ mod quotas;
 mod raising;
 mod recent;
 mod reset;
+mod restore;
 
 use kelda_proto::internal::v1::{
     CatalogPartition, CatalogState, ReplicaSet,

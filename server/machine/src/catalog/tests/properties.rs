@@ -35,6 +35,8 @@ impl Model {
             Command::FoundCluster(_)
             | Command::Format2RegisterNode(_)
             | Command::Format2CreateTopic(_)
+            | Command::BeginRestore(_)
+            | Command::AdvanceRestore(_)
             | Command::ResetPartition(_)
             | Command::RaiseProtocol(_) => false,
             Command::RegisterNode(register) if register.id == 0 => {

@@ -360,6 +360,7 @@ proptest! {
         protocol in select(&[protocol::FIRST, protocol::SECOND, protocol::SECOND][..]),
         config in any_config(),
         steps in vec((any_step(), prop::bool::weighted(0.4)), 1..90),
+        restored_end in prop_oneof![0..12_i64, Just(10_000)],
     ) {
         let mut run = Run::new(protocol, mode, config);
         for (step, commits) in steps {
@@ -373,6 +374,7 @@ proptest! {
         run.rig.upgrade();
         run.rig.commit();
         run.compare();
+        run.rig.check_restore(restored_end);
         run.rig.delete();
     }
 }

@@ -3,6 +3,7 @@
 mod format_2;
 mod model;
 mod properties;
+mod restore;
 
 use kelda_proto::internal::v1::SessionStamp;
 use kelda_proto::internal::v1::partition_command::Trim;

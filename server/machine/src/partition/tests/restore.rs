@@ -1,0 +1,50 @@
+//! A restored log has the offsets and times of the original.
+
+use proptest::{collection::vec, prelude::*};
+
+use super::*;
+
+const DAY_MS: i64 = 86_400_000;
+const NOW_MS: i64 = 25_000 * DAY_MS;
+
+fn start_at(partition: &mut Partition, offset: i64) {
+    let command = Some(Command::StartAt(offset));
+    partition.apply(LogIndex(1), &PartitionCommand { command }, &[]);
+}
+
+proptest! {
+    #[test]
+    fn batches_that_are_repeated_and_reordered_give_the_same_log_whatever_its_clocks_did(
+        start in 0..1000_i64,
+        appends in vec((1..5_u32, -9..9_i64, any::<prop::sample::Index>()), 1..50),
+    ) {
+        let (mut original, mut copy) = (Partition::new(), Partition::new());
+        start_at(&mut original, start);
+        let (mut rows, mut copied) = (Vec::new(), Vec::new());
+        for (count, days, _) in &appends {
+            let append = command(NOW_MS + days * DAY_MS, vec![batch(*count)]);
+            rows.extend(original.apply(LogIndex(1), &append, &[10]).rows);
+        }
+        prop_assert_eq!(rows[0].base_offset, offset(start));
+        for (row, (_, _, stray)) in rows.iter().zip(&appends) {
+            start_at(&mut copy, start);
+            let batches = [stray.get(&rows), row].map(|it| BatchHeader {
+                expected_offset: Some(it.base_offset.into()),
+                append_time_ms: Some(it.append_time_ms),
+                ..batch(it.record_count)
+            });
+            let effects = copy.apply(LogIndex(1), &command(0, batches.into()), &[10, 10]);
+            copied.extend(effects.rows.into_iter().map(|it| OffsetRow { part: 0, ..it }));
+        }
+        start_at(&mut copy, 5000);
+        prop_assert_eq!(copied, rows);
+        prop_assert_eq!(copy, original);
+    }
+
+    #[test]
+    fn no_start_makes_a_state_that_cannot_be_loaded(start: i64) {
+        let mut partition = Partition::new();
+        start_at(&mut partition, start);
+        prop_assert!(Partition::from_snapshot(partition.snapshot()).is_ok());
+    }
+}
