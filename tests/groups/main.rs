@@ -16,6 +16,7 @@ mod operators;
 mod poison;
 mod redrive;
 mod reset_partition;
+mod restore;
 mod retention;
 mod retry;
 mod routing;
