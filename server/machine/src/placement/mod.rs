@@ -10,10 +10,12 @@ mod leaders;
 mod load;
 mod replicas;
 mod state;
+mod voters;
 
 use kelda_types::{NodeId, PartitionNumber, TopicId};
 
 use state::State;
+pub use voters::catalog_voters;
 
 /// What is known of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -23,13 +23,11 @@ use crate::{
         maintenance::readiness::is_removed,
     },
     consensus::{CatalogGroup, CatalogView, Group, Groups, Members},
-    machine::catalog::Node,
+    machine::{catalog::Node, placement},
     telemetry::clock,
     types::{NodeId, RaftGroupId},
 };
 
-/// Most voters of the catalog: more would only make its commits slower.
-const CATALOG_VOTERS_MAX: usize = 5;
 /// When a step that is not the last is followed by the next.
 const NEXT_STEP: Duration = Duration::from_millis(200);
 /// How often to check whether this node leads a group by now whose members are to change.
@@ -230,26 +228,22 @@ async fn settle(raft_group: &Group, wanted: &Members) -> bool {
     })
 }
 
-/// Every node gets the catalog, and an odd number of them votes on it, those who do already first. A voter that has gone
+/// Every node gets the catalog, and an odd number of them votes on it, spread over the racks. A voter that has gone
 /// silent is replaced by a node that answers, if there is one; a new leader has heard of nobody yet, and waits.
 fn catalog_members(catalog: &CatalogView, raft_group: &Group, replace_silent: bool) -> Members {
     let nodes: BTreeSet<NodeId> = catalog.nodes().map(|node| node.id).collect();
-    let present = if replace_silent {
-        raft_group.present()
-    } else {
-        nodes.clone()
-    };
+    let voters = raft_group.members().voters;
+    let mut present = raft_group.present();
+    if !replace_silent {
+        present.extend(&voters);
+    }
+    let rack_of = |node| catalog.node(node).map(|it| it.rack.clone());
     let addresses = catalog.nodes().filter(|node| !node.peer_address.is_empty());
     Members {
         addresses: addresses
             .map(|node| (node.id, node.peer_address.clone()))
             .collect(),
-        ..choose(
-            &nodes,
-            &staying(catalog),
-            &raft_group.members().voters,
-            &present,
-        )
+        ..choose(&nodes, &staying(catalog), &voters, &present, rack_of)
     }
 }
 
@@ -305,15 +299,17 @@ fn choose(
     staying: &BTreeSet<NodeId>,
     voters: &BTreeSet<NodeId>,
     present: &BTreeSet<NodeId>,
+    rack_of: impl Fn(NodeId) -> Option<String>,
 ) -> Members {
     let able = if staying.is_empty() { nodes } else { staying };
-    let count = match able.len().min(CATALOG_VOTERS_MAX) {
-        0 => 0,
-        count => count - (count + 1) % 2,
-    };
-    let mut ranked: Vec<NodeId> = able.iter().copied().collect();
-    ranked.sort_by_key(|node| (!present.contains(node), !voters.contains(node), *node));
-    let voters: BTreeSet<NodeId> = ranked.into_iter().take(count).collect();
+    let able = able.iter().map(|id| placement::Node {
+        id: *id,
+        rack: rack_of(*id).unwrap_or_default(),
+        draining: false,
+        alive: present.contains(id),
+        far: false,
+    });
+    let voters = placement::catalog_voters(&Vec::from_iter(able), voters);
     Members {
         learners: nodes.difference(&voters).copied().collect(),
         voters,
@@ -330,14 +326,21 @@ mod tests {
     }
 
     fn voters(nodes: &[u64], voters: &[u64], present: &[u64]) -> BTreeSet<NodeId> {
-        choose(&set(nodes), &set(nodes), &set(voters), &set(present)).voters
+        choose(
+            &set(nodes),
+            &set(nodes),
+            &set(voters),
+            &set(present),
+            |_| None,
+        )
+        .voters
     }
 
     #[test]
     fn an_odd_number_votes_on_the_catalog_and_at_most_five() {
         for (nodes, expected) in [(1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (9, 5)] {
             let all: Vec<u64> = (1..=nodes).collect();
-            let members = choose(&set(&all), &set(&all), &set(&[1]), &set(&all));
+            let members = choose(&set(&all), &set(&all), &set(&[1]), &set(&all), |_| None);
             assert_eq!(members.voters.len(), expected, "{nodes}");
             assert_eq!(members.learners.len() + expected, all.len());
         }
@@ -346,17 +349,17 @@ mod tests {
     #[test]
     fn who_is_about_to_go_has_no_vote() {
         let both = set(&[1, 2]);
-        let members = choose(&both, &set(&[2]), &set(&[1]), &both);
+        let members = choose(&both, &set(&[2]), &set(&[1]), &both, |_| None);
         assert_eq!(members.voters, set(&[2]));
         assert_eq!(members.learners, set(&[1]));
-        let members = choose(&both, &set(&[]), &set(&[1]), &both);
+        let members = choose(&both, &set(&[]), &set(&[1]), &both, |_| None);
         assert_eq!(members.voters, set(&[1]), "somebody has to");
     }
 
     #[test]
     fn a_voter_leaves_without_a_successor_only_if_that_is_lost() {
         let (all, voters, staying) = (set(&[1, 2, 3, 4]), set(&[1, 2, 3]), set(&[1, 2, 4]));
-        let mut wanted = choose(&all, &staying, &voters, &all);
+        let mut wanted = choose(&all, &staying, &voters, &all, |_| None);
         let_leave(&mut wanted, &voters, &staying, |node| node == NodeId(2));
         assert_eq!(wanted.voters, staying);
         let_leave(&mut wanted, &voters, &staying, |node| node == NodeId(4));
@@ -369,7 +372,7 @@ mod tests {
     #[test]
     fn a_successor_that_is_lost_holds_up_no_other() {
         let (all, voters, staying) = (set(&[1, 2, 3, 4, 5]), set(&[1, 2, 3]), set(&[1, 4, 5]));
-        let mut wanted = choose(&all, &staying, &voters, &all);
+        let mut wanted = choose(&all, &staying, &voters, &all, |_| None);
         let_leave(&mut wanted, &voters, &staying, |node| node == NodeId(5));
         assert_eq!(wanted.voters, set(&[1, 4]));
     }

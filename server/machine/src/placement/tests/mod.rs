@@ -3,6 +3,7 @@
 use super::*;
 
 mod properties;
+mod voters;
 
 fn place(cluster: &Cluster, wanted: Wanted) -> Option<Vec<Vec<NodeId>>> {
     Placer::new(cluster).place(wanted)
