@@ -83,7 +83,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 23] = [
+const JSON: [&str; 24] = [
     ".kelda.v1.AssignmentMove",
     ".kelda.v1.ConsumerGroup",
     ".kelda.v1.DescribeGroupResponse",
@@ -97,6 +97,7 @@ const JSON: [&str; 23] = [
     ".kelda.v1.GroupThrottle",
     ".kelda.v1.GroupTopics",
     ".kelda.v1.Limits",
+    ".kelda.v1.LostPartition",
     ".kelda.v1.Node",
     ".kelda.v1.OffsetReset",
     ".kelda.v1.PartitionAssignment",

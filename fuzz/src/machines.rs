@@ -144,6 +144,7 @@ fn one_topic() -> Catalog {
         group,
         replicas: vec![1],
         founders: Vec::new(),
+        recovery: Default::default(),
     };
     let state = CatalogState {
         nodes: vec![CatalogNode {

@@ -11,6 +11,7 @@ pub mod consumer_group;
 pub mod partition;
 pub mod placement;
 pub mod protocol;
+pub mod recovery;
 pub mod table;
 pub mod topic_config;
 

@@ -164,7 +164,7 @@ impl Router {
                     .filter(|leader| *leader != self.raft_groups.node());
                 Ok(leader.map_or(Place::Nowhere, Place::There))
             }
-            Err(NotOpen::Elsewhere) => Ok(self.place_elsewhere(handle, number)),
+            Err(NotOpen::Elsewhere | NotOpen::Fenced) => Ok(self.place_elsewhere(handle, number)),
             // With other replicas the partition may be led by one of them.
             Err(_) if handle.replica_count(number) > 1 => Ok(self.place_elsewhere(handle, number)),
             Err(_) => handle

@@ -38,6 +38,7 @@ impl Broker {
             config,
             ..
         } = &resources;
+        raft_groups.count_absences();
         let opener = Opener::new(raft_groups.clone());
         let mut tasks = JoinSet::new();
         let reconciler = (&mut tasks, &threads.metadata);
@@ -160,6 +161,8 @@ impl Broker {
             raft_groups.clone(),
         );
         tasks.spawn_on(readiness, metadata);
+        let absence = maintenance::absence::catch_up(Arc::clone(&self.lookup), raft_groups.clone());
+        tasks.spawn_on(absence, metadata);
         let catch_up = maintenance::catch_up::CatchUp {
             readiness: Arc::clone(&self.readiness),
             lookup: Arc::clone(&self.lookup),

@@ -183,9 +183,13 @@ impl Inbox {
         tracing::debug!(node = %from, raft_group = %group, error = %refusal, "refused a message");
     }
 
+    pub(super) fn catalog(&self) -> Option<CatalogView> {
+        Some(self.catalog.get()?.borrow().clone())
+    }
+
     /// The nodes that are to have a replica of a partition's group.
     pub(super) fn replicas(&self, group: RaftGroupId) -> Vec<NodeId> {
-        let catalog = self.catalog.get().map(|catalog| catalog.borrow());
+        let catalog = self.catalog();
         let replicas = catalog.as_ref().and_then(|it| it.replicas_of_group(group));
         replicas.map(|nodes| nodes.to_vec()).unwrap_or_default()
     }

@@ -19,8 +19,12 @@ use openraft::{
 };
 use tokio::sync::Notify;
 
-use super::{LogId, RaftEntry, TypeConfig, Vote, encode, observer::Observer, stand_ins::StandIns};
+use super::{
+    LogId, RaftEntry, TypeConfig, Vote, encode, groups::recovery, observer::Observer,
+    stand_ins::StandIns,
+};
 use crate::{
+    machine::recovery::recoveries_before,
     storage::{self, RaftGroupState, RaftGroupStore},
     types::{LogIndex, lock::Locked as _},
 };
@@ -70,7 +74,7 @@ impl LogStore {
         snapshot: SnapshotSlot,
         observer: Observer,
     ) -> Result<Self, encode::Invalid> {
-        let vote = state.vote.as_ref().map(encode::decode_vote).transpose()?;
+        let vote = recovery::vote_of(state)?;
         let ends = Ends {
             vote: vote.map(|(vote, _)| vote),
             left: vote.and_then(|(_, left)| left),
@@ -118,6 +122,13 @@ impl LogStore {
     /// The entry that once left this node out of the group.
     pub(super) fn left(&self) -> Option<LogIndex> {
         self.ends().left
+    }
+
+    /// The forced recoveries that this replica has been through.
+    pub(super) fn recoveries(&self) -> u32 {
+        self.ends()
+            .vote
+            .map_or(0, |it| recoveries_before(it.leader_id().term))
     }
 
     /// Waits until the log has an entry after this one.

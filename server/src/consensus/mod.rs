@@ -49,7 +49,7 @@ pub use machines::{CatalogView, PartitionView, TableGroup};
 pub use observe::{ELECTIONS_AT_ONCE, Observation, Observations, seeded};
 pub use quiet::beat::Beat;
 pub use quiet::stir::Sleep;
-pub(crate) use timing::LEADERLESS_MAX;
+pub(crate) use timing::{LEADERLESS_MAX, RECOVERABLE_AFTER};
 
 use crate::{
     machine::{catalog as catalog_machine, partition, table},

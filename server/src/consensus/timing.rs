@@ -27,6 +27,9 @@ pub(super) const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 /// leaders long since, so callers do better to ask them.
 pub(super) const OUT_OF_TOUCH: Duration = Duration::from_secs(3);
 
+/// After this much silence, an operator may force partitions to go on without a node.
+pub(crate) const RECOVERABLE_AFTER: Duration = Duration::from_secs(5);
+
 /// How long a member may be silent and still count as there: what it has stays, and it may only be restarting.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
@@ -99,6 +102,11 @@ const _: () = assert!(within(LONGEST_SILENCE, OUT_OF_TOUCH));
 const _: () = assert!(below(OUT_OF_TOUCH, SILENCE_MAX));
 // Whoever is out of touch knows that others have had the time to elect a leader.
 const _: () = assert!(below(DEAD_AFTER.saturating_mul(2), OUT_OF_TOUCH));
+// A node whose replicas may have been fenced knows that it was away.
+const _: () = assert!(below(
+    OUT_OF_TOUCH.saturating_add(DEAD_AFTER),
+    RECOVERABLE_AFTER
+));
 
 // Two nodes must never answer reads as the leader of one group.
 const _: () = assert!(below(LEASE.saturating_add(SLEPT_MIN), DEAD_AFTER));

@@ -5,6 +5,7 @@ mod nodes;
 mod quotas;
 mod raising;
 mod recent;
+mod recovery;
 mod replicas;
 mod restore;
 mod stored;
@@ -14,7 +15,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use kelda_proto::internal::v1::{CatalogCommand, MachineKind, catalog_command::Command};
+use kelda_proto::internal::v1::{
+    CatalogCommand, MachineKind, PartitionRecovery, catalog_command::Command,
+};
 use kelda_proto::v1::{TopicConfig, TopicRestore};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, quota};
 use recent::Recent;
@@ -118,6 +121,8 @@ pub struct Partition {
     pub replicas: Vec<NodeId>,
     /// Where it was created: these nodes found its group, with these members.
     pub founders: Vec<NodeId>,
+    /// Its forced recoveries. Each makes the node that goes on the only founder.
+    pub recovery: PartitionRecovery,
 }
 
 /// Which topics to go through, in ascending order of name.
@@ -350,9 +355,7 @@ impl Catalog {
 
     /// Replicas of the partition that a group belongs to.
     pub fn replicas_of_group(&self, group: RaftGroupId) -> Option<&[NodeId]> {
-        let (topic, partition) = self.groups.get(&group)?;
-        let topic = self.topics.get(topic)?;
-        Some(&topic.partition(*partition)?.replicas)
+        Some(&self.placement_of_group(group)?.replicas)
     }
 
     /// The id that the next node gets; all below it were given out.
@@ -387,6 +390,7 @@ impl Catalog {
             Some(Command::DeleteTopic(delete)) => self.delete(delete),
             Some(Command::AddPartitions(add)) => self.add_partitions(add),
             Some(Command::ResetPartition(reset)) => self.reset_partition(RaftGroupId(reset.group)),
+            Some(Command::RecoverPartition(it)) => self.recover_partition(it, command.time_ms),
             Some(Command::MoveReplicas(moves)) => self.move_replicas(moves),
             Some(Command::DrainNode(drain)) => self.drain(drain),
             Some(Command::RemoveNode(remove)) => self.remove(remove),

@@ -8,6 +8,7 @@ use kelda_types::{COUNTER_MAX, NodeId, PartitionNumber, RaftGroupId, TopicId};
 
 use super::{Catalog, Node, Partition, Recent, Topic};
 use crate::protocol::FIRST;
+use crate::recovery::RECOVERIES_MAX;
 use crate::topic_config::validate_name;
 use crate::{Invalid, ensure};
 
@@ -162,10 +163,16 @@ impl Catalog {
             replicas.iter().all(|id| self.nodes.contains_key(id)),
             "replica on a node that is not known",
         )?;
+        let recovery = stored.recovery.unwrap_or_default();
+        ensure(
+            (recovery.emptied_count..=RECOVERIES_MAX).contains(&recovery.count),
+            "count of recoveries out of range",
+        )?;
         Ok(Partition {
             group,
             replicas,
             founders,
+            recovery,
         })
     }
 }
@@ -195,6 +202,7 @@ impl Topic {
     pub fn state(&self) -> CatalogTopic {
         let partition = |partition: &Partition| CatalogPartition {
             group: partition.group.0,
+            recovery: Some(partition.recovery).filter(|it| it.count > 0),
             replicas: partition.replicas.iter().map(|node| node.0).collect(),
             founders: if partition.founders == partition.replicas {
                 Vec::new()

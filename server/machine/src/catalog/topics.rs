@@ -192,6 +192,7 @@ impl Catalog {
             topic.partitions.push(Partition {
                 group,
                 founders: replicas.clone(),
+                recovery: Default::default(),
                 replicas,
             });
         }

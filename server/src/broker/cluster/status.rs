@@ -15,6 +15,7 @@ use crate::{
         readiness::Readiness,
     },
     consensus::{CatalogGroup, CatalogView, Groups},
+    machine::recovery,
     storage::{Status, Storage},
     types::NodeId,
 };
@@ -187,11 +188,12 @@ impl NodeStatus {
             .count()
     }
 
-    /// Sum of the terms of the partitions that have a replica here.
+    /// Sum of the terms of the partitions that have a replica here, without the jumps of forced recoveries.
     pub(super) fn partition_terms(&self) -> u64 {
         let directory = self.lookup.directory();
         let slots = directory.topics().flat_map(|topic| topic.slots());
         let open = slots.filter_map(|slot| slot.as_ref().ok());
-        open.map(|partition| partition.raft_group.term()).sum()
+        open.map(|partition| partition.raft_group.term() % recovery::TERMS)
+            .sum()
     }
 }

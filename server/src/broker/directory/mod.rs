@@ -64,6 +64,8 @@ pub(in crate::broker) enum NotOpen {
     Failed,
     /// Its replicas are on other nodes.
     Elsewhere,
+    /// The replica here is from before a forced recovery.
+    Fenced,
 }
 
 /// Waits for another directory and then for its [`Directory::pause`], for a task that scans all of it. Returns whether there may be
@@ -215,7 +217,7 @@ impl TopicHandle {
                 partition: number,
                 damage: *damage,
             },
-            NotOpen::Failed | NotOpen::Elsewhere => Error::NoLeader {
+            NotOpen::Failed | NotOpen::Elsewhere | NotOpen::Fenced => Error::NoLeader {
                 topic: topic.clone(),
                 partition: number,
             },

@@ -1,6 +1,7 @@
 //! What a node does by itself for the partitions that it has: carries the catalog out, keeps Raft groups at the members they
 //! should have, deletes old records, and keeps an eye on the clock and the disk.
 
+pub(super) mod absence;
 pub(super) mod age;
 mod candidate;
 pub(super) mod catch_up;

@@ -315,7 +315,7 @@ impl Producer {
     ) -> Result<Target, Error> {
         let here = match topic.slot(number)? {
             Ok(partition) => Some(Arc::clone(partition.log()?)),
-            Err(NotOpen::Elsewhere) => None,
+            Err(NotOpen::Elsewhere | NotOpen::Fenced) => None,
             // With other replicas the partition may be led by one of them.
             Err(_) if topic.replica_count(number) > 1 => None,
             Err(_) => Some(Arc::clone(topic.partition(number)?.log()?)),

@@ -9,12 +9,11 @@ use openraft::{
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::leaving::has_come_back;
 use crate::{
     consensus::{
         Group, Member, Raft, TypeConfig, home::Home, leadership::asking, quiet::seat::Seat,
     },
-    types::{LogIndex, NodeId},
+    types::NodeId,
 };
 
 /// How long a group of one voter may take to lead and to apply its log when it is opened.
@@ -34,13 +33,10 @@ impl Group {
         &self,
         home: &Home,
         founders: &[NodeId],
-        left: Option<LogIndex>,
     ) -> io::Result<()> {
         let me = home.peers.node();
         let voters = self.stored_voters().await?;
-        if let Some(left) = left
-            && !has_come_back(&self.raft, Some(left))
-        {
+        if !self.seat.has_come_back() {
             // What its log says of voters is of a time before it left, and others have the group.
             return Ok(());
         }

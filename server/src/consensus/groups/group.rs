@@ -54,6 +54,9 @@ pub enum OpenError {
         "this version has no state machine of kind {0}: start this node with the newest kelda of the cluster"
     )]
     UnknownMachine(i32),
+    /// It must not run again.
+    #[error("the partition was forced to go on without this replica")]
+    Fenced,
     /// Raft gave up.
     #[error("Raft group {group} did not start: {detail}")]
     Raft {
@@ -73,6 +76,7 @@ impl OpenError {
             // What a later version wrote is whole.
             Self::Invalid(encode::Invalid::Newer(_))
             | Self::UnknownMachine(_)
+            | Self::Fenced
             | Self::Raft { .. } => None,
         }
     }
@@ -100,12 +104,13 @@ pub enum ProposeError {
 
 /// A command on its way; its position in the log is behind everything proposed before.
 #[derive(Debug)]
-pub struct Proposal(oneshot::Receiver<ClientWriteResult<TypeConfig>>);
+pub struct Proposal(oneshot::Receiver<ClientWriteResult<TypeConfig>>, Arc<Life>);
 
 impl Proposal {
     /// Waits until the command is committed (fsynced on a quorum) and applied.
     pub async fn wait(self) -> Result<Reply, ProposeError> {
         match self.0.await {
+            Ok(Ok(_)) if !self.1.may_acknowledge().await => Err(ProposeError::Indefinite),
             Ok(Ok(response)) => Ok(response.data),
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
                 leader: forward.leader_id,
@@ -144,7 +149,9 @@ impl Group {
         term: Option<u64>,
     ) -> Result<Proposal, ProposeError> {
         self.seat.touch();
-        if !self.may_write() && self.may_lead() && !self.confirm_lead().await {
+        if !self.life.may_acknowledge().await
+            || (!self.may_write() && self.may_lead() && !self.confirm_lead().await)
+        {
             return Err(ProposeError::NotLeader { leader: None });
         }
         let (responder, receiver) = ProgressResponder::complete_only();
@@ -155,7 +162,7 @@ impl Group {
             write = write.with_leader(CommittedLeaderId { term, node_id });
         }
         write.await.map_err(|_| ProposeError::Stopped)?;
-        Ok(Proposal(receiver))
+        Ok(Proposal(receiver, Arc::clone(&self.life)))
     }
 
     /// The node that leads the group, as far as this one knows.
@@ -254,7 +261,7 @@ impl Group {
             Arc::clone(&snapshot),
             observer.clone(),
         )?;
-        let left = log.left();
+        let (left, recoveries) = (log.left(), log.recoveries());
         let partition = machine.as_partition();
         let stand_ins = StandIns::new(home, store.clone(), state, applied, partition.is_some());
         let log = log.with_stand_ins(stand_ins);
@@ -281,6 +288,7 @@ impl Group {
             store.clone(),
             raft.clone(),
             left,
+            recoveries,
             partition,
             Arc::clone(home.inbox.stir()),
         ));
@@ -291,12 +299,12 @@ impl Group {
             store,
             seat,
             inbox: home.inbox.clone(),
-            life: Arc::default(),
+            life: Life::new(home, id),
             missing: home.missing.clone(),
             peers: home.peers.clone(),
             runtime: Handle::current(),
         };
-        if let Err(error) = group.take_part(home, founders, left).await {
+        if let Err(error) = group.take_part(home, founders).await {
             group.stop().await;
             return Err(explain(&group.store, state, &error).await);
         }

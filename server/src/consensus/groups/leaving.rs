@@ -9,6 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::{
     consensus::{Group, Groups, OpenError, Raft, Vote, encode},
+    machine::recovery::first_term,
     types::{LogIndex, NodeId, RaftGroupId},
 };
 
@@ -85,7 +86,11 @@ impl Groups {
             Err(error) if error.is_corrupt() => None,
             Err(error) => return Err(error.into()),
         };
-        let (vote, before) = vote.unwrap_or_else(|| (Vote::new(0, NodeId(0)), None));
+        // With a lower term, the survivor of a forced recovery would carry it out again.
+        let term = self
+            .recovered(id)
+            .map_or(0, |(placed, _)| first_term(placed.recovery.count));
+        let (vote, before) = vote.unwrap_or_else(|| (Vote::new(term, NodeId(0)), None));
         // No entry of a group is older than the first, which names its founders; 0 is kept for a group that was not left.
         let left = left.max(LogIndex(1));
         let kept = encode::encode_vote(&vote, before.max(Some(left)));

@@ -17,9 +17,9 @@ use openraft::{
 };
 
 use crate::{
-    consensus::{Group, TypeConfig, home::Home, wire},
+    consensus::{Group, Groups, TypeConfig, home::Home, quiet::absence::Absences, wire},
     peers::Lane,
-    types::{NodeId, RaftGroupId},
+    types::{CATALOG_GROUP, NodeId, RaftGroupId},
 };
 
 /// How long a member may take to hear that its leader has given up.
@@ -32,9 +32,28 @@ pub(in crate::consensus) struct Life {
     stopped: AtomicBool,
     /// It has ended by itself.
     ended: AtomicBool,
+    /// Its partition was forced to go on without this replica.
+    fenced: AtomicBool,
+    /// `None` for the catalog, which is never fenced.
+    absences: Option<Arc<Absences>>,
 }
 
 impl Life {
+    pub(super) fn new(home: &Home, id: RaftGroupId) -> Arc<Self> {
+        Arc::new(Self {
+            absences: (id != CATALOG_GROUP).then(|| Arc::clone(&home.inbox.signs().absences)),
+            ..Self::default()
+        })
+    }
+
+    /// Whether this replica is known not to be fenced.
+    pub(super) async fn may_acknowledge(&self) -> bool {
+        let Some(absences) = &self.absences else {
+            return true;
+        };
+        absences.has_caught_up().await && !self.fenced.load(Ordering::Acquire)
+    }
+
     pub(in crate::consensus) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
     }
@@ -44,7 +63,22 @@ impl Life {
     }
 }
 
+impl Groups {
+    /// Ends a replica at once if it has been through fewer forced recoveries than its partition.
+    pub fn fence_if_outdated(&self, group: &Group, recoveries: u32) {
+        if group.seat.recoveries < recoveries && !group.life.fenced.swap(true, Ordering::AcqRel) {
+            group.life.ended.store(true, Ordering::Release);
+            self.home.ends.send_modify(|ends| *ends += 1);
+        }
+    }
+}
+
 impl Group {
+    /// Whether [`Groups::fence_if_outdated`] has ended it.
+    pub fn is_fenced(&self) -> bool {
+        self.life.fenced.load(Ordering::Acquire)
+    }
+
     /// Whether it has ended although nobody has stopped it. It is to be stopped then, and may be opened again.
     pub fn has_ended(&self) -> bool {
         self.life.has_ended()

@@ -3,8 +3,10 @@
 pub(super) mod founding;
 pub(super) mod group;
 pub(super) mod healing;
+mod inspect;
 pub(super) mod leaving;
 pub(super) mod life;
+pub(super) mod recovery;
 
 use std::{
     collections::BTreeSet,
@@ -163,6 +165,10 @@ impl Groups {
         founders: &[NodeId],
         reader: fn(&M) -> R,
     ) -> Result<(Group, R), OpenError> {
+        if let Some((placed, has_records)) = self.recovered(id) {
+            // Boxed, so that it does not make the opening of every group larger.
+            Box::pin(self.carry_out_recovery(&placed, has_records)).await?;
+        }
         // All of a simulation is one runtime, and its seed belongs to the task.
         if cfg!(feature = "simulation") {
             return Group::open(&self.home, self.storage.group(id), founders, reader).await;

@@ -1,6 +1,7 @@
 //! Finds groups that have nothing to do. They cost nothing as it is, see `pulse.rs`; once all groups of a node are quiet,
 //! whoever looks after them rests too, see `stir.rs`.
 
+pub(super) mod absence;
 pub(super) mod beat;
 pub(super) mod pulse;
 pub(super) mod seat;

@@ -62,6 +62,7 @@ impl Pulse {
         let mut known = Vec::new();
         let mut catalog = self.catalog.watch();
         loop {
+            self.signs().absences.note_running();
             let nodes = self.others();
             if nodes != known {
                 for node in nodes.iter().filter(|node| !known.contains(node)) {

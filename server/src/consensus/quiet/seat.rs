@@ -11,7 +11,7 @@ use super::stir::Stir;
 use crate::{
     consensus::{
         Raft, Vote,
-        groups::leaving,
+        groups::{leaving, recovery},
         leadership::progress::Contact,
         machines::PartitionMachine,
         timing::{GRACE, LEASE},
@@ -29,6 +29,8 @@ pub(in crate::consensus) struct Seat {
     store: RaftGroupStore,
     /// The entry that once left this node out of the group.
     left: Option<LogIndex>,
+    /// The forced recoveries that this replica had been through when it was opened.
+    pub(in crate::consensus) recoveries: u32,
     /// The leader whose entries or heartbeats were taken last, and when.
     followed: Mutex<Option<Contact>>,
     /// When this node last gave its vote to another.
@@ -56,6 +58,7 @@ impl Seat {
         store: RaftGroupStore,
         raft: Raft,
         left: Option<LogIndex>,
+        recoveries: u32,
         partition: Option<Arc<PartitionMachine>>,
         stir: Arc<Stir>,
     ) -> Self {
@@ -65,6 +68,7 @@ impl Seat {
             partition,
             store,
             left,
+            recoveries,
             followed: Mutex::new(None),
             voted: Mutex::new(None),
             promising: tokio::sync::Mutex::default(),
@@ -100,6 +104,7 @@ impl Seat {
     /// Whether this node may take part in elections: see `groups/leaving.rs`.
     pub(in crate::consensus) fn has_come_back(&self) -> bool {
         leaving::has_come_back(&self.raft, self.left)
+            && recovery::has_passed(&self.raft, self.recoveries)
     }
 
     fn followed(&self) -> MutexGuard<'_, Option<Contact>> {

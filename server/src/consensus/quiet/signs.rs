@@ -9,6 +9,7 @@ use std::{
 use openraft::{Instant as _, alias::InstantOf};
 use tokio::{sync::watch, time::Instant};
 
+use super::absence::Absences;
 use crate::{
     consensus::{
         TypeConfig,
@@ -48,6 +49,7 @@ pub(in crate::consensus) struct Signs {
     returned: Arc<Mutex<BTreeSet<NodeId>>>,
     started: Instant,
     sleep: Arc<Mutex<Sleep>>,
+    pub(in crate::consensus) absences: Arc<Absences>,
 }
 
 /// How long the machine was suspended, in all, and when that was noticed last.
@@ -64,6 +66,7 @@ impl Default for Signs {
             silences: Arc::default(),
             far: Arc::default(),
             returned: Arc::default(),
+            absences: Arc::default(),
             started: Instant::now(),
             sleep: Arc::new(Mutex::new(Sleep {
                 total: clock::suspended(),
@@ -113,6 +116,7 @@ impl Signs {
 
     /// A node has said something.
     pub(in crate::consensus) fn hear(&self, node: NodeId) {
+        self.absences.note_contact();
         let mut nodes = self.nodes();
         let sign = nodes.entry(node).or_insert_with(|| self.unheard());
         sign.receive();
@@ -120,6 +124,7 @@ impl Signs {
 
     /// A node says that it lives, in which life, and whether it does not hear this one. Whether it was started again.
     pub(in crate::consensus) fn hear_pulse(&self, node: NodeId, life: u64, is_deaf: bool) -> bool {
+        self.absences.note_contact();
         let is_new = {
             let mut nodes = self.nodes();
             let sign = nodes.entry(node).or_insert_with(|| self.unheard());

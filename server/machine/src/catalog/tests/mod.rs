@@ -6,6 +6,7 @@ mod properties;
 mod quotas;
 mod raising;
 mod recent;
+mod recovery;
 mod reset;
 mod restore;
 
@@ -384,6 +385,7 @@ fn damaged_state_is_refused() {
                 group: 1,
                 replicas: vec![1, 1],
                 founders: Vec::new(),
+                recovery: Default::default(),
             }
         },
     ];

@@ -38,6 +38,7 @@ impl Model {
             | Command::BeginRestore(_)
             | Command::AdvanceRestore(_)
             | Command::ResetPartition(_)
+            | Command::RecoverPartition(_)
             | Command::RaiseProtocol(_) => false,
             Command::RegisterNode(register) if register.id == 0 => {
                 self.nodes.push(Some((register.address.clone(), false, 0)));

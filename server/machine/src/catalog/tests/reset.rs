@@ -46,6 +46,7 @@ fn only_a_table_is_reset_once_and_on_the_nodes_that_have_it_now() {
         group: RaftGroupId(group),
         replicas: vec![NodeId(node)],
         founders: vec![NodeId(node)],
+        recovery: Default::default(),
     };
     let tables = catalog.topic("tables").expect("it stays");
     assert_eq!(tables.partitions, [on(1, 1), on(4, 3)]);

@@ -60,6 +60,7 @@ fn catalog(version: u64, protocol: u32, topics: &[Topic]) -> Catalog {
             group,
             replicas: vec![1],
             founders: Vec::new(),
+            recovery: Default::default(),
         };
         CatalogTopic {
             id,

@@ -134,7 +134,7 @@ impl CatchUp {
             return Some(Observation::NotReplaced);
         }
         let progress = match slot.as_ref().map(|partition| &partition.raft_group) {
-            Err(NotOpen::Elsewhere) if !replicas.contains(&me) => return None,
+            Err(NotOpen::Elsewhere | NotOpen::Fenced) if !replicas.contains(&me) => return None,
             Err(_) if replicas == [me] => return None,
             Ok(raft_group) if replicas == [me] && raft_group.is_of(replicas) => return None,
             Ok(raft_group) if raft_group.store().damage().is_none() => raft_group.progress(since),

@@ -101,6 +101,7 @@ impl Opener {
         };
         let slot = match opened {
             Ok(partition) => Ok(partition),
+            Err(OpenError::Fenced) => Err(NotOpen::Fenced),
             Err(error) => {
                 tracing::error!(topic = topic.name, partition = number.0, raft_group = %raft_group, %error, "partition cannot be opened");
                 Err(error.damage().map_or(NotOpen::Failed, NotOpen::Corrupt))

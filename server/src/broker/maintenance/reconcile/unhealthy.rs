@@ -72,10 +72,17 @@ impl Reconciler {
                     number,
                     raft_group: placed.group,
                 };
+                if let Ok(partition) = slot {
+                    // Before the directory is published, which ends an absence of this node.
+                    self.opener
+                        .raft_groups
+                        .fence_if_outdated(&partition.raft_group, placed.recovery.count);
+                }
                 let is_meant = placed.replicas.contains(&me);
                 let is_damaged = match slot {
                     Err(NotOpen::Elsewhere) => continue,
-                    Err(NotOpen::Failed) => {
+                    Err(NotOpen::Fenced) if !is_meant => false,
+                    Err(NotOpen::Failed | NotOpen::Fenced) => {
                         self.failed.push(closed());
                         false
                     }
@@ -192,6 +199,9 @@ impl Reconciler {
 /// be needed. A damaged table cannot run again, since it applies its log each time that it is opened.
 async fn close(closed: Closed, partition: Arc<Partition>) -> (Closed, Slot) {
     partition.move_away().await;
+    if partition.raft_group.is_fenced() {
+        return (closed, Err(NotOpen::Fenced));
+    }
     let error = partition.raft_group.store().damage();
     let damage = error.and_then(|error| error.damage());
     let damage = damage.filter(|_| !closed.topic.has_records());

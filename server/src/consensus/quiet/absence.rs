@@ -1,0 +1,122 @@
+//! Notices that this node was away: stopped, frozen, or cut off from all others. An operator may have forced its partitions to go
+//! on without it meanwhile, so it acknowledges no write until it has carried out the current catalog (ADR 0040).
+
+use std::{sync::Mutex, time::Duration};
+
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
+
+use crate::{
+    consensus::{Groups, timing::OUT_OF_TOUCH},
+    telemetry::clock,
+    types::lock::Locked as _,
+};
+
+/// How long a write waits for the catalog.
+const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(in crate::consensus) struct Absences {
+    ran: LastTime,
+    heard: LastTime,
+    counts: watch::Sender<Counts>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counts {
+    /// 0 while nobody would catch up. The start is the first one.
+    absences: u64,
+    caught_up: u64,
+}
+
+#[derive(Debug, Default)]
+struct LastTime(Mutex<Option<Instant>>);
+
+impl Absences {
+    /// This process runs. The pulse calls it, so that an idle node is not taken for a frozen one.
+    pub(in crate::consensus) fn note_running(&self) {
+        self.note(&self.ran);
+    }
+
+    /// Some other node has said something.
+    pub(in crate::consensus) fn note_contact(&self) {
+        self.note(&self.heard);
+    }
+
+    fn note(&self, last: &LastTime) {
+        // Held until the absence is counted, or another thread could miss both the pause and the count.
+        let mut last = last.0.locked();
+        let now = Instant::now() + clock::suspended();
+        if last.replace(now).is_some_and(|it| now - it >= OUT_OF_TOUCH) {
+            self.counts
+                .send_modify(|it| it.absences += u64::from(it.absences > 0));
+        }
+    }
+
+    /// Whether this node has caught up since it was last away. It waits a moment for that.
+    pub(in crate::consensus) async fn has_caught_up(&self) -> bool {
+        // After a freeze, a write may run before the pulse does.
+        self.note_running();
+        let is_done = |it: &Counts| it.caught_up == it.absences;
+        if is_done(&self.counts.borrow()) {
+            return true;
+        }
+        let mut counts = self.counts.subscribe();
+        // Boxed, so that it does not make every write larger.
+        Box::pin(timeout(CATCH_UP_PATIENCE, counts.wait_for(is_done)))
+            .await
+            .is_ok()
+    }
+}
+
+impl Groups {
+    /// From now on, writes to partitions wait after each absence until [`Groups::end_absence`]. The start counts as one.
+    pub fn count_absences(&self) {
+        self.absence_counts().send_modify(|it| it.absences += 1);
+    }
+
+    /// Waits until this node is back from an absence, and returns its number.
+    pub async fn next_absence(&self) -> u64 {
+        let mut counts = self.absence_counts().subscribe();
+        let next = counts.wait_for(|it| it.absences > it.caught_up).await;
+        next.expect("`self` has the sender").absences
+    }
+
+    /// This node has carried out a catalog that was current after this absence.
+    pub fn end_absence(&self, number: u64) {
+        self.absence_counts()
+            .send_modify(|it| it.caught_up = number);
+    }
+
+    fn absence_counts(&self) -> &watch::Sender<Counts> {
+        &self.home.inbox.signs().absences.counts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::consensus::quiet::signs::Signs;
+    use crate::types::NodeId;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_was_alone_must_catch_up_once_it_hears_another() {
+        let signs = Signs::default();
+        signs.absences.counts.send_replace(Counts {
+            absences: 1,
+            caught_up: 1,
+        });
+        signs.hear(NodeId(2));
+        for _ in 0..3 {
+            sleep(OUT_OF_TOUCH / 2).await;
+            assert!(signs.absences.has_caught_up().await);
+        }
+        signs.hear(NodeId(2));
+        assert!(!signs.absences.has_caught_up().await);
+    }
+}
