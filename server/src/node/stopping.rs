@@ -24,8 +24,8 @@ impl Node {
         let others_stay = together.is_none();
         if others_stay {
             self.broker.hand_over().await;
+            self.broker.stop_taking_calls();
         }
-        self.broker.stop_taking_calls();
         // Once it leads nothing more, so that nobody looks for leaders that it is about to hand over.
         let leaving = async {
             if others_stay {
@@ -37,8 +37,9 @@ impl Node {
             tracing::warn!("some calls did not finish within --stop-timeout and were cut off");
         }
         if let Some(together) = together {
-            // The last calls of the others need this node for their majorities.
+            // The last calls of the others need this node as a leader, and for their majorities.
             together.wait().await;
+            self.broker.stop_taking_calls();
         } else {
             // It may have been given a lead meanwhile.
             self.broker.hand_over().await;

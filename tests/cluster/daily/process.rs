@@ -1,13 +1,13 @@
 //! A node as its system sees it: signals, systemd and listening sockets.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use rustix::process::{Pid, Signal, kill_process};
 use support::{
     cluster::{Cluster, Options, Ports},
     wait::{eventually, soon},
 };
-use tokio::net::UnixDatagram;
+use tokio::net::{TcpStream, UnixDatagram};
 
 use super::{Run, ok};
 
@@ -89,27 +89,28 @@ async fn a_node_logs_sighup_and_serves_on() {
 
 #[tokio::test]
 async fn every_port_has_the_backlog_of_the_system() {
-    let limit = fs::read_to_string("/proc/sys/net/core/somaxconn");
-    let (Ok(limit), Ok(_)) = (limit, Command::new("ss").arg("-V").output()) else {
-        return support::skip("needs Linux, and ss of iproute2");
+    let Ok(limit) = fs::read_to_string("/proc/sys/net/core/somaxconn") else {
+        return support::skip("needs Linux");
     };
+    // More than the 128 and 1,024 that libraries choose.
+    let count = limit.trim().parse::<usize>().expect("a number").min(1100);
     let legacy = Ports::client();
-    let cluster = Cluster::start_with(&[["--legacy-port", &legacy.client.to_string()]]).await;
+    let mut cluster = Cluster::start_with(&[["--legacy-port", &legacy.client.to_string()]]).await;
+    cluster[0].pause();
+    cluster[0].wait_until_paused();
     let ports = &cluster[0].options.ports;
     for port in [ports.client, legacy.client]
         .into_iter()
         .chain(ports.cluster)
         .chain(ports.raft())
     {
-        let listed = Command::new("ss")
-            .args(["-Hltn", "src", &format!("127.0.0.1:{port}")])
-            .output();
-        let listed = String::from_utf8(listed.expect("it runs").stdout).expect("text");
-        assert_eq!(
-            listed.split_whitespace().nth(2),
-            Some(limit.trim()),
-            "{listed}"
-        );
+        for number in 0..count {
+            // It stays in the backlog after it is closed.
+            let connecting = TcpStream::connect(("127.0.0.1", port));
+            soon(&format!("connection {number} to port {port}"), connecting)
+                .await
+                .expect("connected");
+        }
     }
 }
 
