@@ -103,6 +103,8 @@ impl Target {
             (topic.replication_factor, topic.unopened) = (1, false);
             for partition in &mut topic.partitions {
                 (partition.replicas, partition.founders) = (vec![NODE], Vec::new());
+                // The new logs start at a low term, which would count as fenced.
+                partition.recovery = None;
             }
             rows.push((topic.name.clone().into(), Some(encode(topic))));
         }
