@@ -1,6 +1,6 @@
 //! `kelda cluster health`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
 use kelda_client::{Client, Error};
@@ -11,19 +11,25 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::AGAIN;
 use crate::{
     client::ClientOptions,
-    commands::replica::trouble,
+    commands::{node_names::NodeNames, replica::trouble},
     failure::{Exit, Failure},
     output::{OutputOption, pairs},
 };
 
 /// Replicas that are named in text; JSON has all.
 const SHOWN_MAX: usize = 5;
+/// How long new leaders may take to become known.
+const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Check that every node is alive and has enough free disk space, and that every partition has a leader and all its
 /// replicas; exit with 1 otherwise
 ///
-/// JSON: healthy, silent_nodes and full_nodes (their names), leaderless_partition_count, unsettled_partition_count,
-/// unwell_replicas [{topic, partition, node_id, state (behind, closed or damaged), behind_bytes, behind_ms}].
+/// A partition has no leader if most of its replicas are silent or do not run. Otherwise its leader may only be unknown, as during
+/// an election or while the catalog has no leader. The command waits up to 5 seconds for such leaders.
+///
+/// JSON: healthy, catalog_leader (its name, or null), silent_nodes and full_nodes (their names), leaderless_partition_count,
+/// unknown_partition_count, unsettled_partition_count, unwell_replicas [{topic, partition, node_id, node_name, state (behind,
+/// closed or damaged), behind_bytes, behind_ms}].
 #[derive(Debug, Args)]
 pub(crate) struct Health {
     /// Wait until the cluster is healthy, for at most --timeout
@@ -37,9 +43,13 @@ pub(crate) struct Health {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 struct View {
     healthy: bool,
+    catalog_leader: Option<String>,
+    #[serde(skip)]
+    lacks_catalog_leader: bool,
     silent_nodes: Vec<String>,
     full_nodes: Vec<String>,
     leaderless_partition_count: usize,
+    unknown_partition_count: usize,
     unsettled_partition_count: usize,
     unwell_replicas: Vec<Unwell>,
 }
@@ -49,6 +59,7 @@ struct View {
 struct Unwell {
     topic: String,
     partition: i32,
+    node_name: String,
     #[serde(flatten)]
     replica: v1::Replica,
 }
@@ -98,7 +109,16 @@ impl Health {
         client.cluster().nodes().await?;
         let mut stream = client.cluster().watch().await?;
         let mut known = Known::default();
-        while let Some(message) = stream.message().await? {
+        let patience = Instant::now() + REPORT_PATIENCE;
+        loop {
+            let message = match last.as_ref().filter(|_| !self.wait) {
+                Some(view) => match timeout_at(patience, stream.message()).await {
+                    Ok(message) => message?,
+                    Err(_) => return Ok(view.clone()),
+                },
+                None => stream.message().await?,
+            };
+            let Some(message) = message else { break };
             let Some(Event::State(update) | Event::Change(update)) = message.event else {
                 continue;
             };
@@ -108,7 +128,7 @@ impl Health {
                 continue;
             }
             let view = known.view();
-            if view.healthy || !self.wait {
+            if view.healthy || !(self.wait || view.awaits_reports()) {
                 return Ok(view);
             }
             *last = Some(view);
@@ -151,6 +171,7 @@ impl Known {
     }
 
     fn view(&self) -> View {
+        let names = NodeNames::of(self.nodes.values());
         let named = |is: fn(&v1::Node) -> bool| {
             let nodes = self.nodes.values().filter(|node| is(node));
             nodes.map(|node| node.name.clone()).collect()
@@ -158,28 +179,48 @@ impl Known {
         let count = |is: fn(&v1::PartitionAssignment) -> bool| {
             self.places.values().filter(|place| is(place)).count()
         };
+        let leader = self.nodes.values().find(|node| node.leads_catalog);
         let mut view = View {
             healthy: false,
+            catalog_leader: None,
+            // A broker of an earlier release names neither voters nor their leader.
+            lacks_catalog_leader: leader.is_none()
+                && self.nodes.values().any(|it| it.catalog_voter),
             silent_nodes: named(|node| !node.alive),
             full_nodes: named(|node| node.alive && node.lacks_room),
-            leaderless_partition_count: count(|place| place.leader_id.is_none()),
-            unsettled_partition_count: count(|place| !place.settled),
-            unwell_replicas: self.places.values().flat_map(unwell).collect(),
+            leaderless_partition_count: count(|it| it.leader_id.is_none() && !it.leader_unknown),
+            unknown_partition_count: count(|it| it.leader_unknown),
+            unsettled_partition_count: count(|it| !it.settled && !it.leader_unknown),
+            unwell_replicas: self
+                .places
+                .values()
+                .flat_map(|it| unwell(it, &names))
+                .collect(),
         };
         view.healthy = view == View::default();
+        view.catalog_leader = leader.map(|node| node.name.clone());
         view
     }
 }
 
-fn unwell(place: &v1::PartitionAssignment) -> impl Iterator<Item = Unwell> {
+fn unwell(place: &v1::PartitionAssignment, names: &NodeNames) -> impl Iterator<Item = Unwell> {
     place.unwell.iter().map(|replica| Unwell {
         topic: place.topic.clone(),
         partition: place.partition,
+        node_name: names.name(replica.node_id),
         replica: *replica,
     })
 }
 
 impl View {
+    /// Whether more will be known in a moment.
+    fn awaits_reports(&self) -> bool {
+        match self.lacks_catalog_leader {
+            true => self.silent_nodes.is_empty(),
+            false => self.unknown_partition_count > 0,
+        }
+    }
+
     fn text(&self) -> String {
         let names = |nodes: &[String]| match nodes {
             [] => "none".to_owned(),
@@ -187,7 +228,7 @@ impl View {
         };
         let healthy = if self.healthy { "yes" } else { "no" };
         let replicas = self.unwell_replicas.iter().take(SHOWN_MAX).map(|it| {
-            let (node, trouble) = (it.replica.node_id, trouble(&it.replica));
+            let (node, trouble) = (&it.node_name, trouble(&it.replica));
             format!("{}/{} on node {node}: {trouble}", it.topic, it.partition)
         });
         let mut replicas: Vec<String> = replicas.collect();
@@ -196,13 +237,29 @@ impl View {
             0 => {}
             more => replicas.push(format!("{more} more")),
         }
+        let no_leader = if self.lacks_catalog_leader {
+            "none"
+        } else {
+            "not known"
+        };
         pairs(&[
             ("healthy", healthy.to_owned()),
+            (
+                "leader of the catalog",
+                self.catalog_leader
+                    .as_deref()
+                    .unwrap_or(no_leader)
+                    .to_owned(),
+            ),
             ("silent nodes", names(&self.silent_nodes)),
             ("nodes low on disk space", names(&self.full_nodes)),
             (
                 "partitions without a leader",
                 self.leaderless_partition_count.to_string(),
+            ),
+            (
+                "partitions with unknown leader",
+                self.unknown_partition_count.to_string(),
             ),
             (
                 "partitions without all replicas",

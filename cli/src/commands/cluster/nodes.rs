@@ -12,8 +12,10 @@ use crate::{
 
 /// List the nodes of the cluster
 ///
+/// CATALOG shows the voters of the catalog, one of which is its leader. The cluster needs a majority of them.
+///
 /// JSON: an array of objects with id, name, address, version, rack and peer_address (null if there is none), draining,
-/// alive, replica_count, leader_count, lacks_room, ready.
+/// alive, replica_count, leader_count, lacks_room, ready, catalog_voter, leads_catalog.
 #[derive(Debug, Args)]
 pub(crate) struct Nodes {
     #[command(flatten)]
@@ -29,7 +31,7 @@ impl Nodes {
 
 fn table(nodes: &[Node]) -> String {
     let mut table = Table::new([
-        "ID", "NAME", "ADDRESS", "VERSION", "RACK", "STATE", "REPLICAS", "LEADS",
+        "ID", "NAME", "ADDRESS", "VERSION", "RACK", "STATE", "REPLICAS", "LEADS", "CATALOG",
     ]);
     for node in nodes {
         table.row([
@@ -41,7 +43,16 @@ fn table(nodes: &[Node]) -> String {
             state(node).to_owned(),
             node.replica_count.to_string(),
             node.leader_count.to_string(),
+            catalog_role(node).to_owned(),
         ]);
     }
     table.render()
+}
+
+fn catalog_role(node: &Node) -> &'static str {
+    match (node.leads_catalog, node.catalog_voter) {
+        (true, _) => "leader",
+        (false, true) => "voter",
+        (false, false) => "learner",
+    }
 }

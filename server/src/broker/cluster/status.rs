@@ -169,6 +169,8 @@ impl NodeStatus {
             ready: self.readiness.is_ready(),
             replica_count: count(catalog.replicas_on(me)),
             leader_count: count(led.count()),
+            catalog_voter: self.catalog.group().members().voters.contains(&me),
+            leads_catalog: self.catalog.group().may_lead(),
             ..from_catalog(catalog.node(me)?)
         })
     }

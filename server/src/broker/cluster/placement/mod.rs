@@ -125,7 +125,7 @@ impl Placement {
             id: node.id,
             rack: node.rack.clone(),
             draining: node.draining,
-            alive: overview.alive.contains(&node.id),
+            alive: overview.hears(node.id),
             far: self.raft_groups.is_far(node.id),
         });
         nodes.collect()
@@ -136,7 +136,7 @@ impl Placement {
         let mut partitions = Vec::with_capacity(catalog.partition_count());
         for topic in catalog.topics_from(TopicRange::default()) {
             for (number, placed) in (0..).map(PartitionNumber).zip(&topic.partitions) {
-                let known = overview.partitions.get(&placed.group);
+                let known = overview.last_report(placed);
                 partitions.push(placement::Partition {
                     topic: topic.id,
                     number,

@@ -12,7 +12,11 @@ use kelda_proto::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{Overview, Placement, carry_out::Scope, overview::Known};
+use super::{
+    Overview, Placement,
+    carry_out::Scope,
+    overview::{Known, ReportEpoch},
+};
 use crate::{
     broker::{
         Error,
@@ -34,12 +38,23 @@ const CHECKS_MAX: usize = 3;
 /// Pause before another check.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The nodes that vote on the catalog, and the one that leads it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct CatalogRoles {
+    voters: BTreeSet<NodeId>,
+    leader: Option<NodeId>,
+}
+
 impl Placement {
     /// The nodes of the cluster in ascending order of id.
     pub async fn nodes(&self) -> Vec<v1::Node> {
         let overview = self.overviews.overview_soon().await;
         let overview = overview.unwrap_or_else(|| Arc::new(self.heard_overview()));
-        let mut nodes = described_nodes(&self.catalog.view(), &overview);
+        let mut nodes = described_nodes(
+            &self.catalog.view(),
+            &overview,
+            &self.catalog_roles(&overview),
+        );
         for node in &mut nodes {
             let id = NodeId(node.id);
             // Sooner than the catalog's leader tells.
@@ -50,11 +65,42 @@ impl Placement {
         nodes
     }
 
-    /// What this node knows of the others while nobody leads the catalog.
+    /// What this node knows while nobody leads the catalog: whom it hears, and who leads the replicas here.
     pub(super) fn heard_overview(&self) -> Overview {
-        let catalog = self.catalog.view();
-        let nodes = catalog.nodes().map(|node| node.id);
-        Overview::of_nodes(nodes.filter(|node| self.health.seems_alive(*node)))
+        let (catalog, directory) = (self.catalog.view(), self.lookup.directory());
+        let nodes = || catalog.nodes().map(|node| node.id);
+        let led = directory.partitions().filter_map(|partition| {
+            let raft_group = &partition.raft_group;
+            let members = raft_group.members();
+            let known = Known {
+                leader: raft_group.leader_in_touch()?,
+                voters: members.voters,
+                learners: members.learners,
+                load: placement::Load::default(),
+                lagging: Vec::new(),
+                epoch: ReportEpoch {
+                    term: raft_group.term(),
+                    ..ReportEpoch::default()
+                },
+            };
+            Some((raft_group.id(), known))
+        });
+        Overview {
+            partitions: led.collect(),
+            silent: nodes()
+                .filter(|node| self.raft_groups.is_lost(*node))
+                .collect(),
+            ..Overview::of_nodes(nodes().filter(|node| self.health.seems_alive(*node)))
+        }
+    }
+
+    pub(super) fn catalog_roles(&self, overview: &Overview) -> CatalogRoles {
+        let raft_group = self.catalog.group();
+        CatalogRoles {
+            voters: raft_group.members().voters,
+            // Only an overview from a leader has a version.
+            leader: raft_group.leader().filter(|_| overview.version != 0),
+        }
     }
 
     /// Empties a node, or takes that back.
@@ -267,7 +313,11 @@ pub(super) fn in_use(catalog: &CatalogView, overview: &Overview, node: NodeId) -
 }
 
 /// All nodes with what they hold.
-pub(super) fn described_nodes(catalog: &CatalogView, overview: &Overview) -> Vec<v1::Node> {
+pub(super) fn described_nodes(
+    catalog: &CatalogView,
+    overview: &Overview,
+    roles: &CatalogRoles,
+) -> Vec<v1::Node> {
     let mut replicas = BTreeMap::<NodeId, usize>::new();
     for topic in catalog.topics_from(TopicRange::default()) {
         for placed in &topic.partitions {
@@ -287,6 +337,8 @@ pub(super) fn described_nodes(catalog: &CatalogView, overview: &Overview) -> Vec
         alive: overview.alive.contains(&node.id),
         replica_count: of(&replicas, node),
         leader_count: of(&leaders, node),
+        catalog_voter: roles.voters.contains(&node.id),
+        leads_catalog: roles.leader == Some(node.id),
         ..from_catalog(node)
     };
     catalog.nodes().map(describe).collect()

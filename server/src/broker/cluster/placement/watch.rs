@@ -14,7 +14,11 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Overview, Placement, is_settled, nodes::described_nodes, overview::Known};
+use super::{
+    Overview, Placement, is_settled,
+    nodes::{CatalogRoles, described_nodes},
+    overview::{Known, Leader},
+};
 use crate::{
     broker::{Liveness, contract::describe_topic},
     consensus::CatalogView,
@@ -109,15 +113,17 @@ impl ClusterChanges {
     fn update(&mut self, news: Option<Arc<Overview>>) -> Vec<v1::ClusterUpdate> {
         let catalog = self.placement.catalog.view();
         let nodes = catalog.nodes().map(|node| node.id);
+        let overview = match news {
+            Some(overview) => share(&self.placement.last_sent, overview),
+            None => Arc::clone(&self.sent.overview),
+        };
         let now = Seen {
             unready: nodes
                 .filter(|id| !self.placement.health.seems_ready(*id))
                 .collect(),
             catalog,
-            overview: match news {
-                Some(overview) => share(&self.placement.last_sent, overview),
-                None => Arc::clone(&self.sent.overview),
-            },
+            roles: self.placement.catalog_roles(&overview),
+            overview,
             lacking: self.full_disks.borrow_and_update().clone(),
         };
         let update = now.changes_since(&self.sent);
@@ -147,6 +153,7 @@ fn is_same(one: &Overview, other: &Overview) -> bool {
     };
     one.version == other.version
         && one.alive == other.alive
+        && one.silent == other.silent
         && one.closed == other.closed
         && one.partitions.len() == other.partitions.len()
         && one.partitions.iter().zip(&other.partitions).all(same)
@@ -157,6 +164,7 @@ fn is_same(one: &Overview, other: &Overview) -> bool {
 struct Seen {
     catalog: CatalogView,
     overview: Arc<Overview>,
+    roles: CatalogRoles,
     /// Nodes that lack free space.
     lacking: BTreeSet<NodeId>,
     /// Nodes that cannot serve.
@@ -169,6 +177,7 @@ impl Seen {
             && Arc::ptr_eq(&self.overview, &before.overview)
             && self.lacking == before.lacking
             && self.unready == before.unready
+            && self.roles == before.roles
         {
             return Vec::new();
         }
@@ -209,7 +218,7 @@ impl Seen {
     }
 
     fn nodes(&self) -> BTreeMap<u64, v1::Node> {
-        let nodes = described_nodes(&self.catalog, &self.overview).into_iter();
+        let nodes = described_nodes(&self.catalog, &self.overview, &self.roles).into_iter();
         let nodes = nodes.map(|mut node| {
             let id = NodeId(node.id);
             node.ready = node.alive && !self.unready.contains(&id);
@@ -221,11 +230,15 @@ impl Seen {
 
     fn assignments(&self, topic: &Topic) -> impl Iterator<Item = v1::PartitionAssignment> {
         let assignment = move |(number, placed): (i32, &Partition)| {
-            let known = self.overview.partitions.get(&placed.group);
+            let leader = self.overview.leader_of(placed);
             v1::PartitionAssignment {
                 topic: topic.name.clone(),
                 partition: number,
-                leader_id: known.map(|it| it.leader.0),
+                leader_id: match leader {
+                    Leader::Node(node) => Some(node.0),
+                    Leader::Unknown | Leader::None => None,
+                },
+                leader_unknown: leader == Leader::Unknown,
                 replica_ids: placed.replicas.iter().map(|id| id.0).collect(),
                 settled: placed.replicas.len() == topic.replication_factor as usize
                     && is_settled(placed.group, &placed.replicas, &self.overview),

@@ -59,6 +59,7 @@ impl From<Overview> for GetOverviewResponse {
             catalog_version: overview.catalog_version,
             alive: overview.alive.iter().map(|id| id.0).collect(),
             complete: overview.complete,
+            silent: overview.silent.iter().map(|id| id.0).collect(),
             partitions: partitions
                 .map(|(raft_group, known)| report(*raft_group, known))
                 .collect(),
@@ -87,6 +88,7 @@ impl From<GetOverviewResponse> for Overview {
             catalog_version: response.catalog_version,
             alive: response.alive.into_iter().map(NodeId).collect(),
             complete: response.complete,
+            silent: response.silent.into_iter().map(NodeId).collect(),
             partitions: response.partitions.iter().map(known).collect(),
             closed: response.closed.into_iter().map(closed).collect(),
             stalled: response.stalled.into_iter().map(RaftGroupId).collect(),
@@ -123,6 +125,7 @@ mod tests {
             catalog_version: 12,
             alive: [NodeId(1)].into(),
             complete: true,
+            silent: [NodeId(2)].into(),
             partitions: [(RaftGroupId(7), Known::from(&partition))].into(),
             closed: [((RaftGroupId(7), NodeId(2)), true)].into(),
             stalled: [RaftGroupId(7)].into(),

@@ -1,5 +1,6 @@
 //! What the catalog's leader was told of all partitions, and asking it.
 
+mod leaders;
 mod source;
 
 use std::{
@@ -21,6 +22,7 @@ use crate::{
     types::{COUNTER_MAX, LogIndex, NodeId, RaftGroupId, lock::Locked as _},
 };
 
+pub(super) use leaders::Leader;
 pub use source::Overviews;
 
 /// The state of nodes and partitions, as reported.
@@ -30,6 +32,8 @@ pub(in crate::broker) struct Overview {
     /// Version of the catalog that its leader had then.
     pub(super) catalog_version: u64,
     pub(super) alive: BTreeSet<NodeId>,
+    /// Nodes that have been silent for a few seconds, though they may still count as alive.
+    pub(super) silent: BTreeSet<NodeId>,
     pub(super) complete: bool,
     /// Those that have a leader.
     pub(super) partitions: BTreeMap<RaftGroupId, Known>,
@@ -250,6 +254,7 @@ impl Reports {
         Overview {
             version: *self.version.borrow(),
             alive: known.alive.clone(),
+            silent: known.silent.clone(),
             // Nobody is alive after the term changed: all that was reported in the one before is forgotten.
             complete: !known.alive.is_empty() && awaited.all(|node| known.from.contains(node)),
             partitions: known.partitions.clone(),
