@@ -2,10 +2,11 @@
 
 use kelda_proto::v1::{
     DeleteQuotaRequest, DrainNodeRequest, ErrorReason, GetAssignmentPlanRequest,
-    GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse, ListNodesRequest,
-    ListQuotasRequest, Node, Quota, QuotaInfo, QuotaKey, RebalanceRequest, RebalanceResponse,
-    RemoveNodeRequest, RemoveNodeResponse, SetQuotaRequest, TransferLeadershipRequest,
-    WatchClusterRequest, WatchClusterResponse,
+    GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse, ListLostPartitionsRequest,
+    ListNodesRequest, ListQuotasRequest, LostPartition, Node, Quota, QuotaInfo, QuotaKey,
+    RebalanceRequest, RebalanceResponse, RecoverPartitionRequest, RemoveNodeRequest,
+    RemoveNodeResponse, SetQuotaRequest, TransferLeadershipRequest, WatchClusterRequest,
+    WatchClusterResponse,
 };
 use tonic::{Request, Streaming};
 
@@ -103,6 +104,41 @@ impl Cluster {
         let called = self.client.call(|channel| {
             let request = self.client.request(request.clone());
             async move { cluster_service(channel).transfer_leadership(request).await }
+        });
+        called.await.result.map(drop)
+    }
+
+    /// The partitions that have lost their majority, from all pages.
+    pub async fn lost_partitions(
+        &self,
+        mut request: ListLostPartitionsRequest,
+    ) -> Result<Vec<LostPartition>, Error> {
+        let mut all = Vec::new();
+        loop {
+            let called = self.client.call(|channel| {
+                let request = self.client.request(request.clone());
+                async move { cluster_service(channel).list_lost_partitions(request).await }
+            });
+            let page = called.await.result?;
+            all.extend(page.partitions);
+            if page.next_page_token.is_empty() {
+                return Ok(all);
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+
+    /// Forces a lost partition to go on with what is left of it. This may lose acknowledged records.
+    pub async fn recover_partition(&self, lost: &LostPartition) -> Result<(), Error> {
+        let called = self.client.call(|channel| {
+            let request = self.client.request(RecoverPartitionRequest {
+                topic: lost.topic.clone(),
+                topic_id: lost.topic_id,
+                partition: lost.partition,
+                survivor_id: lost.survivor_id,
+                recovery_count: lost.recovery_count,
+            });
+            async move { cluster_service(channel).recover_partition(request).await }
         });
         called.await.result.map(drop)
     }

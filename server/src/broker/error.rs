@@ -212,6 +212,13 @@ pub enum Error {
     )]
     NotDamaged { partition: PartitionNumber },
     #[error(
+        "partition {partition} of topic {topic} is not recovered, because it has its majority or another best replica by now: list the lost partitions again"
+    )]
+    RecoveryOutdated {
+        topic: String,
+        partition: PartitionNumber,
+    },
+    #[error(
         "the data at offsets {} to {} in partition {partition} of topic {topic} {damage}, and no other replica has it: continue at offset {}, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter)",
         .offsets.start, .offsets.end - 1, .offsets.end
     )]
@@ -263,7 +270,7 @@ pub enum Error {
         node: NamedNode,
     },
     #[error(
-        "most replicas of partition {partition} of topic {topic} are on silent nodes: start these nodes, or delete the topic"
+        "most replicas of partition {partition} of topic {topic} are on silent nodes: start these nodes, run kelda cluster recover-partitions, or delete the topic"
     )]
     QuorumLost {
         topic: String,

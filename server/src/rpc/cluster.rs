@@ -6,10 +6,11 @@ use futures::stream::BoxStream;
 use kelda_proto::v1::{
     DeleteQuotaRequest, DeleteQuotaResponse, DrainNodeRequest, DrainNodeResponse,
     GetAssignmentPlanRequest, GetAssignmentPlanResponse, GetStatusRequest, GetStatusResponse,
-    ListNodesRequest, ListNodesResponse, ListQuotasRequest, ListQuotasResponse, RebalanceRequest,
-    RebalanceResponse, RemoveNodeRequest, RemoveNodeResponse, SetQuotaRequest, SetQuotaResponse,
-    TransferLeadershipRequest, TransferLeadershipResponse, WatchClusterRequest,
-    WatchClusterResponse, cluster_service_server::ClusterService,
+    ListLostPartitionsRequest, ListLostPartitionsResponse, ListNodesRequest, ListNodesResponse,
+    ListQuotasRequest, ListQuotasResponse, RebalanceRequest, RebalanceResponse,
+    RecoverPartitionRequest, RecoverPartitionResponse, RemoveNodeRequest, RemoveNodeResponse,
+    SetQuotaRequest, SetQuotaResponse, TransferLeadershipRequest, TransferLeadershipResponse,
+    WatchClusterRequest, WatchClusterResponse, cluster_service_server::ClusterService,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
@@ -108,6 +109,22 @@ impl ClusterService for Cluster {
             .placement
             .transfer(&topic, topic_id, partition, NodeId(node_id));
         answer(transferred.await.map(|()| TransferLeadershipResponse {}))
+    }
+
+    async fn list_lost_partitions(
+        &self,
+        request: Request<ListLostPartitionsRequest>,
+    ) -> Result<Response<ListLostPartitionsResponse>, Status> {
+        let list = List::of(&request, self.placement.lost_partitions_max()).await;
+        list.made(self.placement.lost_partitions(request.get_ref()).await)
+    }
+
+    async fn recover_partition(
+        &self,
+        request: Request<RecoverPartitionRequest>,
+    ) -> Result<Response<RecoverPartitionResponse>, Status> {
+        let recovered = self.placement.recover_partition(request.get_ref()).await;
+        answer(recovered.map(|()| RecoverPartitionResponse {}))
     }
 
     async fn set_quota(

@@ -6,10 +6,11 @@ use futures::stream::BoxStream;
 use kelda_proto::internal::v1::{
     ChangeCatalogRequest, ChangeCatalogResponse, CoordinateRequest, CoordinateResponse,
     ForwardRequest, ForwardResponse, GetOverviewRequest, GetOverviewResponse, HandOverRequest,
-    HandOverResponse, HeartbeatRequest, HeartbeatResponse, IntroduceRequest, IntroduceResponse,
-    JoinRequest, JoinResponse, LeftOutRequest, LeftOutResponse, RaftRequest, RaftResponse,
-    ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse, ReportRequest, ReportResponse,
-    RestoreRequest, RestoreResponse, TrimRequest, TrimResponse,
+    HandOverResponse, HeartbeatRequest, HeartbeatResponse, InspectReplicasRequest,
+    InspectReplicasResponse, IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse,
+    LeftOutRequest, LeftOutResponse, RaftRequest, RaftResponse, ReadEachRequest, ReadEachResponse,
+    ReadRequest, ReadResponse, ReportRequest, ReportResponse, RestoreRequest, RestoreResponse,
+    TrimRequest, TrimResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     introduce_response,
@@ -310,6 +311,15 @@ impl PeerService for PeerApi {
                 error: Some(item(&error)),
             }
         })))
+    }
+
+    async fn inspect_replicas(
+        &self,
+        request: Request<InspectReplicasRequest>,
+    ) -> Result<Response<InspectReplicasResponse>, Status> {
+        let placement = self.broker_for(&request).await?.placement();
+        let answer = placement.inspect_here(request.get_ref()).await;
+        answer.map(Response::new).map_err(|error| status(&error))
     }
 
     async fn introduce(

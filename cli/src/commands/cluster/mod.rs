@@ -6,6 +6,7 @@ mod moves;
 mod nodes;
 mod plan;
 mod rebalance;
+mod recover_partitions;
 mod remove;
 mod status;
 mod transfer;
@@ -35,6 +36,7 @@ pub(crate) enum Cluster {
     Drain(drain::Drain),
     Remove(remove::Remove),
     Transfer(transfer::Transfer),
+    RecoverPartitions(recover_partitions::RecoverPartitions),
 }
 
 impl Cluster {
@@ -54,6 +56,7 @@ impl Cluster {
             Self::Rebalance(command) => command.run(&client).await,
             Self::Drain(command) => command.run(&client, options).await,
             Self::Remove(command) => command.run(&client, options).await,
+            Self::RecoverPartitions(command) => command.run(&client, options).await,
             Self::Transfer(command) => command.run(&client).await,
         }
     }

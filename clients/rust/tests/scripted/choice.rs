@@ -55,6 +55,20 @@ impl ClusterService for Server {
         Err(Status::unimplemented("no test needs it"))
     }
 
+    async fn list_lost_partitions(
+        &self,
+        _: Request<ListLostPartitionsRequest>,
+    ) -> Answer<ListLostPartitionsResponse> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
+    async fn recover_partition(
+        &self,
+        _: Request<RecoverPartitionRequest>,
+    ) -> Answer<RecoverPartitionResponse> {
+        Err(Status::unimplemented("no test needs it"))
+    }
+
     async fn set_quota(&self, _: Request<SetQuotaRequest>) -> Answer<SetQuotaResponse> {
         Err(Status::unimplemented("no test needs it"))
     }

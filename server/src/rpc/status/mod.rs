@@ -288,6 +288,9 @@ fn reply(error: &Error) -> Reply {
             .with("topic", topic)
             .with("partition", partition)
             .with("node_id", &node.id),
+        Error::RecoveryOutdated { topic, partition } => say(ErrorReason::RecoveryOutdated)
+            .with("topic", topic)
+            .with("partition", partition),
         Error::QuorumLost { topic, partition } => say(ErrorReason::QuorumLost)
             .with("topic", topic)
             .with("partition", partition),
