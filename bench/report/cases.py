@@ -103,6 +103,13 @@ STORAGE = (
         also="written",
     ),
     Case(
+        "backup",
+        "`kelda backup` of one partition into a directory on the node's own disk, beside `consume` and `produce` "
+        "of the same batches of 1 MiB. The acks are those of one producer with one record of 1 KiB in flight.",
+        also=".",
+        options=("--backup-mib",),
+    ),
+    Case(
         "writers",
         "Two and four storage writers beside one, on one disk.",
         grids=(r"^(?P<row>.+), (?P<column>\d writers beside 1)",),

@@ -22,7 +22,7 @@ names no bound, none is known. [bench/README.md](../bench/README.md) has the met
 The chart shows [door](#door), and of [clients](#clients) the two languages that are measured on both Kafka
 and NATS."""
 # kelda-bench records all of its options, also those that a case does not read.
-RARE_OPTIONS = ("--idle-seconds", "--restart-mib", "--stored-gib")
+RARE_OPTIONS = ("--idle-seconds", "--restart-mib", "--backup-mib", "--stored-gib")
 WIDTH = 140
 
 

@@ -278,7 +278,8 @@ impl<'a> Client<'a> {
         )
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    /// Any command, with pipes for its outputs.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
         let servers: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         let mut command = Command::new(self.workspace.kelda());
         command

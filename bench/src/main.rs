@@ -57,6 +57,9 @@ struct Arguments {
     /// How much is stored before the restart, in MiB
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u64).range(1..))]
     restart_mib: u64,
+    /// How much `backup` stores at least, in MiB
+    #[arg(long, default_value_t = 10_240, value_parser = clap::value_parser!(u64).range(1..1 << 30))]
+    backup_mib: u64,
     /// How much is stored when `size` measures, in GiB, separated by commas
     #[arg(long, value_delimiter = ',', default_value = "1,8,32,100", value_parser = clap::value_parser!(u64).range(..1 << 20))]
     stored_gib: Vec<u64>,
@@ -78,6 +81,8 @@ pub(crate) struct Plan {
     pub(crate) idle: Duration,
     /// Payload to store before the restart.
     pub(crate) restart_bytes: u64,
+    /// Payload to back up.
+    pub(crate) backup_bytes: u64,
     /// The sizes at which `size` measures, in GiB.
     pub(crate) stored_gib: Vec<u64>,
     /// Parts of `groups`; none: all.
@@ -99,6 +104,7 @@ fn main() -> Result<()> {
         run: Duration::from_secs(arguments.seconds),
         idle: Duration::from_secs(arguments.idle_seconds),
         restart_bytes: arguments.restart_mib << 20,
+        backup_bytes: arguments.backup_mib << 20,
         stored_gib: arguments.stored_gib.clone(),
         parts: arguments.part.clone(),
     };
@@ -131,12 +137,13 @@ impl Arguments {
             .map(|part| format!(" --part {}", part.name()));
         let sizes: Vec<_> = self.stored_gib.iter().map(u64::to_string).collect();
         format!(
-            "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {} --stored-gib {}{}",
+            "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {} --backup-mib {} --stored-gib {}{}",
             case.name(),
             self.repeat,
             self.seconds,
             self.idle_seconds,
             self.restart_mib,
+            self.backup_mib,
             sizes.join(","),
             parts.collect::<String>()
         )

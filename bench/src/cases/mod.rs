@@ -1,6 +1,7 @@
 //! What is measured, one case a file. A case starts its own brokers on empty directories, and says what it aims at.
 
 mod awake;
+mod backup;
 mod batches;
 mod cluster_idle;
 mod consume;
@@ -70,6 +71,8 @@ pub(crate) enum Case {
     Size,
     /// Reading many volumes cold, deleting 10 GiB, and the space of mixed retention.
     Volumes,
+    /// Backup and restore beside consume and produce: see --backup-mib.
+    Backup,
     /// Two and four storage writers beside one.
     Writers,
     /// Rate and memory with 1,000 and 10,000 partitions beside 8.
@@ -114,6 +117,7 @@ impl Case {
             Self::Space => "space",
             Self::Size => "size",
             Self::Volumes => "volumes",
+            Self::Backup => "backup",
             Self::ClusterIdle => "cluster-idle",
             Self::Failover => "failover",
             Self::Replicas => "replicas",
@@ -162,6 +166,7 @@ impl Case {
             Self::Space => space::measure(plan),
             Self::Size => size::measure(plan),
             Self::Volumes => volumes::measure(plan),
+            Self::Backup => backup::measure(plan),
             Self::ClusterIdle => cluster_idle::measure(plan),
             Self::Failover => failover::measure(plan),
             Self::Replicas => replicas::measure(plan),
