@@ -128,10 +128,14 @@ rust-tests: tools
 doc-tests: tools
 	cargo test --workspace --locked --doc --quiet
 
-root-tests: tools ## Runs the Rust tests that cut networks or fill disks, which need root, and the rolling upgrades.
-	@tools/install ip
+root-tests: tools ## Runs the Rust tests that cut networks or fill disks, which need root, the rolling upgrades, and those of `make s3`.
+	@tools/install ip openssl seaweedfs
 	@$(if $(BUILT),,$(MAKE) build-all latest-release)
 	python3 -B tools/runner --ignored
+
+s3: tools ## Backs up to a real S3 server that stops, refuses, or holds a damaged object.
+	@tools/install test openssl seaweedfs
+	python3 -B tools/runner backup::s3
 
 tool-tests:
 	@tools/install buf
