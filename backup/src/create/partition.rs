@@ -54,24 +54,39 @@ pub(super) async fn copy(
             segments => break segments?,
         }
     };
-
-    let mut gaps = Vec::new();
-    let deleted = range.start..copier.range.start;
-    if log::keeps_until_settled(log.topic) {
-        gaps.extend(log.gap(deleted, GapCause::Settled));
-    } else {
-        let backed_up = earlier.end_offset(log).unwrap_or(range.start);
-        gaps.extend(log.gap(backed_up..range.start, GapCause::Missed));
-        gaps.extend(log.gap(deleted, GapCause::Overtaken));
-    }
-    let damaged = holes(&copier.range, &segments).into_iter();
-    gaps.extend(damaged.filter_map(|it| log.gap(it, GapCause::Damaged)));
-    let partition = Partition {
+    let copy = Partition {
         log_start_offset: copier.range.start,
         end_offset: range.end,
         segments,
     };
-    Ok((partition, gaps))
+    let gaps = gaps(log, range.start, &copy, earlier.backup(log));
+    Ok((copy, gaps))
+}
+
+/// The records that a copy lacks, which was to begin at `start`.
+fn gaps(log: Log<'_>, start: i64, copy: &Partition, last: Option<&Partition>) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    let deleted = start..copy.log_start_offset;
+    if log::keeps_until_settled(log.topic) {
+        gaps.extend(log.gap(deleted, GapCause::Settled));
+    } else {
+        gaps.extend(last.and_then(|it| log.gap(it.end_offset..start, GapCause::Missed)));
+        gaps.extend(log.gap(deleted, GapCause::Overtaken));
+    }
+    let damaged = |it: &Partition| holes(&(it.log_start_offset..it.end_offset), &it.segments);
+    let known = last.map(damaged).unwrap_or_default();
+    for hole in damaged(copy) {
+        let is_known = known
+            .iter()
+            .any(|it| it.start <= hole.start && hole.end <= it.end);
+        let cause = if is_known {
+            GapCause::DamagedBefore
+        } else {
+            GapCause::Damaged
+        };
+        gaps.extend(log.gap(hole, cause));
+    }
+    gaps
 }
 
 impl Copier<'_> {

@@ -55,9 +55,9 @@ impl Earlier {
         Ok(earlier)
     }
 
-    /// Where the last backup of a log ended.
-    pub(super) fn end_offset(&self, log: Log<'_>) -> Option<i64> {
-        self.backed_up.get(&log.folder()).map(|it| it.end_offset)
+    /// The last backup of a log.
+    pub(super) fn backup(&self, log: Log<'_>) -> Option<&Partition> {
+        self.backed_up.get(&log.folder())
     }
 
     /// Segments of this log that end within `range`, in ascending order and without overlap.

@@ -70,6 +70,8 @@ pub enum GapCause {
     Settled,
     /// They could not be read.
     Damaged,
+    /// The previous backup could not read them either, and has said so. A recovery leaves such a range for good.
+    DamagedBefore,
 }
 
 /// A message of the contract in Base64, so that a new setting needs no code here.
@@ -154,8 +156,13 @@ impl Topic {
 impl Partition {
     /// How many records it has from the log start on.
     pub(crate) fn records(&self) -> i64 {
-        let visible = |it: &Segment| it.end_offset - it.start_offset.max(self.log_start_offset);
-        self.segments.iter().map(visible).sum()
+        self.records_before(self.end_offset)
+    }
+
+    pub(crate) fn records_before(&self, end: i64) -> i64 {
+        let visible =
+            |it: &Segment| it.end_offset.min(end) - it.start_offset.max(self.log_start_offset);
+        self.segments.iter().map(|it| visible(it).max(0)).sum()
     }
 
     fn is_valid(&self) -> bool {

@@ -71,7 +71,6 @@ pub struct RestoredTopic {
     pub name: String,
     pub id: u64,
     pub replication_factor: i32,
-    /// Offsets between the starts and the ends of its logs.
     pub records: i64,
     /// Of each partition.
     pub end_offsets: Vec<i64>,
@@ -212,11 +211,8 @@ impl Run<'_> {
                 name: topic.name.clone(),
                 id: topic.id,
                 replication_factor: topic.replication_factor,
-                records: logs
-                    .clone()
-                    .map(|it| it.offsets.end - it.offsets.start)
-                    .sum(),
-                end_offsets: logs.map(|it| it.offsets.end).collect(),
+                records: logs.clone().map(|it| it.records).sum(),
+                end_offsets: logs.map(|it| it.end_offset).collect(),
             });
         }
         restored.copied_bytes = self.meter.progress().bytes;

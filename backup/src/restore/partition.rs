@@ -1,7 +1,5 @@
 //! Reads the segments of one partition that the cluster lacks, a little ahead of sending them.
 
-use std::ops::Range;
-
 use futures::{StreamExt as _, stream};
 use kelda_proto::DEAD_LETTER_SUFFIX;
 
@@ -16,7 +14,8 @@ const SEGMENTS_AT_ONCE: usize = 3;
 
 /// A restored log.
 pub(super) struct Filled {
-    pub(super) offsets: Range<i64>,
+    pub(super) end_offset: i64,
+    pub(super) records: i64,
     /// The records of damaged segments.
     pub(super) skipped: Vec<Gap>,
 }
@@ -66,7 +65,15 @@ pub(super) async fn fill(
         }
         sender.lose_until(log.end_offset).await?;
     }
-    let offsets = log.log_start_offset..sender.finish().await?;
-    run.meter.plan(offsets.end - log.end_offset);
-    Ok(Filled { offsets, skipped })
+    let end_offset = sender.finish().await?;
+    run.meter.plan(end_offset - log.end_offset);
+    let lost: i64 = skipped
+        .iter()
+        .map(|it| it.end_offset - it.start_offset)
+        .sum();
+    Ok(Filled {
+        end_offset,
+        records: log.records_before(end_offset) - lost,
+        skipped,
+    })
 }

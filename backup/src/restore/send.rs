@@ -129,7 +129,9 @@ impl<'a> Sender<'a> {
         {
             match oldest.await {
                 // It overtook a request that had to be repeated, and that is committed by now.
-                (request, Err(error)) if error.reason() == Some(ErrorReason::UnexpectedOffset) => {
+                (request, Err(error))
+                    if error.reason() == Some(ErrorReason::ExpectedOffsetMismatch) =>
+                {
                     call(self.run, &request).await?
                 }
                 (request, result) => result.map_err(Error::cannot(action(&request)))?,

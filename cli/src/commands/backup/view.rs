@@ -20,7 +20,7 @@ pub(super) fn warn_of_gaps(gaps: &[Gap], damaged_group_partitions: &[i32]) {
             }
             GapCause::Overtaken => "retention or a trim overtook the backup",
             GapCause::Settled => "they were settled and deleted while the backup ran",
-            GapCause::Damaged => "they are damaged",
+            GapCause::Damaged | GapCause::DamagedBefore => "they are damaged or lost",
         };
         let (first, last) = (gap.start_offset, gap.end_offset.saturating_sub(1));
         write_stderr(&format!(
