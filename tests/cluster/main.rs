@@ -2,6 +2,7 @@
 //! them loses nothing.
 
 mod ask;
+mod backup;
 mod balance;
 mod bootstrap;
 mod catching_up;

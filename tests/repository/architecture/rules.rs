@@ -19,9 +19,10 @@ const SERVER: [&str; 5] = [
 const LINES_MAX: usize = 500;
 
 /// Names of libraries, as their paths start, and where they may be used. A name stands for all that start with it.
-const HOMES: [(&str, &[&str]); 10] = [
+const HOMES: [(&str, &[&str]); 11] = [
     ("openraft", &["server/src/consensus"]),
     ("redb", &["server/storage"]),
+    ("object_store", &["backup/src/store"]),
     ("memberlist", &["server/src/membership"]),
     (
         "opentelemetry",

@@ -32,6 +32,7 @@ pub(super) fn run(binary: &Binary) -> Lines {
         queue(&mut session);
         group(&mut session);
         quotas(&mut session);
+        backups(&mut session);
     }
     tools(&mut session);
     pages(&mut session);
@@ -67,6 +68,22 @@ fn records(session: &mut Session<'_>) {
         cluster nodes -o json
         cluster health -o json",
     );
+}
+
+fn backups(session: &mut Session<'_>) {
+    let location = tempfile::tempdir().expect("a directory");
+    for step in [
+        "backup verify LOCATION",
+        "backup create LOCATION --topic t -o json",
+        "backup list LOCATION -o json",
+        "backup verify LOCATION -o json",
+        "backup restore LOCATION --topic t --as restored -o json",
+        "backup prune LOCATION --keep 1 -o json",
+    ] {
+        let line = step.replace("LOCATION", &location.path().to_string_lossy());
+        let ended = session.spawn(&line, b"").wait();
+        session.note(step, &ended);
+    }
 }
 
 fn failures(session: &mut Session<'_>) {

@@ -1,0 +1,12 @@
+//! `kelda backup` as an operator runs it. `tests/groups/restore/` has what a restore means to consumer groups and readers.
+
+mod choice;
+mod damage;
+mod gaps;
+mod incremental;
+mod kills;
+mod operator;
+mod prune;
+mod runbooks;
+mod s3;
+mod seaweed;

@@ -1,0 +1,149 @@
+//! A real S3 server on loopback: SeaweedFS, with the bucket `backups`.
+
+use std::{
+    fs::{self, File},
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    process::{Child, Command},
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use support::{PATIENCE, cluster::Ports, wait::eventually_after};
+use tempfile::TempDir;
+
+const PORTS: [&str; 9] = [
+    "s3.port",
+    "s3.port.https",
+    "s3.port.grpc",
+    "filer.port",
+    "filer.port.grpc",
+    "master.port",
+    "master.port.grpc",
+    "volume.port",
+    "volume.port.grpc",
+];
+const ARGUMENTS: &str = "-logtostderr server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none
+    -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=1MiB -filer.localSocket=filer.sock
+    -s3 -s3.config=users.json -s3.port.iceberg=0 -s3.localSocket=s3.sock -s3.key.file=key.pem -s3.cert.file=cert.pem";
+const CERTIFICATE: &str = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=s3
+    -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
+const USERS: &str = r#"{"identities": [
+    {"name": "writer", "credentials": [{"accessKey": "writer", "secretKey": "secret"}], "actions": ["Read", "List", "Write"]},
+    {"name": "reader", "credentials": [{"accessKey": "reader", "secretKey": "secret"}], "actions": ["Read", "List"]}
+]}"#;
+
+pub(super) struct Seaweed {
+    child: Option<Child>,
+    ports: [Ports; PORTS.len()],
+    directory: TempDir,
+}
+
+impl Seaweed {
+    pub(super) async fn new() -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        fs::write(directory.path().join("users.json"), USERS).expect("written");
+        let made = Command::new("openssl")
+            .args(CERTIFICATE.split_whitespace())
+            .current_dir(&directory)
+            .output();
+        assert!(made.expect("run `make s3`").status.success());
+        let mut server = Self {
+            child: None,
+            ports: PORTS.map(|_| Ports::client()),
+            directory,
+        };
+        server.start().await;
+        server
+    }
+
+    /// Starts it on its directory, and waits until it stores objects.
+    pub(super) async fn start(&mut self) {
+        let log = File::create(self.directory.path().join("log")).expect("a file");
+        let child = Command::new("weed")
+            .args(ARGUMENTS.split_whitespace())
+            .args(PORTS.map(|name| format!("-{name}={}", self.port(name))))
+            .env_clear()
+            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+            .env("TMPDIR", self.directory.path())
+            .current_dir(&self.directory)
+            .stdout(log.try_clone().expect("a handle"))
+            .stderr(log)
+            .spawn();
+        self.child = Some(child.expect("run `make s3`, which installs SeaweedFS"));
+        eventually_after(PATIENCE, "SeaweedFS serves", async || {
+            TcpStream::connect(("127.0.0.1", self.port("s3.port"))).ok()?;
+            self.filer("PUT", "probe", b"probe")
+        })
+        .await;
+    }
+
+    pub(super) fn kill(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            child.kill().expect("it is a child");
+            child.wait().expect("it ends");
+        }
+        // No flag moves these into its directory.
+        for service in ["master", "volume", "filer", "s3"] {
+            let port = self.port(&format!("{service}.port.grpc"));
+            let _ = fs::remove_file(format!("/tmp/seaweedfs-{service}-grpc-{port}.sock"));
+        }
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        let child = self.child.as_ref().expect("it runs");
+        kill_process(Pid::from_child(child), signal).expect("it runs");
+    }
+
+    /// The variables of a user who speaks `http` or `https`.
+    pub(super) fn environment(&self, scheme: &str, user: &str) -> Vec<(&'static str, String)> {
+        let port = self.port(if scheme == "http" {
+            "s3.port"
+        } else {
+            "s3.port.https"
+        });
+        vec![
+            ("AWS_ENDPOINT_URL", format!("{scheme}://127.0.0.1:{port}")),
+            ("AWS_ACCESS_KEY_ID", user.to_owned()),
+            ("AWS_SECRET_ACCESS_KEY", "secret".to_owned()),
+            (
+                "SSL_CERT_FILE",
+                format!("{}/cert.pem", self.directory.path().display()),
+            ),
+        ]
+    }
+
+    /// Reads or writes an object through the server's own HTTP interface, which needs no signature.
+    pub(super) fn filer(&self, method: &str, object: &str, body: &[u8]) -> Option<Vec<u8>> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port("filer.port"))).ok()?;
+        stream.set_read_timeout(Some(PATIENCE)).ok()?;
+        let head = format!(
+            "{method} /buckets/backups/{object} HTTP/1.0\r\nContent-Length: {}\r\n\r\n",
+            body.len()
+        );
+        stream.write_all(&[head.as_bytes(), body].concat()).ok()?;
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).ok()?;
+        let start = response.windows(4).position(|it| it == b"\r\n\r\n")? + 4;
+        response
+            .starts_with(b"HTTP/1.0 2")
+            .then(|| response.split_off(start))
+    }
+
+    fn port(&self, name: &str) -> u16 {
+        self.ports[PORTS
+            .iter()
+            .position(|it| *it == name)
+            .expect("it is listed")]
+        .client
+    }
+}
+
+impl Drop for Seaweed {
+    fn drop(&mut self) {
+        self.kill();
+        if std::thread::panicking() {
+            let log = fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
+            eprintln!("{:#?}", Vec::from_iter(log.lines().rev().take(10)));
+        }
+    }
+}
