@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::{
     client::ClientOptions,
-    commands::{confirm::confirmed, dlq::time, node_names::NodeNames},
+    commands::{confirm::confirmed, dlq::view::time, node_names::NodeNames},
     failure::{Exit, Failure},
     output::{OutputOption, Table, counted, write_stderr},
 };

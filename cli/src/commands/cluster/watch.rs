@@ -21,7 +21,8 @@ use crate::{
 /// Show the nodes, topics and partitions of the cluster, then each change, until interrupted
 ///
 /// JSON: one object per line, with event (state or change) and one of node, removed_node, topic {name, id, partition_count,
-/// replication_factor}, removed_topic, partition {topic, partition, leader_id, replica_ids, settled, unwell, topic_id}.
+/// replication_factor}, removed_topic, partition {topic, partition, leader_id, replica_ids, settled, unwell, topic_id,
+/// leader_unknown}.
 #[derive(Debug, Args)]
 pub(crate) struct Watch {
     #[command(flatten)]
@@ -148,7 +149,10 @@ impl What {
                 } else {
                     " (not complete yet)"
                 },
-                names.name_or_none(place.leader_id),
+                match place.leader_unknown {
+                    true => "not known".to_owned(),
+                    false => names.name_or_none(place.leader_id),
+                },
             ),
         }
     }
