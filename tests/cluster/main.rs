@@ -25,6 +25,7 @@ mod out_of_touch;
 mod partitions;
 mod placement;
 mod quiet;
+mod quorum;
 mod recreated;
 mod refusals;
 mod releases;
