@@ -12,6 +12,7 @@ pub mod partition;
 pub mod placement;
 pub mod protocol;
 pub mod recovery;
+pub mod succession;
 pub mod table;
 pub mod topic_config;
 

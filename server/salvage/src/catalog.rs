@@ -81,7 +81,7 @@ fn replay(log: &Log<'_>, from: Option<Saved<CatalogState>>) -> Result<(CatalogSt
 }
 
 /// The entries of a table have no parts.
-fn has_records(log: &Log<'_>) -> Result<bool, Error> {
+pub(crate) fn has_records(log: &Log<'_>) -> Result<bool, Error> {
     let mut next = log.state.purged.map_or(0, |it| it.index.0 + 1);
     while let Some(entry) = log.entry_from(LogIndex(next))? {
         if !entry.parts.is_empty() {
@@ -92,7 +92,7 @@ fn has_records(log: &Log<'_>) -> Result<bool, Error> {
     Ok(false)
 }
 
-fn made_up(group: RaftGroupId, id: u64) -> CatalogTopic {
+pub(crate) fn made_up(group: RaftGroupId, id: u64) -> CatalogTopic {
     CatalogTopic {
         id,
         name: format!("salvaged-{group}"),

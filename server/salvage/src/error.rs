@@ -23,6 +23,32 @@ pub enum Error {
     /// This version would drop what it does not understand.
     #[error("the data use protocol version {0}: use the newest kelda of the cluster")]
     NewerProtocol(u32),
+    /// No directory has a catalog.
+    #[error(
+        "none of these directories has the catalog of a cluster: give the --data-dir of the old nodes"
+    )]
+    NoCluster,
+    /// Their logs have nothing to do with each other.
+    #[error("{} and {} belong to different clusters: leave one of them out", .0.display(), .1.display())]
+    TwoClusters(PathBuf, PathBuf),
+    /// The first directory of a node is named as a further one.
+    #[error("{} is the first directory of a node: separate nodes with spaces, not with commas", .0.display())]
+    NotAFurtherDirectory(PathBuf),
+    /// The operator has agreed to other losses.
+    #[error(
+        "the directories gave other data when they were read again: copy them to a sound disk, and recover from the copies"
+    )]
+    Unsteady,
+    /// The target's disk cannot take the records.
+    #[error("{} needs about {} MiB, but its disk has {} MiB free: give --to a directory on a larger disk", path.display(), needed_bytes >> 20, free_bytes >> 20)]
+    TooSmall {
+        /// The target.
+        path: PathBuf,
+        /// An estimate.
+        needed_bytes: u64,
+        /// On its disk.
+        free_bytes: u64,
+    },
     /// The target has files.
     #[error("{} is not empty: give --to a new or empty directory", .0.display())]
     TargetNotEmpty(PathBuf),

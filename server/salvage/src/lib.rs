@@ -3,12 +3,15 @@
 //! Storage returns the entries and rows that pass their checksums. This crate gives them their meaning: `catalog` finds the
 //! topics, `records` the batches and holes of a partition, and `table` the consumer groups. `target` writes them into a new
 //! directory. Nothing here writes to the old one, and every call blocks. Start reading at [`Source`].
+//!
+//! [`recover`] does the same for the directories of several nodes, and then fences them.
 
 mod catalog;
 mod copy;
 mod error;
 mod offsets;
 mod records;
+pub mod recover;
 mod report;
 mod saved;
 mod source;

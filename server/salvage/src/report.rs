@@ -54,7 +54,7 @@ pub struct PartitionReport {
 }
 
 /// The offsets `[start_offset, end_offset)`.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct OffsetRange {
     /// The first.
     pub start_offset: u64,

@@ -19,13 +19,13 @@ const LABEL_FILE: &str = "kelda.writer";
 
 /// The data of a stopped node. No node can start on them while this is open.
 pub struct Source {
-    remains: Remains,
+    pub(crate) remains: Remains,
     /// The data directories; at least one.
     pub(crate) dirs: Vec<PathBuf>,
     pub(crate) catalog: CatalogState,
     is_catalog_whole: bool,
     pub(crate) node_name: String,
-    node_id: Option<u64>,
+    pub(crate) node_id: Option<u64>,
     /// Of the marker and the labels, which storage does not need for reading.
     problems: Vec<(PathBuf, &'static str)>,
 }

@@ -29,7 +29,11 @@ pub fn salvage(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Report, Error> {
     let target = Target::create(dir, source)?;
-    target.write_catalog(source.catalog.clone())?;
+    let mut catalog = source.catalog.clone();
+    for topic in &mut catalog.topics {
+        topic.replication_factor = 1;
+    }
+    target.write_catalog(catalog)?;
     let report = Survey {
         source,
         target: Some(&target),

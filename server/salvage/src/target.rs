@@ -33,7 +33,7 @@ pub(crate) const SNAPSHOT_INDEX: u64 = 1;
 /// The id of a cluster's founder.
 const NODE: u64 = 1;
 const TERM: u64 = 1;
-const STAGING: &str = "salvage.new";
+pub(crate) const STAGING: &str = "salvage.new";
 const UNFINISHED: &str =
     "kelda storage salvage did not finish this directory: delete it, and run the salvage again";
 const VOLUME_BYTES: u64 = 256 << 20;
@@ -41,7 +41,7 @@ const VOLUME_BYTES: u64 = 256 << 20;
 const STEP_BYTES: usize = 8 << 20;
 const FREE_BYTES_MIN: u64 = 48 << 20;
 /// What an entry takes beside its parts, about.
-const ENTRY_BYTES: usize = 256;
+pub(crate) const ENTRY_BYTES: usize = 256;
 
 /// See the module.
 pub(crate) struct Target {
@@ -56,14 +56,23 @@ impl Target {
     pub(crate) fn create(dir: &Path, source: &Source) -> Result<Self, Error> {
         claim(dir, &source.dirs)?;
         check_room(dir, 0)?;
-        let mut id = [0; 16];
-        getrandom::fill(&mut id).map_err(|it| failed(dir)(io::Error::other(it.to_string())))?;
+        let cluster_id = format!("{:032x}", u128::from_be_bytes(random(dir)?));
+        Self::found(dir, cluster_id, &source.node_name, UNFINISHED)
+    }
+
+    /// Begins in an empty directory. Until it is finished, a node refuses it with the text `unfinished`.
+    pub(crate) fn found(
+        dir: &Path,
+        cluster_id: String,
+        node_name: &str,
+        unfinished: &str,
+    ) -> Result<Self, Error> {
         let marker = Marker {
             format_version: FORMAT_VERSION,
-            cluster_id: format!("{:032x}", u128::from_be_bytes(id)),
+            cluster_id,
             node_id: NodeId(NODE),
-            node_name: source.node_name.clone(),
-            retired: Some(UNFINISHED.to_owned()),
+            node_name: node_name.to_owned(),
+            retired: Some(unfinished.to_owned()),
         };
         write_marker(dir, &marker)?;
         let config = Config {
@@ -91,23 +100,11 @@ impl Target {
     /// Writes the old catalog with all replicas on the new node, which adds its addresses at its start.
     pub(crate) fn write_catalog(&self, mut state: CatalogState) -> Result<(), Error> {
         state.cluster_id.clone_from(&self.marker.cluster_id);
-        (state.next_node_id, state.protocol) = (NODE + 1, PROTOCOL);
-        state.nodes = vec![CatalogNode {
-            id: NODE,
-            name: self.marker.node_name.clone(),
-            protocol: PROTOCOL,
-            ..CatalogNode::default()
-        }];
-        let mut rows = Vec::new();
-        for topic in &mut state.topics {
-            (topic.replication_factor, topic.unopened) = (1, false);
-            for partition in &mut topic.partitions {
-                (partition.replicas, partition.founders) = (vec![NODE], Vec::new());
-                // The new logs start at a low term, which would count as fenced.
-                partition.recovery = None;
-            }
-            rows.push((topic.name.clone().into(), Some(encode(topic))));
-        }
+        move_to_one_node(&mut state, &self.marker.node_name);
+        let topics = state.topics.iter();
+        let rows = topics
+            .map(|it| (it.name.clone().into(), Some(encode(it))))
+            .collect();
         let catalog = Catalog::restore(state)?;
         let (snapshot, applied) = (catalog.state(), catalog.state_without_topics());
         self.begin_group(CATALOG_GROUP.0, &snapshot, &applied, rows)
@@ -178,6 +175,30 @@ impl Target {
     }
 }
 
+pub(crate) fn move_to_one_node(state: &mut CatalogState, name: &str) {
+    (state.next_node_id, state.protocol) = (NODE + 1, PROTOCOL);
+    state.nodes = vec![CatalogNode {
+        id: NODE,
+        name: name.to_owned(),
+        protocol: PROTOCOL,
+        ..CatalogNode::default()
+    }];
+    for topic in &mut state.topics {
+        topic.unopened = false;
+        for partition in &mut topic.partitions {
+            (partition.replicas, partition.founders) = (vec![NODE], Vec::new());
+            // The new logs start at a low term, which would count as fenced.
+            partition.recovery = None;
+        }
+    }
+}
+
+pub(crate) fn random<const BYTES: usize>(dir: &Path) -> Result<[u8; BYTES], Error> {
+    let mut bytes = [0; BYTES];
+    getrandom::fill(&mut bytes).map_err(|it| failed(dir)(io::Error::other(it.to_string())))?;
+    Ok(bytes)
+}
+
 pub(crate) fn entry_id(index: u64) -> EntryId {
     EntryId {
         term: TERM,
@@ -218,7 +239,7 @@ fn encode(message: &impl Message) -> Bytes {
 }
 
 /// Makes the directory, unless it is there and empty.
-fn claim(dir: &Path, sources: &[PathBuf]) -> Result<(), Error> {
+pub(crate) fn claim(dir: &Path, sources: &[PathBuf]) -> Result<(), Error> {
     let absolute = path::absolute(dir).map_err(failed(dir))?;
     let existing = absolute.ancestors().find_map(|it| it.canonicalize().ok());
     let mut sources = sources.iter().filter_map(|it| it.canonicalize().ok());
@@ -233,9 +254,13 @@ fn claim(dir: &Path, sources: &[PathBuf]) -> Result<(), Error> {
     Ok(())
 }
 
-fn check_room(dir: &Path, bytes: usize) -> Result<(), Error> {
+pub(crate) fn free_bytes(dir: &Path) -> Result<u64, Error> {
     let disk = rustix::fs::statvfs(dir).map_err(|errno| failed(dir)(errno.into()))?;
-    if disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN + bytes as u64 {
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+fn check_room(dir: &Path, bytes: usize) -> Result<(), Error> {
+    if free_bytes(dir)? < FREE_BYTES_MIN + bytes as u64 {
         return Err(Error::NoRoom(dir.to_owned()));
     }
     Ok(())
@@ -254,7 +279,7 @@ fn move_up(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn failed(dir: &Path) -> impl Fn(io::Error) -> Error {
+pub(crate) fn failed(dir: &Path) -> impl Fn(io::Error) -> Error {
     |source| Error::Target {
         path: dir.to_owned(),
         source,

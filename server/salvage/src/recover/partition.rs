@@ -1,0 +1,155 @@
+//! Reads a partition from its best log, and fills the holes of that from the other replicas.
+
+use kelda_proto::internal::v1::{CatalogPartition, PartitionState};
+
+use super::{
+    PartitionPlan, Risk,
+    replicas::{Replica, Replicas},
+};
+use crate::{
+    Batch, Cause, Error, OffsetRange, Piece, Records,
+    copy::PartitionCopy,
+    saved::Saved,
+    target::{ENTRY_BYTES, Target},
+};
+
+struct Output<'a> {
+    plan: PartitionPlan,
+    committed_end: u64,
+    copy: Option<PartitionCopy<'a>>,
+    progress: &'a mut dyn FnMut(u64),
+}
+
+/// Another replica. It is read only as far as the holes need.
+struct Spare<'a> {
+    records: Records<'a>,
+    /// Its later records may be those of a leader that was deposed.
+    trusted_end: u64,
+    next: Option<Batch>,
+}
+
+/// Writes the partition, if there is a target. The result lacks its name.
+pub(super) fn recover(
+    replicas: Replicas<'_>,
+    placed: &CatalogPartition,
+    target: Option<&Target>,
+    progress: &mut dyn FnMut(u64),
+) -> Result<PartitionPlan, Error> {
+    let mut plan = PartitionPlan {
+        origin: replicas.origin(0, &placed.replicas),
+        ..PartitionPlan::default()
+    };
+    let committed_end = replicas.ranked.iter().map(applied_end).fold(0, u64::max);
+    let mut ranked = replicas.ranked.into_iter();
+    let Some(best) = ranked.next() else {
+        return Ok(plan);
+    };
+    let mut spares = ranked
+        .map(|it| Spare::new(it, &best))
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut records = Records::new(best.log)?;
+    let start = records.log_start();
+    (plan.log_start_offset, plan.end_offset) = (start, start);
+    let copy = target.map(|it| PartitionCopy::new(it, placed.group, start));
+    let mut output = Output {
+        plan,
+        committed_end,
+        copy,
+        progress,
+    };
+    while let Some(piece) = records.read()? {
+        match piece {
+            Piece::Batch(batch) => output.add(batch)?,
+            Piece::Hole(hole) => output.fill(hole, &mut spares)?,
+        }
+    }
+    output.copy.map_or(Ok(()), PartitionCopy::finish)?;
+    Ok(output.plan)
+}
+
+fn applied_end(replica: &Replica<'_>) -> u64 {
+    Saved::<PartitionState>::applied(&replica.log)
+        .map_or(0, |it| it.machine.next_offset.cast_unsigned())
+}
+
+impl Output<'_> {
+    fn add(&mut self, batch: Batch) -> Result<(), Error> {
+        (self.progress)(batch.bytes());
+        let (plan, end) = (&mut self.plan, batch.end_offset());
+        plan.records += end - plan.end_offset;
+        plan.unconfirmed_records += end.saturating_sub(plan.end_offset.max(self.committed_end));
+        // Storage fills its pages to seven eighths.
+        plan.needed_bytes += batch.bytes() * 8 / 7 + ENTRY_BYTES as u64;
+        (plan.end_offset, plan.last_append_time_ms) = (end, Some(batch.append_time_ms));
+        self.write(Piece::Batch(batch))
+    }
+
+    fn fill(&mut self, hole: OffsetRange, spares: &mut [Spare<'_>]) -> Result<(), Error> {
+        loop {
+            for spare in &mut *spares {
+                spare.skip_to(self.plan.end_offset)?;
+            }
+            let found = spares.iter_mut().map(|it| &mut it.next);
+            let first = found.min_by_key(|next| next.as_ref().map_or(u64::MAX, Batch::end_offset));
+            let Some(batch) =
+                first.and_then(|next| next.take_if(|it| it.end_offset() <= hole.end_offset))
+            else {
+                break;
+            };
+            self.lose(batch.base_offset, hole.cause)?;
+            self.add(batch)?;
+        }
+        if hole.cause == Cause::UnknownEnd {
+            // It needs no gap, since the topic gets a new id.
+            self.plan.origin.risk = Risk::Damaged;
+            return Ok(());
+        }
+        self.lose(hole.end_offset, hole.cause)
+    }
+
+    fn lose(&mut self, end: u64, cause: Cause) -> Result<(), Error> {
+        if end <= self.plan.end_offset {
+            return Ok(());
+        }
+        if cause.is_loss() {
+            self.plan.origin.risk = Risk::Damaged;
+        }
+        let range = cause.of(self.plan.end_offset..end);
+        self.plan.end_offset = end;
+        self.plan.ranges.push(range);
+        self.write(Piece::Hole(range))
+    }
+
+    fn write(&mut self, piece: Piece) -> Result<(), Error> {
+        self.copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))
+    }
+}
+
+impl<'a> Spare<'a> {
+    fn new(replica: Replica<'a>, best: &Replica<'a>) -> Result<Self, Error> {
+        Ok(Self {
+            trusted_end: if best.continues(&replica)? {
+                u64::MAX
+            } else {
+                applied_end(&replica)
+            },
+            records: Records::new(replica.log)?,
+            next: None,
+        })
+    }
+
+    /// Makes `next` its first batch that ends after this offset.
+    fn skip_to(&mut self, offset: u64) -> Result<(), Error> {
+        self.next.take_if(|it| it.end_offset() <= offset);
+        while self.next.is_none()
+            && let Some(piece) = self.records.read()?
+        {
+            if let Piece::Batch(batch) = piece
+                && (offset + 1..=self.trusted_end).contains(&batch.end_offset())
+            {
+                self.next = Some(batch);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! What a recovery keeps, and what it may lose. The field names are those of its JSON.
+
+use serde::Serialize;
+
+use crate::{FileReport, OffsetRange, Source};
+
+/// For the metadata, the write-ahead log, and the room that writing leaves free.
+const BASE_BYTES: u64 = 96 << 20;
+
+/// The new cluster.
+#[derive(Debug, Default, Serialize)]
+pub struct Plan {
+    /// Whether anything is known to be lost. More may be: see each [`Risk`].
+    pub lost: bool,
+    /// The name of its node.
+    pub node_name: String,
+    /// The disk space that it needs, about.
+    pub needed_bytes: u64,
+    /// The old directories.
+    pub directories: Vec<DirectoryPlan>,
+    /// Where its topics, their settings and the quotas come from.
+    pub catalog: Origin,
+    /// Topics that only other catalogs have. As a rule, they were deleted.
+    pub omitted_topics: Vec<String>,
+    /// Topics that are made up for logs which the catalog does not know.
+    pub unnamed_topics: Vec<String>,
+    /// Every partition of records.
+    pub partitions: Vec<PartitionPlan>,
+    /// Every partition of `__groups`.
+    pub consumer_groups: Vec<GroupsPlan>,
+}
+
+/// An old directory.
+#[derive(Debug, Serialize)]
+pub struct DirectoryPlan {
+    /// As it was given.
+    pub path: String,
+    /// Its node.
+    pub node_name: String,
+    /// Its damaged files.
+    pub damaged_files: Vec<FileReport>,
+}
+
+/// Where the state of a Raft group comes from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Origin {
+    /// The directory with the best log, if any has one.
+    pub directory: Option<String>,
+    /// Number of replicas that it had.
+    pub replicas: usize,
+    /// Those of them that are in the directories.
+    pub replicas_found: usize,
+    /// What may be lost.
+    pub risk: Risk,
+}
+
+/// Which acknowledged writes a Raft group may lack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Risk {
+    /// Only those after the directories were copied: most replicas are here.
+    Majority,
+    /// Also those that only the missing replicas had.
+    Minority,
+    /// Also those in a damaged part of its log.
+    Damaged,
+    /// Those of another directory, whose node has committed other entries at the same indexes.
+    Diverged,
+    /// All.
+    #[default]
+    NoReplica,
+}
+
+/// A partition of records.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub struct PartitionPlan {
+    /// Its topic.
+    pub topic: String,
+    /// Its number.
+    pub partition: u32,
+    /// Its log.
+    #[serde(flatten)]
+    pub origin: Origin,
+    /// Its oldest offset.
+    pub log_start_offset: u64,
+    /// The offset that its next record gets.
+    pub end_offset: u64,
+    /// Number of readable records.
+    pub records: u64,
+    /// The last of these, which are not known to be committed: their producers may have got an error.
+    pub unconfirmed_records: u64,
+    /// When the last one was appended.
+    pub last_append_time_ms: Option<i64>,
+    /// The disk space that it needs, about.
+    pub needed_bytes: u64,
+    /// The offsets whose records no directory has, ascending.
+    pub ranges: Vec<OffsetRange>,
+}
+
+/// A partition of `__groups`.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub struct GroupsPlan {
+    /// Its number.
+    pub partition: u32,
+    /// Its log.
+    #[serde(flatten)]
+    pub origin: Origin,
+    /// The consumer groups that the new cluster has.
+    pub kept: Vec<String>,
+    /// Those of which too little is left.
+    pub lost: Vec<String>,
+    /// The positions that were beyond the end of their log.
+    pub rewinds: Vec<Rewind>,
+}
+
+/// A consumer group has seen records that no directory has, and moves back to the end of the log.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct Rewind {
+    /// The consumer group.
+    pub group: String,
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// Its old position.
+    pub from_offset: i64,
+    /// Its new one.
+    pub to_offset: i64,
+}
+
+impl Plan {
+    pub(super) fn sum_up(&mut self) {
+        let (logs, tables) = (&self.partitions, &self.consumer_groups);
+        self.needed_bytes = BASE_BYTES + logs.iter().map(|it| it.needed_bytes).sum::<u64>();
+        let origins = logs.iter().map(|it| &it.origin);
+        let mut origins = origins
+            .chain(tables.iter().map(|it| &it.origin))
+            .chain([&self.catalog]);
+        self.lost = origins.any(|it| !matches!(it.risk, Risk::Majority | Risk::Minority))
+            || tables
+                .iter()
+                .any(|it| !it.lost.is_empty() || !it.rewinds.is_empty())
+            || !self.unnamed_topics.is_empty();
+    }
+}
+
+impl DirectoryPlan {
+    pub(super) fn of(source: &Source) -> Self {
+        Self {
+            path: source.dirs[0].display().to_string(),
+            node_name: source.node_name.clone(),
+            damaged_files: source.damaged_files(),
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Orders the logs that the directories have of one Raft group.
+//!
+//! The best log is the one that would win an election: its last entry has the highest term, and then the highest index. It has
+//! all that any of the others knows to be committed, unless old copies have elected a leader among themselves (ADR 0018). Then
+//! the histories have diverged, and the one with more commands wins.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use kelda_machine::recovery::TERMS;
+use kelda_proto::internal::v1::AppliedState;
+use kelda_storage::{EntryHead, EntryId, EntryKind, salvage::Log};
+use kelda_types::{LogIndex, NodeId, RaftGroupId};
+use prost::Message as _;
+
+use super::{Origin, Risk};
+use crate::{Error, Source};
+
+/// The logs of one history, the best first.
+pub(super) struct Replicas<'a> {
+    pub(super) ranked: Vec<Replica<'a>>,
+    /// Whether a log was left out whose committed entries contradict these.
+    has_diverged: bool,
+}
+
+pub(super) struct Replica<'a> {
+    pub(super) source: &'a Source,
+    pub(super) log: Log<'a>,
+    applied: AppliedState,
+}
+
+impl<'a> Replicas<'a> {
+    pub(super) fn find(
+        sources: impl IntoIterator<Item = &'a Source>,
+        group: RaftGroupId,
+    ) -> Result<Self, Error> {
+        let mut all = Vec::new();
+        for source in sources {
+            let log = source.remains.log(group)?;
+            if log.state.last.is_some() || !log.has_metadata {
+                let applied = log.state.applied.clone().unwrap_or_default();
+                let applied = AppliedState::decode(applied).unwrap_or_default();
+                all.push(Replica {
+                    source,
+                    log,
+                    applied,
+                });
+            }
+        }
+        all.sort_by_key(|it| Reverse((it.log.state.last, it.log.end().is_some())));
+        // A partition that was forced to go on has given its other replicas up.
+        let forced = all.first().map(Replica::times_forced);
+        all.retain(|it| Some(it.times_forced()) == forced);
+        for at in 1..all.len() {
+            let (best, other) = (&all[0], &all[at]);
+            if best.lacks_commits_of(other)?
+                && other.commands_beyond(best)? > best.commands_beyond(other)?
+            {
+                all[..=at].rotate_right(1);
+            }
+        }
+        let mut replicas = Self {
+            ranked: Vec::new(),
+            has_diverged: false,
+        };
+        for other in all {
+            match replicas.ranked.first() {
+                Some(best) if best.lacks_commits_of(&other)? => {
+                    replicas.has_diverged |= other.commands_beyond(best)? > 0;
+                }
+                _ => replicas.ranked.push(other),
+            }
+        }
+        Ok(replicas)
+    }
+
+    /// Describes the choice of one of them. `assigned` are the nodes that the catalog names, if it names any.
+    pub(super) fn origin(&self, chosen: usize, assigned: &[u64]) -> Origin {
+        let Some(replica) = self.ranked.get(chosen) else {
+            return Origin {
+                replicas: assigned.len(),
+                ..Origin::default()
+            };
+        };
+        let sound = self.ranked.iter().filter(|it| it.log.end().is_some());
+        let found: BTreeSet<u64> = sound.filter_map(|it| it.source.node_id).collect();
+        let count = |nodes: &[u64]| nodes.iter().filter(|it| found.contains(it)).count();
+        // While a replica moves, the voters differ from the catalog, and either may have committed.
+        let voters = replica.applied.membership.iter().flat_map(|it| &it.configs);
+        let sets = [assigned].into_iter().chain(voters.map(|it| &it.nodes[..]));
+        let sets: Vec<_> = sets.filter(|it| !it.is_empty()).collect();
+        let nodes = sets.first().copied().unwrap_or_default();
+        let risk = if self.has_diverged {
+            Risk::Diverged
+        } else if replica.log.state.last != self.ranked[0].log.state.last {
+            Risk::Damaged
+        } else if !sets.is_empty() && sets.iter().all(|it| 2 * count(it) > it.len()) {
+            Risk::Majority
+        } else {
+            Risk::Minority
+        };
+        Origin {
+            directory: Some(replica.source.dirs[0].display().to_string()),
+            replicas: nodes.len(),
+            replicas_found: count(nodes),
+            risk,
+        }
+    }
+}
+
+impl Replica<'_> {
+    /// Whether the other log certainly is a prefix of this one.
+    pub(super) fn continues(&self, other: &Self) -> Result<bool, Error> {
+        let last = other.log.state.last.filter(|_| other.log.has_metadata);
+        last.map_or(Ok(false), |last| Ok(self.has(last)? == Some(true)))
+    }
+
+    fn times_forced(&self) -> u64 {
+        self.log.state.last.map_or(0, |it| it.term / TERMS)
+    }
+
+    fn lacks_commits_of(&self, other: &Self) -> Result<bool, Error> {
+        let applied = other.applied.applied.map(|it| EntryId {
+            term: it.term,
+            leader: NodeId(it.node),
+            index: LogIndex(it.index),
+        });
+        applied.map_or(Ok(false), |id| Ok(self.has(id)? == Some(false)))
+    }
+
+    /// Counts the commands at the end of this log that the other lacks.
+    fn commands_beyond(&self, other: &Self) -> Result<u64, Error> {
+        let applied = self.applied.applied.map_or(0, |it| it.index);
+        let last = self.log.state.last.map_or(applied, |it| it.index.0);
+        let mut commands = 0;
+        for index in (0..=last).rev() {
+            match self.head(LogIndex(index))? {
+                Some(head) if other.has(head.id)? == Some(false) => {
+                    commands += u64::from(head.kind == EntryKind::Command)
+                }
+                _ => break,
+            }
+        }
+        Ok(commands)
+    }
+
+    /// Whether this log has an entry; `None` if that part is purged or damaged.
+    fn has(&self, id: EntryId) -> Result<Option<bool>, Error> {
+        Ok(match self.log.state.last {
+            Some(last) if id.index > last.index => Some(false),
+            Some(last) if (id.term, id.leader) == (last.term, last.leader) => Some(true),
+            _ => self.head(id.index)?.map(|it| it.id == id),
+        })
+    }
+
+    fn head(&self, index: LogIndex) -> Result<Option<EntryHead>, Error> {
+        if self.log.state.purged.is_some_and(|it| index <= it.index) {
+            return Ok(None);
+        }
+        let head = self.log.entry_from(index)?.map(|it| it.head);
+        Ok(head.filter(|it| it.id.index == index))
+    }
+}
