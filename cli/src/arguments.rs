@@ -167,9 +167,13 @@ fn option_without_use(matches: &ArgMatches) -> Option<String> {
 
 /// What is wrong if `KELDA_SERVER` is blank, as from an unset variable: the command would go to the default broker instead.
 fn blank_server(typed: &ArgMatches) -> Option<String> {
+    let (command, inner) = typed.subcommand()?;
     let needs_no_broker = matches!(
-        typed.subcommand_name()?,
-        "serve" | "dev" | "doctor" | "storage" | "completions" | "man-pages"
+        (command, inner.subcommand_name()),
+        (
+            "serve" | "dev" | "doctor" | "storage" | "completions" | "man-pages",
+            _
+        ) | ("cluster", Some("recover"))
     );
     let is_ignored = std::env::var_os("KELDA_SERVER").is_some()
         && typed.value_source("server") == Some(ValueSource::DefaultValue);

@@ -16,7 +16,7 @@ pub(crate) enum Exit {
     NotFound = 4,
     /// `produce` or `bench`: not every record was acknowledged.
     Unacknowledged = 5,
-    /// `storage` or `backup`: the command has done its work, and has found damage or losses.
+    /// `storage`, `backup` or `cluster recover`: the command has done its work, and has found damage or losses.
     Damaged = 6,
     /// The command was interrupted.
     Interrupted = 130,
@@ -31,7 +31,7 @@ Exit codes:
     3  no broker can be reached, or none answers
     4  the topic, partition, consumer group, node or backup does not exist
     5  not every record was acknowledged
-    6  kelda storage or kelda backup has found damaged or lost data
+    6  kelda storage, backup or cluster recover has found damaged or lost data
    74  a node could not write to its disk, and ended
   130  interrupted by Ctrl-C";
 

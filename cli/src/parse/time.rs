@@ -59,7 +59,7 @@ pub(super) fn read(text: &str) -> Result<Time, String> {
 }
 
 /// Writes a time as RFC 3339, in UTC.
-pub(super) fn written(ms: i64) -> String {
+pub(crate) fn written(ms: i64) -> String {
     let timestamp = Timestamp {
         seconds: ms.div_euclid(1000),
         nanos: ms.rem_euclid(1000) as i32 * 1_000_000,

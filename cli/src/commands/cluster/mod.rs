@@ -6,6 +6,7 @@ mod moves;
 mod nodes;
 mod plan;
 mod rebalance;
+mod recover;
 mod recover_partitions;
 mod remove;
 mod status;
@@ -36,28 +37,27 @@ pub(crate) enum Cluster {
     Drain(drain::Drain),
     Remove(remove::Remove),
     Transfer(transfer::Transfer),
+    Recover(recover::Recover),
     RecoverPartitions(recover_partitions::RecoverPartitions),
 }
 
 impl Cluster {
     /// Runs the command.
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
-        // It connects by itself: it may wait for a broker.
-        if let Self::Health(command) = self {
-            return command.run(options).await;
-        }
-        let client = options.connect().await?;
+        // `health` may wait for a broker, and `recover` needs none.
+        let client = Box::pin(options.connect());
         match self {
-            Self::Status(command) => command.run(&client).await,
-            Self::Nodes(command) => command.run(&client).await,
+            Self::Status(command) => command.run(&client.await?).await,
+            Self::Nodes(command) => command.run(&client.await?).await,
             Self::Health(command) => command.run(options).await,
-            Self::Watch(command) => command.run(&client).await,
-            Self::Plan(command) => command.run(&client).await,
-            Self::Rebalance(command) => command.run(&client).await,
-            Self::Drain(command) => command.run(&client, options).await,
-            Self::Remove(command) => command.run(&client, options).await,
-            Self::RecoverPartitions(command) => command.run(&client, options).await,
-            Self::Transfer(command) => command.run(&client).await,
+            Self::Watch(command) => command.run(&client.await?).await,
+            Self::Plan(command) => command.run(&client.await?).await,
+            Self::Rebalance(command) => command.run(&client.await?).await,
+            Self::Drain(command) => command.run(&client.await?, options).await,
+            Self::Remove(command) => command.run(&client.await?, options).await,
+            Self::Recover(command) => command.run(),
+            Self::RecoverPartitions(command) => command.run(&client.await?, options).await,
+            Self::Transfer(command) => command.run(&client.await?).await,
         }
     }
 }

@@ -14,6 +14,8 @@ use kelda_server::{
     config::{self, CLUSTER_PORT},
     storage::Writers,
 };
+pub(super) use progress::Progress;
+pub(super) use view::{located, range};
 
 use crate::{commands::broker, failure::Failure};
 

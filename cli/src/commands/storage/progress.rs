@@ -14,10 +14,10 @@ use crate::{output::write_stderr, parse::size};
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Counts the bytes of batches. Its thread ends after it is dropped.
-pub(super) struct Progress(Arc<AtomicU64>);
+pub(crate) struct Progress(Arc<AtomicU64>);
 
 impl Progress {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let bytes = Arc::new(AtomicU64::new(0));
         let (watched, began) = (Arc::downgrade(&bytes), Instant::now());
         thread::spawn(move || {
@@ -34,7 +34,7 @@ impl Progress {
         Self(bytes)
     }
 
-    pub(super) fn add(&self, bytes: u64) {
+    pub(crate) fn add(&self, bytes: u64) {
         self.0.fetch_add(bytes, Ordering::Relaxed);
     }
 }

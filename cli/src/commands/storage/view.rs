@@ -45,11 +45,11 @@ pub(super) fn text(report: &Report) -> String {
     lines.join("\n")
 }
 
-pub(super) fn located(topic: &str, partition: u32, problem: &str) -> String {
+pub(crate) fn located(topic: &str, partition: u32, problem: &str) -> String {
     format!("topic {topic}, partition {partition}: {problem}")
 }
 
-pub(super) fn range(range: &OffsetRange) -> String {
+pub(crate) fn range(range: &OffsetRange) -> String {
     let state = match range.cause {
         Cause::Lost => "are lost",
         Cause::UnknownEnd => "may have been used: the end of the log is not known",
