@@ -37,7 +37,7 @@ pub use methods::{Method, Methods};
 pub use peer_caps::{Cap, Caps, PeerRates};
 pub use peer_identity::{
     AGE_HEADER, BEGAN_HEADER, CLUSTER_HEADER, Caller, FIRST_RELEASE, FROM_HEADER, JOIN, Known,
-    PROOF_HEADER, PeerIdentity, REMOVED, START_HEADER, TO_HEADER, said,
+    PROOF_HEADER, PeerIdentity, REMOVED, START_HEADER, SUPERSEDED, TO_HEADER, said,
 };
 pub use pool::{Client, Full, Held, Kind, Pool, TURNS_MAX, Taken, Turn};
 pub use protocol::Protocol;

@@ -19,7 +19,10 @@ use tower::Service;
 use tower_layer::Layer;
 
 use super::{Keys, reply::Reply};
-use crate::types::{NodeId, lock::Locked as _};
+use crate::{
+    machine::succession::succeeds,
+    types::{NodeId, lock::Locked as _},
+};
 
 /// Id of the caller's cluster.
 pub const CLUSTER_HEADER: &str = "kelda-cluster";
@@ -39,6 +42,8 @@ pub const BEGAN_HEADER: &str = "kelda-began";
 pub const AGE_HEADER: &str = "kelda-age";
 /// How a node hears that its cluster has removed it: the refusal ends so.
 pub const REMOVED: &str = "does not belong to this cluster, or was removed";
+/// The refusal for a node of the cluster that this one was recovered from.
+pub const SUPERSEDED: &str = "caller belongs to the cluster that this one has replaced";
 /// Why a node of release 302415a is refused: the refusal ends so.
 pub const FIRST_RELEASE: &str = "runs the first release, which cannot share a cluster with this one: stop it, and start it with this version of kelda";
 /// The one call of a node that does not belong to a cluster yet.
@@ -134,6 +139,9 @@ impl Shared {
         let cluster = text(CLUSTER_HEADER).unwrap_or_default();
         let id = |name| text(name).and_then(|id| id.parse().ok()).map(NodeId);
         if cluster != cluster_id {
+            if succeeds(cluster_id, cluster) {
+                return Err(SUPERSEDED.to_owned());
+            }
             let call = id(FROM_HEADER).zip(id(TO_HEADER));
             let said = call.map(|(from, to)| said(cluster, from, to));
             let proven = |said: String| keys.check(&said, text(PROOF_HEADER)).is_ok();

@@ -98,7 +98,7 @@ impl Node {
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
         let roll = Roll::new(gossip::start_number()?);
         let storage = open_storage(&config, &metrics, &roll).await?;
-        standing::begin(&config, &storage).await;
+        standing::begin(&config, &storage, &roll).await;
         let this = describe(&config, &reach);
         let others = watch::Sender::default();
         let gossip = Gossip::start(

@@ -1,7 +1,7 @@
 //! Whether the others take this node for the one that it says it is. A node cannot tell that its data directory was put
 //! back to an older state, or that another process runs on a copy of it: see `docs/adr/0018-peers-remember-how-far-a-node-was.md`.
 
-use std::{future::pending, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, future::pending, iter, path::PathBuf, time::Duration};
 
 use kelda_proto::internal::v1::{IntroduceRequest, introduce_response::Doubt};
 use tokio::{
@@ -12,13 +12,16 @@ use tokio::{
 
 use crate::{
     config::Config,
-    peers::{self, Peers},
+    middleware::SUPERSEDED,
+    peers::{self, Peers, Roll},
     storage::{self, Storage},
     types::NodeId,
 };
 
 /// How long another node may take to answer; one that is not there has nothing to say.
 const ANSWER: Duration = Duration::from_millis(500);
+/// Nodes that are asked one after the other at the start. Each silent one delays it.
+const ASKED_IN_TURN: usize = 3;
 /// How long this node waits for its rival to fall silent. One that was killed is forgotten within a second.
 const RIVAL: Duration = Duration::from_secs(5);
 /// Pause before a node is asked again.
@@ -34,7 +37,7 @@ const YOUNG: Duration = Duration::from_secs(300);
 pub enum Disowned {
     /// Its storage is older than it was.
     #[error(
-        "data directory {path} is an old copy: node {witness} has seen promises of this node that are not in it. Records of topics with one replica are only here: save them with `kelda storage dump` or `kelda storage salvage` (see docs/recovery.md). Then start with a new --data-dir and --seeds to join as a new node, and remove the old one with `kelda cluster remove {node} --force`"
+        "data directory {path} is an old copy: node {witness} has seen promises of this node that are not in it. Keep the directory. If most nodes are lost or run on copies, stop all and run `kelda cluster recover` on their directories. Otherwise only records of topics with one replica are at stake: save them with `kelda storage dump` or `kelda storage salvage` (see docs/recovery.md). Then start with a new --data-dir and --seeds to join as a new node, and remove the old one with `kelda cluster remove {node} --force`"
     )]
     WentBack {
         /// This node.
@@ -56,6 +59,14 @@ pub enum Disowned {
         /// Who says so.
         witness: NodeId,
     },
+    /// A recovered cluster has taken the address of one of its peers.
+    #[error(
+        "`kelda cluster recover` has replaced the cluster of data directory {path}: keep the directory, since `kelda storage dump` may find records that the new cluster lacks, and start with a new --data-dir and --seeds to join that"
+    )]
+    Superseded {
+        /// The directory.
+        path: String,
+    },
     /// It has founded a second cluster in the place of its first.
     #[error(
         "cluster {elder} has a node at this address, and this one has just founded another cluster: its data directory {path} was empty, and it has no --seeds. To keep the new cluster and its records, remove the key `retired` from its kelda.marker, and start it on other ports; `kelda storage dump` prints the records. To join the old cluster, start with a new --data-dir and the --seeds that the other nodes have"
@@ -70,7 +81,9 @@ pub enum Disowned {
 
 /// Writes down that this node has started, before it says anything to others: a start without a trace could not be told
 /// from an older state of the directory. Not where there is no room: who needs it can say so without.
-pub(super) async fn begin(config: &Config, storage: &Storage) {
+pub(super) async fn begin(config: &Config, storage: &Storage, roll: &Roll) {
+    // Until `Standing::first` has asked a witness.
+    roll.hold_lanes(true);
     if config.cluster_port != 0 && storage.free_space().is_ok_and(|status| status.writable()) {
         // A failure ends the process.
         let _ = storage.flush().await;
@@ -117,7 +130,7 @@ impl Standing {
 
     /// Finds out whether this node may serve.
     pub(super) async fn first(&mut self) -> Result<(), Disowned> {
-        let mut checked = self.check().await;
+        let mut checked = self.introduce().await;
         if checked.is_ok() && self.founded.is_some() {
             checked = timeout(ELDERS, self.elder()).await.map_or(Ok(()), Err);
         }
@@ -149,36 +162,38 @@ impl Standing {
         path.map(|path| path.display().to_string()).collect()
     }
 
-    /// Asks all nodes that this one knows. Those that do not answer are met later.
-    async fn check(&self) -> Result<(), Disowned> {
-        let me = self.peers.node();
+    fn witnesses(&self) -> BTreeSet<NodeId> {
         let book = self.peers.book().borrow().clone();
-        let others = book.peer_addresses().map(|(node, _)| node);
+        let nodes = book.peer_addresses().map(|(node, _)| node);
+        nodes.filter(|node| *node != self.peers.node()).collect()
+    }
+
+    /// Asks one node before any other hears of this process. Twins ask the same one, which accepts only the first. If each were
+    /// met by another node, each would be an old copy to somebody.
+    async fn introduce(&self) -> Result<(), Disowned> {
+        let mut witnesses = self.witnesses();
+        for witness in iter::from_fn(|| witnesses.pop_first()).take(ASKED_IN_TURN) {
+            if let Some(verdict) = ask(self.peers.clone(), witness, self.path()).await {
+                verdict?;
+                break;
+            }
+            tracing::debug!(node = %witness, "a witness has no verdict");
+        }
+        self.peers.roll().hold_lanes(false);
+        self.check(witnesses).await
+    }
+
+    /// Asks these nodes at once. Those that do not answer are met later.
+    async fn check(&self, witnesses: BTreeSet<NodeId>) -> Result<(), Disowned> {
         let mut asked = JoinSet::new();
-        for node in others.filter(|node| *node != me) {
-            let peers = self.peers.clone();
-            asked.spawn(async move { (node, ask(&peers, node).await) });
+        for witness in witnesses {
+            asked.spawn(ask(self.peers.clone(), witness, self.path()));
         }
         while let Some(answer) = asked.join_next().await {
             // One that panicked has no answer.
-            let Ok((witness, doubt)) = answer else {
-                continue;
-            };
-            let path = self.path();
-            let disowned = match doubt {
-                Doubt::Unspecified => continue,
-                Doubt::Rival => Disowned::Rival {
-                    node: me,
-                    path,
-                    witness,
-                },
-                Doubt::WentBack => Disowned::WentBack {
-                    node: me,
-                    path,
-                    witness,
-                },
-            };
-            return Err(disowned);
+            if let Ok(Some(verdict)) = answer {
+                verdict?;
+            }
         }
         Ok(())
     }
@@ -219,7 +234,7 @@ impl Standing {
             self.news.borrow_and_update();
             // Whoever was met is written down, also where nothing else is written. A failure ends the process.
             let _ = self.storage.flush().await;
-            if let Err(found) = self.check().await {
+            if let Err(found) = self.check(self.witnesses()).await {
                 return found;
             }
             sleep(ASK_AGAIN).await;
@@ -227,21 +242,33 @@ impl Standing {
     }
 }
 
-async fn ask(peers: &Peers, node: NodeId) -> Doubt {
-    let began = Instant::now();
-    loop {
-        let Ok(channel) = peers.channel(node) else {
-            return Doubt::Unspecified;
-        };
-        let mut client = peers::client(channel);
+/// The verdict of another node on this one, whose directory is `path`; `None` if it gives none.
+async fn ask(peers: Peers, witness: NodeId, path: String) -> Option<Result<(), Disowned>> {
+    let (node, began) = (peers.node(), Instant::now());
+    let disowned = loop {
+        let mut client = peers::client(peers.channel(witness).ok()?);
         let answer = timeout(ANSWER, client.introduce(IntroduceRequest {})).await;
-        let Ok(Ok(answer)) = answer else {
-            return Doubt::Unspecified;
-        };
-        let doubt = answer.into_inner().doubt();
-        if doubt != Doubt::Rival || began.elapsed() >= RIVAL {
-            return doubt;
+        match answer.ok()?.map(|it| it.into_inner().doubt()) {
+            Ok(Doubt::Unspecified) => return Some(Ok(())),
+            Ok(Doubt::Rival) if began.elapsed() < RIVAL => {}
+            Ok(Doubt::Rival) => {
+                break Disowned::Rival {
+                    node,
+                    path,
+                    witness,
+                };
+            }
+            Ok(Doubt::WentBack) => {
+                break Disowned::WentBack {
+                    node,
+                    path,
+                    witness,
+                };
+            }
+            Err(status) if status.message() == SUPERSEDED => break Disowned::Superseded { path },
+            Err(_) => return None,
         }
         sleep(ASK_AGAIN).await;
-    }
+    };
+    Some(Err(disowned))
 }

@@ -142,6 +142,7 @@ impl Stream {
     async fn connect(
         &mut self,
     ) -> Result<(mpsc::Sender<RaftRequest>, Streaming<RaftResponse>), PeerError> {
+        self.asides.roll.released().await;
         let to = self.to;
         let unreachable = |detail: String| PeerError::Unreachable { node: to, detail };
         let address = self.book.borrow().peer_address(self.to).map(str::to_owned);

@@ -79,6 +79,8 @@ struct Shared {
     notes: Notes,
     /// Counts what may mean that this node is not, or no more, the one that others know.
     news: watch::Sender<u64>,
+    /// Whether Raft messages wait, since this process may turn out to be a twin.
+    is_held: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -143,6 +145,7 @@ impl Roll {
                 written: Mutex::default(),
             },
             news: watch::Sender::default(),
+            is_held: watch::Sender::default(),
         }))
     }
 
@@ -178,6 +181,22 @@ impl Roll {
             began: self.0.began.load(Ordering::Relaxed),
             age: self.age(),
         }
+    }
+
+    /// Makes the lanes from and to this node wait, or lets them go on.
+    pub fn hold_lanes(&self, is_held: bool) {
+        self.0.is_held.send_replace(is_held);
+    }
+
+    /// Waits until a lane may open, which puts this process on another node's roll.
+    pub async fn released(&self) {
+        // The sender lives as long as `self`.
+        let _ = self
+            .0
+            .is_held
+            .subscribe()
+            .wait_for(|is_held| !is_held)
+            .await;
     }
 
     /// Meets a process that says that it is `node`.

@@ -350,6 +350,7 @@ impl PeerService for PeerApi {
         request: Request<Streaming<RaftRequest>>,
     ) -> Result<Response<Self::RaftStream>, Status> {
         let from = caller(&request)?;
+        self.groups.peers().roll().released().await;
         let met = self.meet(&request).map_err(|doubt| doubted(&doubt))?;
         let (answers, stream) = mpsc::channel(LANE_ANSWERS);
         let lane = carry_out(
