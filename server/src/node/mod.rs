@@ -9,6 +9,7 @@ mod identity;
 mod reach;
 mod standing;
 mod stopping;
+mod waiting;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -19,6 +20,7 @@ use kelda_proto::internal::v1::catalog_command::RegisterNode;
 use reach::Reach;
 use standing::Standing;
 use tokio::{sync::watch, task::JoinSet};
+use waiting::Waiting;
 
 use crate::{
     broker::{self, Broker},
@@ -70,34 +72,42 @@ impl Node {
     async fn assemble(config: Config, heap: Heap) -> Result<Self, StartError> {
         config.validate()?;
         // The port first: a second broker by mistake must not touch any data.
-        let listener = rpc::Listener::bind(SocketAddr::new(config.address, config.port), "--port")?;
-        let probes = listener.answer_probes()?;
-        // Nothing is lost with the probes: other connections stay with the listener.
+        let bind = |port, flag| rpc::Listener::bind(SocketAddr::new(config.address, port), flag);
+        let listener = bind(config.port, "--port")?;
+        let peer_listener = config
+            .raft_port()
+            .map(|it| bind(it, "--cluster-port"))
+            .transpose()?;
+        let legacy_listener = config.legacy_port.map(|it| bind(it, "--legacy-port"));
+        let (listeners, waiting) = ((listener, legacy_listener.transpose()?), Waiting::default());
+        let stand_in =
+            rpc::Server::while_starting(&listeners, config.browsers(), waiting.reason())?;
+        let starting = Self::start_on(listeners, peer_listener, config, heap, waiting);
+        // The stand-in has carried out no call, and a node that waits has acknowledged nothing.
         tokio::select! {
             biased;
-            started = Box::pin(Self::start_on(listener, config, heap)) => started,
-            never = probes => match never {},
+            started = Box::pin(starting) => started,
+            error = stand_in => Err(error.into()),
         }
     }
 
     async fn start_on(
-        listener: rpc::Listener,
+        listeners: (rpc::Listener, Option<rpc::Listener>),
+        peer_listener: Option<rpc::Listener>,
         config: Config,
         heap: Heap,
+        waiting: Waiting,
     ) -> Result<Self, StartError> {
         let start_time_ms = clock::now_ms();
-        let address = |port| SocketAddr::new(config.address, port);
-        let bind = |port: Option<u16>, flag| port.map(|it| rpc::Listener::bind(address(it), flag));
-        let peer_listener = bind(config.raft_port(), "--cluster-port").transpose()?;
-        let legacy_listener = bind(config.legacy_port, "--legacy-port").transpose()?;
-        let reach = Reach::find(&config, listener.address().port()).await?;
+        let reach = Reach::find(&config, listeners.0.address().port()).await?;
         let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
         heap.register(metrics.instruments());
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
         let roll = Roll::new(gossip::start_number()?);
-        let storage = open_storage(&config, &metrics, &roll).await?;
+        let opening = open_storage(&config, &metrics, &roll);
+        let storage = waiting.during(waiting::STORAGE, opening).await?;
         standing::begin(&config, &storage, &roll).await;
         let this = describe(&config, &reach);
         let others = watch::Sender::default();
@@ -114,7 +124,8 @@ impl Node {
             Ok(gossip) => {
                 let start = Start {
                     config,
-                    listeners: (listener, legacy_listener),
+                    listeners,
+                    waiting,
                     peer_listener,
                     marker,
                     this,
@@ -191,6 +202,7 @@ struct Start {
     /// For today's clients, and for those of the first release.
     listeners: (rpc::Listener, Option<rpc::Listener>),
     peer_listener: Option<rpc::Listener>,
+    waiting: Waiting,
     marker: Option<Marker>,
     this: RegisterNode,
     gossip: Gossip,
@@ -252,7 +264,8 @@ impl Start {
         let marker = self.marker.clone();
         let is_founder = identity::founds_alone(&self.config, marker.as_ref());
         let others = is_founder.then(|| self.others.subscribe());
-        let identity = identity::find(&self.config, marker, &self.this, &self.gossip).await?;
+        let finding = identity::find(&self.config, marker, &self.this, &self.gossip);
+        let identity = self.waiting.during(waiting::ADMISSION, finding).await?;
         self.gossip.joined(&identity)?;
         if let Some(export) = &self.threads.export {
             export.joined(&identity.cluster_id);
@@ -289,7 +302,8 @@ impl Start {
         let entered = async {
             // Before the catalog hears where this node is: it may not be the one that is meant.
             standing.first().await?;
-            identity::enter(&identity, &catalog, self.this.clone(), &path).await
+            let entering = identity::enter(&identity, &catalog, self.this.clone(), &path);
+            self.waiting.during(waiting::CATALOG, entering).await
         };
         if let Err(error) = entered.await {
             drop(following);
@@ -338,7 +352,7 @@ impl Start {
         let config = self.config;
         let resources = broker::Resources {
             storage: self.storage.clone(),
-            raft_groups: groups,
+            raft_groups: groups.clone(),
             catalog: running.catalog.clone(),
             metrics: Arc::clone(&self.metrics),
             liveness: self.gossip.liveness(),
@@ -353,9 +367,13 @@ impl Start {
         api.set_broker(broker.clone());
         let telling = self.gossip.clone().tell_readiness(broker.readiness());
         tasks.spawn_on(telling, self.threads.metadata.handle());
+        let warning =
+            waiting::warn_of_minority(broker.readiness(), running.catalog.clone(), groups);
+        tasks.spawn_on(warning, self.threads.background.handle());
         // A founder that was restarted before the others joined leads at once.
         if self.marker.is_none() || running.catalog.group().leads() {
-            bootstrap::wait_for_nodes(&running.catalog, &config).await;
+            let joining = bootstrap::wait_for_nodes(&running.catalog, &config);
+            self.waiting.during(waiting::FOUNDERS, joining).await;
         }
         let options = rpc::Options {
             workers: config.worker_count(),

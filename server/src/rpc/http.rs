@@ -126,7 +126,7 @@ async fn ready(State(mut pages): State<Pages>) -> Response {
 }
 
 /// A worker answers, so the process works. A node that has lost the others lives: a restart would not help it.
-async fn live() -> impl IntoResponse {
+pub(super) async fn live() -> impl IntoResponse {
     Json(json!({ "status": "live" }))
 }
 

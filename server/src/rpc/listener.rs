@@ -102,9 +102,20 @@ impl Listener {
     }
 
     /// Answers liveness probes while the result is polled, which must end when a server starts on this port.
-    pub fn answer_probes(&self) -> Result<impl Future<Output = Infallible> + use<>, StartError> {
+    pub(super) fn answer_probes(
+        &self,
+    ) -> Result<impl Future<Output = Infallible> + use<>, StartError> {
         let listener = TcpListener::from_std(self.inner.try_clone()?)?;
         Ok(self.lobby.clone().run(listener))
+    }
+
+    /// Another handle of the same port and lobby.
+    pub(super) fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self {
+            inner: self.inner.try_clone()?,
+            address: self.address,
+            lobby: self.lobby.clone(),
+        })
     }
 
     /// Puts it on the current runtime.

@@ -1,5 +1,6 @@
 //! Connections that come before the node serves. A node may wait for its cluster for any time, and must not be restarted for
-//! that: so `GET /health/live` is answered here. All other connections stay unread until the server takes them.
+//! that: so `GET /health/live` is answered here. All other connections stay unread until a server takes them: the
+//! real one, or that of `server/starting.rs`, which refuses their calls.
 
 use std::{
     collections::VecDeque,

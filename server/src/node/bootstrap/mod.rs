@@ -34,7 +34,7 @@ use crate::{
     types::NodeId,
 };
 
-/// When to say that not all nodes are there.
+/// How long a step may last before the node says why it waits.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause before those that have, or will have, a cluster are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -81,7 +81,8 @@ impl Bootstrap<'_> {
             Some(dir) => storage::read_founder(dir)?,
             None => None,
         };
-        let complain_at = Instant::now() + PATIENCE;
+        let (mut last, mut complain_at) = (None, Instant::now());
+        let mut refusal = String::new();
         // Each trouble is told of once.
         let mut told = Vec::new();
         loop {
@@ -89,6 +90,9 @@ impl Bootstrap<'_> {
             let step = plan(&now, self.name, own, agreed.as_deref());
             let step = step.map_err(StartError::Refused)?;
             let trouble = mem::discriminant(&step);
+            if last.replace(trouble) != Some(trouble) {
+                complain_at = Instant::now() + PATIENCE;
+            }
             let targets = match &step {
                 Step::Found => return Ok(None),
                 Step::Join(targets) => targets.clone(),
@@ -113,13 +117,13 @@ impl Bootstrap<'_> {
             };
             // All may be dropped: who asks again with its token is given the same id.
             tokio::select! {
-                joined = self.join(&targets) => return joined.map(Some),
+                joined = self.join(&targets, &mut refusal) => return joined.map(Some),
                 changed = view.changed() => if changed.is_err() {
                     return Err(StartError::Refused("gossip has stopped".to_owned()));
                 },
-                () = sleep_until(complain_at), if step.is_trouble() && !told.contains(&trouble) => {
+                () = sleep_until(complain_at), if !told.contains(&trouble) => {
                     told.push(trouble);
-                    step.complain(own.expect);
+                    step.complain(own.expect, &refusal);
                 }
             }
         }
@@ -132,7 +136,11 @@ impl Bootstrap<'_> {
     }
 
     /// Asks until one has let this node in, or refuses it for good. One that has no cluster yet answers once it has.
-    async fn join(&self, peer_addresses: &[String]) -> Result<Identity, StartError> {
+    async fn join(
+        &self,
+        peer_addresses: &[String],
+        refusal: &mut String,
+    ) -> Result<Identity, StartError> {
         loop {
             for address in peer_addresses {
                 match identity::ask(address, &self.request, &self.keys).await {
@@ -148,12 +156,8 @@ impl Bootstrap<'_> {
                     Ok(answer) if !answer.try_again => {
                         return Err(StartError::Refused(answer.refusal));
                     }
-                    Ok(answer) => {
-                        tracing::debug!(address, answer.refusal, "not admitted to a cluster yet");
-                    }
-                    Err(reason) => {
-                        tracing::debug!(address, reason, "not admitted to a cluster yet");
-                    }
+                    Ok(answer) => *refusal = format!("{address}: {}", answer.refusal),
+                    Err(reason) => *refusal = format!("{address}: {reason}"),
                 }
             }
             sleep(ASK_AGAIN).await;
@@ -162,12 +166,7 @@ impl Bootstrap<'_> {
 }
 
 impl Step {
-    /// Whether somebody has to do something if it stays so.
-    fn is_trouble(&self) -> bool {
-        matches!(self, Self::Wait { .. } | Self::Refuse { .. })
-    }
-
-    fn complain(&self, expect: u32) {
+    fn complain(&self, expect: u32, refusal: &str) {
         match self {
             Self::Wait { here } => tracing::warn!(
                 here,
@@ -177,7 +176,18 @@ impl Step {
                 founder,
                 "this node has agreed that only {agreed} may found the cluster: start {agreed}, and no more nodes than --bootstrap-expect says; if {agreed} is gone for good and no node belongs to a cluster, stop this node, which has no records to save yet, and delete its data directory"
             ),
-            _ => {}
+            Self::Join(_) => tracing::warn!(
+                refusal,
+                "a cluster exists, but has not admitted this node: it needs a majority of its nodes for that; if they are lost for good, see `kelda cluster recover --help`"
+            ),
+            Self::Consent { founder, .. } => tracing::warn!(
+                refusal,
+                "waiting until {founder} has founded the cluster: see its log"
+            ),
+            Self::Ask => tracing::warn!(
+                "waiting until the other nodes agree that this one founds the cluster: see their logs"
+            ),
+            Self::Found => {}
         }
     }
 }

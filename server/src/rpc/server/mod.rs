@@ -3,6 +3,8 @@
 //! A connection's requests, its HTTP/2 state and its timers then never move between threads. That was measured at
 //! about twice the rate of unary calls on one runtime for all threads.
 
+mod starting;
+
 use std::{
     convert::Infallible, io, net::SocketAddr, num::NonZeroUsize, sync::Arc, thread, time::Duration,
 };

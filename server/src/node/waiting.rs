@@ -1,0 +1,73 @@
+//! Says why a node does not serve: in its log, and to clients, whose calls would otherwise hang.
+
+use std::time::Duration;
+
+use tokio::{sync::watch, time::timeout};
+
+use crate::consensus::{CatalogGroup, Groups};
+
+pub(super) const STORAGE: &str = "the node is still opening its storage: use another node, or wait";
+pub(super) const ADMISSION: &str =
+    "the node waits for a cluster to admit it: start the other nodes, or see its log";
+pub(super) const CATALOG: &str =
+    "the node waits for the catalog, which needs a majority of its voters: start the other nodes";
+pub(super) const FOUNDERS: &str =
+    "the node waits until as many nodes have joined as --bootstrap-expect says: start them";
+
+/// Calls wait for a step of the start that is shorter than this.
+const BRIEF: Duration = Duration::from_secs(2);
+/// How long a node is not ready before it warns, and before it warns again.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+const WARN_AGAIN: Duration = Duration::from_secs(300);
+
+/// The reason of the last step of the start that took long.
+#[derive(Default)]
+pub(super) struct Waiting(watch::Sender<&'static str>);
+
+impl Waiting {
+    pub(super) fn reason(&self) -> watch::Receiver<&'static str> {
+        self.0.subscribe()
+    }
+
+    /// Runs a step of the start.
+    pub(super) async fn during<T>(&self, reason: &'static str, step: impl Future<Output = T>) -> T {
+        let mut step = Box::pin(step);
+        if let Ok(done) = timeout(BRIEF, &mut step).await {
+            return done;
+        }
+        tracing::info!(reason, "refusing calls until this node has started");
+        self.0.send_replace(reason);
+        step.await
+    }
+}
+
+/// Warns while a node that has started lacks the majority of its cluster.
+pub(super) async fn warn_of_minority(
+    mut ready: watch::Receiver<bool>,
+    catalog: CatalogGroup,
+    groups: Groups,
+) {
+    while ready.wait_for(|ready| !ready).await.is_ok() {
+        let mut patience = WARN_AFTER;
+        while timeout(patience, ready.wait_for(|ready| *ready))
+            .await
+            .is_err()
+        {
+            let raft_group = catalog.group();
+            if raft_group.has_quorum() {
+                continue;
+            }
+            let voters = raft_group.members().voters.into_iter();
+            let silent = voters.filter(|node| groups.is_lost(*node));
+            let silent: Vec<_> = silent.map(|node| raft_group.node_name(node).name).collect();
+            tracing::warn!(
+                silent = silent.join(", "),
+                "this node is not ready, since it hears no majority of the catalog's voters: start them, or check the network; if they are lost for good, see `kelda cluster recover --help`"
+            );
+            patience = WARN_AGAIN;
+        }
+        if ready.has_changed().is_err() {
+            return;
+        }
+    }
+}
