@@ -107,6 +107,39 @@ async fn of_two_nodes_with_copies_of_one_directory_one_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn of_two_twins_that_start_together_only_one_retires() {
+    let mut cluster = three().await;
+    cluster[2].kill();
+    cluster[2].options.arguments = vec!["--log=info,node=debug".to_owned()];
+    let mut twins = Cluster::empty();
+    twins.add(Options {
+        ports: Ports::cluster(),
+        ..cluster[2].options.clone()
+    });
+    twins[0].put_back(&cluster[2].copy());
+    let mut pair = [&mut cluster[2], &mut twins[0]];
+    let earlier = pair.each_ref().map(|it| it.log().len());
+    pair.iter_mut().for_each(|it| it.start());
+    let who_says = |words: &str| (0..2).find(|at| pair[*at].log()[earlier[*at]..].contains(words));
+    let loser = eventually("one stops", async || who_says("is an old copy")).await;
+    if who_says("a witness has no verdict").is_some() {
+        // The machine is so busy that they have asked different nodes.
+        return;
+    }
+    assert!(!pair[loser].ended().await.success());
+    let winner = &mut pair[1 - loser];
+    winner.ready(3).await;
+    winner.kill();
+    winner.start();
+    winner.ready(3).await;
+    let log = cluster[1].log();
+    assert!(
+        !log.contains("restored to an older state"),
+        "only the first node meets both: {log}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_founder_that_lost_its_directory_does_not_serve_a_second_cluster() {
     let mut cluster = three().await;
     cluster[0].kill();

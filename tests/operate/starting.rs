@@ -2,13 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use kelda_proto::v1::{ErrorReason, ListTopicsRequest, topic_service_client::TopicServiceClient};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
+use tonic::Code;
 
 use support::{
-    cluster::{Cluster, Options, Ports},
+    assert_refused,
+    cluster::{Cluster, Options, Ports, channel},
     pages,
     wait::{eventually, soon},
 };
@@ -29,7 +32,7 @@ fn one_of_two() -> Cluster {
 }
 
 #[tokio::test]
-async fn a_node_that_waits_for_its_cluster_is_live_and_answers_other_requests_later() {
+async fn a_node_that_waits_for_its_cluster_is_live_and_refuses_other_requests_with_the_reason() {
     let mut cluster = one_of_two();
     let address = cluster[0].address();
     let connect = async || TcpStream::connect(address).await.ok();
@@ -40,15 +43,37 @@ async fn a_node_that_waits_for_its_cluster_is_live_and_answers_other_requests_la
     let live = soon("it is live", pages::get(address, "/health/live")).await;
     assert_eq!(live.status, 200);
 
-    cluster[1].start();
     let mut page = String::new();
     soon("the page", early.read_to_string(&mut page))
         .await
         .expect("read");
-    assert!(
-        page.starts_with("HTTP/1.1 200") && page.contains("kelda_"),
-        "{page}"
-    );
+    assert!(page.starts_with("HTTP/1.1 503"), "{page}");
+    let topics = TopicServiceClient::new(channel(address));
+    let list = async || {
+        soon(
+            "a response",
+            topics.clone().list_topics(ListTopicsRequest::default()),
+        )
+        .await
+    };
+    let reason = "waits for a cluster";
+    let refusal = eventually(reason, async || {
+        list()
+            .await
+            .err()
+            .filter(|it| it.message().contains(reason))
+    })
+    .await;
+    assert_refused(&refusal, Code::Unavailable, ErrorReason::NotReady);
+    assert_eq!(pages::get(address, "/health/ready").await.status, 503);
+    assert_eq!(pages::get(address, "/health/live").await.status, 200);
+    eventually("it logs why", async || {
+        cluster[0].log().contains(reason).then_some(())
+    })
+    .await;
+
+    cluster[1].start();
+    eventually("the same client is served", async || list().await.ok()).await;
     assert_eq!(
         pages::get(address, "/health/live").await.text(),
         live.text()

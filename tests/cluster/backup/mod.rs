@@ -7,6 +7,7 @@ mod incremental;
 mod kills;
 mod operator;
 mod prune;
+mod recover;
 mod runbooks;
 mod s3;
 mod seaweed;
