@@ -9,7 +9,7 @@ use support::{
 };
 use tokio::net::{TcpStream, UnixDatagram};
 
-use super::{Run, ok};
+use super::{Run, ok, produce};
 
 async fn next_state(manager: &UnixDatagram) -> String {
     let mut state = [0; 256];
@@ -51,9 +51,35 @@ async fn systemd_hears_ready_only_once_the_node_has_its_cluster() {
     .await;
     assert!(manager.try_recv(&mut [0; 256]).is_err(), "it is not ready");
     cluster[0].start();
+    assert!(next_state(&manager).await.contains("catching up"));
     assert!(next_state(&manager).await.starts_with("READY=1\n"));
     assert!(cluster[1].terminate().await.success());
     assert!(next_state(&manager).await.starts_with("STOPPING=1\n"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn systemd_does_not_hear_ready_from_a_node_that_lacks_records() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.create_topic("orders", 1, 3).await;
+    cluster[2].kill();
+    produce(&cluster, 0).await;
+    let path = cluster.directory().join("notify").display().to_string();
+    let manager = UnixDatagram::bind(&path).expect("a socket");
+    cluster[2].options.environment = vec![("NOTIFY_SOCKET".to_owned(), path)];
+    // Without room it cannot catch up.
+    cluster[2].options.arguments = ["--free-floor-bytes", "1000TB"].map(str::to_owned).to_vec();
+    // On a very busy machine it may take the others for dead, and then rightly waits for nothing.
+    for _ in 0..3 {
+        cluster[2].start();
+        while !next_state(&manager).await.contains("catching up") {}
+        // It answers once the node has counted its replicas.
+        support::pages::get(cluster[2].address(), "/health/ready").await;
+        cluster[2].terminate().await;
+        if next_state(&manager).await.starts_with("STOPPING=1") {
+            return;
+        }
+    }
+    panic!("it says that it is ready");
 }
 
 #[cfg(target_os = "linux")]

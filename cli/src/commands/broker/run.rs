@@ -154,8 +154,17 @@ async fn serve(nodes: &[Node], ready: impl FnOnce(&[Node])) {
         // It ends with an error only with its node, which then says nothing more.
         let _ = node.broker().readiness().wait_for(|ready| *ready).await;
     }
-    systemd::notify(systemd::READY);
+    systemd::notify(systemd::CATCHING_UP);
     ready(nodes);
+    // When `systemctl restart` returns, the operator stops the next node.
+    for node in nodes {
+        let _ = node
+            .broker()
+            .catching_up()
+            .wait_for(|replicas| *replicas == Some(0))
+            .await;
+    }
+    systemd::notify(systemd::READY);
     std::future::pending::<()>().await;
 }
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 pub(super) const STARTING: &str = "STATUS=opening the storage and waiting for the cluster\n";
+pub(super) const CATCHING_UP: &str = "STATUS=serving, and catching up with the other nodes\n";
 pub(super) const READY: &str = "READY=1\nSTATUS=\n";
 pub(super) const STOPPING: &str = "STOPPING=1\nSTATUS=\n";
 
