@@ -119,9 +119,8 @@ impl<'a> Lock<'a> {
     /// Returns the time of the store, and the locks of others.
     async fn renew(&self) -> Result<(DateTime<Utc>, Vec<Object>), Error> {
         let mut renewed = self.renewed.lock().await;
-        self.store
-            .put(&self.name, Bytes::from_static(b"kelda backup\n"))
-            .await?;
+        // Empty, so that a prune can run on a full disk.
+        self.store.put(&self.name, Bytes::new()).await?;
         let mut locks = self.store.list(names::LOCKS).await?;
         let own = locks.iter().find(|it| it.name == self.name);
         let now = own.ok_or(Error::LockExpired)?.modified;
