@@ -111,7 +111,7 @@ impl Operator {
                 state.push(format!("{name} {}", topic["config"]));
                 // Unlike `topic describe`, this always asks the leaders.
                 let logs = self.json(&format!("topic trim {name} --before latest --dry-run"));
-                state.extend(fields(&logs, &["end_offset"]));
+                state.extend(fields(&logs["partitions"], &["end_offset"]));
                 state.extend(self.records(name));
             }
         }
