@@ -44,7 +44,6 @@ const OWN_FILES: [&str; 16] = [
 ];
 /// Records are for nobody but the node.
 const DIRECTORY_MODE: u32 = 0o700;
-const SET_GROUP_ID: u32 = 0o2000;
 /// First bytes of every redb file.
 pub(super) const MAGIC: &[u8] = b"redb\x1a\x0a\xa9\x0d\x0a";
 /// The part of its disk that a volume takes at most: it may be dead, and is copied before its space is freed.
@@ -209,10 +208,6 @@ fn close_to_others(dir: &Path) {
     if let Err(error) = fs::set_permissions(dir, Permissions::from_mode(DIRECTORY_MODE))
         && !is_shared_with_group(dir)
     {
-        // Its owner shares it with the node's group on purpose, as Kubernetes does for an fsGroup.
-        if fs::metadata(dir).is_ok_and(|it| it.permissions().mode() & SET_GROUP_ID != 0) {
-            return;
-        }
         // The files are closed in any case.
         let directory = dir.display();
         tracing::warn!(%directory, %error, "cannot restrict access to the data directory: other users may see its file names");
