@@ -182,7 +182,7 @@ impl Span {
     }
 
     pub(super) fn node(&self) -> &str {
-        &self.attributes["kelda.node.name"]
+        &self.attributes["service.instance.id"]
     }
 
     /// Asserts attributes, given as `key=value`.

@@ -84,17 +84,30 @@ async fn a_wrong_endpoint_stops_the_start_only_in_keldas_own_setting() {
 }
 
 #[tokio::test]
-async fn the_instance_has_the_id_of_its_cluster_unless_a_variable_replaces_it() {
-    for (attributes, instance) in [("", "node1@CLUSTER"), ("service.instance.id=a%2Cb", "a,b")] {
+async fn the_instance_is_the_name_of_the_node_unless_a_variable_replaces_it() {
+    for (attributes, instance) in [("", "node1"), ("service.instance.id=a%2Cb", "a,b")] {
         let collector = Collector::start().await;
         let cluster = collector
             .nodes(1, &[&format!("OTEL_RESOURCE_ATTRIBUTES={attributes}")])
             .await;
         let id = cluster[0].cluster_id();
         collector.span(CREATE, |_| true).await.has(&[
-            &format!("service.instance.id={}", instance.replace("CLUSTER", &id)),
+            &format!("service.instance.id={instance}"),
             &format!("kelda.cluster.id={id}"),
-            "kelda.node.name=node1",
         ]);
     }
+}
+
+#[tokio::test]
+async fn the_resource_tells_clusters_apart_without_their_secret_ids() {
+    let mut shown = Vec::new();
+    for _ in 0..2 {
+        let collector = Collector::start().await;
+        let cluster = collector.nodes(2, &[]).await;
+        let attributes = collector.span(CREATE, |_| true).await.attributes;
+        let secret = cluster[0].cluster_id();
+        assert!(!format!("{attributes:?}").contains(&secret));
+        shown.push(attributes["kelda.cluster.id"].clone());
+    }
+    assert_ne!(shown[0], shown[1]);
 }

@@ -21,7 +21,7 @@ pub(crate) fn status(call: &mut Call, message: &Bytes) -> Translation {
         old.free_bytes = new.free_bytes.unwrap_or(UNKNOWN);
     }
     if status.cluster_id.is_empty() {
-        status.cluster_id = public_id(call);
+        status.cluster_id = public_id(&call.cluster.id());
     }
     let (topics, partitions) = hidden(call);
     status.topic_count = (status.topic_count - topics).max(0);
@@ -35,10 +35,10 @@ pub(crate) fn status(call: &mut Call, message: &Bytes) -> Translation {
 
 /// Stands in for the id of a cluster whose nodes recognise each other by it. It has the same form, is the same on all nodes,
 /// and does not give the id away.
-pub(crate) fn public_id(call: &Call) -> String {
+pub fn public_id(cluster_id: &str) -> String {
     let digest = Sha256::new()
         .chain_update("public cluster id ")
-        .chain_update(call.cluster.id())
+        .chain_update(cluster_id)
         .finalize();
     digest
         .iter()

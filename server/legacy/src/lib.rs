@@ -21,6 +21,7 @@ mod topics;
 mod wire;
 
 pub use call::{Call, Translator};
+pub use cluster::public_id;
 
 /// Messages and clients of the old contract.
 #[allow(

@@ -26,7 +26,7 @@ fn status(call: &Call, page: &Value) -> Value {
     let less = |name: &str, hidden: i32| (number(&page[name]) - i64::from(hidden)).max(0);
     let partition_count = less("partition_count", partitions);
     json!({
-        "cluster_id": cluster_id.unwrap_or_else(|| cluster::public_id(call)),
+        "cluster_id": cluster_id.unwrap_or_else(|| cluster::public_id(&call.cluster.id())),
         "node": {
             "id": node["id"],
             "name": node["name"],

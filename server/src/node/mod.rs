@@ -238,6 +238,15 @@ impl Threads {
             export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
         })
     }
+
+    /// Names the cluster in the export. Without a gossip key its id admits to the cluster, and no collector may learn it.
+    fn joined(&self, config: &Config, cluster_id: &str) {
+        match &self.export {
+            Some(export) if config.broker().tells_cluster_id => export.joined(cluster_id),
+            Some(export) => export.joined(&rpc::public_id(cluster_id)),
+            None => {}
+        }
+    }
 }
 
 /// What was started and must be stopped in this order if a later step fails.
@@ -267,9 +276,7 @@ impl Start {
         let finding = identity::find(&self.config, marker, &self.this, &self.gossip);
         let identity = self.waiting.during(waiting::ADMISSION, finding).await?;
         self.gossip.joined(&identity)?;
-        if let Some(export) = &self.threads.export {
-            export.joined(&identity.cluster_id);
-        }
+        self.threads.joined(&self.config, &identity.cluster_id);
         let (book, addresses) = watch::channel(AddressBook::default());
         let peers = Peers::new(
             (identity.cluster_id.clone(), self.gossip.keys()),

@@ -38,6 +38,7 @@ mod subscribe;
 mod topics;
 mod watch_stream;
 
+pub(crate) use kelda_legacy::public_id;
 pub use listener::{BindError, Listener};
 pub use peer::PeerApi;
 pub use server::{Options, Server, StartError};

@@ -3,11 +3,7 @@
 use std::sync::OnceLock;
 
 use opentelemetry::KeyValue;
-use opentelemetry_sdk::{
-    Resource,
-    resource::TelemetryResourceDetector,
-    trace::{IdGenerator as _, RandomIdGenerator},
-};
+use opentelemetry_sdk::{Resource, resource::TelemetryResourceDetector};
 
 /// A node exports before it knows its cluster, so each export asks for the resource anew.
 pub(super) struct NodeResource {
@@ -15,8 +11,6 @@ pub(super) struct NodeResource {
     version: &'static str,
     /// From the variables; they replace the node's own.
     attributes: Vec<KeyValue>,
-    /// Keeps the instance unique until the cluster is known.
-    random_id: String,
     cluster_id: OnceLock<String>,
 }
 
@@ -26,7 +20,6 @@ impl NodeResource {
             node: node.to_owned(),
             version,
             attributes,
-            random_id: RandomIdGenerator::default().new_span_id().to_string(),
             cluster_id: OnceLock::new(),
         }
     }
@@ -37,14 +30,12 @@ impl NodeResource {
 
     pub(super) fn get(&self) -> Resource {
         let cluster_id = self.cluster_id.get();
-        // It must be globally unique, and most clusters have a `node1`.
-        let instance = format!("{}@{}", self.node, cluster_id.unwrap_or(&self.random_id));
         Resource::builder_empty()
             .with_service_name("kelda")
             .with_attributes([
-                KeyValue::new("service.instance.id", instance),
+                // Dashboards select by this value, so only the id of the cluster tells two of one name apart.
+                KeyValue::new("service.instance.id", self.node.clone()),
                 KeyValue::new("service.version", self.version),
-                KeyValue::new("kelda.node.name", self.node.clone()),
             ])
             .with_attributes(cluster_id.map(|id| KeyValue::new("kelda.cluster.id", id.clone())))
             .with_detector(Box::new(TelemetryResourceDetector))
