@@ -29,6 +29,7 @@ mod state_machine;
 mod suite_tests;
 mod times;
 mod timing;
+mod tracestates;
 mod wire;
 
 use std::fmt;

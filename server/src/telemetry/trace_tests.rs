@@ -18,6 +18,15 @@ fn root(sampler: Sampler) -> Trace {
     Trace::root(provider.tracer("test"))
 }
 
+impl Trace {
+    /// For the tests of other modules.
+    pub(crate) fn sampled_with(tracestate: &str) -> Self {
+        root(Sampler::AlwaysOn)
+            .adopt(CALLER.as_bytes(), Some(tracestate.as_bytes()))
+            .unwrap()
+    }
+}
+
 fn caller() -> Trace {
     root(Sampler::AlwaysOn)
         .adopt(CALLER.as_bytes(), None)

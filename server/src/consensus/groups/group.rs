@@ -277,7 +277,7 @@ impl Group {
             log: log.clone(),
             partition: partition.clone(),
             in_flight: home.in_flight.clone(),
-            stir: Arc::clone(home.inbox.stir()),
+            inbox: home.inbox.clone(),
         };
         let me = home.peers.node();
         let raft = match Raft::new(me, Arc::new(config), network, log, machine).await {

@@ -35,10 +35,10 @@ use tokio::time::sleep;
 
 use super::{
     LogId, Member, TypeConfig, Vote, encode,
+    inbox::Inbox,
     log_store::LogStore,
     machines::PartitionMachine,
     observer::Observer,
-    quiet::stir::Stir,
     timing::HEARTBEAT_TIMEOUT,
     wire::{self, Known},
 };
@@ -70,7 +70,7 @@ type Append = AppendEntriesRequest<TypeConfig>;
 pub(super) struct Network {
     pub(super) peers: Peers,
     pub(super) group: RaftGroupId,
-    pub(super) stir: Arc<Stir>,
+    pub(super) inbox: Inbox,
     pub(super) observer: Observer,
     pub(super) log: LogStore,
     pub(super) partition: Option<Arc<PartitionMachine>>,
@@ -81,7 +81,7 @@ pub(super) struct Network {
 pub(super) struct Way {
     peers: Peers,
     group: RaftGroupId,
-    stir: Arc<Stir>,
+    inbox: Inbox,
     observer: Observer,
     log: LogStore,
     partition: Option<Arc<PartitionMachine>>,
@@ -98,7 +98,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         Way {
             peers: self.peers.clone(),
             group: self.group,
-            stir: Arc::clone(&self.stir),
+            inbox: self.inbox.clone(),
             observer: self.observer.clone(),
             log: self.log.clone(),
             partition: self.partition.clone(),
@@ -160,7 +160,7 @@ impl Way {
         timeout: Duration,
     ) -> impl Future<Output = Result<response::Message, RpcError>> + use<'w> {
         let traceparent = |(index, span): &(u64, Span)| Some((*index, span.trace().traceparent()?));
-        let tracestate = |(index, span): &(u64, Span)| Some((*index, span.trace().tracestate()?));
+        let tracestate = |(index, span): &(u64, Span)| Some((*index, self.inbox.tracestate(span)?));
         let request = RaftRequest {
             call: 0,
             group: self.group.0,
@@ -245,7 +245,7 @@ impl Link for Way {
             let answer = wire::from_append_response(&answer?, known).map_err(malformed)?;
             if matches!(answer, AppendEntriesResponse::HigherVote(_)) {
                 // This node leads no more, and maybe nobody does.
-                self.stir.stir();
+                self.inbox.stir().stir();
             }
             Ok(answer)
         });

@@ -190,7 +190,7 @@ impl Forwarder {
         };
         let (spans, began): (Vec<Span>, _) = (batches.iter().map(span).collect(), Instant::now());
         let traceparent = |(at, span): (u64, &Span)| Some((at, span.trace().traceparent()?));
-        let tracestate = |(at, span): (u64, &Span)| Some((at, span.trace().tracestate()?));
+        let tracestate = |(at, span): (u64, &Span)| Some((at, self.raft_groups.tracestate(span)?));
         let request = ForwardRequest {
             traceparents: (0..).zip(&spans).filter_map(traceparent).collect(),
             tracestates: (0..).zip(&spans).filter_map(tracestate).collect(),
