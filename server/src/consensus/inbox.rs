@@ -166,18 +166,18 @@ impl Inbox {
         {
             Ok(answer) => answer,
             Err(refusal) => {
-                self.log(from, group, &refusal);
+                self.log(groups, from, group, &refusal);
                 response::Message::Error(refusal.to_string())
             }
         }
     }
 
-    fn log(&self, from: NodeId, group: RaftGroupId, refusal: &Refusal) {
+    fn log(&self, groups: &Groups, from: NodeId, group: RaftGroupId, refusal: &Refusal) {
         if let Refusal::Malformed(error) = refusal {
             let count = self.malformed.fetch_add(1, Ordering::Relaxed) + 1;
             // Its sender repeats it, as often as it likes.
             if count.is_power_of_two() {
-                tracing::warn!(node = %from, raft_group = %group, %error, count, "refused malformed messages from another node");
+                tracing::warn!(node = %from, node_name = %groups.peers().name(from), raft_group = %group, %error, count, "refused malformed messages from another node");
             }
         }
         tracing::debug!(node = %from, raft_group = %group, error = %refusal, "refused a message");
@@ -304,7 +304,7 @@ impl Inbox {
                 let mut append = wire::from_append_request(append, known)?;
                 traces.give_to(&mut append.entries);
                 speaks_for_itself(from, append.vote.leader_id().node_id)?;
-                self.losses.check_append(seat, &append).await?;
+                self.losses.check_append(groups, seat, &append).await?;
                 if !groups.takes_entries(seat, &append) {
                     return follow_without_room(seat, append, log_start).await;
                 }
@@ -316,7 +316,7 @@ impl Inbox {
                 let (vote, snapshot) = wire::from_snapshot_request(snapshot, known)?;
                 speaks_for_itself(from, vote.leader_id().node_id)?;
                 self.losses
-                    .check(seat, &vote, snapshot.meta.last_log_id)
+                    .check(groups, seat, &vote, snapshot.meta.last_log_id)
                     .await?;
                 let answer = raft.install_full_snapshot(vote, snapshot).await;
                 let answer = answer.map_err(|error| failed(&error))?;

@@ -79,7 +79,7 @@ impl Registrar {
         if let Some(namesake) = self.living_namesake(&node).await {
             return refuse(
                 format!(
-                    "node {} at {} is alive and has the name {:?}: choose another --node-id",
+                    "node #{} at {} is alive and has the name {:?}: choose another --node-id",
                     namesake.id, namesake.peer_address, namesake.name
                 ),
                 false,

@@ -15,8 +15,8 @@ use openraft::{async_runtime::WatchReceiver, raft::AppendEntriesRequest};
 use tokio::time::Instant;
 
 use crate::{
-    consensus::{LogId, TypeConfig, Vote, quiet::seat::Seat},
-    types::{NodeId, RaftGroupId, lock::Locked as _},
+    consensus::{Groups, LogId, TypeConfig, Vote, quiet::seat::Seat},
+    types::{NamedNode, NodeId, RaftGroupId, lock::Locked as _},
 };
 
 /// How often it is said again.
@@ -41,17 +41,19 @@ impl Losses {
     /// As [`Losses::check`], for entries with the one in front of them.
     pub(in crate::consensus) async fn check_append(
         &self,
+        groups: &Groups,
         seat: &Seat,
         append: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<(), Loss> {
         let entries = append.entries.iter().map(|entry| entry.log_id);
         let sent = append.prev_log_id.into_iter().chain(entries);
-        self.check(seat, &append.vote, sent).await
+        self.check(groups, seat, &append.vote, sent).await
     }
 
     /// Checks that the entries which a leader names are those that this node has applied, as far as it has.
     pub(in crate::consensus) async fn check(
         &self,
+        groups: &Groups,
         seat: &Seat,
         vote: &Vote,
         sent: impl IntoIterator<Item = LogId>,
@@ -80,7 +82,7 @@ impl Losses {
         let Some((applied, sent)) = differing.await.ok().flatten() else {
             return Ok(());
         };
-        self.tell(seat.id, leader.node_id);
+        self.tell(seat.id, &groups.peers().name(leader.node_id));
         Err(Loss {
             leader: leader.node_id,
             applied,
@@ -88,7 +90,7 @@ impl Losses {
         })
     }
 
-    fn tell(&self, group: RaftGroupId, leader: NodeId) {
+    fn tell(&self, group: RaftGroupId, leader: &NamedNode) {
         let mut told = self.told.locked();
         if told
             .get(&group)
@@ -98,7 +100,7 @@ impl Losses {
         }
         told.insert(group, Instant::now());
         tracing::error!(
-            raft_group = %group, %leader,
+            raft_group = %group, leader = %leader.id, leader_name = %leader,
             "the leader lacks committed entries, because some node was restored to an older state. This replica keeps the entries and stops following that leader: first copy this node's data directory, which may hold the only copy"
         );
     }
