@@ -142,17 +142,11 @@ impl Client {
         }
     }
 
-    /// Whether a request of it is being answered.
+    /// Whether a request of it is being answered. Its first health watch does not count: idle clients keep one open too.
     pub fn is_busy(&self) -> bool {
-        [
-            Kind::Calls,
-            Kind::Streams,
-            Kind::Checks,
-            Kind::Watches,
-            Kind::Probes,
-        ]
-        .into_iter()
-        .any(|kind| self.holds(kind))
+        [Kind::Calls, Kind::Streams, Kind::Checks, Kind::Probes]
+            .into_iter()
+            .any(|kind| self.holds(kind))
     }
 
     /// Whether its connection has taken anything of this kind.
