@@ -21,7 +21,7 @@ const trusted = "OTEL_EXPORTER_OTLP_CERTIFICATE="
 // An identity has the paths of a self-signed certificate and of its key.
 type identity struct{ certificate, key string }
 
-func newIdentity(t *testing.T, ip string) identity {
+func newIdentity(t *testing.T, ip string, changes ...func(*x509.Certificate)) identity {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	template := &x509.Certificate{
@@ -29,6 +29,9 @@ func newIdentity(t *testing.T, ip string) identity {
 		IPAddresses: []net.IP{net.ParseIP(ip)},
 		NotBefore:   time.Now().Add(-time.Hour),
 		NotAfter:    time.Now().Add(time.Hour),
+	}
+	for _, change := range changes {
+		change(template)
 	}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	require.NoError(t, err)
@@ -81,4 +84,27 @@ func TestACollectorThatIsNotTrustedGetsNothing(t *testing.T) {
 		}
 		require.Empty(t, c.traces.seen())
 	})
+}
+
+// `openssl req -x509` makes such certificates.
+func TestACAMayServeOnlyIfItIsTrustedAndValid(t *testing.T) {
+	t.Parallel()
+	asCA := func(it *x509.Certificate) { it.IsCA, it.BasicConstraintsValid = true, true }
+	start := func(shown, known identity) (*node, *collector) {
+		c := startCollector(t, "grpc", shown.server(""))
+		return startNode(t, "grpc", endpoint+"https://"+c.address, trusted+known.certificate), c
+	}
+	valid, elsewhere := newIdentity(t, "127.0.0.1", asCA), newIdentity(t, "127.0.0.2", asCA)
+	expired := newIdentity(t, "127.0.0.1", asCA, func(it *x509.Certificate) { it.NotAfter = it.NotBefore.Add(time.Minute) })
+	n, c := start(valid, valid)
+	n.waitForExport(c)
+	for reason, pair := range map[string][2]identity{
+		"invalid peer certificate": {valid, elsewhere},
+		"not valid for name":       {elsewhere, elsewhere},
+		"certificate expired":      {expired, expired},
+	} {
+		n, c = start(pair[0], pair[1])
+		n.waitForLog(reason)
+		require.Empty(t, c.traces.seen())
+	}
 }

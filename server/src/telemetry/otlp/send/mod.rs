@@ -8,6 +8,7 @@ mod exporter;
 mod metrics;
 mod response;
 mod tls;
+mod verifier;
 
 use std::sync::Arc;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use hyper_rustls::ConfigBuilderExt as _;
 use rustls::{
     ClientConfig, RootCertStore,
+    client::WebPkiServerVerifier,
     crypto::ring,
     pki_types::{
         CertificateDer, PrivateKeyDer,
@@ -12,6 +13,7 @@ use rustls::{
     },
 };
 
+use super::verifier::Verifier;
 use crate::telemetry::otlp::collector::{Collector, PemFile, Protocol};
 
 /// None of them repeats a value or the content of a file, since either may be a key.
@@ -35,7 +37,8 @@ pub(super) enum Error {
 
 /// Reads no file for a collector without TLS.
 pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let provider = Arc::new(ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?;
     let mut roots = RootCertStore::empty();
     if collector.url.scheme_str() == Some("http") {
@@ -43,10 +46,16 @@ pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
     }
     let builder = match &collector.certificate {
         Some(file) => {
-            for certificate in read::<CertificateDer<'static>>(file)? {
-                roots.add(certificate)?;
+            let trusted = read::<CertificateDer<'static>>(file)?;
+            for certificate in &trusted {
+                roots.add(certificate.clone())?;
             }
-            builder.with_root_certificates(roots)
+            let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+                .build()
+                .map_err(|_| Error::Malformed(file.variable.clone()))?;
+            builder
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(Verifier { trusted, inner }))
         }
         None => builder.with_native_roots().map_err(|_| Error::NoRoots)?,
     };
