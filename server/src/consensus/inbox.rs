@@ -45,15 +45,15 @@ const NO_ROOM: response::Message = response::Message::NoRoom(response::NoRoom {}
 enum Refusal {
     #[error("this node does not have the Raft group")]
     NoGroup,
-    #[error("node {0} is not a member of the Raft group")]
+    #[error("node #{0} is not a member of the Raft group")]
     NotAMember(NodeId),
-    #[error("node {0} does not belong to this cluster, or was removed")]
+    #[error("node #{0} does not belong to this cluster, or was removed")]
     Stranger(NodeId),
     #[error("this node has left the Raft group, and has not joined it again yet")]
     NotBack,
-    #[error("node {from} claims to be node {claimed}")]
+    #[error("node #{from} claims to be node #{claimed}")]
     Impostor { from: NodeId, claimed: NodeId },
-    #[error("node {0} leads the Raft group and is alive")]
+    #[error("node #{0} leads the Raft group and is alive")]
     LeaderLives(NodeId),
     #[error("this node has just started, and may have promised not to vote yet")]
     MayHavePromised,

@@ -154,19 +154,19 @@ impl Shared {
         }
         if id(TO_HEADER) != Some(*node) {
             return Err(format!(
-                "call is for another node: node {node} has this address now"
+                "call is for another node: node #{node} has this address now"
             ));
         }
         match id(FROM_HEADER) {
             Some(from) if known(from) => {
                 // That release sent no age and no proof. Its entries use other numbers for compressions, and would be stored as they come.
                 if !headers.contains_key(AGE_HEADER) {
-                    return Err(format!("node {from} {FIRST_RELEASE}"));
+                    return Err(format!("node #{from} {FIRST_RELEASE}"));
                 }
                 keys.check(&said(cluster_id, from, *node), text(PROOF_HEADER))?;
                 Ok(Caller(from))
             }
-            Some(from) => Err(format!("node {from} {REMOVED}")),
+            Some(from) => Err(format!("node #{from} {REMOVED}")),
             None => Err("caller does not name its node".to_owned()),
         }
     }

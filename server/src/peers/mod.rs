@@ -100,10 +100,10 @@ impl From<&Status> for CallError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// Nobody knows where it is.
-    #[error("the address of node {0} is unknown")]
+    #[error("the address of node #{0} is unknown")]
     NoAddress(NodeId),
     /// There is no connection.
-    #[error("node {node} is not reachable: {detail}")]
+    #[error("node #{node} is not reachable: {detail}")]
     Unreachable {
         /// The node.
         node: NodeId,
@@ -111,13 +111,13 @@ pub enum PeerError {
         detail: String,
     },
     /// Its lane is full.
-    #[error("too many messages to node {0} are in flight")]
+    #[error("too many messages to node #{0} are in flight")]
     Busy(NodeId),
     /// Its disk has no room for the records.
-    #[error("node {0} has too little free disk space for records: free space there")]
+    #[error("node #{0} has too little free disk space for records: free space there")]
     NoRoom(NodeId),
     /// It took too long.
-    #[error("node {0} did not answer in time")]
+    #[error("node #{0} did not answer in time")]
     Timeout(NodeId),
 }
 

@@ -50,7 +50,7 @@ pub struct Claim {
 pub enum Doubt {
     /// Its storage is older than what was seen of it.
     #[error(
-        "node {node} was restored to an older state: its storage had made {known} transactions, but only {began} when it started"
+        "node #{node} was restored to an older state: its storage had made {known} transactions, but only {began} when it started"
     )]
     WentBack {
         /// The node.
@@ -61,7 +61,7 @@ pub enum Doubt {
         began: u64,
     },
     /// Another start of the node lives.
-    #[error("another process runs as node {0}")]
+    #[error("another process runs as node #{0}")]
     Rival(NodeId),
 }
 
