@@ -239,7 +239,7 @@ impl Threads {
         })
     }
 
-    /// Names the cluster in the export. Without a gossip key its id admits to the cluster, and no collector may learn it.
+    /// Names the cluster in the export. Without a gossip key its id admits to the cluster, so it is not for dashboards.
     fn joined(&self, config: &Config, cluster_id: &str) {
         match &self.export {
             Some(export) if config.broker().tells_cluster_id => export.joined(cluster_id),
