@@ -28,13 +28,13 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts a broker on `directory`, without waiting until it serves.
-    pub(crate) fn spawn(workspace: &Workspace, directory: &Path) -> Result<Self> {
-        Self::spawn_with(workspace, directory, &[])
+    /// Starts a broker on `directory`, and waits until it listens.
+    pub(crate) fn start(workspace: &Workspace, directory: &Path) -> Result<Self> {
+        Self::start_with(workspace, directory, &[])
     }
 
     /// The same with more variables.
-    pub(crate) fn spawn_with(
+    pub(crate) fn start_with(
         workspace: &Workspace,
         directory: &Path,
         environment: &[(&str, String)],
@@ -52,32 +52,18 @@ impl Broker {
             .stderr(output)
             .spawn()
             .context("cannot start the broker")?;
-        Ok(Self {
+        let mut broker = Self {
             child,
             address,
             started,
             log,
-        })
-    }
-
-    /// Starts a broker and waits until it listens.
-    pub(crate) fn start(workspace: &Workspace, directory: &Path) -> Result<Self> {
-        Self::start_with(workspace, directory, &[])
-    }
-
-    /// The same with more variables.
-    pub(crate) fn start_with(
-        workspace: &Workspace,
-        directory: &Path,
-        environment: &[(&str, String)],
-    ) -> Result<Self> {
-        let mut broker = Self::spawn_with(workspace, directory, environment)?;
+        };
         broker.wait_until_listening()?;
         Ok(broker)
     }
 
     /// Waits until the port is open.
-    pub(crate) fn wait_until_listening(&mut self) -> Result<()> {
+    fn wait_until_listening(&mut self) -> Result<()> {
         while TcpStream::connect(self.address).is_err() {
             if let Some(status) = self.child.try_wait()? {
                 bail!("the broker ended with {status}: {}", self.last_words());
