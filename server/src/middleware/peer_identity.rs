@@ -344,7 +344,7 @@ mod tests {
     fn a_node_of_the_first_release_is_refused_and_named() {
         let without_age = request(PATH, &GOOD[..3]);
         let refusal = layer().shared.identify(without_age.headers());
-        assert_eq!(refusal, Err(format!("node 2 {FIRST_RELEASE}")));
+        assert_eq!(refusal, Err(format!("node #2 {FIRST_RELEASE}")));
     }
 
     #[tokio::test]

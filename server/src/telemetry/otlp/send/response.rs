@@ -210,7 +210,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_status_decides_whatever_else_a_response_has(body: Vec<u8>, text in "[ -~]{0,40}", code in 0..17) {
+        fn the_status_decides_whatever_else_a_response_has(body in any::<Vec<u8>>(), text in "[ -~]{0,40}", code in 0..17_u8) {
             let head = head(200, &[
                 ("grpc-status", &code.to_string()),
                 ("grpc-message", &text),

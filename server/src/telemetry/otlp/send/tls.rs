@@ -37,6 +37,10 @@ pub(super) enum Error {
 
 /// Reads no file for a collector without TLS.
 pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum algorithms, but is a much smaller build than aws-lc"
+    )]
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?;
