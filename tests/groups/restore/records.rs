@@ -171,7 +171,7 @@ async fn a_restore_resumes_after_a_restart_and_keeps_offsets_times_and_gaps() {
     );
     let at = async |time| {
         fetch(&node.channel, TOPIC, |it| {
-            it.start = Some(v1::StartPosition::at_time_ms(time))
+            it.start = Some(v1::StartPosition::at_time_ms(time));
         })
         .await
     };
@@ -245,7 +245,7 @@ async fn two_clusters_that_restore_one_backup_refuse_each_others_positions() {
         own.finish(0).await.unwrap();
         assert_fails(
             fetch(&node.channel, TOPIC, |it| {
-                it.topic_id = Some(other.topic_id)
+                it.topic_id = Some(other.topic_id);
             })
             .await,
             ErrorReason::TopicReplaced,

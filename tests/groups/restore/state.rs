@@ -66,7 +66,7 @@ pub(super) async fn logs(channel: &Channel, name: &str) -> Vec<Log> {
         let (mut start, mut batches) = (None, Vec::new());
         logs.push(loop {
             let fetched = fetch(channel, name, |it| {
-                (it.partition, it.start, it.skip_damaged) = (partition, start, true)
+                (it.partition, it.start, it.skip_damaged) = (partition, start, true);
             })
             .await
             .expect("fetched");

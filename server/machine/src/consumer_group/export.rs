@@ -52,7 +52,7 @@ impl Export {
             match row? {
                 Row::Counters(it) => {
                     (header.epoch, header.lease_id, header.counts) =
-                        (it.epoch, it.lease_id, it.counts)
+                        (it.epoch, it.lease_id, it.counts);
                 }
                 Row::Position(mut it) => {
                     let topic = names
@@ -67,7 +67,7 @@ impl Export {
                     );
                 }
                 Row::Redriven(it) => {
-                    (header.dead_letter_topic_id, export.redriven) = (it.topic_id, it.ranges)
+                    (header.dead_letter_topic_id, export.redriven) = (it.topic_id, it.ranges);
                 }
                 Row::History(history) => {
                     for it in history.ranges {

@@ -135,7 +135,7 @@ impl Replica<'_> {
         for index in (0..=last).rev() {
             match self.head(LogIndex(index))? {
                 Some(head) if other.has(head.id)? == Some(false) => {
-                    commands += u64::from(head.kind == EntryKind::Command)
+                    commands += u64::from(head.kind == EntryKind::Command);
                 }
                 _ => break,
             }

@@ -10,6 +10,28 @@ use crate::{
 };
 
 pub(super) fn text(plan: &Plan) -> String {
+    let mut lines = vec![table(plan).render()];
+    lines.extend(losses(plan));
+    lines.push(format!(
+        "the new cluster keeps {} in {} and {}, and needs about {} of disk",
+        counted(
+            plan.partitions.iter().map(|it| it.records).sum::<u64>(),
+            "record"
+        ),
+        counted(plan.partitions.len(), "partition"),
+        counted(
+            plan.consumer_groups
+                .iter()
+                .map(|it| it.kept.len())
+                .sum::<usize>(),
+            "consumer group"
+        ),
+        size::human(plan.needed_bytes.cast_signed())
+    ));
+    lines.join("\n")
+}
+
+fn table(plan: &Plan) -> Table {
     let mut table = Table::new([
         "TOPIC",
         "PARTITION",
@@ -64,25 +86,7 @@ pub(super) fn text(plan: &Plan) -> String {
             &newer,
         );
     }
-    let mut lines = vec![table.render()];
-    lines.extend(losses(plan));
-    lines.push(format!(
-        "the new cluster keeps {} in {} and {}, and needs about {} of disk",
-        counted(
-            plan.partitions.iter().map(|it| it.records).sum::<u64>(),
-            "record"
-        ),
-        counted(plan.partitions.len(), "partition"),
-        counted(
-            plan.consumer_groups
-                .iter()
-                .map(|it| it.kept.len())
-                .sum::<usize>(),
-            "consumer group"
-        ),
-        size::human(plan.needed_bytes.cast_signed())
-    ));
-    lines.join("\n")
+    table
 }
 
 fn records(partition: &PartitionPlan) -> String {

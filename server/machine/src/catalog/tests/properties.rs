@@ -91,19 +91,20 @@ impl Model {
             Command::DeleteTopic(delete) => self.delete(delete),
             Command::SetQuota(quota) => self.set_quota(quota),
             Command::DeleteQuota(key) => self.delete_quota(key),
-            Command::AddPartitions(add) => {
-                self.find(&add.name, add.topic_id).is_some_and(|position| {
-                    let count = self.topics[position].3.len();
-                    let valid =
-                        count == add.partition_count_before as usize && self.valid(&add.partitions);
-                    if valid {
-                        let partitions = self.grow(&add.partitions);
-                        self.topics[position].3.extend(partitions);
-                    }
-                    valid
-                })
-            }
+            Command::AddPartitions(add) => self.add_partitions(add),
         }
+    }
+
+    fn add_partitions(&mut self, add: &AddPartitions) -> bool {
+        self.find(&add.name, add.topic_id).is_some_and(|position| {
+            let count = self.topics[position].3.len();
+            let valid = count == add.partition_count_before as usize && self.valid(&add.partitions);
+            if valid {
+                let partitions = self.grow(&add.partitions);
+                self.topics[position].3.extend(partitions);
+            }
+            valid
+        })
     }
 
     fn delete(&mut self, delete: &DeleteTopic) -> bool {

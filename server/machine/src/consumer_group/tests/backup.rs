@@ -121,7 +121,7 @@ impl Rig {
                 (State::Blocked, State::Blocked | State::Ready) => assert_eq!(holders.count(), 1),
                 // The clock may have been set back since its row was written.
                 (State::Delayed { until_ms }, State::Delayed { until_ms: later }) => {
-                    assert!(later >= until_ms && new.attempts == old.attempts)
+                    assert!(later >= until_ms && new.attempts == old.attempts);
                 }
                 _ => assert_eq!((&new.state, new.attempts), (&old.state, old.attempts)),
             }

@@ -156,7 +156,7 @@ impl Scrubber {
     /// The replica of a Raft group, if it still runs here.
     fn replica(&self, id: RaftGroupId) -> Option<Replica> {
         if id == CATALOG_GROUP {
-            return Some(Replica::Catalog(self.catalog.group().clone()));
+            return Some(Replica::Catalog(Box::new(self.catalog.group().clone())));
         }
         let (catalog, directory) = (self.catalog.view(), Arc::clone(&self.directory.borrow()));
         let (topic, number) = catalog.partition_of_group(id)?;

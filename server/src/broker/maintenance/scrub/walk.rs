@@ -17,7 +17,7 @@ const STEP_BYTES_MIN: u64 = 32 << 10;
 
 /// A replica that runs on this node.
 pub(super) enum Replica {
-    Catalog(Group),
+    Catalog(Box<Group>),
     Partition(Arc<Partition>),
 }
 
