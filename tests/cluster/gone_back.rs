@@ -108,6 +108,16 @@ async fn of_two_nodes_with_copies_of_one_directory_one_serves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_twins_that_start_together_only_one_retires() {
+    for _ in 0..5 {
+        if twins_ask_one_witness().await {
+            return;
+        }
+    }
+    panic!("the first witness never answers both twins");
+}
+
+/// Checks the outcome if they do. On a busy machine that witness may answer too late.
+async fn twins_ask_one_witness() -> bool {
     let mut cluster = three().await;
     cluster[2].kill();
     cluster[2].options.arguments = vec!["--log=info,node=debug".to_owned()];
@@ -123,8 +133,7 @@ async fn of_two_twins_that_start_together_only_one_retires() {
     let who_says = |words: &str| (0..2).find(|at| pair[*at].log()[earlier[*at]..].contains(words));
     let loser = eventually("one stops", async || who_says("is an old copy")).await;
     if who_says("a witness has no verdict").is_some() {
-        // The machine is so busy that they have asked different nodes.
-        return;
+        return false;
     }
     assert!(!pair[loser].ended().await.success());
     let winner = &mut pair[1 - loser];
@@ -137,6 +146,7 @@ async fn of_two_twins_that_start_together_only_one_retires() {
         !log.contains("restored to an older state"),
         "only the first node meets both: {log}"
     );
+    true
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
