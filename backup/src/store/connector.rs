@@ -42,6 +42,10 @@ impl HttpConnector for Connector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(self.timeout));
+        #[expect(
+            deprecated,
+            reason = "ring lacks post-quantum algorithms, but is a much smaller build than aws-lc"
+        )]
         let provider = rustls::crypto::ring::default_provider();
         let tls = HttpsConnectorBuilder::new().with_provider_and_native_roots(provider);
         let tls = tls.map(|it| it.https_only().enable_http1().wrap_connector(tcp.clone()));
