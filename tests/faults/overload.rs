@@ -234,3 +234,21 @@ async fn a_new_connection_can_watch_health_however_many_others_do() {
     }
     assert!(refused > 0, "further watches have a limit");
 }
+
+#[tokio::test]
+async fn connections_that_only_watch_health_make_room_for_new_ones() {
+    let node = TestNode::start(Config {
+        connections_max: 20,
+        ..config(None)
+    })
+    .await;
+    let mut watches = Vec::new();
+    for _ in 0..24 {
+        let watch = support::wait::eventually("a new connection is served", async || {
+            let endpoint = Channel::from_shared(format!("http://{}", node.node.address()));
+            let mut health = HealthClient::new(endpoint.expect("a URL").connect_lazy());
+            health.watch(HealthCheckRequest::default()).await.ok()
+        });
+        watches.push(watch.await);
+    }
+}
