@@ -2,8 +2,8 @@
 
 use kelda_proto::{
     internal::v1::{
-        CatalogNode, CatalogPartition, CatalogState, CatalogTopic, MachineKind, RaftRequest,
-        Snapshot, TableRow, TableWrite, raft_request,
+        CatalogNode, CatalogPartition, CatalogState, CatalogTopic, MachineKind, PartitionRecovery,
+        RaftRequest, Snapshot, TableRow, TableWrite, raft_request,
     },
     limits::TOPIC_NAME_BYTES_MAX,
     v1::{Quota, QuotaKey, QuotaKind, QuotaScope, TopicConfig, TopicRestore},
@@ -16,6 +16,7 @@ use crate::{
         QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
     },
     machine::protocol::PROTOCOL,
+    machine::recovery::RECOVERIES_MAX,
     machine::table::{self, Table},
     peers::MESSAGE_BYTES_MAX,
     types::COUNTER_MAX,
@@ -49,6 +50,11 @@ fn topic(number: usize) -> CatalogTopic {
         group: COUNTER_MAX - 1 - (number * each + at) as u64,
         replicas: nodes(number, REPLICAS_MAX).collect(),
         founders: nodes(number + REPLICAS_MAX, REPLICAS_MAX).collect(),
+        recovery: Some(PartitionRecovery {
+            count: RECOVERIES_MAX,
+            emptied_count: RECOVERIES_MAX,
+            start_offset: 1 << 54,
+        }),
     };
     CatalogTopic {
         id,

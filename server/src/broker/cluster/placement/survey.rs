@@ -51,7 +51,7 @@ impl Placement {
             let survey = timeout(ANSWER_TIMEOUT, self.survey_once(select)).await;
             match survey.unwrap_or(Err(Error::NotReady)) {
                 Err(Error::NotReady | Error::NoCatalogLeader) if Instant::now() < deadline => {
-                    sleep(RETRY_INTERVAL).await
+                    sleep(RETRY_INTERVAL).await;
                 }
                 survey => return survey,
             }
