@@ -7,6 +7,7 @@ mod inspect;
 pub(super) mod leaving;
 pub(super) mod life;
 pub(super) mod recovery;
+mod unapplied;
 
 use std::{
     collections::BTreeSet,

@@ -17,6 +17,7 @@ use kelda_proto::{
 };
 use openraft::{EntryPayload, async_runtime::WatchReceiver as _};
 
+use super::unapplied;
 use crate::{
     consensus::{
         Command, Groups, Member, Membership, OpenError, Raft, RaftEntry, Vote,
@@ -26,12 +27,9 @@ use crate::{
         catalog::Partition,
         recovery::{first_term, recoveries_before, skip_used_offsets},
     },
-    storage::{Entry, EntryId, Part, RaftGroupState, RaftGroupStore},
+    storage::{Entry, EntryId, Part, RaftGroupState},
     types::{LogIndex, NodeId, RaftGroupId},
 };
-
-/// Most bytes of unapplied entries that a survivor keeps.
-const UNAPPLIED_BYTES_MAX: usize = 16 << 20;
 
 /// The stored vote, with the entry that once left this node out. A survivor's new entries replace both until it votes again.
 pub(in crate::consensus) fn vote_of(
@@ -94,7 +92,7 @@ impl Groups {
         }
         if recovery.emptied_count == recovery.count {
             empty(0).await?;
-        } else if state.last.is_none() {
+        } else if state.last.is_none() && state.applied.is_none() {
             return Err(Invalid::new("log").into());
         }
         self.continue_alone(placed, has_records).await?;
@@ -121,7 +119,7 @@ impl Groups {
             let skips = skips
                 .into_iter()
                 .map(|(term, it)| (term, without_records(it)));
-            let moved = commands_from(&store, next)
+            let moved = unapplied::take(&store, &state, next)
                 .await?
                 .into_iter()
                 .map(|it| (term, it));
@@ -141,9 +139,6 @@ impl Groups {
             Ok(encode::encode_entry(&RaftEntry { log_id, payload }))
         });
         let entries = entries.collect::<Result<Vec<Entry>, Invalid>>()?;
-        if state.last.is_some_and(|last| last.index >= next) {
-            store.truncate(next).await?;
-        }
         store.append(entries, Box::new(drop)).await?;
         Ok(self.storage.flush().await?)
     }
@@ -166,24 +161,6 @@ fn last_kept(state: &RaftGroupState, has_records: bool) -> Result<Option<EntryId
         .into_iter()
         .chain(state.purged)
         .max_by_key(|id| id.index))
-}
-
-/// The commands from an entry on, up to the first damaged one.
-async fn commands_from(store: &RaftGroupStore, from: LogIndex) -> Result<Vec<Command>, OpenError> {
-    let entries = match store
-        .read(from, LogIndex(u64::MAX), UNAPPLIED_BYTES_MAX)
-        .await
-    {
-        Err(error) if error.is_corrupt() => Vec::new(),
-        entries => entries?,
-    };
-    let mut commands = Vec::new();
-    for entry in entries {
-        if let EntryPayload::Normal(command) = encode::decode_entry(entry)?.payload {
-            commands.push(command);
-        }
-    }
-    Ok(commands)
 }
 
 fn without_records(command: partition_command::Command) -> Command {

@@ -161,7 +161,7 @@ pub(super) fn from_snapshot_request(
     Ok((known.vote(asked.vote)?, snapshot))
 }
 
-fn replicated(from: &RaftEntry) -> ReplicatedEntry {
+pub(super) fn replicated(from: &RaftEntry) -> ReplicatedEntry {
     let Entry {
         kind,
         header,
@@ -185,7 +185,7 @@ fn replicated(from: &RaftEntry) -> ReplicatedEntry {
     }
 }
 
-fn from_replicated(from: ReplicatedEntry, known: Known) -> Result<RaftEntry, Malformed> {
+pub(super) fn from_replicated(from: ReplicatedEntry, known: Known) -> Result<RaftEntry, Malformed> {
     let kind = match from.kind() {
         entry::Kind::Unspecified => return Err(Malformed("kind of entry")),
         entry::Kind::Blank => EntryKind::Blank,
