@@ -127,7 +127,7 @@ impl Placement {
             id: node.id,
             rack: node.rack.clone(),
             draining: node.draining,
-            alive: overview.hears(node.id),
+            alive: overview.alive.contains(&node.id),
             far: self.raft_groups.is_far(node.id),
         });
         nodes.collect()
@@ -136,9 +136,12 @@ impl Placement {
     /// The cluster as placement sees it, from the catalog and what is known of leaders and load.
     fn cluster(&self, catalog: &CatalogView, overview: &Overview) -> placement::Cluster {
         let mut partitions = Vec::with_capacity(catalog.partition_count());
+        let mut is_recovering = false;
         for topic in catalog.topics_from(TopicRange::default()) {
             for (number, placed) in (0..).map(PartitionNumber).zip(&topic.partitions) {
                 let known = overview.last_report(placed);
+                is_recovering |= placed.recovery.count > 0
+                    && placed.replicas.len() < topic.replication_factor as usize;
                 partitions.push(placement::Partition {
                     topic: topic.id,
                     number,
@@ -151,10 +154,14 @@ impl Placement {
                 });
             }
         }
-        placement::Cluster {
-            nodes: self.placement_nodes(catalog, overview),
-            partitions,
+        let mut nodes = self.placement_nodes(catalog, overview);
+        if is_recovering {
+            // As a rule, moves wait for a node that may only be restarting. Here an operator has said that it is lost.
+            for node in &mut nodes {
+                node.alive = overview.hears(node.id);
+            }
         }
+        placement::Cluster { nodes, partitions }
     }
 
     /// Chooses the replicas of new partitions; those of a topic that is there, or 0.
