@@ -161,7 +161,11 @@ impl Broker {
             raft_groups.clone(),
         );
         tasks.spawn_on(readiness, metadata);
-        let absence = maintenance::absence::catch_up(Arc::clone(&self.lookup), raft_groups.clone());
+        let absence = maintenance::absence::catch_up(
+            Arc::clone(&self.lookup),
+            self.catalog.clone(),
+            raft_groups.clone(),
+        );
         tasks.spawn_on(absence, metadata);
         let catch_up = maintenance::catch_up::CatchUp {
             readiness: Arc::clone(&self.readiness),

@@ -28,6 +28,9 @@ async fn start(nodes: usize, replicas: i32) -> Cluster {
 
 async fn produce(cluster: &Cluster, at: usize, value: &str) -> i64 {
     eventually(value, async || {
+        tokio::net::TcpStream::connect(cluster[at].address())
+            .await
+            .ok()?;
         ask::produce_once(cluster[at].address(), value).await.ok()
     })
     .await
@@ -49,26 +52,17 @@ async fn replicas(cluster: &Cluster) -> (usize, Vec<usize>) {
     (leader, (0..ids.len()).filter(follows).collect())
 }
 
-/// Brings the `old` majority back while all nodes are dead that know of the recovery, and then starts those.
-async fn old_majority_takes_no_write(
-    cluster: &mut Cluster,
-    old: &[usize],
-    come_back: fn(&mut support::cluster::Node),
-) {
-    let others = || (0..5).filter(|at| !old.contains(at));
-    others().for_each(|at| cluster[at].kill());
-    old.iter().for_each(|at| come_back(&mut cluster[*at]));
-    let address = cluster[old[0]].address();
-    let write = eventually("a write", async || {
-        tokio::net::TcpStream::connect(address).await.ok()?;
-        ask::produce(address, "split").await.ok()
-    });
-    // Long enough for the two to elect a leader.
-    timeout(Duration::from_secs(7), write)
+/// Thaws the `old` nodes while a write waits in the socket of the first. An old replica would give it a low offset.
+async fn thaw_with_a_write(cluster: &mut Cluster, old: &[usize], value: &str) -> i64 {
+    let mut write = Box::pin(ask::produce_once(cluster[old[0]].address(), value));
+    timeout(Duration::from_millis(200), &mut write)
         .await
-        .expect_err("nothing is acknowledged");
-    others().for_each(|at| cluster[at].start());
-    cluster.ready().await;
+        .expect_err("it is frozen");
+    old.iter().for_each(|at| cluster[*at].resume());
+    match write.await {
+        Ok(offset) => offset,
+        Err(_) => produce(cluster, old[0], value).await,
+    }
 }
 
 #[tokio::test]
@@ -122,9 +116,11 @@ async fn a_stale_survivor_goes_on_after_a_gap_and_the_old_replicas_are_fenced() 
     // The new replicas go to live nodes, though the dead ones still count as alive.
     operator::settled(&cluster, survivor, 3).await;
 
-    old_majority_takes_no_write(&mut cluster, &old, |node| node.start()).await;
+    old.iter().for_each(|at| cluster[*at].start());
+    assert_eq!(produce(&cluster, old[0], "newer").await, 2 + GAP);
+    cluster.ready().await;
     for at in old {
-        assert_eq!(ok(&cluster, at, READ_ALL).await, "kept new");
+        assert_eq!(ok(&cluster, at, READ_ALL).await, "kept new newer");
     }
 }
 
@@ -179,9 +175,14 @@ async fn a_recovery_outlives_a_crash_and_frozen_replicas_come_back_as_new_ones()
     assert_eq!(recover(&emptying).await, Code::FailedPrecondition);
     assert_eq!(recover(&request).await, Code::Ok);
 
-    old_majority_takes_no_write(&mut cluster, &old, |node| node.resume()).await;
+    cluster[survivor].kill();
+    cluster[survivor].start();
+    assert_eq!(
+        thaw_with_a_write(&mut cluster, &old, "doubtful").await,
+        2 + GAP
+    );
+    cluster.ready().await;
     assert_eq!(recover(&request).await, Code::Ok, "a repeat");
-    assert_eq!(produce(&cluster, old[0], "doubtful").await, 2 + GAP);
     ok(
         &cluster,
         survivor,
@@ -214,7 +215,8 @@ async fn partitions_without_any_replica_start_empty_beyond_all_old_offsets() {
         4,
     )
     .await;
-    cluster[old].kill();
+    cluster[old].pause();
+    cluster[old].wait_until_paused();
 
     let lost = json(&cluster, at, &format!("{RECOVER} --topic orders --yes")).await;
     assert!(
@@ -232,9 +234,37 @@ async fn partitions_without_any_replica_start_empty_beyond_all_old_offsets() {
     assert_eq!(ok(&cluster, at, consume).await, "new");
 
     let deleted = cluster[old].replicas_deleted();
-    cluster[old].start();
+    assert!(thaw_with_a_write(&mut cluster, &[old], "newer").await > 1 << 50);
     cluster.ready().await;
-    produce(&cluster, old, "newer").await;
     assert_eq!(ok(&cluster, old, "consume orders").await, "new newer");
     cluster[old].deletes_replica(deleted).await;
+}
+
+#[tokio::test]
+async fn a_lost_node_that_was_removed_takes_no_write() {
+    let mut cluster = start(3, 1).await;
+    let (old, _) = replicas(&cluster).await;
+    let (at, id) = ((old + 1) % 3, cluster.ids().await[old]);
+    cluster[old].kill();
+    ok(&cluster, at, &format!("{RECOVER} --yes")).await;
+    operator::node_is(&cluster, at, id, "it is silent", |it| !it.alive).await;
+    ok(&cluster, at, &format!("cluster remove {id} --force")).await;
+    cluster[old].start();
+    // Longer than a node waits for a catalog that it cannot reach.
+    let write = timeout(Duration::from_secs(6), produce(&cluster, old, "split"));
+    write.await.expect_err("nothing is acknowledged");
+}
+
+#[tokio::test]
+async fn a_restarted_or_frozen_node_takes_writes_while_the_catalog_has_no_majority() {
+    let mut cluster = start(3, 1).await;
+    let (at, _) = replicas(&cluster).await;
+    (0..3).for_each(|at| cluster[at].kill());
+    cluster[at].start();
+    assert_eq!(produce(&cluster, at, "restarted").await, 1);
+    cluster[at].pause();
+    cluster[at].wait_until_paused();
+    // No call reveals when a pause counts as an absence.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(thaw_with_a_write(&mut cluster, &[at], "thawed").await, 2);
 }

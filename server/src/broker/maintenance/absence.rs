@@ -2,22 +2,48 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep};
 
-use crate::{broker::directory::lookup::TopicLookup, consensus::Groups};
+use crate::{
+    broker::directory::lookup::TopicLookup,
+    consensus::{CatalogGroup, Groups},
+};
 
-const WARN_INTERVAL: Duration = Duration::from_secs(60);
+/// How long writes wait while most voters of the catalog are silent.
+const SILENT_PATIENCE: Duration = Duration::from_secs(2);
+/// How long they wait for voters that are heard, but elect nobody.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs until the broker ends.
-pub(in crate::broker) async fn catch_up(lookup: Arc<TopicLookup>, raft_groups: Groups) {
+pub(in crate::broker) async fn catch_up(
+    lookup: Arc<TopicLookup>,
+    catalog: CatalogGroup,
+    raft_groups: Groups,
+) {
     loop {
         let absence = raft_groups.next_absence().await;
-        let mut caught_up = lookup.catch_up();
-        while timeout(WARN_INTERVAL, &mut caught_up).await.is_err() {
-            tracing::warn!(
-                "this node was away, and takes no writes until it reaches a leader of the catalog: start the other nodes"
-            );
+        // Both only watch.
+        tokio::select! {
+            () = lookup.catch_up() => {}
+            () = out_of_reach(&catalog, &raft_groups) => tracing::info!(
+                "this node reaches no leader of the catalog, and serves its partitions as it knew them"
+            ),
         }
         raft_groups.end_absence(absence);
+    }
+}
+
+/// Ends when no catalog is to be expected: partitions that have their own majority must work without it.
+async fn out_of_reach(catalog: &CatalogGroup, raft_groups: &Groups) {
+    let (began, silent) = (Instant::now(), raft_groups.silent());
+    let mut heard = began;
+    while raft_groups.seems_removed()
+        || (heard.elapsed() < SILENT_PATIENCE && began.elapsed() < ELECTION_PATIENCE)
+    {
+        sleep(CHECK_INTERVAL).await;
+        if catalog.group().has_quorum_without(&silent.borrow()) {
+            heard = Instant::now();
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Notices that this node was away: stopped, frozen, or cut off from all others. An operator may have forced its partitions to go
-//! on without it meanwhile, so it acknowledges no write until it has carried out the current catalog (ADR 0040).
+//! on without it meanwhile, so it acknowledges no write until it has carried out the current catalog, or has found that
+//! none can be had (ADR 0040).
 
 use std::{sync::Mutex, time::Duration};
 
@@ -14,8 +15,8 @@ use crate::{
     types::lock::Locked as _,
 };
 
-/// How long a write waits for the catalog.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a write waits for the catalog: longer than it takes to find that most of its voters are silent.
+const CATCH_UP_PATIENCE: Duration = Duration::from_secs(4);
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -30,6 +31,8 @@ struct Counts {
     /// 0 while nobody would catch up. The start is the first one.
     absences: u64,
     caught_up: u64,
+    /// The last absence that [`Absences::note_removal`] has counted.
+    removal: u64,
 }
 
 #[derive(Debug, Default)]
@@ -44,6 +47,14 @@ impl Absences {
     /// Some other node has said something.
     pub(in crate::consensus) fn note_contact(&self) {
         self.note(&self.heard);
+    }
+
+    /// Another node says that this one was removed. Only a current catalog can disprove that.
+    pub(in crate::consensus) fn note_removal(&self) {
+        self.counts.send_modify(|it| {
+            it.absences += u64::from(it.absences > 0);
+            it.removal = it.absences;
+        });
     }
 
     fn note(&self, last: &LastTime) {
@@ -85,7 +96,13 @@ impl Groups {
         next.expect("`self` has the sender").absences
     }
 
-    /// This node has carried out a catalog that was current after this absence.
+    /// Whether another node has called this one removed since it last caught up.
+    pub fn seems_removed(&self) -> bool {
+        let counts = self.absence_counts().borrow();
+        counts.removal > counts.caught_up
+    }
+
+    /// Writes need not wait for the catalog any longer after this absence.
     pub fn end_absence(&self, number: u64) {
         self.absence_counts()
             .send_modify(|it| it.caught_up = number);
@@ -110,6 +127,7 @@ mod tests {
         signs.absences.counts.send_replace(Counts {
             absences: 1,
             caught_up: 1,
+            removal: 0,
         });
         signs.hear(NodeId(2));
         for _ in 0..3 {

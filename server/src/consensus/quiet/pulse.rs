@@ -15,7 +15,8 @@ use crate::{
         CatalogGroup, Groups,
         timing::{DEAD_AFTER, FAR_AFTER, LATE, PULSE_INTERVAL},
     },
-    peers::Lane,
+    middleware::REMOVED,
+    peers::{Lane, PeerError},
     types::{CATALOG_GROUP, NodeId},
 };
 
@@ -129,10 +130,18 @@ impl Pulse {
                 };
                 let sent = Instant::now();
                 let answer = peers.raft(node, Lane::Pulse, request, ANSWER_TIMEOUT);
-                // One that has removed this node answers too.
-                if let Ok(response::Message::Pulse(_)) = answer.await {
-                    signs.answered_after(node, sent.elapsed());
-                    signs.hear(node);
+                match answer.await {
+                    Ok(response::Message::Pulse(_)) => {
+                        signs.answered_after(node, sent.elapsed());
+                        signs.hear(node);
+                    }
+                    Ok(response::Message::Error(detail))
+                    | Err(PeerError::Unreachable { detail, .. })
+                        if detail.ends_with(REMOVED) =>
+                    {
+                        signs.absences.note_removal();
+                    }
+                    _ => {}
                 }
                 node
             });
