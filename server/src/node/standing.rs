@@ -15,7 +15,7 @@ use crate::{
     middleware::SUPERSEDED,
     peers::{self, Peers, Roll},
     storage::{self, Storage},
-    types::NodeId,
+    types::{NamedNode, NodeId},
 };
 
 /// How long another node may take to answer; one that is not there has nothing to say.
@@ -45,11 +45,11 @@ pub enum Disowned {
         /// Its directory.
         path: String,
         /// Who says so.
-        witness: NodeId,
+        witness: NamedNode,
     },
     /// Another process runs as this node.
     #[error(
-        "another process runs as node {node} on a copy of data directory {path}, as node {witness} reports: stop one of the two, keep its directory, and give it a new --data-dir and another --node-id"
+        "another process runs as node #{node} on a copy of data directory {path}, as node {witness} reports: stop one of the two, keep its directory, and give it a new --data-dir and another --node-id"
     )]
     Rival {
         /// This node.
@@ -57,7 +57,7 @@ pub enum Disowned {
         /// Its directory.
         path: String,
         /// Who says so.
-        witness: NodeId,
+        witness: NamedNode,
     },
     /// A recovered cluster has taken the address of one of its peers.
     #[error(
@@ -255,14 +255,14 @@ async fn ask(peers: Peers, witness: NodeId, path: String) -> Option<Result<(), D
                 break Disowned::Rival {
                     node,
                     path,
-                    witness,
+                    witness: peers.name(witness),
                 };
             }
             Ok(Doubt::WentBack) => {
                 break Disowned::WentBack {
                     node,
                     path,
-                    witness,
+                    witness: peers.name(witness),
                 };
             }
             Err(status) if status.message() == SUPERSEDED => break Disowned::Superseded { path },
