@@ -106,8 +106,7 @@ impl Node {
         heap.register(metrics.instruments());
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
         let roll = Roll::new(gossip::start_number()?);
-        let opening = open_storage(&config, &metrics, &roll);
-        let storage = waiting.during(waiting::STORAGE, opening).await?;
+        let storage = open_storage(&config, &metrics, &roll).await?;
         standing::begin(&config, &storage, &roll).await;
         let this = describe(&config, &reach);
         let others = watch::Sender::default();
@@ -274,7 +273,9 @@ impl Start {
         let is_founder = identity::founds_alone(&self.config, marker.as_ref());
         let others = is_founder.then(|| self.others.subscribe());
         let finding = identity::find(&self.config, marker, &self.this, &self.gossip);
-        let identity = self.waiting.during(waiting::ADMISSION, finding).await?;
+        let has_others = !self.config.seeds.is_empty() || self.config.bootstrap_expect > 1;
+        let reason = has_others.then_some(waiting::ADMISSION);
+        let identity = self.waiting.during(reason, finding).await?;
         self.gossip.joined(&identity)?;
         self.threads.joined(&self.config, &identity.cluster_id);
         let (book, addresses) = watch::channel(AddressBook::default());
@@ -310,7 +311,8 @@ impl Start {
             // Before the catalog hears where this node is: it may not be the one that is meant.
             standing.first().await?;
             let entering = identity::enter(&identity, &catalog, self.this.clone(), &path);
-            self.waiting.during(waiting::CATALOG, entering).await
+            let reason = identity.has_joined().then_some(waiting::CATALOG);
+            self.waiting.during(reason, entering).await
         };
         if let Err(error) = entered.await {
             drop(following);
@@ -380,7 +382,7 @@ impl Start {
         // A founder that was restarted before the others joined leads at once.
         if self.marker.is_none() || running.catalog.group().leads() {
             let joining = bootstrap::wait_for_nodes(&running.catalog, &config);
-            self.waiting.during(waiting::FOUNDERS, joining).await;
+            self.waiting.during(Some(waiting::FOUNDERS), joining).await;
         }
         let options = rpc::Options {
             workers: config.worker_count(),

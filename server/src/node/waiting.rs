@@ -6,7 +6,6 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::consensus::{CatalogGroup, Groups};
 
-pub(super) const STORAGE: &str = "the node is still opening its storage: use another node, or wait";
 pub(super) const ADMISSION: &str =
     "the node waits for a cluster to admit it: start the other nodes, or see its log";
 pub(super) const CATALOG: &str =
@@ -29,9 +28,16 @@ impl Waiting {
         self.0.subscribe()
     }
 
-    /// Runs a step of the start.
-    pub(super) async fn during<T>(&self, reason: &'static str, step: impl Future<Output = T>) -> T {
+    /// Runs a step of the start. It has no `reason` if it needs no other node: then it ends by itself, and calls wait for it.
+    pub(super) async fn during<T>(
+        &self,
+        reason: Option<&'static str>,
+        step: impl Future<Output = T>,
+    ) -> T {
         let mut step = Box::pin(step);
+        let Some(reason) = reason else {
+            return step.await;
+        };
         if let Ok(done) = timeout(BRIEF, &mut step).await {
             return done;
         }
