@@ -80,15 +80,9 @@ impl Node {
             .transpose()?;
         let legacy_listener = config.legacy_port.map(|it| bind(it, "--legacy-port"));
         let (listeners, waiting) = ((listener, legacy_listener.transpose()?), Waiting::default());
-        let stand_in =
-            rpc::Server::while_starting(&listeners, config.browsers(), waiting.reason())?;
-        let starting = Self::start_on(listeners, peer_listener, config, heap, waiting);
-        // The stand-in has carried out no call, and a node that waits has acknowledged nothing.
-        tokio::select! {
-            biased;
-            started = Box::pin(starting) => started,
-            error = stand_in => Err(error.into()),
-        }
+        let (browsers, reason) = (config.browsers(), waiting.reason());
+        let start = |listeners| Self::start_on(listeners, peer_listener, config, heap, waiting);
+        rpc::Server::while_starting(listeners, browsers, reason, start).await?
     }
 
     async fn start_on(

@@ -1,10 +1,6 @@
-//! Stands in for the server of a node whose start takes long: it refuses every call, and says why.
+//! Stands in for the server of a node that waits for its cluster: it refuses every call, and says why.
 
-use std::{
-    convert::Infallible,
-    future::{pending, ready},
-    sync::Arc,
-};
+use std::{convert::Infallible, future::ready, sync::Arc, time::Duration};
 
 use ::http::{Request, StatusCode};
 use axum::{Json, Router, routing::get};
@@ -23,31 +19,35 @@ use crate::{
 
 /// Storage needs the file descriptors more.
 const CONNECTIONS_MAX: usize = 256;
+/// How long its clients may take to leave. They hear that their last calls were not carried out, which a reset would not say.
+const LEAVE_MAX: Duration = Duration::from_millis(250);
+
+type Listeners = (Listener, Option<Listener>);
 
 impl Server {
-    /// Looks after the ports for clients while the result is polled, which must end when a server starts on them. Calls wait in
-    /// the lobby until `reason` changes, and are refused with it from then on.
-    pub fn while_starting(
-        (listener, legacy_listener): &(Listener, Option<Listener>),
+    /// Looks after the ports for clients until `start` has put a server on them. Calls wait in the lobby until `reason`
+    /// changes, and are refused with it from then on.
+    pub async fn while_starting<F: Future>(
+        listeners: Listeners,
         browsers: BrowserConfig,
         mut reason: watch::Receiver<&'static str>,
-    ) -> Result<impl Future<Output = StartError> + use<>, StartError> {
-        let probes = listener.answer_probes()?;
-        let listeners = [listener].into_iter().chain(legacy_listener);
-        let listeners = listeners
-            .map(Listener::try_clone)
-            .collect::<Result<Vec<_>, _>>()?;
-        Ok(async move {
-            // Nothing is lost with the probes: other connections stay in the lobby.
-            tokio::select! {
-                never = probes => match never {},
-                Ok(()) = reason.changed() => {}
-            }
-            match Self::refuse(listeners, browsers, reason) {
-                Ok(_server) => pending().await,
-                Err(error) => error,
-            }
-        })
+        start: impl FnOnce(Listeners) -> F,
+    ) -> Result<F::Output, StartError> {
+        let probes = listeners.0.answer_probes()?;
+        let ports = [&listeners.0].into_iter().chain(&listeners.1);
+        let ports = ports.map(Listener::try_clone).collect::<Result<_, _>>()?;
+        let mut starting = Box::pin(start(listeners));
+        // The start goes on below. Nothing is lost with the probes: other connections stay in the lobby.
+        tokio::select! {
+            biased;
+            started = &mut starting => return Ok(started),
+            never = probes => match never {},
+            Ok(()) = reason.changed() => {}
+        }
+        let stand_in = Self::refuse(ports, browsers, reason)?;
+        let started = starting.await;
+        stand_in.shutdown(LEAVE_MAX).await;
+        Ok(started)
     }
 
     fn refuse(
