@@ -9,7 +9,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 use kelda_machine::recovery::TERMS;
 use kelda_proto::internal::v1::AppliedState;
 use kelda_storage::{EntryHead, EntryId, EntryKind, salvage::Log};
-use kelda_types::{LogIndex, NodeId, RaftGroupId};
+use kelda_types::{CATALOG_GROUP, LogIndex, NodeId, RaftGroupId};
 use prost::Message as _;
 
 use super::{Origin, Risk};
@@ -26,6 +26,8 @@ pub(super) struct Replica<'a> {
     pub(super) source: &'a Source,
     pub(super) log: Log<'a>,
     applied: AppliedState,
+    /// Its last entry; without metadata, the last that can be read.
+    last: Option<EntryId>,
 }
 
 impl<'a> Replicas<'a> {
@@ -35,18 +37,9 @@ impl<'a> Replicas<'a> {
     ) -> Result<Self, Error> {
         let mut all = Vec::new();
         for source in sources {
-            let log = source.remains.log(group)?;
-            if log.state.last.is_some() || !log.has_metadata {
-                let applied = log.state.applied.clone().unwrap_or_default();
-                let applied = AppliedState::decode(applied).unwrap_or_default();
-                all.push(Replica {
-                    source,
-                    log,
-                    applied,
-                });
-            }
+            all.extend(Replica::open(source, group)?);
         }
-        all.sort_by_key(|it| Reverse((it.log.state.last, it.log.end().is_some())));
+        all.sort_by_key(|it| Reverse((it.last, it.log.end().is_some(), it.log.has_metadata)));
         // A partition that was forced to go on has given its other replicas up.
         let forced = all.first().map(Replica::times_forced);
         all.retain(|it| Some(it.times_forced()) == forced);
@@ -91,7 +84,7 @@ impl<'a> Replicas<'a> {
         let nodes = sets.first().copied().unwrap_or_default();
         let risk = if self.has_diverged {
             Risk::Diverged
-        } else if replica.log.state.last != self.ranked[0].log.state.last {
+        } else if replica.last != self.ranked[0].last {
             Risk::Damaged
         } else if !sets.is_empty() && sets.iter().all(|it| 2 * count(it) > it.len()) {
             Risk::Majority
@@ -107,7 +100,28 @@ impl<'a> Replicas<'a> {
     }
 }
 
-impl Replica<'_> {
+impl<'a> Replica<'a> {
+    /// `None` if the directory has nothing of this Raft group.
+    fn open(source: &'a Source, group: RaftGroupId) -> Result<Option<Self>, Error> {
+        let log = source.remains.log(group)?;
+        let mut last = log.state.last;
+        while log.state.last.is_none()
+            && let Some(entry) = log.entry_from(LogIndex(last.map_or(0, |it| it.index.0 + 1)))?
+        {
+            last = Some(entry.head.id);
+        }
+        // A lost catalog is made up from the logs.
+        let is_made_up = group == CATALOG_GROUP && !log.has_metadata;
+        let exists = last.is_some() || log.state.applied.is_some() || is_made_up;
+        let applied = AppliedState::decode(log.state.applied.clone().unwrap_or_default());
+        Ok(exists.then(|| Self {
+            source,
+            log,
+            applied: applied.unwrap_or_default(),
+            last,
+        }))
+    }
+
     /// Whether the other log certainly is a prefix of this one.
     pub(super) fn continues(&self, other: &Self) -> Result<bool, Error> {
         let last = other.log.state.last.filter(|_| other.log.has_metadata);
@@ -115,7 +129,7 @@ impl Replica<'_> {
     }
 
     fn times_forced(&self) -> u64 {
-        self.log.state.last.map_or(0, |it| it.term / TERMS)
+        self.last.map_or(0, |it| it.term / TERMS)
     }
 
     fn lacks_commits_of(&self, other: &Self) -> Result<bool, Error> {
@@ -130,7 +144,7 @@ impl Replica<'_> {
     /// Counts the commands at the end of this log that the other lacks.
     fn commands_beyond(&self, other: &Self) -> Result<u64, Error> {
         let applied = self.applied.applied.map_or(0, |it| it.index);
-        let last = self.log.state.last.map_or(applied, |it| it.index.0);
+        let last = self.last.map_or(applied, |it| it.index.0);
         let mut commands = 0;
         for index in (0..=last).rev() {
             match self.head(LogIndex(index))? {
