@@ -43,7 +43,12 @@ pub fn partition_machine(input: &[u8]) {
             .iter()
             .map(|row| u64::from(row.record_count))
             .sum();
-        assert_eq!(before.next_offset().0 + accepted, partition.next_offset().0);
+        let first = match command.command {
+            // Only a log that has given out no offset may jump.
+            Some(Command::StartAt(_)) if before.next_offset().0 == 0 => partition.log_start(),
+            _ => before.next_offset(),
+        };
+        assert_eq!(first.0 + accepted, partition.next_offset().0);
 
         let mut late = Partition::from_snapshot(before.snapshot()).expect("a state restores");
         assert_eq!(
