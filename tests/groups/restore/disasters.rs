@@ -240,6 +240,7 @@ async fn a_deleted_topic_comes_back_while_its_consumer_groups_live_on() {
         .update(|it| it.config.get_or_insert_default().attempts_max = Some(9))
         .await
         .unwrap();
+    site.kelda(&format!("group pause {GROUP}")).await;
     let mut member = Member::join(
         &site.channel,
         v1::SubscribeHello {
@@ -256,6 +257,8 @@ async fn a_deleted_topic_comes_back_while_its_consumer_groups_live_on() {
     site.kelda("backup restore BACKUP --topic orders").await;
     assert_eq!(site.everything().await, before);
     member.leave().await;
+    site.workers.nothing().await;
+    site.kelda(&format!("group resume {GROUP}")).await;
     site.assert_replaced(id).await;
     site.assert_queue_resumes(&lease).await;
 }
@@ -284,6 +287,12 @@ async fn consumer_groups_follow_a_new_name_only_if_the_original_is_gone() {
         }
         assert_eq!(group_state(group).await.records, old.records);
     }
+    assert_fails(retry(&site.workers).await, ErrorReason::GroupMismatch);
+    site.kelda(&format!("dlq redrive {GROUP} --to orders2"))
+        .await;
+    let mut delivered = values(&site.workers.take(3).await);
+    delivered.sort();
+    assert_eq!(delivered, ["dead", "leased", "retried"]);
 }
 
 #[tokio::test]
@@ -323,6 +332,11 @@ async fn after_a_restore_up_to_a_time_no_consumer_group_skips_the_new_records() 
     )
     .await;
     assert_eq!(values(&workers.take(2).await), ["new", "newer"]);
+    site.kelda(&format!("dlq retry {GROUP} --until {until}"))
+        .await;
+    assert_eq!(values(&workers.take(1).await), ["dead"]);
+    site.kelda(&format!("dlq redrive {GROUP}")).await;
+    assert_eq!(values(&workers.take(1).await), ["bad"]);
 }
 
 #[tokio::test]
