@@ -163,12 +163,8 @@ impl Site {
         delivered.sort();
         assert_eq!(delivered, ["leased", "retried"]);
         assert!(leases.iter().all(|it| it.lease_id > old_lease.lease_id));
-        let late = self
-            .workers
-            .try_settle(vec![whole(old_lease, Ack)])
-            .await
-            .expect("answered");
-        assert_outcome(&late, 0, &[0], ErrorReason::LeaseLost);
+        let late = self.workers.try_settle(vec![whole(old_lease, Ack)]).await;
+        assert_fails(late, ErrorReason::LeaseLost);
         self.workers.nothing().await;
         assert_eq!(retry(&self.workers).await.expect("retried"), 1);
         assert_eq!(values(&self.workers.take(1).await), ["dead"]);

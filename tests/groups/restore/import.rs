@@ -138,7 +138,7 @@ async fn a_queue_drops_no_restored_record_for_its_ttl_until_the_release() {
 #[tokio::test]
 async fn a_bad_page_is_refused_and_creates_nothing() {
     let (node, restore) = restoring(&numbered(1)).await;
-    let faults: [fn(&mut v1::GroupExport); 10] = [
+    let faults: [fn(&mut v1::GroupExport); 9] = [
         |it| it.group.clear(),
         |it| it.mode = 0,
         |it| it.topics = None,
@@ -148,12 +148,19 @@ async fn a_bad_page_is_refused_and_creates_nothing() {
         |it| it.config.get_or_insert_default().window_records = Some(0),
         |it| it.partitions[0].metadata = "x".repeat(2000),
         |it| it.partitions[0].records.push(Default::default()),
-        |it| it.redriven = vec![Default::default(); 30_000],
     ];
     for fault in faults {
         let mut page = page(GroupMode::Queue, 0);
         fault(&mut page);
         assert_fails(import(&restore, page).await, ErrorReason::InvalidField);
     }
+    let too_large = v1::GroupExport {
+        redriven: vec![v1::OffsetRange::default(); 30_000],
+        ..page(GroupMode::Queue, 0)
+    };
+    assert_fails(
+        import(&restore, too_large).await,
+        ErrorReason::MalformedRecords,
+    );
     assert_fails(export(&node).await, ErrorReason::UnknownGroup);
 }

@@ -206,13 +206,17 @@ async fn bad_requests_are_refused_and_write_nothing() {
         (0, vec![sound(0, -1)]),
         (0, vec![lost(0..0)]),
         (0, vec![lost(0..1 << 40)]),
-        (0, (0..5000).map(|it| lost(it..it + 1)).collect()),
     ] {
         assert_fails(
             restore.append(start, &batches).await,
             ErrorReason::InvalidField,
         );
     }
+    let too_many = Vec::from_iter((0..5000).map(|it| lost(it..it + 1)));
+    assert_fails(
+        restore.append(0, &too_many).await,
+        ErrorReason::MalformedRecords,
+    );
     assert_eq!(restore.append(0, &[sound(0, 1)]).await.unwrap(), 2);
     assert_fails(
         restore.append(0, &[sound(1, 1)]).await,
