@@ -26,7 +26,7 @@ const CREDIT: v1::Credit = v1::Credit {
 pub(super) fn is_about_groups(path: &str) -> bool {
     matches!(
         path.rsplit_once('/'),
-        Some(("/kelda.v1.GroupService", _) | (_, "Subscribe" | "Coordinate"))
+        Some(("/kelda.v1.GroupService", _) | (_, "Subscribe" | "Coordinate" | "ExportGroup"))
     )
 }
 
@@ -44,6 +44,7 @@ pub(super) fn about_groups(call: &str, next: u64) -> Vec<u8> {
                 .concat()
         }
         "Receive" => framed(&receive()),
+        "ExportGroup" => framed(&v1::ExportGroupRequest { group }),
         // The coordinator refuses it.
         "Settle" => framed(&settle(
             &v1::GroupRecords {

@@ -3,7 +3,7 @@
 use futures::TryStreamExt as _;
 use kelda_proto::v1::{
     self, ErrorReason, GroupMode, backup_service_client::BackupServiceClient,
-    restored_batch::Content,
+    restored_batch::Content, topic_service_client::TopicServiceClient,
 };
 use support::{TestNode, record};
 use tonic::Status;
@@ -94,6 +94,31 @@ async fn a_member_that_was_started_early_begins_at_the_imported_offset() {
     // A restore that runs again moves nobody.
     assert_eq!(import(&restore, page(GroupMode::Log, 1)).await.unwrap(), 0);
     assert_eq!(group.fetch(TOPIC).await.unwrap(), [stored(0, 3)]);
+}
+
+#[tokio::test]
+async fn a_restore_that_is_given_up_leaves_no_position_for_the_next() {
+    let (node, restore) = restoring(&numbered(5)).await;
+    import(&restore, page(GroupMode::Log, 3)).await.unwrap();
+    let request = v1::DeleteTopicRequest {
+        name: TOPIC.to_owned(),
+        topic_id: None,
+    };
+    TopicServiceClient::new(node.channel.clone())
+        .delete_topic(request)
+        .await
+        .unwrap();
+
+    let restore = Restore::begin(&node).await;
+    restore
+        .append(0, &[Content::Stored(batch(0, &numbered(2), 1000))])
+        .await
+        .unwrap();
+    import(&restore, page(GroupMode::Log, 1)).await.unwrap();
+    restore.finish(2).await.unwrap();
+    let pages = export(&node).await.unwrap();
+    let positions = Vec::from_iter(pages[0].partitions.iter().map(|it| it.offset));
+    assert_eq!(positions, [Some(1)]);
 }
 
 #[tokio::test]
