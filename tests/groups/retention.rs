@@ -71,7 +71,7 @@ async fn starts_at(node: &TestNode, topic: &str, offset: i64) {
     assert_eq!(start.await, offset);
 }
 
-async fn try_produce(node: &TestNode) -> Result<(), Status> {
+pub(super) async fn try_produce(node: &TestNode) -> Result<(), Status> {
     let request = v1::ProduceRequest {
         topic: TOPIC.to_owned(),
         payload: payload::records(vec![record(&"x".repeat(600))]),

@@ -179,8 +179,8 @@ pub enum Error {
     )]
     ReplicasFull { nodes: Vec<NamedNode> },
     #[error(
-        "partition {partition} of topic {topic} has reached its {limit_bytes} bytes of unsettled records: {}, or raise retention_bytes",
-        backlog_advice(.group.as_deref())
+        "partition {partition} of topic {topic} has reached its {limit_bytes} bytes {}, or raise retention_bytes",
+        backlog_advice(.group.as_deref(), *.is_held)
     )]
     BacklogFull {
         topic: String,
@@ -188,6 +188,8 @@ pub enum Error {
         limit_bytes: u64,
         /// The slowest one, if one is known.
         group: Option<String>,
+        /// The topic is restored, and keeps its settled records, too.
+        is_held: bool,
     },
     #[error(
         "not all nodes support protocol version {protocol}, which this call needs: start the newest kelda on each"
@@ -429,9 +431,12 @@ impl Error {
     }
 }
 
-fn backlog_advice(group: Option<&str>) -> String {
+fn backlog_advice(group: Option<&str>, is_held: bool) -> String {
     match group {
-        Some(group) => format!("let consumer group {group} catch up, delete it"),
-        None => "let a consumer group read them".to_owned(),
+        _ if is_held => "while a restore holds its retention: run kelda topic release".to_owned(),
+        Some(group) => {
+            format!("of unsettled records: let consumer group {group} catch up, delete it")
+        }
+        None => "of unsettled records: let a consumer group read them".to_owned(),
     }
 }

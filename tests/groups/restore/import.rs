@@ -5,14 +5,14 @@ use kelda_proto::v1::{
     self, ErrorReason, GroupMode, backup_service_client::BackupServiceClient,
     restored_batch::Content, topic_service_client::TopicServiceClient,
 };
-use support::{TestNode, record};
+use support::{TestNode, record, wait::eventually};
 use tonic::Status;
 
 use super::records::{RESTORE_ID, Restore, batch};
 use crate::{
     calls::*,
     member::{Member, hello},
-    retention::in_an_hour,
+    retention::{configure, in_an_hour, try_produce},
 };
 
 async fn export(node: &TestNode) -> Result<Vec<v1::GroupExport>, Status> {
@@ -158,6 +158,22 @@ async fn a_queue_drops_no_restored_record_for_its_ttl_until_the_release() {
     assert_eq!(offsets(&group.take(1).await), [0]);
     restore.release().await.unwrap();
     assert_eq!(offsets(&group.take(1).await), [2]);
+}
+
+#[tokio::test]
+async fn a_held_topic_keeps_settled_records_and_tells_producers_why_it_is_full() {
+    let (node, restore) = restoring(&[record(&"x".repeat(2000))]).await;
+    import(&restore, page(GroupMode::Queue, 1)).await.unwrap();
+    restore.finish(1).await.unwrap();
+    configure(&node.channel, |it| {
+        (it.keep_until_settled, it.retention_bytes) = (Some(true), Some(1000));
+    })
+    .await;
+    let full = try_produce(&node).await.unwrap_err();
+    assert!(full.message().contains("run kelda topic release"), "{full}");
+    support::assert_reason(&full, ErrorReason::BacklogFull);
+    restore.release().await.unwrap();
+    eventually("there is room", async || try_produce(&node).await.ok()).await;
 }
 
 #[tokio::test]

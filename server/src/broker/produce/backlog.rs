@@ -47,6 +47,7 @@ impl BacklogGate {
         &self,
         mut logs: Vec<&Log>,
         limit_bytes: u64,
+        is_held: bool,
         session: Option<&SessionStamp>,
     ) -> Result<(), Error> {
         if let Some(session) = session {
@@ -80,6 +81,7 @@ impl BacklogGate {
                     partition: log.number,
                     limit_bytes,
                     group: backlog.group.clone(),
+                    is_held,
                 });
             }
         }

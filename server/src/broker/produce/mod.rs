@@ -252,7 +252,11 @@ impl Producer {
                 .iter()
                 .filter_map(|(target, _)| target.here())
                 .collect();
-            Box::pin(self.backlog.admit(here, limit, session)).await?;
+            Box::pin(
+                self.backlog
+                    .admit(here, limit, topic.topic.is_held(), session),
+            )
+            .await?;
         }
         let permit = self.capacity.acquire_permit(bytes, origin).await?;
         drop(waiting);

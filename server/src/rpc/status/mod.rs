@@ -220,6 +220,7 @@ fn reply(error: &Error) -> Reply {
             partition,
             limit_bytes,
             group,
+            ..
         } => {
             let reply = say(ErrorReason::BacklogFull)
                 .with("topic", topic)

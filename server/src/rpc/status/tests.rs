@@ -88,7 +88,7 @@ fn errors() -> Vec<(Error, &'static str)> {
             "free disk space of 500 bytes is below the floor of 1000: free space or lower --free-floor-bytes"),
         (Error::ReplicasFull { nodes: vec![node(2), node(3)] },
             "free disk space is below the floor on node n2 and node n3, which must store these records: free space there"),
-        (Error::BacklogFull { topic: topic(), partition: PartitionNumber(1), limit_bytes: 500, group: Some("workers".to_owned()) },
+        (Error::BacklogFull { topic: topic(), partition: PartitionNumber(1), limit_bytes: 500, group: Some("workers".to_owned()), is_held: false },
             "partition 1 of topic orders has reached its 500 bytes of unsettled records: let consumer group workers catch up, delete it, or raise retention_bytes"),
         (Error::TopicRestoring { topic: topic() },
             "topic orders is being restored: wait for that, run the same kelda backup restore again if it has stopped, or delete the topic"),
