@@ -77,3 +77,32 @@ async fn health_is_right_after_a_create_and_tells_no_leader_from_not_known() {
         assert_eq!(health["catalog_leader"] == Value::Null, killed == 2);
     }
 }
+
+#[tokio::test]
+async fn health_fails_for_a_dead_voter_without_replicas_before_it_counts_as_silent() {
+    let mut cluster = Cluster::start(3).await;
+    voters_are_in(&cluster, &[""; 3]).await;
+    ok(&cluster, 0, "cluster health --wait").await;
+    let nodes = operator::nodes(&cluster, 0).await.expect("listed");
+    let leads = |at: usize| {
+        nodes
+            .iter()
+            .any(|it| it.leads_catalog && it.name == cluster[at].options.name)
+    };
+    let dead = if leads(1) { 2 } else { 1 };
+    cluster[dead].kill();
+    let names = serde_json::json!([cluster[dead].options.name]);
+    let health = eventually("the node is named", async || {
+        let health = json(&cluster, 0, "cluster health").await;
+        // A new leader of the catalog has never heard of it, and calls it silent at once.
+        let is_new_leader = !nodes
+            .iter()
+            .any(|it| it.leads_catalog && health["catalog_leader"] == it.name);
+        (health["unready_nodes"] == names || (is_new_leader && health["silent_nodes"] == names))
+            .then_some(health)
+    })
+    .await;
+    assert_eq!(health["healthy"], false);
+    cluster[dead].start();
+    ok(&cluster, 0, "cluster health --wait").await;
+}

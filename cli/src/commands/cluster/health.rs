@@ -21,13 +21,13 @@ const SHOWN_MAX: usize = 5;
 /// How long new leaders may take to become known.
 const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Check that every node is alive and has enough free disk space, and that every partition has a leader and all its
+/// Check that every node is ready and has enough free disk space, and that every partition has a leader and all its
 /// replicas; exit with 1 otherwise
 ///
 /// A partition has no leader if most of its replicas are silent or do not run. Otherwise its leader may only be unknown, as during
-/// an election or while the catalog has no leader. The command waits up to 5 seconds for such leaders.
+/// an election or while the catalog has no leader. The command waits up to 5 seconds for such leaders, and for nodes to be ready.
 ///
-/// JSON: healthy, catalog_leader (its name, or null), silent_nodes and full_nodes (their names), leaderless_partition_count,
+/// JSON: healthy, catalog_leader (its name, or null), silent_nodes, unready_nodes and full_nodes (their names), leaderless_partition_count,
 /// unknown_partition_count, unsettled_partition_count, unwell_replicas [{topic, partition, node_id, node_name, state (behind,
 /// closed or damaged), behind_bytes, behind_ms}].
 #[derive(Debug, Args)]
@@ -47,6 +47,7 @@ struct View {
     #[serde(skip)]
     lacks_catalog_leader: bool,
     silent_nodes: Vec<String>,
+    unready_nodes: Vec<String>,
     full_nodes: Vec<String>,
     leaderless_partition_count: usize,
     unknown_partition_count: usize,
@@ -180,12 +181,16 @@ impl Known {
             self.places.values().filter(|place| is(place)).count()
         };
         let leader = self.nodes.values().find(|node| node.leads_catalog);
+        // Earlier releases name neither voters nor their leader, and the first does not say which nodes are ready.
+        let names_voters = self.nodes.values().any(|it| it.catalog_voter);
         let mut view = View {
             healthy: false,
             catalog_leader: None,
-            // A broker of an earlier release names neither voters nor their leader.
-            lacks_catalog_leader: leader.is_none()
-                && self.nodes.values().any(|it| it.catalog_voter),
+            lacks_catalog_leader: leader.is_none() && names_voters,
+            unready_nodes: match names_voters {
+                true => named(|node| node.alive && !node.ready),
+                false => Vec::new(),
+            },
             silent_nodes: named(|node| !node.alive),
             full_nodes: named(|node| node.alive && node.lacks_room),
             leaderless_partition_count: count(|it| it.leader_id.is_none() && !it.leader_unknown),
@@ -217,7 +222,7 @@ impl View {
     fn awaits_reports(&self) -> bool {
         match self.lacks_catalog_leader {
             true => self.silent_nodes.is_empty(),
-            false => self.unknown_partition_count > 0,
+            false => self.unknown_partition_count > 0 || !self.unready_nodes.is_empty(),
         }
     }
 
@@ -252,6 +257,7 @@ impl View {
                     .to_owned(),
             ),
             ("silent nodes", names(&self.silent_nodes)),
+            ("nodes not ready", names(&self.unready_nodes)),
             ("nodes low on disk space", names(&self.full_nodes)),
             (
                 "partitions without a leader",

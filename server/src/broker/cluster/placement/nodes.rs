@@ -59,7 +59,8 @@ impl Placement {
             let id = NodeId(node.id);
             // Sooner than the catalog's leader tells.
             node.alive = self.health.seems_alive(id);
-            node.ready = node.alive && self.health.seems_ready(id);
+            node.ready =
+                node.alive && !overview.silent.contains(&id) && self.health.seems_ready(id);
             node.lacks_room = self.raft_groups.peers().rooms().lacks(id);
         }
         nodes

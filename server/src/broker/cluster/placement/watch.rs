@@ -221,7 +221,7 @@ impl Seen {
         let nodes = described_nodes(&self.catalog, &self.overview, &self.roles).into_iter();
         let nodes = nodes.map(|mut node| {
             let id = NodeId(node.id);
-            node.ready = node.alive && !self.unready.contains(&id);
+            node.ready = self.overview.hears(id) && !self.unready.contains(&id);
             node.lacks_room = self.lacking.contains(&id);
             (node.id, node)
         });
