@@ -162,16 +162,16 @@ async fn a_queue_drops_no_restored_record_for_its_ttl_until_the_release() {
 
 #[tokio::test]
 async fn a_held_topic_keeps_settled_records_and_tells_producers_why_it_is_full() {
-    let (node, restore) = restoring(&[record(&"x".repeat(2000))]).await;
+    let (node, restore) = restoring(&numbered(1)).await;
     import(&restore, page(GroupMode::Queue, 1)).await.unwrap();
     restore.finish(1).await.unwrap();
     configure(&node.channel, |it| {
-        (it.keep_until_settled, it.retention_bytes) = (Some(true), Some(1000));
+        (it.keep_until_settled, it.retention_bytes) = (Some(true), Some(1));
     })
     .await;
     let full = try_produce(&node).await.unwrap_err();
     assert!(full.message().contains("run kelda topic release"), "{full}");
-    support::assert_reason(&full, ErrorReason::BacklogFull);
+    assert_reason(&full, ErrorReason::BacklogFull);
     restore.release().await.unwrap();
     eventually("there is room", async || try_produce(&node).await.ok()).await;
 }
