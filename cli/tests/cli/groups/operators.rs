@@ -105,7 +105,7 @@ fn other_commands_show_the_topic_of_consumer_groups_and_cannot_harm_it() {
     let broker = with_jobs("a\n");
     ok(&broker, "consume jobs -g g");
     assert_shows(&ok(&broker, "topic list"), "__groups 16 1 none");
-    assert_shows(&ok(&broker, "topic describe __groups"), " 15 1 1 ");
+    assert_shows(&ok(&broker, "topic describe __groups"), " 15 node1 node1 ");
     ok(&broker, "cluster health --wait");
     ok(&broker, "cluster plan");
     ok(&broker, "top --once");
