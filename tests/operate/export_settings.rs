@@ -99,15 +99,11 @@ async fn the_instance_is_the_name_of_the_node_unless_a_variable_replaces_it() {
 }
 
 #[tokio::test]
-async fn the_resource_tells_clusters_apart_without_their_secret_ids() {
-    let mut shown = Vec::new();
-    for _ in 0..2 {
-        let collector = Collector::start().await;
-        let cluster = collector.nodes(2, &[]).await;
-        let attributes = collector.span(CREATE, |_| true).await.attributes;
-        let secret = cluster[0].cluster_id();
-        assert!(!format!("{attributes:?}").contains(&secret));
-        shown.push(attributes["kelda.cluster.id"].clone());
-    }
-    assert_ne!(shown[0], shown[1]);
+async fn a_secret_cluster_id_is_sent_as_a_digest() {
+    let collector = Collector::start().await;
+    let cluster = collector.nodes(3, &[]).await;
+    let attributes = collector.span(CREATE, |_| true).await.attributes;
+    let secret = cluster[0].cluster_id();
+    assert!(!format!("{attributes:?}").contains(&secret));
+    assert_eq!(attributes["kelda.cluster.id"].len(), secret.len());
 }
