@@ -55,7 +55,11 @@ impl Cluster {
             Self::Rebalance(command) => command.run(&client.await?).await,
             Self::Drain(command) => command.run(&client.await?, options).await,
             Self::Remove(command) => command.run(&client.await?, options).await,
-            Self::Recover(command) => command.run(),
+            Self::Recover(command) => {
+                // It waits for storage with a runtime of its own, which cannot run inside this one.
+                let ran = tokio::task::spawn_blocking(|| command.run()).await;
+                ran.map_err(|error| Failure::failed(error.to_string()))?
+            }
             Self::RecoverPartitions(command) => command.run(&client.await?, options).await,
             Self::Transfer(command) => command.run(&client.await?).await,
         }
