@@ -147,8 +147,12 @@ impl Arguments {
 
 /// What is wrong if a command that connects to no broker is given an option for that.
 fn option_without_use(matches: &ArgMatches) -> Option<String> {
-    let (command @ ("serve" | "dev" | "storage"), _) = matches.subcommand()? else {
-        return None;
+    let (command, inner) = matches.subcommand()?;
+    let (command, instead) = match (command, inner.subcommand_name()) {
+        ("serve" | "dev", _) => (command, "runs one: see --address, --port and --seeds"),
+        ("storage", _) => (command, "reads local files: see --data-dir"),
+        ("cluster", Some("recover")) => ("cluster recover", "reads local files"),
+        _ => return None,
     };
     let options = ClientOptions::augment_args(clap::Command::new("kelda"));
     let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
@@ -156,10 +160,6 @@ fn option_without_use(matches: &ArgMatches) -> Option<String> {
         .get_arguments()
         .filter(|it| is_given(it.get_id().as_str()));
     let option = given.next()?.get_long()?;
-    let instead = match command {
-        "storage" => "reads local files: see --data-dir",
-        _ => "runs one: see --address, --port and --seeds",
-    };
     Some(format!(
         "--{option} is for commands that connect to a broker, but {command} {instead}"
     ))

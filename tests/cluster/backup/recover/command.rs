@@ -32,6 +32,11 @@ async fn it_changes_nothing_without_a_yes_or_after_a_mistake() {
         (" --to new".to_owned(), 2, "--yes"),
         (" --to new --yes --dry-run".to_owned(), 0, ""),
         (" --to new --yes --node-id a/b".to_owned(), 2, "--node-id"),
+        (
+            " --dry-run --server 127.0.0.1:1".to_owned(),
+            2,
+            "local files",
+        ),
         (" missing --to new --yes".to_owned(), 1, "holds no data"),
         (format!(" {other} --to new --yes"), 1, "different clusters"),
         (format!(",{other} --to new --yes"), 1, "not with commas"),
