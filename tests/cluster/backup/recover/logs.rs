@@ -154,3 +154,36 @@ async fn logs_that_are_newer_than_the_catalog_become_topics_of_their_own() {
         assert_eq!(operator.ok(&format!("consume {}", text(name))), "kept\n");
     }
 }
+
+#[tokio::test]
+async fn a_lost_disk_is_no_replica_and_a_log_without_metadata_wins_only_if_it_is_newer() {
+    let mut operator = Operator::of(Cluster::start_with(&[["--storage-writers=2"]]).await);
+    let data = operator.cluster[0].directory().display().to_string();
+    // The second writer has this partition.
+    operator.script("kelda topic create orders; echo old | kelda produce orders");
+    operator.cluster[0].terminate().await;
+    operator.script(&format!("cp -a {data} older"));
+    operator.cluster[0].start();
+    operator.cluster.ready().await;
+    operator.script("echo new | kelda produce orders");
+    operator.cluster[0].terminate().await;
+    operator.script(&format!(
+        "for copy in whole halved bare; do cp -a {data} $copy; done
+        rm -r halved/writer-1 bare/writer-1/kelda.*redb"
+    ));
+
+    for (directories, expected) in [
+        ("halved", json!([null, "no_replica", 0])),
+        ("halved whole", json!(["whole", "majority", 2])),
+        ("bare whole", json!(["whole", "majority", 2])),
+        ("bare older", json!(["bare", "damaged", 2])),
+    ] {
+        let report = operator.json(&format!("cluster recover {directories} --dry-run"));
+        let found = ["directory", "risk", "records"].map(|it| &report["partitions"][0][it]);
+        assert_eq!(json!(found), expected, "{directories}");
+        assert!(!items(&report["directories"][0]["damaged_files"]).is_empty());
+    }
+    operator.says("cluster recover older bare --to new --yes", 6, "is ready");
+    operator.start_recovered(0).await;
+    assert_eq!(operator.ok("consume orders"), "old\nnew\n");
+}
