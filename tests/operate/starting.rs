@@ -1,16 +1,20 @@
 //! A node that waits for its cluster.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use kelda_proto::v1::{ErrorReason, ListTopicsRequest, topic_service_client::TopicServiceClient};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
+    time::timeout,
 };
 use tonic::Code;
 
 use support::{
-    assert_refused,
+    assert_refused, calls,
     cluster::{Cluster, Options, Ports, channel},
     pages,
     wait::{eventually, soon},
@@ -29,6 +33,32 @@ fn one_of_two() -> Cluster {
     }
     cluster[0].start();
     cluster
+}
+
+#[tokio::test]
+async fn a_call_waits_for_a_node_that_only_has_a_slow_disk() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let library = calls::library(directory.path());
+    let stalled = directory.path().join("stalled");
+    let mut cluster = Cluster::single().await;
+    cluster[0].kill();
+    fs::write(&stalled, "").expect("written");
+    cluster[0].options.environment = [("LD_PRELOAD", &library), ("STALLED", &stalled)]
+        .map(|(name, path)| (name.to_owned(), path.display().to_string()))
+        .to_vec();
+    cluster[0].start();
+    let address = cluster[0].address();
+    eventually("the port is open", async || {
+        TcpStream::connect(address).await.ok()
+    })
+    .await;
+    let mut topics = TopicServiceClient::new(channel(address));
+    let mut call = Box::pin(topics.list_topics(ListTopicsRequest::default()));
+    // A node that waits for others refuses after 2 seconds.
+    let early = timeout(Duration::from_secs(4), &mut call).await;
+    assert!(early.is_err(), "{early:?}");
+    fs::remove_file(stalled).expect("removed");
+    soon("a response", call).await.expect("served");
 }
 
 #[tokio::test]
