@@ -102,6 +102,22 @@ async fn a_node_that_waits_for_its_cluster_is_live_and_refuses_other_requests_wi
     })
     .await;
 
+    // As the command line does: it asks each of its servers once, and then repeats its call.
+    let options = kelda_client::Options {
+        servers: cluster
+            .addresses()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        ..kelda_client::Options::default()
+    };
+    let connect = async || {
+        Box::pin(kelda_client::Client::try_connect(options.clone()))
+            .await
+            .ok()
+    };
+    eventually("a waiting node counts as reachable", connect).await;
+
     cluster[1].start();
     eventually("the same client is served", async || list().await.ok()).await;
     assert_eq!(

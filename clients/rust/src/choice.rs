@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use kelda_proto::v1::GetStatusRequest;
 use kelda_proto::v1::cluster_service_client::ClusterServiceClient;
+use kelda_proto::v1::{ErrorReason, GetStatusRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::error::Error;
@@ -80,6 +80,8 @@ pub(crate) async fn is_ready(channel: Channel) -> Result<bool, Error> {
     match answer.map_err(|_| Error::Timeout { after })? {
         Ok(status) => Ok(status.into_inner().ready),
         Err(status) => match Error::from(status) {
+            // It waits for its cluster, and may serve before a call's timeout.
+            error if error.reason() == Some(ErrorReason::NotReady) => Ok(false),
             error if error.blames_server() => Err(error),
             // It answers, and does not say that it cannot serve.
             _ => Ok(true),
