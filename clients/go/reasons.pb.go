@@ -116,6 +116,10 @@ const (
 	ErrBacklogFull Reason = "BACKLOG_FULL"
 	// The partition is not reset, because it works or its other replicas can repair it.
 	ErrNotDamaged Reason = "NOT_DAMAGED"
+	// The topic is being restored from a backup, and is not open yet.
+	ErrTopicRestoring Reason = "TOPIC_RESTORING"
+	// The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request.
+	ErrRecoveryOutdated Reason = "RECOVERY_OUTDATED"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

@@ -464,7 +464,11 @@ type Node struct {
 	LacksRoom bool `protobuf:"varint,11,opt,name=lacks_room,json=lacksRoom,proto3" json:"lacks_room,omitempty"`
 	// Whether it is alive and can serve, see GetStatusResponse. Of another node it is what the answering node has heard, and may
 	// be some seconds old.
-	Ready         bool `protobuf:"varint,12,opt,name=ready,proto3" json:"ready,omitempty"`
+	Ready bool `protobuf:"varint,12,opt,name=ready,proto3" json:"ready,omitempty"`
+	// Whether it votes on the catalog, as far as the answering node knows. The cluster needs a majority of these nodes.
+	CatalogVoter bool `protobuf:"varint,13,opt,name=catalog_voter,json=catalogVoter,proto3" json:"catalog_voter,omitempty"`
+	// Whether it leads the catalog, as far as the answering node knows.
+	LeadsCatalog  bool `protobuf:"varint,14,opt,name=leads_catalog,json=leadsCatalog,proto3" json:"leads_catalog,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -579,6 +583,20 @@ func (x *Node) GetLacksRoom() bool {
 func (x *Node) GetReady() bool {
 	if x != nil {
 		return x.Ready
+	}
+	return false
+}
+
+func (x *Node) GetCatalogVoter() bool {
+	if x != nil {
+		return x.CatalogVoter
+	}
+	return false
+}
+
+func (x *Node) GetLeadsCatalog() bool {
+	if x != nil {
+		return x.LeadsCatalog
 	}
 	return false
 }
@@ -1206,6 +1224,353 @@ func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
 	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
+// Asks for the partitions that have lost their majority.
+type ListLostPartitionsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only those of this topic, which may be `__groups`. Absent: of all topics.
+	Topic *string `protobuf:"bytes,1,opt,name=topic,proto3,oneof" json:"topic,omitempty"`
+	// With `topic`: only this partition.
+	Partition *int32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// next_page_token of the page before. Empty: the first page.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLostPartitionsRequest) Reset() {
+	*x = ListLostPartitionsRequest{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLostPartitionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLostPartitionsRequest) ProtoMessage() {}
+
+func (x *ListLostPartitionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLostPartitionsRequest.ProtoReflect.Descriptor instead.
+func (*ListLostPartitionsRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ListLostPartitionsRequest) GetTopic() string {
+	if x != nil && x.Topic != nil {
+		return *x.Topic
+	}
+	return ""
+}
+
+func (x *ListLostPartitionsRequest) GetPartition() int32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *ListLostPartitionsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// A page of partitions, in the order of their creation.
+type ListLostPartitionsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1,000. A page may be empty although more follow.
+	Partitions []*LostPartition `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLostPartitionsResponse) Reset() {
+	*x = ListLostPartitionsResponse{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLostPartitionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLostPartitionsResponse) ProtoMessage() {}
+
+func (x *ListLostPartitionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLostPartitionsResponse.ProtoReflect.Descriptor instead.
+func (*ListLostPartitionsResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ListLostPartitionsResponse) GetPartitions() []*LostPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *ListLostPartitionsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+// A partition that has lost its majority, and what is left of it.
+type LostPartition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Id of the topic.
+	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Partition.
+	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Nodes whose replicas are silent or cannot be opened.
+	LostNodeIds []uint64 `protobuf:"varint,4,rep,packed,name=lost_node_ids,json=lostNodeIds,proto3" json:"lost_node_ids,omitempty"`
+	// Node with the best remaining replica. Absent: none is left, and everything in the partition is lost.
+	SurvivorId *uint64 `protobuf:"varint,5,opt,name=survivor_id,json=survivorId,proto3,oneof" json:"survivor_id,omitempty"`
+	// The records before this offset are kept; later ones may be lost. Absent without a survivor, and for `__groups`.
+	KeptEndOffset *int64 `protobuf:"varint,6,opt,name=kept_end_offset,json=keptEndOffset,proto3,oneof" json:"kept_end_offset,omitempty"`
+	// When the last of these records was appended, in milliseconds since the Unix epoch. Absent: there is none.
+	KeptAppendTimeMs *int64 `protobuf:"varint,7,opt,name=kept_append_time_ms,json=keptAppendTimeMs,proto3,oneof" json:"kept_append_time_ms,omitempty"`
+	// Number of times that the partition was recovered before.
+	RecoveryCount uint32 `protobuf:"varint,8,opt,name=recovery_count,json=recoveryCount,proto3" json:"recovery_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostPartition) Reset() {
+	*x = LostPartition{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostPartition) ProtoMessage() {}
+
+func (x *LostPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostPartition.ProtoReflect.Descriptor instead.
+func (*LostPartition) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *LostPartition) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *LostPartition) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *LostPartition) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *LostPartition) GetLostNodeIds() []uint64 {
+	if x != nil {
+		return x.LostNodeIds
+	}
+	return nil
+}
+
+func (x *LostPartition) GetSurvivorId() uint64 {
+	if x != nil && x.SurvivorId != nil {
+		return *x.SurvivorId
+	}
+	return 0
+}
+
+func (x *LostPartition) GetKeptEndOffset() int64 {
+	if x != nil && x.KeptEndOffset != nil {
+		return *x.KeptEndOffset
+	}
+	return 0
+}
+
+func (x *LostPartition) GetKeptAppendTimeMs() int64 {
+	if x != nil && x.KeptAppendTimeMs != nil {
+		return *x.KeptAppendTimeMs
+	}
+	return 0
+}
+
+func (x *LostPartition) GetRecoveryCount() uint32 {
+	if x != nil {
+		return x.RecoveryCount
+	}
+	return 0
+}
+
+// Accepts the loss that a LostPartition describes. Each field MUST be as it is there.
+type RecoverPartitionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Id of the topic.
+	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Partition.
+	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Node whose replica is kept. Absent: the partition starts empty.
+	SurvivorId *uint64 `protobuf:"varint,4,opt,name=survivor_id,json=survivorId,proto3,oneof" json:"survivor_id,omitempty"`
+	// Number of earlier recoveries. If there have been more, the call succeeds and changes nothing.
+	RecoveryCount uint32 `protobuf:"varint,5,opt,name=recovery_count,json=recoveryCount,proto3" json:"recovery_count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoverPartitionRequest) Reset() {
+	*x = RecoverPartitionRequest{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoverPartitionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoverPartitionRequest) ProtoMessage() {}
+
+func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
+func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *RecoverPartitionRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *RecoverPartitionRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *RecoverPartitionRequest) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *RecoverPartitionRequest) GetSurvivorId() uint64 {
+	if x != nil && x.SurvivorId != nil {
+		return *x.SurvivorId
+	}
+	return 0
+}
+
+func (x *RecoverPartitionRequest) GetRecoveryCount() uint32 {
+	if x != nil {
+		return x.RecoveryCount
+	}
+	return 0
+}
+
+// The partition goes on.
+type RecoverPartitionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoverPartitionResponse) Reset() {
+	*x = RecoverPartitionResponse{}
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoverPartitionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoverPartitionResponse) ProtoMessage() {}
+
+func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
+func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+}
+
 // Asks for changes.
 type WatchClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1217,7 +1582,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1594,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1607,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatIntervalMs() int32 {
@@ -1269,7 +1634,7 @@ type WatchClusterResponse struct {
 
 func (x *WatchClusterResponse) Reset() {
 	*x = WatchClusterResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1646,7 @@ func (x *WatchClusterResponse) String() string {
 func (*WatchClusterResponse) ProtoMessage() {}
 
 func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1659,7 @@ func (x *WatchClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterResponse.ProtoReflect.Descriptor instead.
 func (*WatchClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WatchClusterResponse) GetEvent() isWatchClusterResponse_Event {
@@ -1378,7 +1743,7 @@ type ClusterUpdate struct {
 
 func (x *ClusterUpdate) Reset() {
 	*x = ClusterUpdate{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1755,7 @@ func (x *ClusterUpdate) String() string {
 func (*ClusterUpdate) ProtoMessage() {}
 
 func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1768,7 @@ func (x *ClusterUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterUpdate.ProtoReflect.Descriptor instead.
 func (*ClusterUpdate) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClusterUpdate) GetNodes() []*Node {
@@ -1464,14 +1829,17 @@ type PartitionAssignment struct {
 	// Replicas that do not run, or have lacked records for a while. Those of silent nodes are not listed.
 	Unwell []*Replica `protobuf:"bytes,6,rep,name=unwell,proto3" json:"unwell,omitempty"`
 	// Id of the topic.
-	TopicId       uint64 `protobuf:"varint,7,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,7,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Without leader_id: most of its replicas are alive, so it may have a leader that the answering node has not heard of.
+	// Otherwise it has none that this node could reach.
+	LeaderUnknown bool `protobuf:"varint,8,opt,name=leader_unknown,json=leaderUnknown,proto3" json:"leader_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionAssignment) Reset() {
 	*x = PartitionAssignment{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1851,7 @@ func (x *PartitionAssignment) String() string {
 func (*PartitionAssignment) ProtoMessage() {}
 
 func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1864,7 @@ func (x *PartitionAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionAssignment.ProtoReflect.Descriptor instead.
 func (*PartitionAssignment) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PartitionAssignment) GetTopic() string {
@@ -1548,6 +1916,13 @@ func (x *PartitionAssignment) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *PartitionAssignment) GetLeaderUnknown() bool {
+	if x != nil {
+		return x.LeaderUnknown
+	}
+	return false
+}
+
 // Nothing has changed.
 type ClusterHeartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1559,7 +1934,7 @@ type ClusterHeartbeat struct {
 
 func (x *ClusterHeartbeat) Reset() {
 	*x = ClusterHeartbeat{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1946,7 @@ func (x *ClusterHeartbeat) String() string {
 func (*ClusterHeartbeat) ProtoMessage() {}
 
 func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1959,7 @@ func (x *ClusterHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHeartbeat.ProtoReflect.Descriptor instead.
 func (*ClusterHeartbeat) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ClusterHeartbeat) GetCatalogVersion() uint64 {
@@ -1605,7 +1980,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1992,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +2005,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetQuotaRequest) GetQuota() *Quota {
@@ -1649,7 +2024,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +2036,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +2049,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{28}
 }
 
 // Deletes a quota.
@@ -1688,7 +2063,7 @@ type DeleteQuotaRequest struct {
 
 func (x *DeleteQuotaRequest) Reset() {
 	*x = DeleteQuotaRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +2075,7 @@ func (x *DeleteQuotaRequest) String() string {
 func (*DeleteQuotaRequest) ProtoMessage() {}
 
 func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +2088,7 @@ func (x *DeleteQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaRequest.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteQuotaRequest) GetKey() *QuotaKey {
@@ -1732,7 +2107,7 @@ type DeleteQuotaResponse struct {
 
 func (x *DeleteQuotaResponse) Reset() {
 	*x = DeleteQuotaResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +2119,7 @@ func (x *DeleteQuotaResponse) String() string {
 func (*DeleteQuotaResponse) ProtoMessage() {}
 
 func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[25]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +2132,7 @@ func (x *DeleteQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteQuotaResponse.ProtoReflect.Descriptor instead.
 func (*DeleteQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{25}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{30}
 }
 
 // Asks for the quotas.
@@ -1769,7 +2144,7 @@ type ListQuotasRequest struct {
 
 func (x *ListQuotasRequest) Reset() {
 	*x = ListQuotasRequest{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1781,7 +2156,7 @@ func (x *ListQuotasRequest) String() string {
 func (*ListQuotasRequest) ProtoMessage() {}
 
 func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[26]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1794,7 +2169,7 @@ func (x *ListQuotasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasRequest.ProtoReflect.Descriptor instead.
 func (*ListQuotasRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{26}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{31}
 }
 
 // The quotas.
@@ -1808,7 +2183,7 @@ type ListQuotasResponse struct {
 
 func (x *ListQuotasResponse) Reset() {
 	*x = ListQuotasResponse{}
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1820,7 +2195,7 @@ func (x *ListQuotasResponse) String() string {
 func (*ListQuotasResponse) ProtoMessage() {}
 
 func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_cluster_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_cluster_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1833,7 +2208,7 @@ func (x *ListQuotasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQuotasResponse.ProtoReflect.Descriptor instead.
 func (*ListQuotasResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListQuotasResponse) GetQuotas() []*QuotaInfo {
@@ -1880,7 +2255,7 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\v_free_bytes\"\x12\n" +
 	"\x10ListNodesRequest\"9\n" +
 	"\x11ListNodesResponse\x12$\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x0e.kelda.v1.NodeR\x05nodes\"\xe8\x02\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x0e.kelda.v1.NodeR\x05nodes\"\xb2\x03\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -1895,7 +2270,9 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	" \x01(\x05R\vleaderCount\x12\x1d\n" +
 	"\n" +
 	"lacks_room\x18\v \x01(\bR\tlacksRoom\x12\x14\n" +
-	"\x05ready\x18\f \x01(\bR\x05readyB\a\n" +
+	"\x05ready\x18\f \x01(\bR\x05ready\x12#\n" +
+	"\rcatalog_voter\x18\r \x01(\bR\fcatalogVoter\x12#\n" +
+	"\rleads_catalog\x18\x0e \x01(\bR\fleadsCatalogB\a\n" +
 	"\x05_rackB\x0f\n" +
 	"\r_peer_address\"7\n" +
 	"\x18GetAssignmentPlanRequest\x12\x1b\n" +
@@ -1935,7 +2312,42 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x1e\n" +
 	"\btopic_id\x18\x04 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
 	"\t_topic_id\"\x1c\n" +
-	"\x1aTransferLeadershipResponse\"I\n" +
+	"\x1aTransferLeadershipResponse\"\x90\x01\n" +
+	"\x19ListLostPartitionsRequest\x12\x19\n" +
+	"\x05topic\x18\x01 \x01(\tH\x00R\x05topic\x88\x01\x01\x12!\n" +
+	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageTokenB\b\n" +
+	"\x06_topicB\f\n" +
+	"\n" +
+	"_partition\"}\n" +
+	"\x1aListLostPartitionsResponse\x127\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2\x17.kelda.v1.LostPartitionR\n" +
+	"partitions\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xec\x02\n" +
+	"\rLostPartition\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12\"\n" +
+	"\rlost_node_ids\x18\x04 \x03(\x04R\vlostNodeIds\x12$\n" +
+	"\vsurvivor_id\x18\x05 \x01(\x04H\x00R\n" +
+	"survivorId\x88\x01\x01\x12+\n" +
+	"\x0fkept_end_offset\x18\x06 \x01(\x03H\x01R\rkeptEndOffset\x88\x01\x01\x122\n" +
+	"\x13kept_append_time_ms\x18\a \x01(\x03H\x02R\x10keptAppendTimeMs\x88\x01\x01\x12%\n" +
+	"\x0erecovery_count\x18\b \x01(\rR\rrecoveryCountB\x0e\n" +
+	"\f_survivor_idB\x12\n" +
+	"\x10_kept_end_offsetB\x16\n" +
+	"\x14_kept_append_time_ms\"\xc5\x01\n" +
+	"\x17RecoverPartitionRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12$\n" +
+	"\vsurvivor_id\x18\x04 \x01(\x04H\x00R\n" +
+	"survivorId\x88\x01\x01\x12%\n" +
+	"\x0erecovery_count\x18\x05 \x01(\rR\rrecoveryCountB\x0e\n" +
+	"\f_survivor_id\"\x1a\n" +
+	"\x18RecoverPartitionResponse\"I\n" +
 	"\x13WatchClusterRequest\x122\n" +
 	"\x15heartbeat_interval_ms\x18\x01 \x01(\x05R\x13heartbeatIntervalMs\"\xbf\x01\n" +
 	"\x14WatchClusterResponse\x12/\n" +
@@ -1951,7 +2363,7 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1d.kelda.v1.PartitionAssignmentR\n" +
 	"partitions\x12\x12\n" +
-	"\x04more\x18\x06 \x01(\bR\x04more\"\xfa\x01\n" +
+	"\x04more\x18\x06 \x01(\bR\x04more\"\xa1\x02\n" +
 	"\x13PartitionAssignment\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12 \n" +
@@ -1960,7 +2372,8 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"replicaIds\x12\x18\n" +
 	"\asettled\x18\x05 \x01(\bR\asettled\x12)\n" +
 	"\x06unwell\x18\x06 \x03(\v2\x11.kelda.v1.ReplicaR\x06unwell\x12\x19\n" +
-	"\btopic_id\x18\a \x01(\x04R\atopicIdB\f\n" +
+	"\btopic_id\x18\a \x01(\x04R\atopicId\x12%\n" +
+	"\x0eleader_unknown\x18\b \x01(\bR\rleaderUnknownB\f\n" +
 	"\n" +
 	"_leader_id\";\n" +
 	"\x10ClusterHeartbeat\x12'\n" +
@@ -1982,7 +2395,7 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\x1fASSIGNMENT_REASON_RACK_REPEATED\x10\x04\x12)\n" +
 	"%ASSIGNMENT_REASON_REPLICAS_UNBALANCED\x10\x05\x12%\n" +
 	"!ASSIGNMENT_REASON_LOAD_UNBALANCED\x10\x06\x12(\n" +
-	"$ASSIGNMENT_REASON_LEADERS_UNBALANCED\x10\a2\xd9\x06\n" +
+	"$ASSIGNMENT_REASON_LEADERS_UNBALANCED\x10\a2\x95\b\n" +
 	"\x0eClusterService\x12D\n" +
 	"\tGetStatus\x12\x1a.kelda.v1.GetStatusRequest\x1a\x1b.kelda.v1.GetStatusResponse\x12D\n" +
 	"\tListNodes\x12\x1a.kelda.v1.ListNodesRequest\x1a\x1b.kelda.v1.ListNodesResponse\x12\\\n" +
@@ -1991,7 +2404,9 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\tDrainNode\x12\x1a.kelda.v1.DrainNodeRequest\x1a\x1b.kelda.v1.DrainNodeResponse\x12G\n" +
 	"\n" +
 	"RemoveNode\x12\x1b.kelda.v1.RemoveNodeRequest\x1a\x1c.kelda.v1.RemoveNodeResponse\x12_\n" +
-	"\x12TransferLeadership\x12#.kelda.v1.TransferLeadershipRequest\x1a$.kelda.v1.TransferLeadershipResponse\x12O\n" +
+	"\x12TransferLeadership\x12#.kelda.v1.TransferLeadershipRequest\x1a$.kelda.v1.TransferLeadershipResponse\x12_\n" +
+	"\x12ListLostPartitions\x12#.kelda.v1.ListLostPartitionsRequest\x1a$.kelda.v1.ListLostPartitionsResponse\x12Y\n" +
+	"\x10RecoverPartition\x12!.kelda.v1.RecoverPartitionRequest\x1a\".kelda.v1.RecoverPartitionResponse\x12O\n" +
 	"\fWatchCluster\x12\x1d.kelda.v1.WatchClusterRequest\x1a\x1e.kelda.v1.WatchClusterResponse0\x01\x12A\n" +
 	"\bSetQuota\x12\x19.kelda.v1.SetQuotaRequest\x1a\x1a.kelda.v1.SetQuotaResponse\x12J\n" +
 	"\vDeleteQuota\x12\x1c.kelda.v1.DeleteQuotaRequest\x1a\x1d.kelda.v1.DeleteQuotaResponse\x12G\n" +
@@ -2012,7 +2427,7 @@ func file_kelda_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_kelda_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_kelda_v1_cluster_service_proto_goTypes = []any{
 	(AssignmentReason)(0),              // 0: kelda.v1.AssignmentReason
 	(*GetStatusRequest)(nil),           // 1: kelda.v1.GetStatusRequest
@@ -2032,72 +2447,82 @@ var file_kelda_v1_cluster_service_proto_goTypes = []any{
 	(*RemoveNodeResponse)(nil),         // 15: kelda.v1.RemoveNodeResponse
 	(*TransferLeadershipRequest)(nil),  // 16: kelda.v1.TransferLeadershipRequest
 	(*TransferLeadershipResponse)(nil), // 17: kelda.v1.TransferLeadershipResponse
-	(*WatchClusterRequest)(nil),        // 18: kelda.v1.WatchClusterRequest
-	(*WatchClusterResponse)(nil),       // 19: kelda.v1.WatchClusterResponse
-	(*ClusterUpdate)(nil),              // 20: kelda.v1.ClusterUpdate
-	(*PartitionAssignment)(nil),        // 21: kelda.v1.PartitionAssignment
-	(*ClusterHeartbeat)(nil),           // 22: kelda.v1.ClusterHeartbeat
-	(*SetQuotaRequest)(nil),            // 23: kelda.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),           // 24: kelda.v1.SetQuotaResponse
-	(*DeleteQuotaRequest)(nil),         // 25: kelda.v1.DeleteQuotaRequest
-	(*DeleteQuotaResponse)(nil),        // 26: kelda.v1.DeleteQuotaResponse
-	(*ListQuotasRequest)(nil),          // 27: kelda.v1.ListQuotasRequest
-	(*ListQuotasResponse)(nil),         // 28: kelda.v1.ListQuotasResponse
-	(*Limits)(nil),                     // 29: kelda.v1.Limits
-	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
-	(*Topic)(nil),                      // 31: kelda.v1.Topic
-	(*Replica)(nil),                    // 32: kelda.v1.Replica
-	(*Quota)(nil),                      // 33: kelda.v1.Quota
-	(*QuotaKey)(nil),                   // 34: kelda.v1.QuotaKey
-	(*QuotaInfo)(nil),                  // 35: kelda.v1.QuotaInfo
+	(*ListLostPartitionsRequest)(nil),  // 18: kelda.v1.ListLostPartitionsRequest
+	(*ListLostPartitionsResponse)(nil), // 19: kelda.v1.ListLostPartitionsResponse
+	(*LostPartition)(nil),              // 20: kelda.v1.LostPartition
+	(*RecoverPartitionRequest)(nil),    // 21: kelda.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil),   // 22: kelda.v1.RecoverPartitionResponse
+	(*WatchClusterRequest)(nil),        // 23: kelda.v1.WatchClusterRequest
+	(*WatchClusterResponse)(nil),       // 24: kelda.v1.WatchClusterResponse
+	(*ClusterUpdate)(nil),              // 25: kelda.v1.ClusterUpdate
+	(*PartitionAssignment)(nil),        // 26: kelda.v1.PartitionAssignment
+	(*ClusterHeartbeat)(nil),           // 27: kelda.v1.ClusterHeartbeat
+	(*SetQuotaRequest)(nil),            // 28: kelda.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),           // 29: kelda.v1.SetQuotaResponse
+	(*DeleteQuotaRequest)(nil),         // 30: kelda.v1.DeleteQuotaRequest
+	(*DeleteQuotaResponse)(nil),        // 31: kelda.v1.DeleteQuotaResponse
+	(*ListQuotasRequest)(nil),          // 32: kelda.v1.ListQuotasRequest
+	(*ListQuotasResponse)(nil),         // 33: kelda.v1.ListQuotasResponse
+	(*Limits)(nil),                     // 34: kelda.v1.Limits
+	(*timestamppb.Timestamp)(nil),      // 35: google.protobuf.Timestamp
+	(*Topic)(nil),                      // 36: kelda.v1.Topic
+	(*Replica)(nil),                    // 37: kelda.v1.Replica
+	(*Quota)(nil),                      // 38: kelda.v1.Quota
+	(*QuotaKey)(nil),                   // 39: kelda.v1.QuotaKey
+	(*QuotaInfo)(nil),                  // 40: kelda.v1.QuotaInfo
 }
 var file_kelda_v1_cluster_service_proto_depIdxs = []int32{
 	6,  // 0: kelda.v1.GetStatusResponse.node:type_name -> kelda.v1.Node
 	3,  // 1: kelda.v1.GetStatusResponse.storage:type_name -> kelda.v1.StorageStatus
-	29, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
-	30, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
+	34, // 2: kelda.v1.GetStatusResponse.limits:type_name -> kelda.v1.Limits
+	35, // 3: kelda.v1.GetStatusResponse.start_time:type_name -> google.protobuf.Timestamp
 	6,  // 4: kelda.v1.ListNodesResponse.nodes:type_name -> kelda.v1.Node
 	9,  // 5: kelda.v1.GetAssignmentPlanResponse.moves:type_name -> kelda.v1.AssignmentMove
 	0,  // 6: kelda.v1.AssignmentMove.reason:type_name -> kelda.v1.AssignmentReason
 	9,  // 7: kelda.v1.RebalanceResponse.moves:type_name -> kelda.v1.AssignmentMove
 	6,  // 8: kelda.v1.DrainNodeResponse.node:type_name -> kelda.v1.Node
-	20, // 9: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
-	20, // 10: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
-	22, // 11: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
-	6,  // 12: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
-	31, // 13: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
-	21, // 14: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
-	32, // 15: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
-	33, // 16: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
-	34, // 17: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
-	35, // 18: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
-	1,  // 19: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
-	4,  // 20: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
-	7,  // 21: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
-	10, // 22: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
-	12, // 23: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
-	14, // 24: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
-	16, // 25: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
-	18, // 26: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
-	23, // 27: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
-	25, // 28: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
-	27, // 29: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
-	2,  // 30: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
-	5,  // 31: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
-	8,  // 32: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
-	11, // 33: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
-	13, // 34: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
-	15, // 35: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
-	17, // 36: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
-	19, // 37: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
-	24, // 38: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
-	26, // 39: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
-	28, // 40: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
-	30, // [30:41] is the sub-list for method output_type
-	19, // [19:30] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	20, // 9: kelda.v1.ListLostPartitionsResponse.partitions:type_name -> kelda.v1.LostPartition
+	25, // 10: kelda.v1.WatchClusterResponse.state:type_name -> kelda.v1.ClusterUpdate
+	25, // 11: kelda.v1.WatchClusterResponse.change:type_name -> kelda.v1.ClusterUpdate
+	27, // 12: kelda.v1.WatchClusterResponse.heartbeat:type_name -> kelda.v1.ClusterHeartbeat
+	6,  // 13: kelda.v1.ClusterUpdate.nodes:type_name -> kelda.v1.Node
+	36, // 14: kelda.v1.ClusterUpdate.topics:type_name -> kelda.v1.Topic
+	26, // 15: kelda.v1.ClusterUpdate.partitions:type_name -> kelda.v1.PartitionAssignment
+	37, // 16: kelda.v1.PartitionAssignment.unwell:type_name -> kelda.v1.Replica
+	38, // 17: kelda.v1.SetQuotaRequest.quota:type_name -> kelda.v1.Quota
+	39, // 18: kelda.v1.DeleteQuotaRequest.key:type_name -> kelda.v1.QuotaKey
+	40, // 19: kelda.v1.ListQuotasResponse.quotas:type_name -> kelda.v1.QuotaInfo
+	1,  // 20: kelda.v1.ClusterService.GetStatus:input_type -> kelda.v1.GetStatusRequest
+	4,  // 21: kelda.v1.ClusterService.ListNodes:input_type -> kelda.v1.ListNodesRequest
+	7,  // 22: kelda.v1.ClusterService.GetAssignmentPlan:input_type -> kelda.v1.GetAssignmentPlanRequest
+	10, // 23: kelda.v1.ClusterService.Rebalance:input_type -> kelda.v1.RebalanceRequest
+	12, // 24: kelda.v1.ClusterService.DrainNode:input_type -> kelda.v1.DrainNodeRequest
+	14, // 25: kelda.v1.ClusterService.RemoveNode:input_type -> kelda.v1.RemoveNodeRequest
+	16, // 26: kelda.v1.ClusterService.TransferLeadership:input_type -> kelda.v1.TransferLeadershipRequest
+	18, // 27: kelda.v1.ClusterService.ListLostPartitions:input_type -> kelda.v1.ListLostPartitionsRequest
+	21, // 28: kelda.v1.ClusterService.RecoverPartition:input_type -> kelda.v1.RecoverPartitionRequest
+	23, // 29: kelda.v1.ClusterService.WatchCluster:input_type -> kelda.v1.WatchClusterRequest
+	28, // 30: kelda.v1.ClusterService.SetQuota:input_type -> kelda.v1.SetQuotaRequest
+	30, // 31: kelda.v1.ClusterService.DeleteQuota:input_type -> kelda.v1.DeleteQuotaRequest
+	32, // 32: kelda.v1.ClusterService.ListQuotas:input_type -> kelda.v1.ListQuotasRequest
+	2,  // 33: kelda.v1.ClusterService.GetStatus:output_type -> kelda.v1.GetStatusResponse
+	5,  // 34: kelda.v1.ClusterService.ListNodes:output_type -> kelda.v1.ListNodesResponse
+	8,  // 35: kelda.v1.ClusterService.GetAssignmentPlan:output_type -> kelda.v1.GetAssignmentPlanResponse
+	11, // 36: kelda.v1.ClusterService.Rebalance:output_type -> kelda.v1.RebalanceResponse
+	13, // 37: kelda.v1.ClusterService.DrainNode:output_type -> kelda.v1.DrainNodeResponse
+	15, // 38: kelda.v1.ClusterService.RemoveNode:output_type -> kelda.v1.RemoveNodeResponse
+	17, // 39: kelda.v1.ClusterService.TransferLeadership:output_type -> kelda.v1.TransferLeadershipResponse
+	19, // 40: kelda.v1.ClusterService.ListLostPartitions:output_type -> kelda.v1.ListLostPartitionsResponse
+	22, // 41: kelda.v1.ClusterService.RecoverPartition:output_type -> kelda.v1.RecoverPartitionResponse
+	24, // 42: kelda.v1.ClusterService.WatchCluster:output_type -> kelda.v1.WatchClusterResponse
+	29, // 43: kelda.v1.ClusterService.SetQuota:output_type -> kelda.v1.SetQuotaResponse
+	31, // 44: kelda.v1.ClusterService.DeleteQuota:output_type -> kelda.v1.DeleteQuotaResponse
+	33, // 45: kelda.v1.ClusterService.ListQuotas:output_type -> kelda.v1.ListQuotasResponse
+	33, // [33:46] is the sub-list for method output_type
+	20, // [20:33] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_cluster_service_proto_init() }
@@ -2113,19 +2538,22 @@ func file_kelda_v1_cluster_service_proto_init() {
 	file_kelda_v1_cluster_service_proto_msgTypes[5].OneofWrappers = []any{}
 	file_kelda_v1_cluster_service_proto_msgTypes[8].OneofWrappers = []any{}
 	file_kelda_v1_cluster_service_proto_msgTypes[15].OneofWrappers = []any{}
-	file_kelda_v1_cluster_service_proto_msgTypes[18].OneofWrappers = []any{
+	file_kelda_v1_cluster_service_proto_msgTypes[17].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[19].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[20].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[23].OneofWrappers = []any{
 		(*WatchClusterResponse_State)(nil),
 		(*WatchClusterResponse_Change)(nil),
 		(*WatchClusterResponse_Heartbeat)(nil),
 	}
-	file_kelda_v1_cluster_service_proto_msgTypes[20].OneofWrappers = []any{}
+	file_kelda_v1_cluster_service_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_cluster_service_proto_rawDesc), len(file_kelda_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

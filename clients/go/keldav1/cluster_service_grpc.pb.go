@@ -26,6 +26,8 @@ const (
 	ClusterService_DrainNode_FullMethodName          = "/kelda.v1.ClusterService/DrainNode"
 	ClusterService_RemoveNode_FullMethodName         = "/kelda.v1.ClusterService/RemoveNode"
 	ClusterService_TransferLeadership_FullMethodName = "/kelda.v1.ClusterService/TransferLeadership"
+	ClusterService_ListLostPartitions_FullMethodName = "/kelda.v1.ClusterService/ListLostPartitions"
+	ClusterService_RecoverPartition_FullMethodName   = "/kelda.v1.ClusterService/RecoverPartition"
 	ClusterService_WatchCluster_FullMethodName       = "/kelda.v1.ClusterService/WatchCluster"
 	ClusterService_SetQuota_FullMethodName           = "/kelda.v1.ClusterService/SetQuota"
 	ClusterService_DeleteQuota_FullMethodName        = "/kelda.v1.ClusterService/DeleteQuota"
@@ -62,6 +64,15 @@ type ClusterServiceClient interface {
 	// Makes another replica the leader of a partition. Balancing may move it again later. Errors: NOT_A_REPLICA,
 	// REPLICA_BEHIND, UNKNOWN_NODE.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
+	// Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
+	// silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+	// UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
+	ListLostPartitions(ctx context.Context, in *ListLostPartitionsRequest, opts ...grpc.CallOption) (*ListLostPartitionsResponse, error)
+	// Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
+	// nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
+	// CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
+	// durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+	RecoverPartition(ctx context.Context, in *RecoverPartitionRequest, opts ...grpc.CallOption) (*RecoverPartitionResponse, error)
 	// Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
 	// `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
 	// Several changes of one thing may come as one. The stream ends with NOT_READY when the node stops: watch another
@@ -154,6 +165,26 @@ func (c *clusterServiceClient) TransferLeadership(ctx context.Context, in *Trans
 	return out, nil
 }
 
+func (c *clusterServiceClient) ListLostPartitions(ctx context.Context, in *ListLostPartitionsRequest, opts ...grpc.CallOption) (*ListLostPartitionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLostPartitionsResponse)
+	err := c.cc.Invoke(ctx, ClusterService_ListLostPartitions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterServiceClient) RecoverPartition(ctx context.Context, in *RecoverPartitionRequest, opts ...grpc.CallOption) (*RecoverPartitionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecoverPartitionResponse)
+	err := c.cc.Invoke(ctx, ClusterService_RecoverPartition_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClusterResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[0], ClusterService_WatchCluster_FullMethodName, cOpts...)
@@ -233,6 +264,15 @@ type ClusterServiceServer interface {
 	// Makes another replica the leader of a partition. Balancing may move it again later. Errors: NOT_A_REPLICA,
 	// REPLICA_BEHIND, UNKNOWN_NODE.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
+	// Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
+	// silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+	// UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
+	ListLostPartitions(context.Context, *ListLostPartitionsRequest) (*ListLostPartitionsResponse, error)
+	// Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
+	// nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
+	// CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
+	// durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+	RecoverPartition(context.Context, *RecoverPartitionRequest) (*RecoverPartitionResponse, error)
 	// Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
 	// `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
 	// Several changes of one thing may come as one. The stream ends with NOT_READY when the node stops: watch another
@@ -275,6 +315,12 @@ func (UnimplementedClusterServiceServer) RemoveNode(context.Context, *RemoveNode
 }
 func (UnimplementedClusterServiceServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferLeadership not implemented")
+}
+func (UnimplementedClusterServiceServer) ListLostPartitions(context.Context, *ListLostPartitionsRequest) (*ListLostPartitionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLostPartitions not implemented")
+}
+func (UnimplementedClusterServiceServer) RecoverPartition(context.Context, *RecoverPartitionRequest) (*RecoverPartitionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverPartition not implemented")
 }
 func (UnimplementedClusterServiceServer) WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[WatchClusterResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchCluster not implemented")
@@ -435,6 +481,42 @@ func _ClusterService_TransferLeadership_Handler(srv interface{}, ctx context.Con
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_ListLostPartitions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLostPartitionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).ListLostPartitions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_ListLostPartitions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).ListLostPartitions(ctx, req.(*ListLostPartitionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ClusterService_RecoverPartition_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecoverPartitionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).RecoverPartition(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_RecoverPartition_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).RecoverPartition(ctx, req.(*RecoverPartitionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_WatchCluster_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchClusterRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -534,6 +616,14 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeadership",
 			Handler:    _ClusterService_TransferLeadership_Handler,
+		},
+		{
+			MethodName: "ListLostPartitions",
+			Handler:    _ClusterService_ListLostPartitions_Handler,
+		},
+		{
+			MethodName: "RecoverPartition",
+			Handler:    _ClusterService_RecoverPartition_Handler,
 		},
 		{
 			MethodName: "SetQuota",

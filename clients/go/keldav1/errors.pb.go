@@ -148,6 +148,10 @@ const (
 	ErrorReason_ERROR_REASON_BACKLOG_FULL ErrorReason = 52
 	// The partition is not reset, because it works or its other replicas can repair it.
 	ErrorReason_ERROR_REASON_NOT_DAMAGED ErrorReason = 53
+	// The topic is being restored from a backup, and is not open yet.
+	ErrorReason_ERROR_REASON_TOPIC_RESTORING ErrorReason = 54
+	// The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request.
+	ErrorReason_ERROR_REASON_RECOVERY_OUTDATED ErrorReason = 55
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -208,6 +212,8 @@ var (
 		51: "ERROR_REASON_NOT_SCHEDULED",
 		52: "ERROR_REASON_BACKLOG_FULL",
 		53: "ERROR_REASON_NOT_DAMAGED",
+		54: "ERROR_REASON_TOPIC_RESTORING",
+		55: "ERROR_REASON_RECOVERY_OUTDATED",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -264,6 +270,8 @@ var (
 		"ERROR_REASON_NOT_SCHEDULED":            51,
 		"ERROR_REASON_BACKLOG_FULL":             52,
 		"ERROR_REASON_NOT_DAMAGED":              53,
+		"ERROR_REASON_TOPIC_RESTORING":          54,
+		"ERROR_REASON_RECOVERY_OUTDATED":        55,
 		"ERROR_REASON_INTERNAL":                 42,
 	}
 )
@@ -397,7 +405,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xb70\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xd02\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -459,9 +467,9 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x13FAILED_PRECONDITION\x1a+add a node, or lower the replication factor\"\anode_id\"\x12replication_factor\"\n" +
 	"node_count\x12i\n" +
 	"\x1aERROR_REASON_NOT_A_REPLICA\x10\x1a\x1aI\xa2\xbb\x18E\n" +
-	"\x13FAILED_PRECONDITION\x1a\x13choose one that has\"\x05topic\"\tpartition\"\anode_id\x12w\n" +
-	"\x18ERROR_REASON_QUORUM_LOST\x10\x1b\x1aY\xa2\xbb\x18U\n" +
-	"\x13FAILED_PRECONDITION\x1a,start one of them again, or delete the topic\"\x05topic\"\tpartition\x12[\n" +
+	"\x13FAILED_PRECONDITION\x1a\x13choose one that has\"\x05topic\"\tpartition\"\anode_id\x12\x8e\x01\n" +
+	"\x18ERROR_REASON_QUORUM_LOST\x10\x1b\x1ap\xa2\xbb\x18l\n" +
+	"\x13FAILED_PRECONDITION\x1aCstart one of them again, recover the partition, or delete the topic\"\x05topic\"\tpartition\x12[\n" +
 	"\x17ERROR_REASON_NOT_LEADER\x10\x1c\x1a>\xa2\xbb\x18:\n" +
 	"\vUNAVAILABLE\x10\x01\x1a\x0eask the leader\"\tleader_id\"\x0eleader_address\x12b\n" +
 	"\x16ERROR_REASON_NO_LEADER\x10\x1d\x1aF\xa2\xbb\x18B\n" +
@@ -512,7 +520,11 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x19ERROR_REASON_BACKLOG_FULL\x104\x1a\x88\x01\xa2\xbb\x18\x83\x01\n" +
 	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aElet that consumer group catch up, delete it, or raise retention_bytes\"\x05topic\"\tpartition\"\x05group\"\vlimit_bytes\x12\x88\x01\n" +
 	"\x18ERROR_REASON_NOT_DAMAGED\x105\x1aj\xa2\xbb\x18f\n" +
-	"\x13FAILED_PRECONDITION\x1a=check the number of the partition, and start any silent nodes\"\x05topic\"\tpartition\x12P\n" +
+	"\x13FAILED_PRECONDITION\x1a=check the number of the partition, and start any silent nodes\"\x05topic\"\tpartition\x12\x8d\x01\n" +
+	"\x1cERROR_REASON_TOPIC_RESTORING\x106\x1ak\xa2\xbb\x18g\n" +
+	"\x13FAILED_PRECONDITION\x1aIwait for the restore, run it again if it has stopped, or delete the topic\"\x05topic\x12o\n" +
+	"\x1eERROR_REASON_RECOVERY_OUTDATED\x107\x1aK\xa2\xbb\x18G\n" +
+	"\x13FAILED_PRECONDITION\x1a\x1elist the lost partitions again\"\x05topic\"\tpartition\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

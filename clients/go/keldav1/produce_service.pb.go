@@ -152,7 +152,7 @@ type ProduceRequest struct {
 	// Topic, which must exist.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Partition. Absent: the broker chooses. Each record with a key goes to the partition
-	// (murmur2(key) & 0x7fffffff) % partition_count, as with Kafka's default partitioner; the records without one go
+	// (murmur2(key) & 0x7fffffff) % partition_count, as with Kafka's Java producer; the records without one go
 	// together to one partition. A packed batch goes as a whole to one partition, whatever its keys.
 	Partition *int32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	// The records.

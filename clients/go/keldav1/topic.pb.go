@@ -22,6 +22,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// State of a restored topic. It only moves forward.
+type RestoreState int32
+
+const (
+	// Not known to this client.
+	RestoreState_RESTORE_STATE_UNSPECIFIED RestoreState = 0
+	// Producers and readers get TOPIC_RESTORING, and consumer groups leave it out.
+	RestoreState_RESTORE_STATE_RESTORING RestoreState = 1
+	// It is open. Retention deletes none of its records, and ttl_ms does not apply to those that were due before the restore.
+	RestoreState_RESTORE_STATE_HELD RestoreState = 2
+	// It is like any other topic.
+	RestoreState_RESTORE_STATE_RELEASED RestoreState = 3
+)
+
+// Enum value maps for RestoreState.
+var (
+	RestoreState_name = map[int32]string{
+		0: "RESTORE_STATE_UNSPECIFIED",
+		1: "RESTORE_STATE_RESTORING",
+		2: "RESTORE_STATE_HELD",
+		3: "RESTORE_STATE_RELEASED",
+	}
+	RestoreState_value = map[string]int32{
+		"RESTORE_STATE_UNSPECIFIED": 0,
+		"RESTORE_STATE_RESTORING":   1,
+		"RESTORE_STATE_HELD":        2,
+		"RESTORE_STATE_RELEASED":    3,
+	}
+)
+
+func (x RestoreState) Enum() *RestoreState {
+	p := new(RestoreState)
+	*p = x
+	return p
+}
+
+func (x RestoreState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RestoreState) Descriptor() protoreflect.EnumDescriptor {
+	return file_kelda_v1_topic_proto_enumTypes[0].Descriptor()
+}
+
+func (RestoreState) Type() protoreflect.EnumType {
+	return &file_kelda_v1_topic_proto_enumTypes[0]
+}
+
+func (x RestoreState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RestoreState.Descriptor instead.
+func (RestoreState) EnumDescriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{0}
+}
+
 // State of a replica.
 type ReplicaState int32
 
@@ -71,11 +128,11 @@ func (x ReplicaState) String() string {
 }
 
 func (ReplicaState) Descriptor() protoreflect.EnumDescriptor {
-	return file_kelda_v1_topic_proto_enumTypes[0].Descriptor()
+	return file_kelda_v1_topic_proto_enumTypes[1].Descriptor()
 }
 
 func (ReplicaState) Type() protoreflect.EnumType {
-	return &file_kelda_v1_topic_proto_enumTypes[0]
+	return &file_kelda_v1_topic_proto_enumTypes[1]
 }
 
 func (x ReplicaState) Number() protoreflect.EnumNumber {
@@ -84,7 +141,7 @@ func (x ReplicaState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaState.Descriptor instead.
 func (ReplicaState) EnumDescriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{0}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{1}
 }
 
 // A topic.
@@ -107,7 +164,9 @@ type Topic struct {
 	// When it was created.
 	CreateTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
 	// The partitions in ascending order; only where a call says so.
-	Partitions    []*PartitionInfo `protobuf:"bytes,7,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*PartitionInfo `protobuf:"bytes,7,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Only if it comes from a backup. Then create_time is that of the original.
+	Restore       *TopicRestore `protobuf:"bytes,8,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -191,6 +250,86 @@ func (x *Topic) GetPartitions() []*PartitionInfo {
 	return nil
 }
 
+func (x *Topic) GetRestore() *TopicRestore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+// How a topic was restored from a backup; see BackupService.
+type TopicRestore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// State.
+	State RestoreState `protobuf:"varint,1,opt,name=state,proto3,enum=kelda.v1.RestoreState" json:"state,omitempty"`
+	// Chosen by the program that restores, such as a hash of the backup's id and of the options. It resumes with the same number.
+	RestoreId uint64 `protobuf:"fixed64,2,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	// Id that the topic had in the backup.
+	SourceTopicId uint64 `protobuf:"varint,3,opt,name=source_topic_id,json=sourceTopicId,proto3" json:"source_topic_id,omitempty"`
+	// When the restore began.
+	StartTimeMs   int64 `protobuf:"varint,4,opt,name=start_time_ms,json=startTimeMs,proto3" json:"start_time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicRestore) Reset() {
+	*x = TopicRestore{}
+	mi := &file_kelda_v1_topic_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicRestore) ProtoMessage() {}
+
+func (x *TopicRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_topic_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicRestore.ProtoReflect.Descriptor instead.
+func (*TopicRestore) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TopicRestore) GetState() RestoreState {
+	if x != nil {
+		return x.State
+	}
+	return RestoreState_RESTORE_STATE_UNSPECIFIED
+}
+
+func (x *TopicRestore) GetRestoreId() uint64 {
+	if x != nil {
+		return x.RestoreId
+	}
+	return 0
+}
+
+func (x *TopicRestore) GetSourceTopicId() uint64 {
+	if x != nil {
+		return x.SourceTopicId
+	}
+	return 0
+}
+
+func (x *TopicRestore) GetStartTimeMs() int64 {
+	if x != nil {
+		return x.StartTimeMs
+	}
+	return 0
+}
+
 // Configuration of a topic. An absent field stands for its default.
 type TopicConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -214,7 +353,7 @@ type TopicConfig struct {
 
 func (x *TopicConfig) Reset() {
 	*x = TopicConfig{}
-	mi := &file_kelda_v1_topic_proto_msgTypes[1]
+	mi := &file_kelda_v1_topic_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -226,7 +365,7 @@ func (x *TopicConfig) String() string {
 func (*TopicConfig) ProtoMessage() {}
 
 func (x *TopicConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_topic_proto_msgTypes[1]
+	mi := &file_kelda_v1_topic_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -239,7 +378,7 @@ func (x *TopicConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicConfig.ProtoReflect.Descriptor instead.
 func (*TopicConfig) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{1}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TopicConfig) GetRetentionMs() int64 {
@@ -298,7 +437,7 @@ type PartitionInfo struct {
 
 func (x *PartitionInfo) Reset() {
 	*x = PartitionInfo{}
-	mi := &file_kelda_v1_topic_proto_msgTypes[2]
+	mi := &file_kelda_v1_topic_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -310,7 +449,7 @@ func (x *PartitionInfo) String() string {
 func (*PartitionInfo) ProtoMessage() {}
 
 func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_topic_proto_msgTypes[2]
+	mi := &file_kelda_v1_topic_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -323,7 +462,7 @@ func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionInfo.ProtoReflect.Descriptor instead.
 func (*PartitionInfo) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{2}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PartitionInfo) GetPartition() int32 {
@@ -385,7 +524,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_kelda_v1_topic_proto_msgTypes[3]
+	mi := &file_kelda_v1_topic_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +536,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_topic_proto_msgTypes[3]
+	mi := &file_kelda_v1_topic_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +549,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_topic_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Replica) GetNodeId() uint64 {
@@ -445,7 +584,7 @@ var File_kelda_v1_topic_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
-	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa8\x02\n" +
+	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xda\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
@@ -456,7 +595,14 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"createTime\x127\n" +
 	"\n" +
 	"partitions\x18\a \x03(\v2\x17.kelda.v1.PartitionInfoR\n" +
-	"partitions\"\xd7\x02\n" +
+	"partitions\x120\n" +
+	"\arestore\x18\b \x01(\v2\x16.kelda.v1.TopicRestoreR\arestore\"\xa7\x01\n" +
+	"\fTopicRestore\x12,\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x16.kelda.v1.RestoreStateR\x05state\x12\x1d\n" +
+	"\n" +
+	"restore_id\x18\x02 \x01(\x06R\trestoreId\x12&\n" +
+	"\x0fsource_topic_id\x18\x03 \x01(\x04R\rsourceTopicId\x12\"\n" +
+	"\rstart_time_ms\x18\x04 \x01(\x03R\vstartTimeMs\"\xd7\x02\n" +
 	"\vTopicConfig\x12&\n" +
 	"\fretention_ms\x18\x01 \x01(\x03H\x00R\vretentionMs\x88\x01\x01\x12,\n" +
 	"\x0fretention_bytes\x18\x02 \x01(\x03H\x01R\x0eretentionBytes\x88\x01\x01\x12-\n" +
@@ -489,7 +635,12 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\tbehind_ms\x18\x04 \x01(\x03H\x01R\bbehindMs\x88\x01\x01B\x0f\n" +
 	"\r_behind_bytesB\f\n" +
 	"\n" +
-	"_behind_ms*\xb1\x01\n" +
+	"_behind_ms*~\n" +
+	"\fRestoreState\x12\x1d\n" +
+	"\x19RESTORE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17RESTORE_STATE_RESTORING\x10\x01\x12\x16\n" +
+	"\x12RESTORE_STATE_HELD\x10\x02\x12\x1a\n" +
+	"\x16RESTORE_STATE_RELEASED\x10\x03*\xb1\x01\n" +
 	"\fReplicaState\x12\x1d\n" +
 	"\x19REPLICA_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15REPLICA_STATE_IN_SYNC\x10\x01\x12\x18\n" +
@@ -511,27 +662,31 @@ func file_kelda_v1_topic_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_topic_proto_rawDescData
 }
 
-var file_kelda_v1_topic_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_kelda_v1_topic_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kelda_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_kelda_v1_topic_proto_goTypes = []any{
-	(ReplicaState)(0),             // 0: kelda.v1.ReplicaState
-	(*Topic)(nil),                 // 1: kelda.v1.Topic
-	(*TopicConfig)(nil),           // 2: kelda.v1.TopicConfig
-	(*PartitionInfo)(nil),         // 3: kelda.v1.PartitionInfo
-	(*Replica)(nil),               // 4: kelda.v1.Replica
-	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
+	(RestoreState)(0),             // 0: kelda.v1.RestoreState
+	(ReplicaState)(0),             // 1: kelda.v1.ReplicaState
+	(*Topic)(nil),                 // 2: kelda.v1.Topic
+	(*TopicRestore)(nil),          // 3: kelda.v1.TopicRestore
+	(*TopicConfig)(nil),           // 4: kelda.v1.TopicConfig
+	(*PartitionInfo)(nil),         // 5: kelda.v1.PartitionInfo
+	(*Replica)(nil),               // 6: kelda.v1.Replica
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_kelda_v1_topic_proto_depIdxs = []int32{
-	2, // 0: kelda.v1.Topic.config:type_name -> kelda.v1.TopicConfig
-	5, // 1: kelda.v1.Topic.create_time:type_name -> google.protobuf.Timestamp
-	3, // 2: kelda.v1.Topic.partitions:type_name -> kelda.v1.PartitionInfo
-	4, // 3: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
-	0, // 4: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	4, // 0: kelda.v1.Topic.config:type_name -> kelda.v1.TopicConfig
+	7, // 1: kelda.v1.Topic.create_time:type_name -> google.protobuf.Timestamp
+	5, // 2: kelda.v1.Topic.partitions:type_name -> kelda.v1.PartitionInfo
+	3, // 3: kelda.v1.Topic.restore:type_name -> kelda.v1.TopicRestore
+	0, // 4: kelda.v1.TopicRestore.state:type_name -> kelda.v1.RestoreState
+	6, // 5: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
+	1, // 6: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_topic_proto_init() }
@@ -539,16 +694,16 @@ func file_kelda_v1_topic_proto_init() {
 	if File_kelda_v1_topic_proto != nil {
 		return
 	}
-	file_kelda_v1_topic_proto_msgTypes[1].OneofWrappers = []any{}
 	file_kelda_v1_topic_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_topic_proto_msgTypes[3].OneofWrappers = []any{}
+	file_kelda_v1_topic_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_topic_proto_rawDesc), len(file_kelda_v1_topic_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   4,
+			NumEnums:      2,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

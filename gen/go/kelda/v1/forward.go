@@ -6,6 +6,68 @@ package keldav1
 
 import stubs "github.com/kelda-io/kelda/clients/go/keldav1"
 
+type ExportGroupRequest = stubs.ExportGroupRequest
+
+type ExportGroupResponse = stubs.ExportGroupResponse
+
+type BeginRestoreRequest = stubs.BeginRestoreRequest
+
+type BeginRestoreResponse = stubs.BeginRestoreResponse
+
+type RestoreRecordsRequest = stubs.RestoreRecordsRequest
+
+type RestoredBatch = stubs.RestoredBatch
+
+type RestoredBatch_Stored = stubs.RestoredBatch_Stored
+
+type RestoredBatch_Lost = stubs.RestoredBatch_Lost
+
+type RestoreRecordsResponse = stubs.RestoreRecordsResponse
+
+type ImportGroupRequest = stubs.ImportGroupRequest
+
+type ImportGroupResponse = stubs.ImportGroupResponse
+
+type FinishRestoreRequest = stubs.FinishRestoreRequest
+
+type FinishRestoreResponse = stubs.FinishRestoreResponse
+
+type ReleaseTopicRequest = stubs.ReleaseTopicRequest
+
+type ReleaseTopicResponse = stubs.ReleaseTopicResponse
+
+var File_kelda_v1_backup_service_proto = stubs.File_kelda_v1_backup_service_proto
+
+const BackupService_ExportGroup_FullMethodName = stubs.BackupService_ExportGroup_FullMethodName
+
+const BackupService_BeginRestore_FullMethodName = stubs.BackupService_BeginRestore_FullMethodName
+
+const BackupService_RestoreRecords_FullMethodName = stubs.BackupService_RestoreRecords_FullMethodName
+
+const BackupService_ImportGroup_FullMethodName = stubs.BackupService_ImportGroup_FullMethodName
+
+const BackupService_FinishRestore_FullMethodName = stubs.BackupService_FinishRestore_FullMethodName
+
+const BackupService_ReleaseTopic_FullMethodName = stubs.BackupService_ReleaseTopic_FullMethodName
+
+type BackupServiceClient = stubs.BackupServiceClient
+
+var NewBackupServiceClient = stubs.NewBackupServiceClient
+
+type BackupService_ExportGroupClient = stubs.BackupService_ExportGroupClient
+
+type BackupServiceServer = stubs.BackupServiceServer
+
+type UnimplementedBackupServiceServer = stubs.UnimplementedBackupServiceServer
+
+type UnsafeBackupServiceServer = stubs.UnsafeBackupServiceServer
+
+var RegisterBackupServiceServer = stubs.RegisterBackupServiceServer
+
+type BackupService_ExportGroupServer = stubs.BackupService_ExportGroupServer
+
+var BackupService_ServiceDesc = stubs.BackupService_ServiceDesc
+
 type AssignmentReason = stubs.AssignmentReason
 
 const AssignmentReason_ASSIGNMENT_REASON_UNSPECIFIED = stubs.AssignmentReason_ASSIGNMENT_REASON_UNSPECIFIED
@@ -62,6 +124,16 @@ type TransferLeadershipRequest = stubs.TransferLeadershipRequest
 
 type TransferLeadershipResponse = stubs.TransferLeadershipResponse
 
+type ListLostPartitionsRequest = stubs.ListLostPartitionsRequest
+
+type ListLostPartitionsResponse = stubs.ListLostPartitionsResponse
+
+type LostPartition = stubs.LostPartition
+
+type RecoverPartitionRequest = stubs.RecoverPartitionRequest
+
+type RecoverPartitionResponse = stubs.RecoverPartitionResponse
+
 type WatchClusterRequest = stubs.WatchClusterRequest
 
 type WatchClusterResponse = stubs.WatchClusterResponse
@@ -105,6 +177,10 @@ const ClusterService_DrainNode_FullMethodName = stubs.ClusterService_DrainNode_F
 const ClusterService_RemoveNode_FullMethodName = stubs.ClusterService_RemoveNode_FullMethodName
 
 const ClusterService_TransferLeadership_FullMethodName = stubs.ClusterService_TransferLeadership_FullMethodName
+
+const ClusterService_ListLostPartitions_FullMethodName = stubs.ClusterService_ListLostPartitions_FullMethodName
+
+const ClusterService_RecoverPartition_FullMethodName = stubs.ClusterService_RecoverPartition_FullMethodName
 
 const ClusterService_WatchCluster_FullMethodName = stubs.ClusterService_WatchCluster_FullMethodName
 
@@ -368,6 +444,10 @@ const ErrorReason_ERROR_REASON_BACKLOG_FULL = stubs.ErrorReason_ERROR_REASON_BAC
 
 const ErrorReason_ERROR_REASON_NOT_DAMAGED = stubs.ErrorReason_ERROR_REASON_NOT_DAMAGED
 
+const ErrorReason_ERROR_REASON_TOPIC_RESTORING = stubs.ErrorReason_ERROR_REASON_TOPIC_RESTORING
+
+const ErrorReason_ERROR_REASON_RECOVERY_OUTDATED = stubs.ErrorReason_ERROR_REASON_RECOVERY_OUTDATED
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -459,6 +539,16 @@ type GroupGap = stubs.GroupGap
 type GroupThrottle = stubs.GroupThrottle
 
 var File_kelda_v1_group_proto = stubs.File_kelda_v1_group_proto
+
+type GroupExport = stubs.GroupExport
+
+type ExportedPartition = stubs.ExportedPartition
+
+type ExportedEnding = stubs.ExportedEnding
+
+type ExportedRecord = stubs.ExportedRecord
+
+var File_kelda_v1_group_export_proto = stubs.File_kelda_v1_group_export_proto
 
 type MemberState = stubs.MemberState
 
@@ -908,6 +998,20 @@ type SubscribeDrain = stubs.SubscribeDrain
 
 var File_kelda_v1_subscribe_proto = stubs.File_kelda_v1_subscribe_proto
 
+type RestoreState = stubs.RestoreState
+
+const RestoreState_RESTORE_STATE_UNSPECIFIED = stubs.RestoreState_RESTORE_STATE_UNSPECIFIED
+
+const RestoreState_RESTORE_STATE_RESTORING = stubs.RestoreState_RESTORE_STATE_RESTORING
+
+const RestoreState_RESTORE_STATE_HELD = stubs.RestoreState_RESTORE_STATE_HELD
+
+const RestoreState_RESTORE_STATE_RELEASED = stubs.RestoreState_RESTORE_STATE_RELEASED
+
+var RestoreState_name = stubs.RestoreState_name
+
+var RestoreState_value = stubs.RestoreState_value
+
 type ReplicaState = stubs.ReplicaState
 
 const ReplicaState_REPLICA_STATE_UNSPECIFIED = stubs.ReplicaState_REPLICA_STATE_UNSPECIFIED
@@ -927,6 +1031,8 @@ var ReplicaState_name = stubs.ReplicaState_name
 var ReplicaState_value = stubs.ReplicaState_value
 
 type Topic = stubs.Topic
+
+type TopicRestore = stubs.TopicRestore
 
 type TopicConfig = stubs.TopicConfig
 

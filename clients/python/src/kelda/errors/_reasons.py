@@ -42,6 +42,7 @@ __all__ = [
     "QuotaExceededError",
     "RecordCountMismatchError",
     "RecordTooLargeError",
+    "RecoveryOutdatedError",
     "ReplicaBehindError",
     "ReplicasFullError",
     "SequenceOutOfOrderError",
@@ -52,6 +53,7 @@ __all__ = [
     "TooManyRecordsError",
     "TopicExistsError",
     "TopicReplacedError",
+    "TopicRestoringError",
     "UnimplementedError",
     "UnknownGroupError",
     "UnknownNodeError",
@@ -463,7 +465,7 @@ class QuorumLostError(KeldaError):
 
     A majority of the partition's replicas is on silent nodes, so its records cannot be moved.
 
-    Advice: start one of them again, or delete the topic.
+    Advice: start one of them again, recover the partition, or delete the topic.
 
     Metadata: `topic`, `partition`.
     """
@@ -839,6 +841,37 @@ class NotDamagedError(KeldaError):
     """
 
     reason = "NOT_DAMAGED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class TopicRestoringError(KeldaError):
+    """TOPIC_RESTORING.
+
+    The topic is being restored from a backup, and is not open yet.
+
+    Advice: wait for the restore, run it again if it has stopped, or delete the topic.
+
+    Metadata: `topic`.
+    """
+
+    reason = "TOPIC_RESTORING"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class RecoveryOutdatedError(KeldaError):
+    """RECOVERY_OUTDATED.
+
+    The partition is not recovered, because it has its majority, or its best remaining replica is not
+    the one in the request.
+
+    Advice: list the lost partitions again.
+
+    Metadata: `topic`, `partition`.
+    """
+
+    reason = "RECOVERY_OUTDATED"
     code = StatusCode.FAILED_PRECONDITION
     retryable = False
 

@@ -264,6 +264,8 @@ class Node(_message.Message):
     LEADER_COUNT_FIELD_NUMBER: _builtins.int
     LACKS_ROOM_FIELD_NUMBER: _builtins.int
     READY_FIELD_NUMBER: _builtins.int
+    CATALOG_VOTER_FIELD_NUMBER: _builtins.int
+    LEADS_CATALOG_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     """Given by the cluster, never reused."""
     name: _builtins.str
@@ -294,6 +296,10 @@ class Node(_message.Message):
     """Whether it is alive and can serve, see GetStatusResponse. Of another node it is what the answering node has heard, and may
     be some seconds old.
     """
+    catalog_voter: _builtins.bool
+    """Whether it votes on the catalog, as far as the answering node knows. The cluster needs a majority of these nodes."""
+    leads_catalog: _builtins.bool
+    """Whether it leads the catalog, as far as the answering node knows."""
     def __init__(
         self,
         *,
@@ -309,10 +315,12 @@ class Node(_message.Message):
         leader_count: _builtins.int = ...,
         lacks_room: _builtins.bool = ...,
         ready: _builtins.bool = ...,
+        catalog_voter: _builtins.bool = ...,
+        leads_catalog: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_peer_address", b"_peer_address", "_rack", b"_rack", "peer_address", b"peer_address", "rack", b"rack"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peer_address", b"_peer_address", "_rack", b"_rack", "address", b"address", "alive", b"alive", "draining", b"draining", "id", b"id", "lacks_room", b"lacks_room", "leader_count", b"leader_count", "name", b"name", "peer_address", b"peer_address", "rack", b"rack", "ready", b"ready", "replica_count", b"replica_count", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_peer_address", b"_peer_address", "_rack", b"_rack", "address", b"address", "alive", b"alive", "catalog_voter", b"catalog_voter", "draining", b"draining", "id", b"id", "lacks_room", b"lacks_room", "leader_count", b"leader_count", "leads_catalog", b"leads_catalog", "name", b"name", "peer_address", b"peer_address", "rack", b"rack", "ready", b"ready", "replica_count", b"replica_count", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__peer_address: _TypeAlias = _typing.Literal["peer_address"]  # noqa: Y015
     _WhichOneofArgType__peer_address: _TypeAlias = _typing.Literal["_peer_address", b"_peer_address"]  # noqa: Y015
@@ -637,6 +645,191 @@ class TransferLeadershipResponse(_message.Message):
 Global___TransferLeadershipResponse: _TypeAlias = TransferLeadershipResponse  # noqa: Y015
 
 @_typing.final
+class ListLostPartitionsRequest(_message.Message):
+    """Asks for the partitions that have lost their majority."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Only those of this topic, which may be `__groups`. Absent: of all topics."""
+    partition: _builtins.int
+    """With `topic`: only this partition."""
+    page_token: _builtins.str
+    """next_page_token of the page before. Empty: the first page."""
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str | None = ...,
+        partition: _builtins.int | None = ...,
+        page_token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_partition", b"_partition", "_topic", b"_topic", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_partition", b"_partition", "_topic", b"_topic", "page_token", b"page_token", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__partition: _TypeAlias = _typing.Literal["partition"]  # noqa: Y015
+    _WhichOneofArgType__partition: _TypeAlias = _typing.Literal["_partition", b"_partition"]  # noqa: Y015
+    _WhichOneofReturnType__topic: _TypeAlias = _typing.Literal["topic"]  # noqa: Y015
+    _WhichOneofArgType__topic: _TypeAlias = _typing.Literal["_topic", b"_topic"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__partition) -> _WhichOneofReturnType__partition | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__topic) -> _WhichOneofReturnType__topic | None: ...
+
+Global___ListLostPartitionsRequest: _TypeAlias = ListLostPartitionsRequest  # noqa: Y015
+
+@_typing.final
+class ListLostPartitionsResponse(_message.Message):
+    """A page of partitions, in the order of their creation."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARTITIONS_FIELD_NUMBER: _builtins.int
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    next_page_token: _builtins.str
+    """Empty on the last page."""
+    @_builtins.property
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___LostPartition]:
+        """At most 1,000. A page may be empty although more follow."""
+
+    def __init__(
+        self,
+        *,
+        partitions: _abc.Iterable[Global___LostPartition] | None = ...,
+        next_page_token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_page_token", b"next_page_token", "partitions", b"partitions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListLostPartitionsResponse: _TypeAlias = ListLostPartitionsResponse  # noqa: Y015
+
+@_typing.final
+class LostPartition(_message.Message):
+    """A partition that has lost its majority, and what is left of it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    LOST_NODE_IDS_FIELD_NUMBER: _builtins.int
+    SURVIVOR_ID_FIELD_NUMBER: _builtins.int
+    KEPT_END_OFFSET_FIELD_NUMBER: _builtins.int
+    KEPT_APPEND_TIME_MS_FIELD_NUMBER: _builtins.int
+    RECOVERY_COUNT_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Topic."""
+    topic_id: _builtins.int
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition."""
+    survivor_id: _builtins.int
+    """Node with the best remaining replica. Absent: none is left, and everything in the partition is lost."""
+    kept_end_offset: _builtins.int
+    """The records before this offset are kept; later ones may be lost. Absent without a survivor, and for `__groups`."""
+    kept_append_time_ms: _builtins.int
+    """When the last of these records was appended, in milliseconds since the Unix epoch. Absent: there is none."""
+    recovery_count: _builtins.int
+    """Number of times that the partition was recovered before."""
+    @_builtins.property
+    def lost_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """Nodes whose replicas are silent or cannot be opened."""
+
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        topic_id: _builtins.int = ...,
+        partition: _builtins.int = ...,
+        lost_node_ids: _abc.Iterable[_builtins.int] | None = ...,
+        survivor_id: _builtins.int | None = ...,
+        kept_end_offset: _builtins.int | None = ...,
+        kept_append_time_ms: _builtins.int | None = ...,
+        recovery_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_kept_append_time_ms", b"_kept_append_time_ms", "_kept_end_offset", b"_kept_end_offset", "_survivor_id", b"_survivor_id", "kept_append_time_ms", b"kept_append_time_ms", "kept_end_offset", b"kept_end_offset", "survivor_id", b"survivor_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kept_append_time_ms", b"_kept_append_time_ms", "_kept_end_offset", b"_kept_end_offset", "_survivor_id", b"_survivor_id", "kept_append_time_ms", b"kept_append_time_ms", "kept_end_offset", b"kept_end_offset", "lost_node_ids", b"lost_node_ids", "partition", b"partition", "recovery_count", b"recovery_count", "survivor_id", b"survivor_id", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__kept_append_time_ms: _TypeAlias = _typing.Literal["kept_append_time_ms"]  # noqa: Y015
+    _WhichOneofArgType__kept_append_time_ms: _TypeAlias = _typing.Literal["_kept_append_time_ms", b"_kept_append_time_ms"]  # noqa: Y015
+    _WhichOneofReturnType__kept_end_offset: _TypeAlias = _typing.Literal["kept_end_offset"]  # noqa: Y015
+    _WhichOneofArgType__kept_end_offset: _TypeAlias = _typing.Literal["_kept_end_offset", b"_kept_end_offset"]  # noqa: Y015
+    _WhichOneofReturnType__survivor_id: _TypeAlias = _typing.Literal["survivor_id"]  # noqa: Y015
+    _WhichOneofArgType__survivor_id: _TypeAlias = _typing.Literal["_survivor_id", b"_survivor_id"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__kept_append_time_ms) -> _WhichOneofReturnType__kept_append_time_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__kept_end_offset) -> _WhichOneofReturnType__kept_end_offset | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__survivor_id) -> _WhichOneofReturnType__survivor_id | None: ...
+
+Global___LostPartition: _TypeAlias = LostPartition  # noqa: Y015
+
+@_typing.final
+class RecoverPartitionRequest(_message.Message):
+    """Accepts the loss that a LostPartition describes. Each field MUST be as it is there."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    SURVIVOR_ID_FIELD_NUMBER: _builtins.int
+    RECOVERY_COUNT_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Topic."""
+    topic_id: _builtins.int
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition."""
+    survivor_id: _builtins.int
+    """Node whose replica is kept. Absent: the partition starts empty."""
+    recovery_count: _builtins.int
+    """Number of earlier recoveries. If there have been more, the call succeeds and changes nothing."""
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        topic_id: _builtins.int = ...,
+        partition: _builtins.int = ...,
+        survivor_id: _builtins.int | None = ...,
+        recovery_count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_survivor_id", b"_survivor_id", "survivor_id", b"survivor_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_survivor_id", b"_survivor_id", "partition", b"partition", "recovery_count", b"recovery_count", "survivor_id", b"survivor_id", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__survivor_id: _TypeAlias = _typing.Literal["survivor_id"]  # noqa: Y015
+    _WhichOneofArgType__survivor_id: _TypeAlias = _typing.Literal["_survivor_id", b"_survivor_id"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__survivor_id) -> _WhichOneofReturnType__survivor_id | None: ...
+
+Global___RecoverPartitionRequest: _TypeAlias = RecoverPartitionRequest  # noqa: Y015
+
+@_typing.final
+class RecoverPartitionResponse(_message.Message):
+    """The partition goes on."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecoverPartitionResponse: _TypeAlias = RecoverPartitionResponse  # noqa: Y015
+
+@_typing.final
 class WatchClusterRequest(_message.Message):
     """Asks for changes."""
 
@@ -763,6 +956,7 @@ class PartitionAssignment(_message.Message):
     SETTLED_FIELD_NUMBER: _builtins.int
     UNWELL_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    LEADER_UNKNOWN_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -773,6 +967,10 @@ class PartitionAssignment(_message.Message):
     """Whether no replica is being added or removed, and there are as many as the topic should have."""
     topic_id: _builtins.int
     """Id of the topic."""
+    leader_unknown: _builtins.bool
+    """Without leader_id: most of its replicas are alive, so it may have a leader that the answering node has not heard of.
+    Otherwise it has none that this node could reach.
+    """
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Nodes that have, or should have, a replica."""
@@ -791,10 +989,11 @@ class PartitionAssignment(_message.Message):
         settled: _builtins.bool = ...,
         unwell: _abc.Iterable[_topic_pb2.Replica] | None = ...,
         topic_id: _builtins.int = ...,
+        leader_unknown: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id", "partition", b"partition", "replica_ids", b"replica_ids", "settled", b"settled", "topic", b"topic", "topic_id", b"topic_id", "unwell", b"unwell"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id", "leader_unknown", b"leader_unknown", "partition", b"partition", "replica_ids", b"replica_ids", "settled", b"settled", "topic", b"topic", "topic_id", b"topic_id", "unwell", b"unwell"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015

@@ -74,6 +74,16 @@ class ClusterServiceStub:
                 request_serializer=kelda_dot_v1_dot_cluster__service__pb2.TransferLeadershipRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_cluster__service__pb2.TransferLeadershipResponse.FromString,
                 _registered_method=True)
+        self.ListLostPartitions = channel.unary_unary(
+                '/kelda.v1.ClusterService/ListLostPartitions',
+                request_serializer=kelda_dot_v1_dot_cluster__service__pb2.ListLostPartitionsRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_cluster__service__pb2.ListLostPartitionsResponse.FromString,
+                _registered_method=True)
+        self.RecoverPartition = channel.unary_unary(
+                '/kelda.v1.ClusterService/RecoverPartition',
+                request_serializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionResponse.FromString,
+                _registered_method=True)
         self.WatchCluster = channel.unary_stream(
                 '/kelda.v1.ClusterService/WatchCluster',
                 request_serializer=kelda_dot_v1_dot_cluster__service__pb2.WatchClusterRequest.SerializeToString,
@@ -159,6 +169,25 @@ class ClusterServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListLostPartitions(self, request, context):
+        """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
+        silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+        UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RecoverPartition(self, request, context):
+        """Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
+        nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
+        CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
+        durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def WatchCluster(self, request, context):
         """Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
         `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
@@ -228,6 +257,16 @@ def add_ClusterServiceServicer_to_server(servicer, server):
                     servicer.TransferLeadership,
                     request_deserializer=kelda_dot_v1_dot_cluster__service__pb2.TransferLeadershipRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_cluster__service__pb2.TransferLeadershipResponse.SerializeToString,
+            ),
+            'ListLostPartitions': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListLostPartitions,
+                    request_deserializer=kelda_dot_v1_dot_cluster__service__pb2.ListLostPartitionsRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_cluster__service__pb2.ListLostPartitionsResponse.SerializeToString,
+            ),
+            'RecoverPartition': grpc.unary_unary_rpc_method_handler(
+                    servicer.RecoverPartition,
+                    request_deserializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionResponse.SerializeToString,
             ),
             'WatchCluster': grpc.unary_stream_rpc_method_handler(
                     servicer.WatchCluster,
@@ -444,6 +483,60 @@ class ClusterService:
             '/kelda.v1.ClusterService/TransferLeadership',
             kelda_dot_v1_dot_cluster__service__pb2.TransferLeadershipRequest.SerializeToString,
             kelda_dot_v1_dot_cluster__service__pb2.TransferLeadershipResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListLostPartitions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.ClusterService/ListLostPartitions',
+            kelda_dot_v1_dot_cluster__service__pb2.ListLostPartitionsRequest.SerializeToString,
+            kelda_dot_v1_dot_cluster__service__pb2.ListLostPartitionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RecoverPartition(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.ClusterService/RecoverPartition',
+            kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionRequest.SerializeToString,
+            kelda_dot_v1_dot_cluster__service__pb2.RecoverPartitionResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -63,6 +63,17 @@ class ClusterServiceStub:
     """Makes another replica the leader of a partition. Balancing may move it again later. Errors: NOT_A_REPLICA,
     REPLICA_BEHIND, UNKNOWN_NODE.
     """
+    ListLostPartitions: _grpc.UnaryUnaryMultiCallable[_cluster_service_pb2.ListLostPartitionsRequest, _cluster_service_pb2.ListLostPartitionsResponse]
+    """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
+    silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+    UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
+    """
+    RecoverPartition: _grpc.UnaryUnaryMultiCallable[_cluster_service_pb2.RecoverPartitionRequest, _cluster_service_pb2.RecoverPartitionResponse]
+    """Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
+    nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
+    CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
+    durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+    """
     WatchCluster: _grpc.UnaryStreamMultiCallable[_cluster_service_pb2.WatchClusterRequest, _cluster_service_pb2.WatchClusterResponse]
     """Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
     `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
@@ -112,6 +123,17 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     TransferLeadership: _aio.UnaryUnaryMultiCallable[_cluster_service_pb2.TransferLeadershipRequest, _cluster_service_pb2.TransferLeadershipResponse]  # type: ignore[assignment]
     """Makes another replica the leader of a partition. Balancing may move it again later. Errors: NOT_A_REPLICA,
     REPLICA_BEHIND, UNKNOWN_NODE.
+    """
+    ListLostPartitions: _aio.UnaryUnaryMultiCallable[_cluster_service_pb2.ListLostPartitionsRequest, _cluster_service_pb2.ListLostPartitionsResponse]  # type: ignore[assignment]
+    """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
+    silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+    UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
+    """
+    RecoverPartition: _aio.UnaryUnaryMultiCallable[_cluster_service_pb2.RecoverPartitionRequest, _cluster_service_pb2.RecoverPartitionResponse]  # type: ignore[assignment]
+    """Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
+    nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
+    CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
+    durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
     """
     WatchCluster: _aio.UnaryStreamMultiCallable[_cluster_service_pb2.WatchClusterRequest, _cluster_service_pb2.WatchClusterResponse]  # type: ignore[assignment]
     """Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
@@ -201,6 +223,29 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_cluster_service_pb2.TransferLeadershipResponse, _abc.Awaitable[_cluster_service_pb2.TransferLeadershipResponse]]:
         """Makes another replica the leader of a partition. Balancing may move it again later. Errors: NOT_A_REPLICA,
         REPLICA_BEHIND, UNKNOWN_NODE.
+        """
+
+    @_abc_1.abstractmethod
+    def ListLostPartitions(
+        self,
+        request: _cluster_service_pb2.ListLostPartitionsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_service_pb2.ListLostPartitionsResponse, _abc.Awaitable[_cluster_service_pb2.ListLostPartitionsResponse]]:
+        """Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
+        silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+        UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
+        """
+
+    @_abc_1.abstractmethod
+    def RecoverPartition(
+        self,
+        request: _cluster_service_pb2.RecoverPartitionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_cluster_service_pb2.RecoverPartitionResponse, _abc.Awaitable[_cluster_service_pb2.RecoverPartitionResponse]]:
+        """Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
+        nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
+        CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
+        durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
         """
 
     @_abc_1.abstractmethod

@@ -148,6 +148,10 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group."""
     ERROR_REASON_NOT_DAMAGED: _ErrorReason.ValueType  # 53
     """The partition is not reset, because it works or its other replicas can repair it."""
+    ERROR_REASON_TOPIC_RESTORING: _ErrorReason.ValueType  # 54
+    """The topic is being restored from a backup, and is not open yet."""
+    ERROR_REASON_RECOVERY_OUTDATED: _ErrorReason.ValueType  # 55
+    """The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -284,6 +288,10 @@ ERROR_REASON_BACKLOG_FULL: ErrorReason.ValueType  # 52
 """The topic has keep_until_settled, and the partition has reached retention_bytes. `group` is its slowest consumer group."""
 ERROR_REASON_NOT_DAMAGED: ErrorReason.ValueType  # 53
 """The partition is not reset, because it works or its other replicas can repair it."""
+ERROR_REASON_TOPIC_RESTORING: ErrorReason.ValueType  # 54
+"""The topic is being restored from a backup, and is not open yet."""
+ERROR_REASON_RECOVERY_OUTDATED: ErrorReason.ValueType  # 55
+"""The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

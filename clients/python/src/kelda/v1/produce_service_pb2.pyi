@@ -109,7 +109,7 @@ class ProduceRequest(_message.Message):
     """Topic, which must exist."""
     partition: _builtins.int
     """Partition. Absent: the broker chooses. Each record with a key goes to the partition
-    (murmur2(key) & 0x7fffffff) % partition_count, as with Kafka's default partitioner; the records without one go
+    (murmur2(key) & 0x7fffffff) % partition_count, as with Kafka's Java producer; the records without one go
     together to one partition. A packed batch goes as a whole to one partition, whatever its keys.
     """
     acks: Global___Acks.ValueType

@@ -20,6 +20,34 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _RestoreState:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _RestoreStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RestoreState.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    RESTORE_STATE_UNSPECIFIED: _RestoreState.ValueType  # 0
+    """Not known to this client."""
+    RESTORE_STATE_RESTORING: _RestoreState.ValueType  # 1
+    """Producers and readers get TOPIC_RESTORING, and consumer groups leave it out."""
+    RESTORE_STATE_HELD: _RestoreState.ValueType  # 2
+    """It is open. Retention deletes none of its records, and ttl_ms does not apply to those that were due before the restore."""
+    RESTORE_STATE_RELEASED: _RestoreState.ValueType  # 3
+    """It is like any other topic."""
+
+class RestoreState(_RestoreState, metaclass=_RestoreStateEnumTypeWrapper):
+    """State of a restored topic. It only moves forward."""
+
+RESTORE_STATE_UNSPECIFIED: RestoreState.ValueType  # 0
+"""Not known to this client."""
+RESTORE_STATE_RESTORING: RestoreState.ValueType  # 1
+"""Producers and readers get TOPIC_RESTORING, and consumer groups leave it out."""
+RESTORE_STATE_HELD: RestoreState.ValueType  # 2
+"""It is open. Retention deletes none of its records, and ttl_ms does not apply to those that were due before the restore."""
+RESTORE_STATE_RELEASED: RestoreState.ValueType  # 3
+"""It is like any other topic."""
+Global___RestoreState: _TypeAlias = RestoreState  # noqa: Y015
+
 class _ReplicaState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -69,6 +97,7 @@ class Topic(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     CREATE_TIME_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
+    RESTORE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name: [a-zA-Z0-9._-]{1,249}, not "." or "..".
 
@@ -94,6 +123,10 @@ class Topic(_message.Message):
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionInfo]:
         """The partitions in ascending order; only where a call says so."""
 
+    @_builtins.property
+    def restore(self) -> Global___TopicRestore:
+        """Only if it comes from a backup. Then create_time is that of the original."""
+
     def __init__(
         self,
         *,
@@ -104,14 +137,49 @@ class Topic(_message.Message):
         config: Global___TopicConfig | None = ...,
         create_time: _timestamp_pb2.Timestamp | None = ...,
         partitions: _abc.Iterable[Global___PartitionInfo] | None = ...,
+        restore: Global___TopicRestore | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "id", b"id", "name", b"name", "partition_count", b"partition_count", "partitions", b"partitions", "replication_factor", b"replication_factor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "id", b"id", "name", b"name", "partition_count", b"partition_count", "partitions", b"partitions", "replication_factor", b"replication_factor", "restore", b"restore"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Topic: _TypeAlias = Topic  # noqa: Y015
+
+@_typing.final
+class TopicRestore(_message.Message):
+    """How a topic was restored from a backup; see BackupService."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    RESTORE_ID_FIELD_NUMBER: _builtins.int
+    SOURCE_TOPIC_ID_FIELD_NUMBER: _builtins.int
+    START_TIME_MS_FIELD_NUMBER: _builtins.int
+    state: Global___RestoreState.ValueType
+    """State."""
+    restore_id: _builtins.int
+    """Chosen by the program that restores, such as a hash of the backup's id and of the options. It resumes with the same number."""
+    source_topic_id: _builtins.int
+    """Id that the topic had in the backup."""
+    start_time_ms: _builtins.int
+    """When the restore began."""
+    def __init__(
+        self,
+        *,
+        state: Global___RestoreState.ValueType = ...,
+        restore_id: _builtins.int = ...,
+        source_topic_id: _builtins.int = ...,
+        start_time_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["restore_id", b"restore_id", "source_topic_id", b"source_topic_id", "start_time_ms", b"start_time_ms", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TopicRestore: _TypeAlias = TopicRestore  # noqa: Y015
 
 @_typing.final
 class TopicConfig(_message.Message):

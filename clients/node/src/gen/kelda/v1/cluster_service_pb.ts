@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/cluster_service.proto.
  */
 export const file_kelda_v1_cluster_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5rZWxkYS92MS9jbHVzdGVyX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIhIKEEdldFN0YXR1c1JlcXVlc3QigAMKEUdldFN0YXR1c1Jlc3BvbnNlEhcKCmNsdXN0ZXJfaWQYASABKAlIAIgBARIcCgRub2RlGAIgASgLMg4ua2VsZGEudjEuTm9kZRINCgVyZWFkeRgDIAEoCBIeChFjYXRhbG9nX2xlYWRlcl9pZBgEIAEoBEgBiAEBEhIKCm5vZGVfY291bnQYBSABKAUSEwoLdG9waWNfY291bnQYBiABKAUSFwoPcGFydGl0aW9uX2NvdW50GAcgASgFEiIKGmxlYWRlcmxlc3NfcGFydGl0aW9uX2NvdW50GAggASgFEigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKBmxpbWl0cxgKIAEoCzIQLmtlbGRhLnYxLkxpbWl0cxIuCgpzdGFydF90aW1lGAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcEINCgtfY2x1c3Rlcl9pZEIUChJfY2F0YWxvZ19sZWFkZXJfaWQiigEKDVN0b3JhZ2VTdGF0dXMSEgoKdXNlZF9ieXRlcxgBIAEoAxIXCgpmcmVlX2J5dGVzGAIgASgDSACIAQESEwoLZmxvb3JfYnl0ZXMYAyABKAMSEAoId3JpdGFibGUYBCABKAgSFgoOcmV1c2FibGVfYnl0ZXMYBSABKANCDQoLX2ZyZWVfYnl0ZXMiEgoQTGlzdE5vZGVzUmVxdWVzdCIyChFMaXN0Tm9kZXNSZXNwb25zZRIdCgVub2RlcxgBIAMoCzIOLmtlbGRhLnYxLk5vZGUi+wEKBE5vZGUSCgoCaWQYASABKAQSDAoEbmFtZRgCIAEoCRIPCgdhZGRyZXNzGAMgASgJEg8KB3ZlcnNpb24YBCABKAkSEQoEcmFjaxgFIAEoCUgAiAEBEhkKDHBlZXJfYWRkcmVzcxgGIAEoCUgBiAEBEhAKCGRyYWluaW5nGAcgASgIEg0KBWFsaXZlGAggASgIEhUKDXJlcGxpY2FfY291bnQYCSABKAUSFAoMbGVhZGVyX2NvdW50GAogASgFEhIKCmxhY2tzX3Jvb20YCyABKAgSDQoFcmVhZHkYDCABKAhCBwoFX3JhY2tCDwoNX3BlZXJfYWRkcmVzcyItChhHZXRBc3NpZ25tZW50UGxhblJlcXVlc3QSEQoJbW92ZXNfbWF4GAEgASgFImQKGUdldEFzc2lnbm1lbnRQbGFuUmVzcG9uc2USJwoFbW92ZXMYASADKAsyGC5rZWxkYS52MS5Bc3NpZ25tZW50TW92ZRIeChZtb3ZpbmdfcGFydGl0aW9uX2NvdW50GAIgASgFIv4BCg5Bc3NpZ25tZW50TW92ZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFwoPb2xkX3JlcGxpY2FfaWRzGAMgAygEEhcKD25ld19yZXBsaWNhX2lkcxgEIAMoBBIaCg1vbGRfbGVhZGVyX2lkGAUgASgESACIAQESGgoNbmV3X2xlYWRlcl9pZBgGIAEoBEgBiAEBEioKBnJlYXNvbhgHIAEoDjIaLmtlbGRhLnYxLkFzc2lnbm1lbnRSZWFzb24SEAoIdG9waWNfaWQYCCABKARCEAoOX29sZF9sZWFkZXJfaWRCEAoOX25ld19sZWFkZXJfaWQiEgoQUmViYWxhbmNlUmVxdWVzdCJcChFSZWJhbGFuY2VSZXNwb25zZRInCgVtb3ZlcxgBIAMoCzIYLmtlbGRhLnYxLkFzc2lnbm1lbnRNb3ZlEh4KFm1vdmluZ19wYXJ0aXRpb25fY291bnQYAiABKAUiMQoQRHJhaW5Ob2RlUmVxdWVzdBIPCgdub2RlX2lkGAEgASgEEgwKBHVuZG8YAiABKAgiMQoRRHJhaW5Ob2RlUmVzcG9uc2USHAoEbm9kZRgBIAEoCzIOLmtlbGRhLnYxLk5vZGUiMwoRUmVtb3ZlTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBINCgVmb3JjZRgCIAEoCCI8ChJSZW1vdmVOb2RlUmVzcG9uc2USDwoHcmVtb3ZlZBgBIAEoCBIVCg1yZXBsaWNhX2NvdW50GAIgASgFInIKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg8KB25vZGVfaWQYAyABKAQSFQoIdG9waWNfaWQYBCABKARIAIgBAUILCglfdG9waWNfaWQiHAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2UiNAoTV2F0Y2hDbHVzdGVyUmVxdWVzdBIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYASABKAUipQEKFFdhdGNoQ2x1c3RlclJlc3BvbnNlEigKBXN0YXRlGAEgASgLMhcua2VsZGEudjEuQ2x1c3RlclVwZGF0ZUgAEikKBmNoYW5nZRgCIAEoCzIXLmtlbGRhLnYxLkNsdXN0ZXJVcGRhdGVIABIvCgloZWFydGJlYXQYAyABKAsyGi5rZWxkYS52MS5DbHVzdGVySGVhcnRiZWF0SABCBwoFZXZlbnQiwgEKDUNsdXN0ZXJVcGRhdGUSHQoFbm9kZXMYASADKAsyDi5rZWxkYS52MS5Ob2RlEhgKEHJlbW92ZWRfbm9kZV9pZHMYAiADKAQSHwoGdG9waWNzGAMgAygLMg8ua2VsZGEudjEuVG9waWMSFgoOcmVtb3ZlZF90b3BpY3MYBCADKAkSMQoKcGFydGl0aW9ucxgFIAMoCzIdLmtlbGRhLnYxLlBhcnRpdGlvbkFzc2lnbm1lbnQSDAoEbW9yZRgGIAEoCCK4AQoTUGFydGl0aW9uQXNzaWdubWVudBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFgoJbGVhZGVyX2lkGAMgASgESACIAQESEwoLcmVwbGljYV9pZHMYBCADKAQSDwoHc2V0dGxlZBgFIAEoCBIhCgZ1bndlbGwYBiADKAsyES5rZWxkYS52MS5SZXBsaWNhEhAKCHRvcGljX2lkGAcgASgEQgwKCl9sZWFkZXJfaWQiKwoQQ2x1c3RlckhlYXJ0YmVhdBIXCg9jYXRhbG9nX3ZlcnNpb24YASABKAQiMQoPU2V0UXVvdGFSZXF1ZXN0Eh4KBXF1b3RhGAEgASgLMg8ua2VsZGEudjEuUXVvdGEiEgoQU2V0UXVvdGFSZXNwb25zZSI1ChJEZWxldGVRdW90YVJlcXVlc3QSHwoDa2V5GAEgASgLMhIua2VsZGEudjEuUXVvdGFLZXkiFQoTRGVsZXRlUXVvdGFSZXNwb25zZSITChFMaXN0UXVvdGFzUmVxdWVzdCI5ChJMaXN0UXVvdGFzUmVzcG9uc2USIwoGcXVvdGFzGAEgAygLMhMua2VsZGEudjEuUXVvdGFJbmZvKskCChBBc3NpZ25tZW50UmVhc29uEiEKHUFTU0lHTk1FTlRfUkVBU09OX1VOU1BFQ0lGSUVEEAASIgoeQVNTSUdOTUVOVF9SRUFTT05fTk9ERV9SRU1PVkVEEAESIwofQVNTSUdOTUVOVF9SRUFTT05fTk9ERV9EUkFJTklORxACEigKJEFTU0lHTk1FTlRfUkVBU09OX1JFUExJQ0FUSU9OX0ZBQ1RPUhADEiMKH0FTU0lHTk1FTlRfUkVBU09OX1JBQ0tfUkVQRUFURUQQBBIpCiVBU1NJR05NRU5UX1JFQVNPTl9SRVBMSUNBU19VTkJBTEFOQ0VEEAUSJQohQVNTSUdOTUVOVF9SRUFTT05fTE9BRF9VTkJBTEFOQ0VEEAYSKAokQVNTSUdOTUVOVF9SRUFTT05fTEVBREVSU19VTkJBTEFOQ0VEEAcy2QYKDkNsdXN0ZXJTZXJ2aWNlEkQKCUdldFN0YXR1cxIaLmtlbGRhLnYxLkdldFN0YXR1c1JlcXVlc3QaGy5rZWxkYS52MS5HZXRTdGF0dXNSZXNwb25zZRJECglMaXN0Tm9kZXMSGi5rZWxkYS52MS5MaXN0Tm9kZXNSZXF1ZXN0Ghsua2VsZGEudjEuTGlzdE5vZGVzUmVzcG9uc2USXAoRR2V0QXNzaWdubWVudFBsYW4SIi5rZWxkYS52MS5HZXRBc3NpZ25tZW50UGxhblJlcXVlc3QaIy5rZWxkYS52MS5HZXRBc3NpZ25tZW50UGxhblJlc3BvbnNlEkQKCVJlYmFsYW5jZRIaLmtlbGRhLnYxLlJlYmFsYW5jZVJlcXVlc3QaGy5rZWxkYS52MS5SZWJhbGFuY2VSZXNwb25zZRJECglEcmFpbk5vZGUSGi5rZWxkYS52MS5EcmFpbk5vZGVSZXF1ZXN0Ghsua2VsZGEudjEuRHJhaW5Ob2RlUmVzcG9uc2USRwoKUmVtb3ZlTm9kZRIbLmtlbGRhLnYxLlJlbW92ZU5vZGVSZXF1ZXN0Ghwua2VsZGEudjEuUmVtb3ZlTm9kZVJlc3BvbnNlEl8KElRyYW5zZmVyTGVhZGVyc2hpcBIjLmtlbGRhLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJC5rZWxkYS52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRJPCgxXYXRjaENsdXN0ZXISHS5rZWxkYS52MS5XYXRjaENsdXN0ZXJSZXF1ZXN0Gh4ua2VsZGEudjEuV2F0Y2hDbHVzdGVyUmVzcG9uc2UwARJBCghTZXRRdW90YRIZLmtlbGRhLnYxLlNldFF1b3RhUmVxdWVzdBoaLmtlbGRhLnYxLlNldFF1b3RhUmVzcG9uc2USSgoLRGVsZXRlUXVvdGESHC5rZWxkYS52MS5EZWxldGVRdW90YVJlcXVlc3QaHS5rZWxkYS52MS5EZWxldGVRdW90YVJlc3BvbnNlEkcKCkxpc3RRdW90YXMSGy5rZWxkYS52MS5MaXN0UXVvdGFzUmVxdWVzdBocLmtlbGRhLnYxLkxpc3RRdW90YXNSZXNwb25zZUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_protobuf_timestamp, file_kelda_v1_limits, file_kelda_v1_quota, file_kelda_v1_topic]);
+  fileDesc("Ch5rZWxkYS92MS9jbHVzdGVyX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIhIKEEdldFN0YXR1c1JlcXVlc3QigAMKEUdldFN0YXR1c1Jlc3BvbnNlEhcKCmNsdXN0ZXJfaWQYASABKAlIAIgBARIcCgRub2RlGAIgASgLMg4ua2VsZGEudjEuTm9kZRINCgVyZWFkeRgDIAEoCBIeChFjYXRhbG9nX2xlYWRlcl9pZBgEIAEoBEgBiAEBEhIKCm5vZGVfY291bnQYBSABKAUSEwoLdG9waWNfY291bnQYBiABKAUSFwoPcGFydGl0aW9uX2NvdW50GAcgASgFEiIKGmxlYWRlcmxlc3NfcGFydGl0aW9uX2NvdW50GAggASgFEigKB3N0b3JhZ2UYCSABKAsyFy5rZWxkYS52MS5TdG9yYWdlU3RhdHVzEiAKBmxpbWl0cxgKIAEoCzIQLmtlbGRhLnYxLkxpbWl0cxIuCgpzdGFydF90aW1lGAsgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcEINCgtfY2x1c3Rlcl9pZEIUChJfY2F0YWxvZ19sZWFkZXJfaWQiigEKDVN0b3JhZ2VTdGF0dXMSEgoKdXNlZF9ieXRlcxgBIAEoAxIXCgpmcmVlX2J5dGVzGAIgASgDSACIAQESEwoLZmxvb3JfYnl0ZXMYAyABKAMSEAoId3JpdGFibGUYBCABKAgSFgoOcmV1c2FibGVfYnl0ZXMYBSABKANCDQoLX2ZyZWVfYnl0ZXMiEgoQTGlzdE5vZGVzUmVxdWVzdCIyChFMaXN0Tm9kZXNSZXNwb25zZRIdCgVub2RlcxgBIAMoCzIOLmtlbGRhLnYxLk5vZGUiqQIKBE5vZGUSCgoCaWQYASABKAQSDAoEbmFtZRgCIAEoCRIPCgdhZGRyZXNzGAMgASgJEg8KB3ZlcnNpb24YBCABKAkSEQoEcmFjaxgFIAEoCUgAiAEBEhkKDHBlZXJfYWRkcmVzcxgGIAEoCUgBiAEBEhAKCGRyYWluaW5nGAcgASgIEg0KBWFsaXZlGAggASgIEhUKDXJlcGxpY2FfY291bnQYCSABKAUSFAoMbGVhZGVyX2NvdW50GAogASgFEhIKCmxhY2tzX3Jvb20YCyABKAgSDQoFcmVhZHkYDCABKAgSFQoNY2F0YWxvZ192b3RlchgNIAEoCBIVCg1sZWFkc19jYXRhbG9nGA4gASgIQgcKBV9yYWNrQg8KDV9wZWVyX2FkZHJlc3MiLQoYR2V0QXNzaWdubWVudFBsYW5SZXF1ZXN0EhEKCW1vdmVzX21heBgBIAEoBSJkChlHZXRBc3NpZ25tZW50UGxhblJlc3BvbnNlEicKBW1vdmVzGAEgAygLMhgua2VsZGEudjEuQXNzaWdubWVudE1vdmUSHgoWbW92aW5nX3BhcnRpdGlvbl9jb3VudBgCIAEoBSL+AQoOQXNzaWdubWVudE1vdmUSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhcKD29sZF9yZXBsaWNhX2lkcxgDIAMoBBIXCg9uZXdfcmVwbGljYV9pZHMYBCADKAQSGgoNb2xkX2xlYWRlcl9pZBgFIAEoBEgAiAEBEhoKDW5ld19sZWFkZXJfaWQYBiABKARIAYgBARIqCgZyZWFzb24YByABKA4yGi5rZWxkYS52MS5Bc3NpZ25tZW50UmVhc29uEhAKCHRvcGljX2lkGAggASgEQhAKDl9vbGRfbGVhZGVyX2lkQhAKDl9uZXdfbGVhZGVyX2lkIhIKEFJlYmFsYW5jZVJlcXVlc3QiXAoRUmViYWxhbmNlUmVzcG9uc2USJwoFbW92ZXMYASADKAsyGC5rZWxkYS52MS5Bc3NpZ25tZW50TW92ZRIeChZtb3ZpbmdfcGFydGl0aW9uX2NvdW50GAIgASgFIjEKEERyYWluTm9kZVJlcXVlc3QSDwoHbm9kZV9pZBgBIAEoBBIMCgR1bmRvGAIgASgIIjEKEURyYWluTm9kZVJlc3BvbnNlEhwKBG5vZGUYASABKAsyDi5rZWxkYS52MS5Ob2RlIjMKEVJlbW92ZU5vZGVSZXF1ZXN0Eg8KB25vZGVfaWQYASABKAQSDQoFZm9yY2UYAiABKAgiPAoSUmVtb3ZlTm9kZVJlc3BvbnNlEg8KB3JlbW92ZWQYASABKAgSFQoNcmVwbGljYV9jb3VudBgCIAEoBSJyChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIPCgdub2RlX2lkGAMgASgEEhUKCHRvcGljX2lkGAQgASgESACIAQFCCwoJX3RvcGljX2lkIhwKGlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlInMKGUxpc3RMb3N0UGFydGl0aW9uc1JlcXVlc3QSEgoFdG9waWMYASABKAlIAIgBARIWCglwYXJ0aXRpb24YAiABKAVIAYgBARISCgpwYWdlX3Rva2VuGAMgASgJQggKBl90b3BpY0IMCgpfcGFydGl0aW9uImIKGkxpc3RMb3N0UGFydGl0aW9uc1Jlc3BvbnNlEisKCnBhcnRpdGlvbnMYASADKAsyFy5rZWxkYS52MS5Mb3N0UGFydGl0aW9uEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKIAgoNTG9zdFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIRCglwYXJ0aXRpb24YAyABKAUSFQoNbG9zdF9ub2RlX2lkcxgEIAMoBBIYCgtzdXJ2aXZvcl9pZBgFIAEoBEgAiAEBEhwKD2tlcHRfZW5kX29mZnNldBgGIAEoA0gBiAEBEiAKE2tlcHRfYXBwZW5kX3RpbWVfbXMYByABKANIAogBARIWCg5yZWNvdmVyeV9jb3VudBgIIAEoDUIOCgxfc3Vydml2b3JfaWRCEgoQX2tlcHRfZW5kX29mZnNldEIWChRfa2VwdF9hcHBlbmRfdGltZV9tcyKPAQoXUmVjb3ZlclBhcnRpdGlvblJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJcGFydGl0aW9uGAMgASgFEhgKC3N1cnZpdm9yX2lkGAQgASgESACIAQESFgoOcmVjb3ZlcnlfY291bnQYBSABKA1CDgoMX3N1cnZpdm9yX2lkIhoKGFJlY292ZXJQYXJ0aXRpb25SZXNwb25zZSI0ChNXYXRjaENsdXN0ZXJSZXF1ZXN0Eh0KFWhlYXJ0YmVhdF9pbnRlcnZhbF9tcxgBIAEoBSKlAQoUV2F0Y2hDbHVzdGVyUmVzcG9uc2USKAoFc3RhdGUYASABKAsyFy5rZWxkYS52MS5DbHVzdGVyVXBkYXRlSAASKQoGY2hhbmdlGAIgASgLMhcua2VsZGEudjEuQ2x1c3RlclVwZGF0ZUgAEi8KCWhlYXJ0YmVhdBgDIAEoCzIaLmtlbGRhLnYxLkNsdXN0ZXJIZWFydGJlYXRIAEIHCgVldmVudCLCAQoNQ2x1c3RlclVwZGF0ZRIdCgVub2RlcxgBIAMoCzIOLmtlbGRhLnYxLk5vZGUSGAoQcmVtb3ZlZF9ub2RlX2lkcxgCIAMoBBIfCgZ0b3BpY3MYAyADKAsyDy5rZWxkYS52MS5Ub3BpYxIWCg5yZW1vdmVkX3RvcGljcxgEIAMoCRIxCgpwYXJ0aXRpb25zGAUgAygLMh0ua2VsZGEudjEuUGFydGl0aW9uQXNzaWdubWVudBIMCgRtb3JlGAYgASgIItABChNQYXJ0aXRpb25Bc3NpZ25tZW50Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIWCglsZWFkZXJfaWQYAyABKARIAIgBARITCgtyZXBsaWNhX2lkcxgEIAMoBBIPCgdzZXR0bGVkGAUgASgIEiEKBnVud2VsbBgGIAMoCzIRLmtlbGRhLnYxLlJlcGxpY2ESEAoIdG9waWNfaWQYByABKAQSFgoObGVhZGVyX3Vua25vd24YCCABKAhCDAoKX2xlYWRlcl9pZCIrChBDbHVzdGVySGVhcnRiZWF0EhcKD2NhdGFsb2dfdmVyc2lvbhgBIAEoBCIxCg9TZXRRdW90YVJlcXVlc3QSHgoFcXVvdGEYASABKAsyDy5rZWxkYS52MS5RdW90YSISChBTZXRRdW90YVJlc3BvbnNlIjUKEkRlbGV0ZVF1b3RhUmVxdWVzdBIfCgNrZXkYASABKAsyEi5rZWxkYS52MS5RdW90YUtleSIVChNEZWxldGVRdW90YVJlc3BvbnNlIhMKEUxpc3RRdW90YXNSZXF1ZXN0IjkKEkxpc3RRdW90YXNSZXNwb25zZRIjCgZxdW90YXMYASADKAsyEy5rZWxkYS52MS5RdW90YUluZm8qyQIKEEFzc2lnbm1lbnRSZWFzb24SIQodQVNTSUdOTUVOVF9SRUFTT05fVU5TUEVDSUZJRUQQABIiCh5BU1NJR05NRU5UX1JFQVNPTl9OT0RFX1JFTU9WRUQQARIjCh9BU1NJR05NRU5UX1JFQVNPTl9OT0RFX0RSQUlOSU5HEAISKAokQVNTSUdOTUVOVF9SRUFTT05fUkVQTElDQVRJT05fRkFDVE9SEAMSIwofQVNTSUdOTUVOVF9SRUFTT05fUkFDS19SRVBFQVRFRBAEEikKJUFTU0lHTk1FTlRfUkVBU09OX1JFUExJQ0FTX1VOQkFMQU5DRUQQBRIlCiFBU1NJR05NRU5UX1JFQVNPTl9MT0FEX1VOQkFMQU5DRUQQBhIoCiRBU1NJR05NRU5UX1JFQVNPTl9MRUFERVJTX1VOQkFMQU5DRUQQBzKVCAoOQ2x1c3RlclNlcnZpY2USRAoJR2V0U3RhdHVzEhoua2VsZGEudjEuR2V0U3RhdHVzUmVxdWVzdBobLmtlbGRhLnYxLkdldFN0YXR1c1Jlc3BvbnNlEkQKCUxpc3ROb2RlcxIaLmtlbGRhLnYxLkxpc3ROb2Rlc1JlcXVlc3QaGy5rZWxkYS52MS5MaXN0Tm9kZXNSZXNwb25zZRJcChFHZXRBc3NpZ25tZW50UGxhbhIiLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVxdWVzdBojLmtlbGRhLnYxLkdldEFzc2lnbm1lbnRQbGFuUmVzcG9uc2USRAoJUmViYWxhbmNlEhoua2VsZGEudjEuUmViYWxhbmNlUmVxdWVzdBobLmtlbGRhLnYxLlJlYmFsYW5jZVJlc3BvbnNlEkQKCURyYWluTm9kZRIaLmtlbGRhLnYxLkRyYWluTm9kZVJlcXVlc3QaGy5rZWxkYS52MS5EcmFpbk5vZGVSZXNwb25zZRJHCgpSZW1vdmVOb2RlEhsua2VsZGEudjEuUmVtb3ZlTm9kZVJlcXVlc3QaHC5rZWxkYS52MS5SZW1vdmVOb2RlUmVzcG9uc2USXwoSVHJhbnNmZXJMZWFkZXJzaGlwEiMua2VsZGEudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBokLmtlbGRhLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEl8KEkxpc3RMb3N0UGFydGl0aW9ucxIjLmtlbGRhLnYxLkxpc3RMb3N0UGFydGl0aW9uc1JlcXVlc3QaJC5rZWxkYS52MS5MaXN0TG9zdFBhcnRpdGlvbnNSZXNwb25zZRJZChBSZWNvdmVyUGFydGl0aW9uEiEua2VsZGEudjEuUmVjb3ZlclBhcnRpdGlvblJlcXVlc3QaIi5rZWxkYS52MS5SZWNvdmVyUGFydGl0aW9uUmVzcG9uc2USTwoMV2F0Y2hDbHVzdGVyEh0ua2VsZGEudjEuV2F0Y2hDbHVzdGVyUmVxdWVzdBoeLmtlbGRhLnYxLldhdGNoQ2x1c3RlclJlc3BvbnNlMAESQQoIU2V0UXVvdGESGS5rZWxkYS52MS5TZXRRdW90YVJlcXVlc3QaGi5rZWxkYS52MS5TZXRRdW90YVJlc3BvbnNlEkoKC0RlbGV0ZVF1b3RhEhwua2VsZGEudjEuRGVsZXRlUXVvdGFSZXF1ZXN0Gh0ua2VsZGEudjEuRGVsZXRlUXVvdGFSZXNwb25zZRJHCgpMaXN0UXVvdGFzEhsua2VsZGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHC5rZWxkYS52MS5MaXN0UXVvdGFzUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_timestamp, file_kelda_v1_limits, file_kelda_v1_quota, file_kelda_v1_topic]);
 
 /**
  * Asks for the status.
@@ -305,6 +305,20 @@ export type Node = Message<"kelda.v1.Node"> & {
    * @generated from field: bool ready = 12;
    */
   ready: boolean;
+
+  /**
+   * Whether it votes on the catalog, as far as the answering node knows. The cluster needs a majority of these nodes.
+   *
+   * @generated from field: bool catalog_voter = 13;
+   */
+  catalogVoter: boolean;
+
+  /**
+   * Whether it leads the catalog, as far as the answering node knows.
+   *
+   * @generated from field: bool leads_catalog = 14;
+   */
+  leadsCatalog: boolean;
 };
 
 /**
@@ -639,6 +653,203 @@ export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResp
   messageDesc(file_kelda_v1_cluster_service, 16);
 
 /**
+ * Asks for the partitions that have lost their majority.
+ *
+ * @generated from message kelda.v1.ListLostPartitionsRequest
+ */
+export type ListLostPartitionsRequest = Message<"kelda.v1.ListLostPartitionsRequest"> & {
+  /**
+   * Only those of this topic, which may be `__groups`. Absent: of all topics.
+   *
+   * @generated from field: optional string topic = 1;
+   */
+  topic?: string | undefined;
+
+  /**
+   * With `topic`: only this partition.
+   *
+   * @generated from field: optional int32 partition = 2;
+   */
+  partition?: number | undefined;
+
+  /**
+   * next_page_token of the page before. Empty: the first page.
+   *
+   * @generated from field: string page_token = 3;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message kelda.v1.ListLostPartitionsRequest.
+ * Use `create(ListLostPartitionsRequestSchema)` to create a new message.
+ */
+export const ListLostPartitionsRequestSchema: GenMessage<ListLostPartitionsRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 17);
+
+/**
+ * A page of partitions, in the order of their creation.
+ *
+ * @generated from message kelda.v1.ListLostPartitionsResponse
+ */
+export type ListLostPartitionsResponse = Message<"kelda.v1.ListLostPartitionsResponse"> & {
+  /**
+   * At most 1,000. A page may be empty although more follow.
+   *
+   * @generated from field: repeated kelda.v1.LostPartition partitions = 1;
+   */
+  partitions: LostPartition[];
+
+  /**
+   * Empty on the last page.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message kelda.v1.ListLostPartitionsResponse.
+ * Use `create(ListLostPartitionsResponseSchema)` to create a new message.
+ */
+export const ListLostPartitionsResponseSchema: GenMessage<ListLostPartitionsResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 18);
+
+/**
+ * A partition that has lost its majority, and what is left of it.
+ *
+ * @generated from message kelda.v1.LostPartition
+ */
+export type LostPartition = Message<"kelda.v1.LostPartition"> & {
+  /**
+   * Topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Id of the topic.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * Partition.
+   *
+   * @generated from field: int32 partition = 3;
+   */
+  partition: number;
+
+  /**
+   * Nodes whose replicas are silent or cannot be opened.
+   *
+   * @generated from field: repeated uint64 lost_node_ids = 4;
+   */
+  lostNodeIds: bigint[];
+
+  /**
+   * Node with the best remaining replica. Absent: none is left, and everything in the partition is lost.
+   *
+   * @generated from field: optional uint64 survivor_id = 5;
+   */
+  survivorId?: bigint | undefined;
+
+  /**
+   * The records before this offset are kept; later ones may be lost. Absent without a survivor, and for `__groups`.
+   *
+   * @generated from field: optional int64 kept_end_offset = 6;
+   */
+  keptEndOffset?: bigint | undefined;
+
+  /**
+   * When the last of these records was appended, in milliseconds since the Unix epoch. Absent: there is none.
+   *
+   * @generated from field: optional int64 kept_append_time_ms = 7;
+   */
+  keptAppendTimeMs?: bigint | undefined;
+
+  /**
+   * Number of times that the partition was recovered before.
+   *
+   * @generated from field: uint32 recovery_count = 8;
+   */
+  recoveryCount: number;
+};
+
+/**
+ * Describes the message kelda.v1.LostPartition.
+ * Use `create(LostPartitionSchema)` to create a new message.
+ */
+export const LostPartitionSchema: GenMessage<LostPartition> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 19);
+
+/**
+ * Accepts the loss that a LostPartition describes. Each field MUST be as it is there.
+ *
+ * @generated from message kelda.v1.RecoverPartitionRequest
+ */
+export type RecoverPartitionRequest = Message<"kelda.v1.RecoverPartitionRequest"> & {
+  /**
+   * Topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Id of the topic.
+   *
+   * @generated from field: uint64 topic_id = 2;
+   */
+  topicId: bigint;
+
+  /**
+   * Partition.
+   *
+   * @generated from field: int32 partition = 3;
+   */
+  partition: number;
+
+  /**
+   * Node whose replica is kept. Absent: the partition starts empty.
+   *
+   * @generated from field: optional uint64 survivor_id = 4;
+   */
+  survivorId?: bigint | undefined;
+
+  /**
+   * Number of earlier recoveries. If there have been more, the call succeeds and changes nothing.
+   *
+   * @generated from field: uint32 recovery_count = 5;
+   */
+  recoveryCount: number;
+};
+
+/**
+ * Describes the message kelda.v1.RecoverPartitionRequest.
+ * Use `create(RecoverPartitionRequestSchema)` to create a new message.
+ */
+export const RecoverPartitionRequestSchema: GenMessage<RecoverPartitionRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 20);
+
+/**
+ * The partition goes on.
+ *
+ * @generated from message kelda.v1.RecoverPartitionResponse
+ */
+export type RecoverPartitionResponse = Message<"kelda.v1.RecoverPartitionResponse"> & {
+};
+
+/**
+ * Describes the message kelda.v1.RecoverPartitionResponse.
+ * Use `create(RecoverPartitionResponseSchema)` to create a new message.
+ */
+export const RecoverPartitionResponseSchema: GenMessage<RecoverPartitionResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_cluster_service, 21);
+
+/**
  * Asks for changes.
  *
  * @generated from message kelda.v1.WatchClusterRequest
@@ -657,7 +868,7 @@ export type WatchClusterRequest = Message<"kelda.v1.WatchClusterRequest"> & {
  * Use `create(WatchClusterRequestSchema)` to create a new message.
  */
 export const WatchClusterRequestSchema: GenMessage<WatchClusterRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 17);
+  messageDesc(file_kelda_v1_cluster_service, 22);
 
 /**
  * The cluster, or a change of it.
@@ -702,7 +913,7 @@ export type WatchClusterResponse = Message<"kelda.v1.WatchClusterResponse"> & {
  * Use `create(WatchClusterResponseSchema)` to create a new message.
  */
 export const WatchClusterResponseSchema: GenMessage<WatchClusterResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 18);
+  messageDesc(file_kelda_v1_cluster_service, 23);
 
 /**
  * Nodes, topics and leaders.
@@ -759,7 +970,7 @@ export type ClusterUpdate = Message<"kelda.v1.ClusterUpdate"> & {
  * Use `create(ClusterUpdateSchema)` to create a new message.
  */
 export const ClusterUpdateSchema: GenMessage<ClusterUpdate> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 19);
+  messageDesc(file_kelda_v1_cluster_service, 24);
 
 /**
  * Where a partition is.
@@ -815,6 +1026,14 @@ export type PartitionAssignment = Message<"kelda.v1.PartitionAssignment"> & {
    * @generated from field: uint64 topic_id = 7;
    */
   topicId: bigint;
+
+  /**
+   * Without leader_id: most of its replicas are alive, so it may have a leader that the answering node has not heard of.
+   * Otherwise it has none that this node could reach.
+   *
+   * @generated from field: bool leader_unknown = 8;
+   */
+  leaderUnknown: boolean;
 };
 
 /**
@@ -822,7 +1041,7 @@ export type PartitionAssignment = Message<"kelda.v1.PartitionAssignment"> & {
  * Use `create(PartitionAssignmentSchema)` to create a new message.
  */
 export const PartitionAssignmentSchema: GenMessage<PartitionAssignment> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 20);
+  messageDesc(file_kelda_v1_cluster_service, 25);
 
 /**
  * Nothing has changed.
@@ -843,7 +1062,7 @@ export type ClusterHeartbeat = Message<"kelda.v1.ClusterHeartbeat"> & {
  * Use `create(ClusterHeartbeatSchema)` to create a new message.
  */
 export const ClusterHeartbeatSchema: GenMessage<ClusterHeartbeat> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 21);
+  messageDesc(file_kelda_v1_cluster_service, 26);
 
 /**
  * Sets a quota.
@@ -864,7 +1083,7 @@ export type SetQuotaRequest = Message<"kelda.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 22);
+  messageDesc(file_kelda_v1_cluster_service, 27);
 
 /**
  * The quota is set.
@@ -879,7 +1098,7 @@ export type SetQuotaResponse = Message<"kelda.v1.SetQuotaResponse"> & {
  * Use `create(SetQuotaResponseSchema)` to create a new message.
  */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 23);
+  messageDesc(file_kelda_v1_cluster_service, 28);
 
 /**
  * Deletes a quota.
@@ -900,7 +1119,7 @@ export type DeleteQuotaRequest = Message<"kelda.v1.DeleteQuotaRequest"> & {
  * Use `create(DeleteQuotaRequestSchema)` to create a new message.
  */
 export const DeleteQuotaRequestSchema: GenMessage<DeleteQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 24);
+  messageDesc(file_kelda_v1_cluster_service, 29);
 
 /**
  * The quota is gone.
@@ -915,7 +1134,7 @@ export type DeleteQuotaResponse = Message<"kelda.v1.DeleteQuotaResponse"> & {
  * Use `create(DeleteQuotaResponseSchema)` to create a new message.
  */
 export const DeleteQuotaResponseSchema: GenMessage<DeleteQuotaResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 25);
+  messageDesc(file_kelda_v1_cluster_service, 30);
 
 /**
  * Asks for the quotas.
@@ -930,7 +1149,7 @@ export type ListQuotasRequest = Message<"kelda.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 26);
+  messageDesc(file_kelda_v1_cluster_service, 31);
 
 /**
  * The quotas.
@@ -951,7 +1170,7 @@ export type ListQuotasResponse = Message<"kelda.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_cluster_service, 27);
+  messageDesc(file_kelda_v1_cluster_service, 32);
 
 /**
  * Why something is moved.
@@ -1107,6 +1326,31 @@ export const ClusterService: GenService<{
     methodKind: "unary";
     input: typeof TransferLeadershipRequestSchema;
     output: typeof TransferLeadershipResponseSchema;
+  },
+  /**
+   * Lists the partitions that cannot elect a leader because most of their replicas are damaged, or on nodes that have been
+   * silent for 5 s. Says what RecoverPartition would keep of each, and changes nothing. Errors: UNKNOWN_TOPIC;
+   * UNKNOWN_PARTITION; NOT_READY while a node neither answers nor has been silent for that long.
+   *
+   * @generated from rpc kelda.v1.ClusterService.ListLostPartitions
+   */
+  listLostPartitions: {
+    methodKind: "unary";
+    input: typeof ListLostPartitionsRequestSchema;
+    output: typeof ListLostPartitionsResponseSchema;
+  },
+  /**
+   * Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
+   * nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
+   * CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
+   * durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+   *
+   * @generated from rpc kelda.v1.ClusterService.RecoverPartition
+   */
+  recoverPartition: {
+    methodKind: "unary";
+    input: typeof RecoverPartitionRequestSchema;
+    output: typeof RecoverPartitionResponseSchema;
   },
   /**
    * Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with

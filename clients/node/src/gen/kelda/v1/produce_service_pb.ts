@@ -73,7 +73,7 @@ export type ProduceRequest = Message<"kelda.v1.ProduceRequest"> & {
 
   /**
    * Partition. Absent: the broker chooses. Each record with a key goes to the partition
-   * (murmur2(key) & 0x7fffffff) % partition_count, as with Kafka's default partitioner; the records without one go
+   * (murmur2(key) & 0x7fffffff) % partition_count, as with Kafka's Java producer; the records without one go
    * together to one partition. A packed batch goes as a whole to one partition, whatever its keys.
    *
    * @generated from field: optional int32 partition = 2;

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/topic.proto.
  */
 export const file_kelda_v1_topic: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEi2wEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8iiQIKC1RvcGljQ29uZmlnEhkKDHJldGVudGlvbl9tcxgBIAEoA0gAiAEBEhwKD3JldGVudGlvbl9ieXRlcxgCIAEoA0gBiAEBEh0KEHJlY29yZF9ieXRlc19tYXgYAyABKAVIAogBARIcCg9iYXRjaF9ieXRlc19tYXgYBCABKAVIA4gBARIfChJrZWVwX3VudGlsX3NldHRsZWQYBSABKAhIBIgBAUIPCg1fcmV0ZW50aW9uX21zQhIKEF9yZXRlbnRpb25fYnl0ZXNCEwoRX3JlY29yZF9ieXRlc19tYXhCEgoQX2JhdGNoX2J5dGVzX21heEIVChNfa2VlcF91bnRpbF9zZXR0bGVkIvEBCg1QYXJ0aXRpb25JbmZvEhEKCXBhcnRpdGlvbhgBIAEoBRIWCglsZWFkZXJfaWQYAiABKARIAIgBARIjCghyZXBsaWNhcxgDIAMoCzIRLmtlbGRhLnYxLlJlcGxpY2ESHQoQbG9nX3N0YXJ0X29mZnNldBgEIAEoA0gBiAEBEhcKCmVuZF9vZmZzZXQYBSABKANIAogBARIXCgpzaXplX2J5dGVzGAYgASgDSAOIAQFCDAoKX2xlYWRlcl9pZEITChFfbG9nX3N0YXJ0X29mZnNldEINCgtfZW5kX29mZnNldEINCgtfc2l6ZV9ieXRlcyKTAQoHUmVwbGljYRIPCgdub2RlX2lkGAEgASgEEiUKBXN0YXRlGAIgASgOMhYua2VsZGEudjEuUmVwbGljYVN0YXRlEhkKDGJlaGluZF9ieXRlcxgDIAEoA0gAiAEBEhYKCWJlaGluZF9tcxgEIAEoA0gBiAEBQg8KDV9iZWhpbmRfYnl0ZXNCDAoKX2JlaGluZF9tcyqxAQoMUmVwbGljYVN0YXRlEh0KGVJFUExJQ0FfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVSRVBMSUNBX1NUQVRFX0lOX1NZTkMQARIYChRSRVBMSUNBX1NUQVRFX0JFSElORBACEhgKFFJFUExJQ0FfU1RBVEVfQ0xPU0VEEAMSGQoVUkVQTElDQV9TVEFURV9EQU1BR0VEEAQSGAoUUkVQTElDQV9TVEFURV9TSUxFTlQQBUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_google_protobuf_timestamp]);
+  fileDesc("ChRrZWxkYS92MS90b3BpYy5wcm90bxIIa2VsZGEudjEihAIKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSFwoPcGFydGl0aW9uX2NvdW50GAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRIlCgZjb25maWcYBSABKAsyFS5rZWxkYS52MS5Ub3BpY0NvbmZpZxIvCgtjcmVhdGVfdGltZRgGIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASKwoKcGFydGl0aW9ucxgHIAMoCzIXLmtlbGRhLnYxLlBhcnRpdGlvbkluZm8SJwoHcmVzdG9yZRgIIAEoCzIWLmtlbGRhLnYxLlRvcGljUmVzdG9yZSJ5CgxUb3BpY1Jlc3RvcmUSJQoFc3RhdGUYASABKA4yFi5rZWxkYS52MS5SZXN0b3JlU3RhdGUSEgoKcmVzdG9yZV9pZBgCIAEoBhIXCg9zb3VyY2VfdG9waWNfaWQYAyABKAQSFQoNc3RhcnRfdGltZV9tcxgEIAEoAyKJAgoLVG9waWNDb25maWcSGQoMcmV0ZW50aW9uX21zGAEgASgDSACIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAIgASgDSAGIAQESHQoQcmVjb3JkX2J5dGVzX21heBgDIAEoBUgCiAEBEhwKD2JhdGNoX2J5dGVzX21heBgEIAEoBUgDiAEBEh8KEmtlZXBfdW50aWxfc2V0dGxlZBgFIAEoCEgEiAEBQg8KDV9yZXRlbnRpb25fbXNCEgoQX3JldGVudGlvbl9ieXRlc0ITChFfcmVjb3JkX2J5dGVzX21heEISChBfYmF0Y2hfYnl0ZXNfbWF4QhUKE19rZWVwX3VudGlsX3NldHRsZWQi8QEKDVBhcnRpdGlvbkluZm8SEQoJcGFydGl0aW9uGAEgASgFEhYKCWxlYWRlcl9pZBgCIAEoBEgAiAEBEiMKCHJlcGxpY2FzGAMgAygLMhEua2VsZGEudjEuUmVwbGljYRIdChBsb2dfc3RhcnRfb2Zmc2V0GAQgASgDSAGIAQESFwoKZW5kX29mZnNldBgFIAEoA0gCiAEBEhcKCnNpemVfYnl0ZXMYBiABKANIA4gBAUIMCgpfbGVhZGVyX2lkQhMKEV9sb2dfc3RhcnRfb2Zmc2V0Qg0KC19lbmRfb2Zmc2V0Qg0KC19zaXplX2J5dGVzIpMBCgdSZXBsaWNhEg8KB25vZGVfaWQYASABKAQSJQoFc3RhdGUYAiABKA4yFi5rZWxkYS52MS5SZXBsaWNhU3RhdGUSGQoMYmVoaW5kX2J5dGVzGAMgASgDSACIAQESFgoJYmVoaW5kX21zGAQgASgDSAGIAQFCDwoNX2JlaGluZF9ieXRlc0IMCgpfYmVoaW5kX21zKn4KDFJlc3RvcmVTdGF0ZRIdChlSRVNUT1JFX1NUQVRFX1VOU1BFQ0lGSUVEEAASGwoXUkVTVE9SRV9TVEFURV9SRVNUT1JJTkcQARIWChJSRVNUT1JFX1NUQVRFX0hFTEQQAhIaChZSRVNUT1JFX1NUQVRFX1JFTEVBU0VEEAMqsQEKDFJlcGxpY2FTdGF0ZRIdChlSRVBMSUNBX1NUQVRFX1VOU1BFQ0lGSUVEEAASGQoVUkVQTElDQV9TVEFURV9JTl9TWU5DEAESGAoUUkVQTElDQV9TVEFURV9CRUhJTkQQAhIYChRSRVBMSUNBX1NUQVRFX0NMT1NFRBADEhkKFVJFUExJQ0FfU1RBVEVfREFNQUdFRBAEEhgKFFJFUExJQ0FfU1RBVEVfU0lMRU5UEAVCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_google_protobuf_timestamp]);
 
 /**
  * A topic.
@@ -72,6 +72,13 @@ export type Topic = Message<"kelda.v1.Topic"> & {
    * @generated from field: repeated kelda.v1.PartitionInfo partitions = 7;
    */
   partitions: PartitionInfo[];
+
+  /**
+   * Only if it comes from a backup. Then create_time is that of the original.
+   *
+   * @generated from field: kelda.v1.TopicRestore restore = 8;
+   */
+  restore?: TopicRestore | undefined;
 };
 
 /**
@@ -80,6 +87,48 @@ export type Topic = Message<"kelda.v1.Topic"> & {
  */
 export const TopicSchema: GenMessage<Topic> = /*@__PURE__*/
   messageDesc(file_kelda_v1_topic, 0);
+
+/**
+ * How a topic was restored from a backup; see BackupService.
+ *
+ * @generated from message kelda.v1.TopicRestore
+ */
+export type TopicRestore = Message<"kelda.v1.TopicRestore"> & {
+  /**
+   * State.
+   *
+   * @generated from field: kelda.v1.RestoreState state = 1;
+   */
+  state: RestoreState;
+
+  /**
+   * Chosen by the program that restores, such as a hash of the backup's id and of the options. It resumes with the same number.
+   *
+   * @generated from field: fixed64 restore_id = 2;
+   */
+  restoreId: bigint;
+
+  /**
+   * Id that the topic had in the backup.
+   *
+   * @generated from field: uint64 source_topic_id = 3;
+   */
+  sourceTopicId: bigint;
+
+  /**
+   * When the restore began.
+   *
+   * @generated from field: int64 start_time_ms = 4;
+   */
+  startTimeMs: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.TopicRestore.
+ * Use `create(TopicRestoreSchema)` to create a new message.
+ */
+export const TopicRestoreSchema: GenMessage<TopicRestore> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_topic, 1);
 
 /**
  * Configuration of a topic. An absent field stands for its default.
@@ -132,7 +181,7 @@ export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
  * Use `create(TopicConfigSchema)` to create a new message.
  */
 export const TopicConfigSchema: GenMessage<TopicConfig> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_topic, 1);
+  messageDesc(file_kelda_v1_topic, 2);
 
 /**
  * A partition of a topic.
@@ -188,7 +237,7 @@ export type PartitionInfo = Message<"kelda.v1.PartitionInfo"> & {
  * Use `create(PartitionInfoSchema)` to create a new message.
  */
 export const PartitionInfoSchema: GenMessage<PartitionInfo> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_topic, 2);
+  messageDesc(file_kelda_v1_topic, 3);
 
 /**
  * A replica of a partition, as its node and the partition's leader last described it.
@@ -230,7 +279,48 @@ export type Replica = Message<"kelda.v1.Replica"> & {
  * Use `create(ReplicaSchema)` to create a new message.
  */
 export const ReplicaSchema: GenMessage<Replica> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_topic, 3);
+  messageDesc(file_kelda_v1_topic, 4);
+
+/**
+ * State of a restored topic. It only moves forward.
+ *
+ * @generated from enum kelda.v1.RestoreState
+ */
+export enum RestoreState {
+  /**
+   * Not known to this client.
+   *
+   * @generated from enum value: RESTORE_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * Producers and readers get TOPIC_RESTORING, and consumer groups leave it out.
+   *
+   * @generated from enum value: RESTORE_STATE_RESTORING = 1;
+   */
+  RESTORING = 1,
+
+  /**
+   * It is open. Retention deletes none of its records, and ttl_ms does not apply to those that were due before the restore.
+   *
+   * @generated from enum value: RESTORE_STATE_HELD = 2;
+   */
+  HELD = 2,
+
+  /**
+   * It is like any other topic.
+   *
+   * @generated from enum value: RESTORE_STATE_RELEASED = 3;
+   */
+  RELEASED = 3,
+}
+
+/**
+ * Describes the enum kelda.v1.RestoreState.
+ */
+export const RestoreStateSchema: GenEnum<RestoreState> = /*@__PURE__*/
+  enumDesc(file_kelda_v1_topic, 0);
 
 /**
  * State of a replica.
@@ -285,5 +375,5 @@ export enum ReplicaState {
  * Describes the enum kelda.v1.ReplicaState.
  */
 export const ReplicaStateSchema: GenEnum<ReplicaState> = /*@__PURE__*/
-  enumDesc(file_kelda_v1_topic, 0);
+  enumDesc(file_kelda_v1_topic, 1);
 
