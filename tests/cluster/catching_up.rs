@@ -48,6 +48,23 @@ async fn cluster_with_topic() -> Cluster {
     cluster
 }
 
+/// Five nodes, and two of them without which the catalog has a majority, but the topic has none. Neither is the seed.
+async fn cluster_with_two_replicas_to_stop() -> (Cluster, [usize; 2]) {
+    let cluster = Cluster::start(5).await;
+    for at in 0..5 {
+        eventually("all nodes vote in the catalog", async || {
+            let nodes = operator::nodes(&cluster, at).await?;
+            nodes.iter().all(|it| it.catalog_voter).then_some(())
+        })
+        .await;
+    }
+    cluster.create_topic(TOPIC, 1, 3).await;
+    let (places, ids) = (operator::settled(&cluster, 0, 3).await, cluster.ids().await);
+    let holders = Vec::from_iter((1..5).filter(|at| places[0].replica_ids.contains(&ids[*at])));
+    produce(cluster[0].address(), "before").await;
+    (cluster, [holders[0], holders[1]])
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_node_serves_at_once_and_is_ready_once_it_has_caught_up_under_load() {
     let mut cluster = cluster_with_topic().await;
@@ -112,20 +129,21 @@ async fn a_node_that_was_cut_off_has_to_catch_up_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_all_nodes_stopped_a_majority_gets_ready_although_some_partitions_have_none() {
-    let mut cluster = cluster_with_topic().await;
-    cluster.create_topic("pairs", 3, 2).await;
-    cluster.create_topic("singles", 3, 1).await;
-    produce(cluster[0].address(), "before").await;
+    let (mut cluster, late) = cluster_with_two_replicas_to_stop().await;
     for node in cluster.nodes() {
         node.kill();
     }
-    cluster[0].start();
-    cluster[1].start();
-    for at in 0..2 {
-        cluster[at].ready(3).await;
+    let early = (0..5).filter(|at| !late.contains(at));
+    for at in early.clone() {
+        cluster[at].start();
+    }
+    for at in early {
+        cluster[at].ready(5).await;
         passes(cluster[at].address()).await;
     }
-    cluster[2].start();
+    for at in late {
+        cluster[at].start();
+    }
     cluster.ready().await;
     for address in cluster.addresses() {
         passes(address).await;
@@ -154,4 +172,25 @@ async fn a_node_with_an_empty_directory_can_wait_until_its_predecessor_is_replac
     })
     .await;
     passes(cluster[2].address()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_replica_counts_again_when_its_partition_has_a_majority() {
+    let (mut cluster, [wiped, late]) = cluster_with_two_replicas_to_stop().await;
+    cluster[late].kill();
+    cluster[wiped].kill();
+    cluster[wiped].wipe();
+    let flag = "--ready-after-replacement".to_owned();
+    cluster[wiped].options.arguments.push(flag);
+    cluster[wiped].start();
+    cluster[wiped].ready(6).await;
+    let address = cluster[wiped].address();
+    passes(address).await;
+
+    cluster[late].start();
+    eventually("the new node holds up evictions", async || {
+        let page = pages::get(address, "/health/ready").await;
+        (page.status == 503 && page.text().contains(r#""replicas":1"#)).then_some(())
+    })
+    .await;
 }

@@ -130,8 +130,13 @@ impl CatchUp {
         let replicas = &placed.replicas[..];
         let heard = replicas.iter().filter(|it| !self.raft_groups.is_lost(**it));
         let has_majority = heard.count() * 2 > replicas.len();
-        if has_majority && replicas.iter().any(|it| predecessors.contains(it)) {
-            return Some(Observation::NotReplaced);
+        if replicas.iter().any(|it| predecessors.contains(it)) {
+            // It stays pending without a majority, so that it counts when that returns.
+            return Some(if has_majority {
+                Observation::NotReplaced
+            } else {
+                Observation::NoMajority
+            });
         }
         let progress = match slot.as_ref().map(|partition| &partition.raft_group) {
             Err(NotOpen::Elsewhere | NotOpen::Fenced) if !replicas.contains(&me) => return None,
