@@ -13,10 +13,17 @@ import (
 
 func TestWithTheControllersOfKubernetes(t *testing.T) {
 	c := startControlPlane(t)
-	t.Run("an update replaces one running node at a time", func(t *testing.T) { update(t, c.namespace(t, "shop")) })
-	t.Run("nothing is evicted beside a drain or without a majority", func(t *testing.T) { disrupted(t, c.namespace(t, "drained")) })
-	t.Run("the pods of a release survive the new manifests and Helm", func(t *testing.T) { migrate(t, c.namespace(t, "old")) })
-	t.Run("the API server accepts every value", func(t *testing.T) { everyValue(t, c.namespace(t, "values")) })
+	// They mostly wait, and only the first runs nodes.
+	run := func(title, name string, test func(*testing.T, *namespace)) {
+		t.Run(title, func(t *testing.T) {
+			t.Parallel()
+			test(t, c.namespace(t, name))
+		})
+	}
+	run("an update replaces one running node at a time", "shop", update)
+	run("nothing is evicted beside a drain or without a majority", "drained", disrupted)
+	run("the pods of a release survive the new manifests and Helm", "old", migrate)
+	run("the API server accepts every value", "values", everyValue)
 }
 
 func update(t *testing.T, n *namespace) {
