@@ -16,7 +16,7 @@ spec:
     type: OnDelete
     # Clears the default of an existing stateful set, which OnDelete does not allow.
     rollingUpdate: null
-  # The pause of deploy/update-pods before each eviction.
+  # The pause before an update stops the next pod.
   minReadySeconds: 30
   selector:
     matchLabels:

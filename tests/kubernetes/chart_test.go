@@ -13,15 +13,38 @@ func template(options ...string) *exec.Cmd {
 	return exec.Command("helm", append([]string{"template", "events", chart, "--namespace=shop"}, options...)...)
 }
 
-func TestTheObjectsOfAReleaseWithAnotherNameAndSizeFitEachOther(t *testing.T) {
+func render(t *testing.T, options ...string) map[string]string {
 	rendered := t.TempDir()
-	output(t, template("--set=replicas=5", "--output-dir", rendered))
-	files := readFrom(t, filepath.Join(rendered, "kelda/templates"))
+	output(t, template(append(options, "--output-dir", rendered)...))
+	return readFrom(t, filepath.Join(rendered, "kelda/templates"))
+}
+
+func TestTheObjectsOfAReleaseWithAnotherNameAndSizeFitEachOther(t *testing.T) {
+	files := render(t, "--set=replicas=5")
 	must(t, check(files))
 	for name, text := range files {
 		must(t, expect(strings.Contains(text, "\n  name: events-kelda") && !strings.Contains(text, "/name: kelda\n"),
 			"%s would collide with the release kelda", name))
 	}
+}
+
+func TestANodeAcceptsTheArgumentsOfALargeCluster(t *testing.T) {
+	for _, replicas := range []string{"9", "10"} {
+		t.Run(replicas, func(t *testing.T) {
+			m, err := decode(render(t, "--set=replicas="+replicas))
+			must(t, err)
+			spawn(t, nodeCommand(t, m, m.container(), 0, t.TempDir()))
+			waitFor(t, func() error { return get(address(0)+":8080/health/live", address(0)) })
+		})
+	}
+}
+
+func TestRollingUpdatesNeedAKubernetesThatPausesBetweenPods(t *testing.T) {
+	const rolling = "--set=updateStrategy=RollingUpdate"
+	fails(t, template(rolling, "--kube-version=1.33.4"), "1.34 or newer")
+	m, err := decode(render(t, rolling, "--kube-version=1.34.0-vendor.1"))
+	must(t, err)
+	must(t, expect(m.set.Spec.UpdateStrategy.Type == "RollingUpdate", "the strategy is %v", m.set.Spec.UpdateStrategy))
 }
 
 func TestThePodMonitorGivesEachClusterAJobThatTheAlertsKnow(t *testing.T) {
@@ -35,6 +58,7 @@ func TestWrongValuesAreRefusedByName(t *testing.T) {
 	for value, name := range map[string]string{
 		"replicas=2":                            "replicas",
 		"replicaCount=5":                        "replicaCount",
+		"updateStrategy=Recreate":               "updateStrategy",
 		"image.tag=":                            "tag",
 		"storage.size=50GB":                     "size",
 		"fullnameOverride=My.Queue":             "fullnameOverride",

@@ -97,7 +97,7 @@ func nodeCommand(t *testing.T, m *manifests, container core.Container, index int
 	keys := filepath.Join(t.TempDir(), "keys")
 	must(t, os.WriteFile(keys, bytes.Repeat([]byte("a1"), 32), 0o600))
 	pairs := []string{"0.0.0.0", address(index), m.flag("--data-dir"), volume, m.flag("--gossip-key-file"), keys}
-	for other := range zones {
+	for other := range int(*m.set.Spec.Replicas) {
 		pairs = append(pairs, m.pod(other)+"."+m.headless.Name, address(other))
 	}
 	fields := map[string]string{"metadata.name": m.pod(index), "metadata.namespace": "shop"}

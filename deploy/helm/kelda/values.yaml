@@ -3,7 +3,7 @@
 # The name of all objects. Empty: the name of the release, with "-kelda" unless it contains "kelda".
 fullnameOverride: ""
 
-# Number of nodes. Drain and remove a node before you lower it.
+# Number of nodes; at most 9 until the cluster has formed. Drain and remove a node before you lower it.
 replicas: 3
 
 image:
@@ -29,7 +29,10 @@ storage:
   # Empty: the default storage class.
   className: ""
 
-# deploy/update-pods evicts a pod after all pods have been ready for this long.
+# OnDelete: deploy/update-pods replaces the pods. RollingUpdate: Kubernetes does, which can take a majority away; read
+# "Rolling updates" in docs/kubernetes.md first.
+updateStrategy: OnDelete
+# An update stops the next pod after all pods have been ready for this long.
 minReadySeconds: 30
 
 clusterDomain: cluster.local

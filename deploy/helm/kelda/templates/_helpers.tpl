@@ -17,7 +17,7 @@ A longer name would not fit into the revision label of the pods.
 
 {{- define "kelda.seeds" -}}
 {{- $name := include "kelda.name" . -}}
-{{- range $index := until (int .Values.replicas) -}}
+{{- range $index := until (int (min .Values.replicas 9)) -}}
 {{ if $index }},{{ end }}{{ $name }}-{{ $index }}.{{ $name }}-nodes:7946
 {{- end -}}
 {{- end -}}

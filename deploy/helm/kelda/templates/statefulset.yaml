@@ -11,12 +11,19 @@ spec:
   serviceName: {{ $name }}-nodes
   # No node becomes ready alone, so an ordered start would never get past the first.
   podManagementPolicy: Parallel
+  {{- if eq .Values.updateStrategy "OnDelete" }}
   # A rolling update ignores the disruption budget, and deletes a pod while another is down. Run deploy/update-pods instead.
   updateStrategy:
     type: OnDelete
     # Clears the default of an existing stateful set, which OnDelete does not allow.
     rollingUpdate: null
-  # The pause of deploy/update-pods before each eviction.
+  {{- else if semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version }}
+  {{- fail "updateStrategy RollingUpdate needs Kubernetes 1.34 or newer: see docs/kubernetes.md" }}
+  {{- else }}
+  updateStrategy:
+    type: RollingUpdate
+  {{- end }}
+  # The pause before an update stops the next pod.
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels:
@@ -88,8 +95,11 @@ spec:
             - --rack=$(ZONE)
             - --address=0.0.0.0
             - --insecure
+            {{- /* A node refuses a higher number. Without the flag, it only joins. */}}
+            {{- if le (int .Values.replicas) 9 }}
             # A new cluster forms with exactly these nodes. Later ones join it.
             - --bootstrap-expect={{ .Values.replicas }}
+            {{- end }}
             - --seeds={{ include "kelda.seeds" . }}
             - --gossip-key-file=/etc/kelda/keys
             - --data-dir=/var/lib/kelda
