@@ -88,12 +88,29 @@ impl Error {
         }
     }
 
+    /// Whether a partition could not be read, although a node was reached.
+    pub fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Cluster { cause, .. } if is_unavailable(cause))
+    }
+
     /// Why the cluster refused.
     pub(crate) fn reason(&self) -> Option<ErrorReason> {
         match self {
             Self::Cluster { cause, .. } => cause.reason(),
             _ => None,
         }
+    }
+}
+
+fn is_unavailable(error: &kelda_client::Error) -> bool {
+    match error {
+        kelda_client::Error::GaveUp { cause, .. } => is_unavailable(cause),
+        // A node may look for the leader until the call ends.
+        kelda_client::Error::Timeout { .. } => true,
+        _ => matches!(
+            error.reason(),
+            Some(ErrorReason::NoLeader | ErrorReason::NotLeader | ErrorReason::CorruptData)
+        ),
     }
 }
 

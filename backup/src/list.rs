@@ -21,11 +21,13 @@ pub struct Summary {
     pub records: i64,
     /// Of its segments, including those that other backups share.
     pub size_bytes: u64,
-    /// False if retention overtook it, or data of the cluster was damaged.
+    /// False if retention overtook it, or data of the cluster was damaged or unavailable.
     pub complete: bool,
     pub gaps: Vec<Gap>,
     /// Partitions of `__groups` whose consumer groups it lacks.
     pub damaged_group_partitions: Vec<i32>,
+    /// Whether its consumer groups are those of the backup before it.
+    pub groups_unavailable: bool,
 }
 
 /// The backups of a location.
@@ -86,6 +88,7 @@ impl Summary {
             complete: manifest.is_complete(),
             gaps: manifest.gaps.clone(),
             damaged_group_partitions: manifest.damaged_group_partitions.clone(),
+            groups_unavailable: manifest.groups_unavailable,
         }
     }
 }

@@ -6,10 +6,13 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep_until};
+use kelda_proto::v1::ErrorReason;
+use tokio::time::{Instant, sleep, sleep_until};
 
-/// Most bytes of batches in one call. Larger calls are no faster, and delay the node's other clients.
-const CALL_BYTES: u64 = 2 << 20;
+/// Most bytes of batches in one call. It is the window of a stream, and holds several batches of a little over 1 MiB.
+const CALL_BYTES: u64 = 4 << 20;
+/// The quota may be raised meanwhile, so this is shorter than the wait that the node asks for.
+const QUOTA_PAUSE: Duration = Duration::from_secs(1);
 /// How far a command may catch up after it was slower than its rate.
 const BURST: Duration = Duration::from_millis(100);
 
@@ -72,8 +75,8 @@ impl Meter {
 
     /// The size of a call, small enough to keep a limited rate even.
     pub(crate) fn call_bytes(&self) -> usize {
-        let tenth = self.bytes_per_second.map_or(CALL_BYTES, |it| it.get() / 10);
-        tenth.clamp(1, CALL_BYTES) as usize
+        let share = self.bytes_per_second.map_or(CALL_BYTES, |it| it.get() / 20);
+        share.clamp(1, CALL_BYTES) as usize
     }
 
     /// Waits until the rate allows these bytes, and counts them.
@@ -92,5 +95,23 @@ impl Meter {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Repeats a call while a quota refuses it. One large call can use a quota up for longer than the client's timeout.
+pub(crate) async fn within_quota<T, F: Future<Output = Result<T, kelda_client::Error>>>(
+    call: impl Fn() -> F,
+) -> Result<T, kelda_client::Error> {
+    loop {
+        let result = Box::pin(call()).await;
+        let reason = match &result {
+            Err(kelda_client::Error::GaveUp { cause, .. }) => cause.reason(),
+            Err(error) => error.reason(),
+            Ok(_) => None,
+        };
+        if reason != Some(ErrorReason::QuotaExceeded) {
+            return result;
+        }
+        sleep(QUOTA_PAUSE).await;
     }
 }

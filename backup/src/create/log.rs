@@ -11,6 +11,7 @@ use crate::{
         names,
         segment::{self, Segment},
     },
+    meter::within_quota,
 };
 
 #[derive(Clone, Copy)]
@@ -38,7 +39,8 @@ impl Log<'_> {
             skip_damaged: true,
             ..Default::default()
         };
-        let fetched = self.client.backups().fetch(request).await;
+        let backups = self.client.backups();
+        let fetched = within_quota(|| backups.fetch(request.clone())).await;
         let fetched = fetched.map_err(Error::cannot(format!(
             "read partition {partition} of topic {name}"
         )))?;
@@ -65,14 +67,14 @@ impl Log<'_> {
         names::partition(self.topic, self.partition)
     }
 
-    pub(super) fn gap(self, offsets: Range<i64>, cause: GapCause) -> Option<Gap> {
-        (!offsets.is_empty()).then(|| Gap {
+    pub(super) fn gap(self, offsets: Range<i64>, cause: GapCause) -> Gap {
+        Gap {
             topic: self.topic.name.clone(),
             partition: self.partition,
             start_offset: offsets.start,
             end_offset: offsets.end,
             cause,
-        })
+        }
     }
 
     pub(super) fn broken(self, offset: i64) -> Error {

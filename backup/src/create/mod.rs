@@ -36,6 +36,8 @@ pub struct CreateOptions {
     pub topics: Vec<String>,
     /// Whether to copy also the records that the location has.
     pub is_full: bool,
+    /// Whether to take a partition that cannot be read from the previous backup, instead of failing.
+    pub skips_unavailable: bool,
     /// A segment ends with the batch that takes it to this size.
     pub segment_bytes: usize,
     /// The wall clock.
@@ -82,6 +84,14 @@ pub async fn create(
 }
 
 impl Run<'_> {
+    /// Nothing if a partition is unavailable, and the user accepts that.
+    fn unless_skipped<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Err(error) if self.options.skips_unavailable && error.is_unavailable() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
     async fn back_up(&self, lock: &Lock<'_>) -> Result<Created, Error> {
         let ids = self.store.ids().await?;
         let now = DateTime::from_timestamp_millis(self.options.now_ms).unwrap_or_default();
@@ -99,7 +109,7 @@ impl Run<'_> {
         let quotas = quotas.map_err(Error::cannot("list the quotas"))?;
         let stored = quotas.into_iter().filter(|it| !it.from_configuration);
         manifest.quotas = stored.filter_map(|it| it.quota.map(Encoded)).collect();
-        groups::copy(self, &mut manifest).await?;
+        groups::copy(self, &earlier, &mut manifest).await?;
         let skipped_topics = topics::copy(self, &earlier, &mut manifest).await?;
 
         // Without the lock, a prune may have deleted segments that the manifest names.

@@ -28,8 +28,26 @@ struct Copier<'a> {
     counted: i64,
 }
 
-/// Describes the copy of `range`, and the records that it lacks.
+/// Describes the copy of `range`, and the records that it lacks. An unavailable partition has no range.
 pub(super) async fn copy(
+    run: &Run<'_>,
+    earlier: &Earlier,
+    log: Log<'_>,
+    range: Option<Range<i64>>,
+) -> Result<(Partition, Vec<Gap>), Error> {
+    if let Some(range) = range
+        && let Some(copied) = run.unless_skipped(copy_range(run, earlier, log, range).await)?
+    {
+        return Ok(copied);
+    }
+    // A restore takes the newest backup, which must not have less than the one before it.
+    let copy = earlier.remains(log);
+    let mut gaps = gaps(log, copy.log_start_offset, &copy, earlier.backup(log));
+    gaps.push(log.gap(copy.end_offset..copy.end_offset, GapCause::Unavailable));
+    Ok((copy, gaps))
+}
+
+async fn copy_range(
     run: &Run<'_>,
     earlier: &Earlier,
     log: Log<'_>,
@@ -68,10 +86,10 @@ fn gaps(log: Log<'_>, start: i64, copy: &Partition, last: Option<&Partition>) ->
     let mut gaps = Vec::new();
     let deleted = start..copy.log_start_offset;
     if log::keeps_until_settled(log.topic) {
-        gaps.extend(log.gap(deleted, GapCause::Settled));
+        gaps.push(log.gap(deleted, GapCause::Settled));
     } else {
-        gaps.extend(last.and_then(|it| log.gap(it.end_offset..start, GapCause::Missed)));
-        gaps.extend(log.gap(deleted, GapCause::Overtaken));
+        gaps.extend(last.map(|it| log.gap(it.end_offset..start, GapCause::Missed)));
+        gaps.push(log.gap(deleted, GapCause::Overtaken));
     }
     let damaged = |it: &Partition| holes(&(it.log_start_offset..it.end_offset), &it.segments);
     let known = last.map(damaged).unwrap_or_default();
@@ -84,8 +102,9 @@ fn gaps(log: Log<'_>, start: i64, copy: &Partition, last: Option<&Partition>) ->
         } else {
             GapCause::Damaged
         };
-        gaps.extend(log.gap(hole, cause));
+        gaps.push(log.gap(hole, cause));
     }
+    gaps.retain(|it| it.start_offset < it.end_offset);
     gaps
 }
 

@@ -8,7 +8,7 @@ use std::{
 use super::log::Log;
 use crate::{
     Error, Store,
-    format::{manifest::Partition, names, segment::Segment},
+    format::{group::Group, manifest::Partition, names, segment::Segment},
 };
 
 /// What the location holds, by the folder of each partition.
@@ -17,6 +17,8 @@ pub(super) struct Earlier {
     listed: HashMap<String, BTreeSet<Segment>>,
     /// As the newest manifest that has the partition describes it.
     backed_up: HashMap<String, Partition>,
+    /// The id and the consumer groups of the newest manifest that covers the selection.
+    pub(super) groups: (String, Vec<Group>),
 }
 
 impl Earlier {
@@ -49,6 +51,7 @@ impl Earlier {
                 }
             }
             if manifest.selection.is_empty() || manifest.selection == selection {
+                earlier.groups = (manifest.id, manifest.groups);
                 break;
             }
         }
@@ -58,6 +61,16 @@ impl Earlier {
     /// The last backup of a log.
     pub(super) fn backup(&self, log: Log<'_>) -> Option<&Partition> {
         self.backed_up.get(&log.folder())
+    }
+
+    /// The same without the segments that are missing by now, or an empty log.
+    pub(super) fn remains(&self, log: Log<'_>) -> Partition {
+        let mut partition = self.backup(log).cloned().unwrap_or_default();
+        let listed = self.listed.get(&log.folder());
+        partition
+            .segments
+            .retain(|it| listed.is_some_and(|all| all.contains(it)));
+        partition
     }
 
     /// Segments of this log that end within `range`, in ascending order and without overlap.

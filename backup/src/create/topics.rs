@@ -1,6 +1,9 @@
 //! Chooses the topics, fixes the offsets to copy, and runs their partitions a few at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::{
@@ -25,9 +28,12 @@ use crate::{
 
 /// Each fills a segment in memory.
 const PARTITIONS_AT_ONCE: usize = 8;
+/// Each may wait for a leader until its timeout.
+const PROBES_AT_ONCE: usize = 64;
 
-/// A topic with the bounds of its logs.
-type Planned<'a> = (&'a v1::Topic, Vec<v1::PartitionOffset>);
+/// The offsets of each partition of a topic, unless it is unavailable.
+type Ranges = Vec<Option<Range<i64>>>;
+type Planned<'a> = (&'a v1::Topic, Ranges);
 
 /// Adds the topics and their gaps to a manifest that has its consumer groups. Returns the names of those that it left out.
 pub(super) async fn copy(
@@ -39,28 +45,22 @@ pub(super) async fn copy(
     let planned = plan(run, &chosen).await?;
     let logs = planned
         .iter()
-        .flat_map(|(topic, all)| all.iter().map(move |it| (*topic, it)));
-    let copying = logs.map(|(topic, bounds)| async move {
+        .flat_map(|(topic, all)| (0..).zip(all).map(move |it| (*topic, it)));
+    let copying = logs.map(|(topic, (partition, range))| async move {
         let log = Log {
             client: run.client,
             topic,
-            partition: bounds.partition,
+            partition,
         };
-        let range = bounds.log_start_offset..bounds.end_offset;
-        let copied = Box::pin(partition::copy(run, earlier, log, range)).await;
-        Ok::<_, Error>((
-            (topic.id, bounds.partition),
-            unless_gone(run, topic, copied)?,
-        ))
+        let copied = Box::pin(partition::copy(run, earlier, log, range.clone())).await;
+        Ok::<_, Error>(((topic.id, partition), unless_gone(run, topic, copied)?))
     });
     let copying = stream::iter(copying).buffer_unordered(PARTITIONS_AT_ONCE);
     let mut copied: BTreeMap<_, _> = copying.try_collect().await?;
 
     let mut skipped = BTreeSet::from_iter(chosen.iter().map(|it| &it.name));
-    for (topic, bounds) in &planned {
-        let all = bounds
-            .iter()
-            .map(|it| copied.remove(&(topic.id, it.partition))?);
+    for (topic, ranges) in &planned {
+        let all = (0..ranges.len() as i32).map(|it| copied.remove(&(topic.id, it))?);
         let Some((partitions, gaps)) = all.collect::<Option<(Vec<_>, Vec<_>)>>() else {
             continue;
         };
@@ -107,23 +107,35 @@ async fn plan<'a>(run: &Run<'_>, topics: &'a [v1::Topic]) -> Result<Vec<Planned<
     for topics in [letters, others] {
         let asking = topics
             .into_iter()
-            .map(|topic| async move { (topic, log::bounds(run.client, topic, Vec::new()).await) });
+            .map(|topic| async move { (topic, ranges(run, topic).await) });
         let mut answers = stream::iter(asking).buffered(PARTITIONS_AT_ONCE);
-        while let Some((topic, bounds)) = answers.next().await {
-            if let Some(bounds) = unless_gone(run, topic, bounds)? {
-                run.meter.plan(
-                    bounds
-                        .iter()
-                        .map(|it| it.end_offset - it.log_start_offset)
-                        .sum(),
-                );
-                planned.push((topic, bounds));
+        while let Some((topic, ranges)) = answers.next().await {
+            if let Some(ranges) = unless_gone(run, topic, ranges)? {
+                let records = ranges.iter().flatten().map(|it| it.end - it.start);
+                run.meter.plan(records.sum());
+                planned.push((topic, ranges));
             }
         }
     }
     // These delete their records soonest.
     planned.sort_by_key(|(topic, _)| !log::keeps_until_settled(topic));
     Ok(planned)
+}
+
+async fn ranges(run: &Run<'_>, topic: &v1::Topic) -> Result<Ranges, Error> {
+    let range = |it: &v1::PartitionOffset| it.log_start_offset..it.end_offset;
+    if let Some(all) = run.unless_skipped(log::bounds(run.client, topic, Vec::new()).await)? {
+        return Ok(all.iter().map(range).map(Some).collect());
+    }
+    // One partition fails the call for all.
+    let probing = (0..topic.partition_count).map(|partition| async move {
+        let found = run.unless_skipped(log::bounds(run.client, topic, vec![partition]).await)?;
+        Ok::<_, Error>(found.and_then(|it| it.first().map(range)))
+    });
+    stream::iter(probing)
+        .buffered(PROBES_AT_ONCE)
+        .try_collect()
+        .await
 }
 
 /// Nothing if the topic was deleted, which must not cost the backup of all others, unless the user has named it.

@@ -26,6 +26,8 @@ pub(crate) struct Manifest {
     pub(crate) gaps: Vec<Gap>,
     /// Partitions of `__groups` whose consumer groups are missing.
     pub(crate) damaged_group_partitions: Vec<i32>,
+    /// Whether the consumer groups are those of the previous backup, since a partition of `__groups` was unavailable.
+    pub(crate) groups_unavailable: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,7 +39,7 @@ pub(crate) struct Topic {
     pub(crate) partitions: Vec<Partition>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Partition {
     pub(crate) log_start_offset: i64,
@@ -72,6 +74,8 @@ pub enum GapCause {
     Damaged,
     /// The previous backup could not read them either, and has said so. A recovery leaves such a range for good.
     DamagedBefore,
+    /// The partition could not be read, and is as in the previous backup. Its end is not known, so the gap ends at its start.
+    Unavailable,
 }
 
 /// A message of the contract in Base64, so that a new setting needs no code here.
@@ -135,8 +139,15 @@ impl Manifest {
 
     /// Whether it has everything that the cluster had when it began, and still needed.
     pub(crate) fn is_complete(&self) -> bool {
-        let is_loss = |gap: &Gap| matches!(gap.cause, GapCause::Overtaken | GapCause::Damaged);
-        self.damaged_group_partitions.is_empty() && !self.gaps.iter().any(is_loss)
+        let is_loss = |gap: &Gap| {
+            matches!(
+                gap.cause,
+                GapCause::Overtaken | GapCause::Damaged | GapCause::Unavailable
+            )
+        };
+        !self.groups_unavailable
+            && self.damaged_group_partitions.is_empty()
+            && !self.gaps.iter().any(is_loss)
     }
 }
 

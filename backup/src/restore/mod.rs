@@ -27,7 +27,7 @@ use crate::{
 /// Each holds a few segments in memory.
 const PARTITIONS_AT_ONCE: usize = 4;
 const TOPICS_AT_ONCE: usize = 8;
-const REQUESTS_AT_ONCE: usize = 8;
+const REQUESTS_AT_ONCE: usize = 6;
 
 /// What to restore, and how.
 pub struct RestoreOptions {
@@ -63,6 +63,8 @@ pub struct Restored {
     pub gaps: Vec<Gap>,
     /// Partitions of `__groups` whose consumer groups the backup lacks.
     pub damaged_group_partitions: Vec<i32>,
+    /// Whether the backup has the consumer groups of the one before it.
+    pub groups_unavailable: bool,
 }
 
 /// A topic that this run has opened.
@@ -145,6 +147,7 @@ impl Run<'_> {
             backup: self.manifest.id.clone(),
             finished_before: finished.into_iter().map(|it| it.topic.name).collect(),
             damaged_group_partitions: self.manifest.damaged_group_partitions.clone(),
+            groups_unavailable: self.manifest.groups_unavailable,
             ..Restored::default()
         };
         if targets.is_empty() && !restored.finished_before.is_empty() {

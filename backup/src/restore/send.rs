@@ -10,7 +10,7 @@ use kelda_proto::v1::{
 use prost::Message as _;
 
 use super::Run;
-use crate::{Error, format::segment, task};
+use crate::{Error, format::segment, meter::within_quota, task};
 
 const IN_FLIGHT_MAX: usize = 3;
 /// The limit of the contract.
@@ -128,9 +128,10 @@ impl<'a> Sender<'a> {
             && let Some(oldest) = self.in_flight.pop_front()
         {
             match oldest.await {
-                // It overtook a request that had to be repeated, and that is committed by now.
+                // It may have waited in vain for a quota, or for the requests before it, which are committed by now.
                 (request, Err(error))
-                    if error.reason() == Some(ErrorReason::ExpectedOffsetMismatch) =>
+                    if error.retryable()
+                        || error.reason() == Some(ErrorReason::ExpectedOffsetMismatch) =>
                 {
                     call(self.run, &request).await?
                 }
@@ -142,7 +143,8 @@ impl<'a> Sender<'a> {
 }
 
 async fn call(run: &Run<'_>, request: &RestoreRecordsRequest) -> Result<i64, Error> {
-    let end = Box::pin(run.client.backups().restore_records(request)).await;
+    let backups = run.client.backups();
+    let end = within_quota(|| backups.restore_records(request)).await;
     end.map_err(Error::cannot(action(request)))
 }
 

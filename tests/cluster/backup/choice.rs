@@ -56,6 +56,8 @@ async fn a_backup_of_one_topic_has_its_consumer_groups_and_does_not_stand_for_th
     operator.ok("quota delete topic/jobs records-in");
     assert_eq!(operator.json("backup restore b")["topics"], json!([]));
     assert_eq!(operator.json("quota list"), json!([]));
+    operator.ok("backup restore b --topic jobs --as copy");
+    assert_eq!(operator.json("quota list")[0]["subject"], "topic/copy");
 }
 
 #[tokio::test]

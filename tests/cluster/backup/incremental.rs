@@ -2,7 +2,14 @@
 
 use std::{fs, time::Instant};
 
-use support::cluster::Cluster;
+use kelda_proto::{
+    batch::pack,
+    v1::{Compression, produce_service_client::ProduceServiceClient},
+};
+use support::{
+    cluster::{Cluster, channel},
+    orders,
+};
 
 use super::operator::{Operator, assert_same, number, text};
 
@@ -63,15 +70,38 @@ async fn a_rate_holds_for_all_partitions_together_and_progress_is_shown() {
 }
 
 #[tokio::test]
+async fn both_commands_wait_for_a_quota_that_is_used_up_for_longer_than_their_timeout() {
+    let operator = Operator::with_orders().await;
+    let orders = operator.records("orders");
+    for (command, kind) in [("create", "bytes-out"), ("restore", "bytes-in")] {
+        // One batch uses it up for minutes.
+        operator.ok(&format!("quota set topic {kind} 10"));
+        let mut running = operator.start(&format!("backup {command} b --rate 10MB"));
+        running.until_it_says(" records, ").await;
+        assert!(!running.has_ended(), "{command}");
+        operator.speed_up(kind);
+        running.wait().exited(0);
+        if command == "create" {
+            operator.ok("topic delete orders");
+        }
+    }
+    operator.speed_up("bytes-out");
+    assert_same(&operator.records("orders"), &orders);
+}
+
+#[tokio::test]
 async fn many_partitions_and_the_largest_batches_come_back() {
     let operator = Operator::of(Cluster::single().await);
     operator.script(
         "kelda topic create orders --partitions 100 --batch-bytes-max 8MiB
-        seq 150 | sed 's/$/:v/' | kelda produce orders -K :
-        head -c 9000000 /dev/zero | base64 -w 1000000 >large
-        kelda produce orders -p 0 --file large --batch-bytes 8MiB
-        kelda backup create b",
+        seq 150 | sed 's/$/:v/' | kelda produce orders -K :",
     );
+    // `kelda produce` makes no batch of this size.
+    let records = vec![support::record(&"x".repeat(1_048_000)); 8];
+    let request = orders::packed(pack(&records, Compression::None).unwrap());
+    let mut service = ProduceServiceClient::new(channel(operator.cluster[0].address()));
+    service.produce(request).await.unwrap();
+    operator.ok("backup create b");
     assert_same(&operator.restored("b"), &operator.records("orders"));
 }
 

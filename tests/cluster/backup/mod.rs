@@ -11,3 +11,4 @@ mod recover;
 mod runbooks;
 mod s3;
 mod seaweed;
+mod unavailable;

@@ -144,11 +144,11 @@ impl Operator {
 
     /// Lets a command with [`PIECEMEAL`] take a minute, so that a test can act in the middle of it.
     pub(super) fn slow_down(&self, kind: &str) {
-        self.ok(&format!("quota set topic/orders {kind} 10kB"));
+        self.ok(&format!("quota set topic {kind} 10kB"));
     }
 
     pub(super) fn speed_up(&self, kind: &str) {
-        self.ok(&format!("quota delete topic/orders {kind}"));
+        self.ok(&format!("quota delete topic {kind}"));
     }
 
     /// A slowed backup that has written a segment.
@@ -168,7 +168,6 @@ impl Operator {
         self.ok(&format!(
             "backup restore {options} --topic orders --as copy"
         ));
-        self.ok("quota delete topic/copy bytes-out");
         let records = self.records("copy");
         self.ok("topic delete copy");
         records

@@ -1,7 +1,7 @@
 //! `kelda backup create`.
 
 use clap::Args;
-use kelda_backup::{CreateOptions, Created, Meter, Store};
+use kelda_backup::{CreateOptions, Created, Error, Meter, Store};
 use kelda_server::telemetry::clock::now_ms;
 
 use super::{RateOption, StoreOptions, connect, progress, view};
@@ -32,6 +32,9 @@ pub(crate) struct Create {
     /// Exit with 0 although the backup is incomplete
     #[arg(long)]
     allow_gaps: bool,
+    /// Save the rest if partitions have no leader; they stay as in the previous backup
+    #[arg(long)]
+    skip_unavailable: bool,
     /// Copy all records again, also those that the location has
     #[arg(long)]
     full: bool,
@@ -51,16 +54,24 @@ impl Create {
         let options = CreateOptions {
             topics: self.topic,
             is_full: self.full,
+            skips_unavailable: self.skip_unavailable,
             segment_bytes: self.segment_bytes.unwrap_or(default_bytes) as usize,
             now_ms: now_ms(),
         };
         let meter = Meter::new(self.limit.rate);
         let work = kelda_backup::create(&client, &store, &options, &meter);
-        let created = progress::shown(&meter, work).await?;
+        let created = progress::shown(&meter, work).await;
+        if !self.skip_unavailable && created.as_ref().is_err_and(Error::is_unavailable) {
+            write_stderr(
+                "note: if only some partitions are unavailable, --skip-unavailable saves the rest",
+            );
+        }
+        let created = created?;
         self.output.output.print(&created, text)?;
 
         let backup = &created.backup;
-        view::warn_of_gaps(&backup.gaps, &backup.damaged_group_partitions);
+        view::warn_of_gaps(&backup.gaps);
+        view::warn_of_groups(&backup.damaged_group_partitions, backup.groups_unavailable);
         for topic in &created.skipped_topics {
             write_stderr(&format!(
                 "warning: the backup lacks topic {topic}: it was deleted meanwhile, or is being restored"

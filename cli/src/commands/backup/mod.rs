@@ -20,6 +20,9 @@ use crate::{
     parse::{duration::duration, size::size},
 };
 
+/// Stands in for the default of `--timeout`: a call carries megabytes, and should outlast a change of the leader.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
     Create(create::Create),
@@ -72,7 +75,14 @@ fn rate(typed: &str) -> Result<NonZeroU64, String> {
 }
 
 async fn connect(options: &ClientOptions) -> Result<Client, Failure> {
+    let timeout = if options.is_timeout_given {
+        options.timeout
+    } else {
+        CALL_TIMEOUT
+    };
     let options = Options {
+        request_timeout: timeout,
+        call_timeout: timeout,
         // Pings wait behind megabytes of batches.
         keepalive_timeout: Options::default().keepalive_timeout,
         ..options.options()

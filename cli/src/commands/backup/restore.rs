@@ -17,7 +17,7 @@ use crate::{
 /// `kelda topic release`. After a failure or a kill, the same command resumes.
 ///
 /// JSON: backup, topics [{name, id, replication_factor, records, end_offsets}], finished_before, groups, skipped_groups, quotas,
-/// copied_bytes, gaps, damaged_group_partitions.
+/// copied_bytes, gaps, damaged_group_partitions, groups_unavailable.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
@@ -68,11 +68,20 @@ impl Restore {
         let restored = restored?;
         self.output.output.print(&restored, text)?;
 
-        view::warn_of_gaps(&restored.gaps, &restored.damaged_group_partitions);
+        view::warn_of_gaps(&restored.gaps);
+        view::warn_of_groups(
+            &restored.damaged_group_partitions,
+            restored.groups_unavailable,
+        );
         for (group, reason) in &restored.skipped_groups {
             write_stderr(&format!(
                 "warning: consumer group {group} was not restored: {reason}"
             ));
+        }
+        if !restored.groups.is_empty() {
+            write_stderr(
+                "note: consumer groups may repeat the work that they did after this backup",
+            );
         }
         if !restored.topics.is_empty() {
             write_stderr(

@@ -11,8 +11,8 @@ pub(super) fn bytes(bytes: u64) -> String {
     size::human(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-/// Names the records and consumer groups that a backup lacks.
-pub(super) fn warn_of_gaps(gaps: &[Gap], damaged_group_partitions: &[i32]) {
+/// Names the records that a backup lacks.
+pub(super) fn warn_of_gaps(gaps: &[Gap]) {
     for gap in gaps.iter().take(GAPS_SHOWN_MAX) {
         let cause = match gap.cause {
             GapCause::Missed => {
@@ -21,8 +21,13 @@ pub(super) fn warn_of_gaps(gaps: &[Gap], damaged_group_partitions: &[i32]) {
             GapCause::Overtaken => "retention or a trim overtook the backup",
             GapCause::Settled => "they were settled and deleted while the backup ran",
             GapCause::Damaged | GapCause::DamagedBefore => "they are damaged or lost",
+            GapCause::Unavailable => "the partition was unavailable",
         };
-        let (first, last) = (gap.start_offset, gap.end_offset.saturating_sub(1));
+        let first = gap.start_offset;
+        let last = match gap.cause {
+            GapCause::Unavailable => "the end".to_owned(),
+            _ => gap.end_offset.saturating_sub(1).to_string(),
+        };
         write_stderr(&format!(
             "warning: the backup lacks offsets {first} to {last} in partition {} of topic {}: {cause}",
             gap.partition, gap.topic
@@ -34,7 +39,16 @@ pub(super) fn warn_of_gaps(gaps: &[Gap], damaged_group_partitions: &[i32]) {
             "warning: it has {count} such gaps; -o json lists all"
         ));
     }
-    for partition in damaged_group_partitions {
+}
+
+/// Says which consumer groups a backup lacks.
+pub(super) fn warn_of_groups(damaged_partitions: &[i32], were_unavailable: bool) {
+    if were_unavailable {
+        write_stderr(
+            "warning: the consumer groups were unavailable: the backup has only those of the one before it, at their old positions",
+        );
+    }
+    for partition in damaged_partitions {
         write_stderr(&format!(
             "warning: the backup lacks the consumer groups in the damaged partition {partition} of __groups"
         ));
