@@ -104,8 +104,9 @@ STORAGE = (
     ),
     Case(
         "backup",
-        "`kelda backup` of one partition into a directory on the node's own disk, beside `consume` and `produce` "
-        "of the same batches of 1 MiB. The acks are those of one producer with one record of 1 KiB in flight.",
+        "`kelda backup` of one partition, beside `consume` and `produce` of the same batches of 1 MiB. It writes "
+        "to the node's own disk, and then about 2 GiB to tmpfs, which stands for storage that does not limit it. "
+        "The acks are those of unary calls with one record of 1 KiB.",
         also=".",
         options=("--backup-mib",),
     ),

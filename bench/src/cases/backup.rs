@@ -1,7 +1,8 @@
-//! `kelda backup` into a directory on the node's own disk, beside `consume` and `produce` of the same records.
+//! `kelda backup` into a directory, beside `consume` and `produce` of the same records.
 
 use std::{
-    fs,
+    fs::{self, File},
+    path::Path,
     process::Child,
     thread,
     time::{Duration, Instant},
@@ -9,87 +10,165 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{MIB, batch_options};
+use super::{MIB, batch_options, raw::until};
 use crate::{
     Plan,
     broker::Broker,
     client::Client,
     process,
+    raw::append_and_sync,
     report::{Figures, Goal, Measure},
 };
 
 const TOPIC: &str = "stored";
 const POLL: Duration = Duration::from_millis(10);
-/// Records of one run of the producer whose latency is measured.
-const ACKS: u32 = 5_000;
+/// Stands for other storage than the node's, on a machine with one disk.
+const TMPFS: &str = "/dev/shm";
+const TMPFS_BYTES_MAX: u64 = 2 << 30;
 /// Far below the size of the data.
 const MEMORY_MB_MAX: f64 = 256.0;
+
+/// The measurements for one kind of location.
+struct Run<'a> {
+    plan: &'a Plan,
+    figures: &'a mut Figures,
+    name: &'a str,
+}
 
 /// It needs room for the data twice.
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     let mut figures = Figures::default();
     for _ in 0..plan.repeat {
-        measure_once(plan, &mut figures)?;
+        let raw = append_and_sync(&plan.workspace, 8 * MIB, until(plan))?;
+        figures.note(
+            "raw disk, writes of 8 MiB",
+            "MB/s",
+            raw.bytes_per_second / 1e6,
+        );
+        let few_bytes = plan.backup_bytes.min(TMPFS_BYTES_MAX);
+        for (name, directory, bytes) in [
+            ("same disk", plan.workspace.directory()?, plan.backup_bytes),
+            ("tmpfs", tempfile::tempdir_in(TMPFS)?, few_bytes),
+        ] {
+            let figures = &mut figures;
+            Run {
+                plan,
+                figures,
+                name,
+            }
+            .measure(&directory.path().join("backup"), bytes)?;
+        }
     }
     Ok(figures.into())
 }
 
-fn measure_once(plan: &Plan, figures: &mut Figures) -> Result<()> {
-    let directory = plan.workspace.directory()?;
-    let broker = Broker::start(&plan.workspace, directory.path())?;
-    let client = broker.client(&plan.workspace);
-    let location = directory.path().join("backup");
-    let location = location.to_str().context("the path is not text")?;
-    let produce_rate = fill(&client, plan.backup_bytes)?;
-    let read = client.read_to_end(TOPIC)?;
-    figures.note("produce: rate", "MB/s", produce_rate / 1e6);
-    figures.note("consume: rate", "MB/s", read.bytes_per_second / 1e6);
+impl Run<'_> {
+    fn measure(&mut self, location: &Path, bytes: u64) -> Result<()> {
+        let workspace = &self.plan.workspace;
+        let location = location.to_str().context("the path is not text")?;
+        let directory = workspace.directory()?;
+        let broker = Broker::start(workspace, directory.path())?;
+        let client = broker.client(workspace);
+        let produce_rate = fill(&client, bytes)?;
+        let read = client.read_to_end(TOPIC)?;
+        self.note("produce", "MB/s", produce_rate / 1e6);
+        self.note("consume", "MB/s", read.bytes_per_second / 1e6);
 
-    let create = ["backup", "create", location, "--topic", TOPIC];
-    client.create_topic("latency")?;
-    for (name, limit) in [("no limit", &[][..]), ("50 MiB/s", &["--rate", "50MiB"])] {
-        let without = client.latency("latency", ACKS)?.latency()?.p99;
-        let during = p99_during(&client, &[&create[..], &["--full"], limit].concat())?;
-        let name = format!("ack p99 during a backup with {name}");
-        figures.note("ack p99 without a backup", "ms", without);
-        figures.note(&name, "ms", during);
-        figures.judge(&name, "x without", during / without, Goal::AtMost(2.0));
-        fs::remove_dir_all(location)?;
-    }
-
-    let mut judge = |name: &str, arguments: &[&str], unit, beside: f64| {
-        let (elapsed, peak) = watch(client.command(arguments).spawn()?)?;
-        let rate = read.bytes_total as f64 / elapsed.as_secs_f64();
-        figures.note(&format!("{name}: rate"), "MB/s", rate / 1e6);
-        figures.judge(
-            &format!("{name}: rate"),
-            unit,
-            rate / beside,
+        let create = ["backup", "create", location, "--topic", TOPIC];
+        self.latencies(&client, &create)?;
+        remove(Path::new(location))?;
+        let rate = self.command(&broker, &create, read.bytes_total)?;
+        self.judge(
+            "create",
+            "x consume",
+            rate / read.bytes_per_second,
             Goal::AtLeast(0.5),
         );
-        let memory = format!("{name}: peak memory of the command");
-        figures.judge(
+
+        // A deleted topic would give its space back while the restore runs.
+        broker.kill()?;
+        remove(directory.path())?;
+        let directory = workspace.directory()?;
+        let broker = Broker::start(workspace, directory.path())?;
+        let client = broker.client(workspace);
+        // The start of the node is not a part of the restore.
+        client.create_topic("ready")?;
+        let restore = ["backup", "restore", location, "--topic", TOPIC];
+        let rate = self.command(&broker, &restore, read.bytes_total)?;
+        self.judge(
+            "restore",
+            "x produce",
+            rate / produce_rate,
+            Goal::AtLeast(0.5),
+        );
+        let (restored, all) = (client.read_to_end(TOPIC)?.records_total, read.records_total);
+        ensure!(restored == all, "{restored} of {all} records came back");
+        Ok(())
+    }
+
+    fn latencies(&mut self, client: &Client<'_>, create: &[&str]) -> Result<()> {
+        client.create_topic("latency")?;
+        let run = self.plan.run;
+        let p99 = |producers: &str| {
+            let options = [
+                "--mode",
+                "unary",
+                "--threads",
+                "1",
+                "--producers",
+                producers,
+            ];
+            anyhow::Ok(client.load("latency", run, &options)?.latency()?.p99)
+        };
+        // Both baselines come first, so that no backup has left the disk busy.
+        for (producers, without) in [("1", p99("1")?), ("200", p99("200")?)] {
+            let name = format!("ack p99 of {producers} in flight");
+            self.note(&format!("{name}, no backup"), "ms", without);
+            for (speed, limit) in [("50 MiB/s", &["--rate", "50MiB"][..]), ("full speed", &[])] {
+                let backup = [create, &["--full"], limit].concat();
+                let ratio = during(client, &backup, || p99(producers))? / without;
+                let name = format!("{name}, backup at {speed}");
+                self.judge(&name, "x without", ratio, Goal::AtMost(2.0));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a command that copies so many bytes, and returns its rate.
+    fn command(&mut self, broker: &Broker, arguments: &[&str], bytes: u64) -> Result<f64> {
+        broker.forget_peak()?;
+        let client = broker.client(&self.plan.workspace);
+        let (elapsed, peak) = watch(client.command(arguments).spawn()?)?;
+        let (name, rate) = (arguments[1], bytes as f64 / elapsed.as_secs_f64());
+        self.note(name, "MB/s", rate / 1e6);
+        let memory = format!("{name}, peak memory");
+        self.judge(
             &memory,
             "MB",
             peak as f64 / 1e6,
             Goal::AtMost(MEMORY_MB_MAX),
         );
-        anyhow::Ok(())
-    };
-    broker.forget_peak()?;
-    judge("backup", &create, "x consume", read.bytes_per_second)?;
-    client.delete_topic(TOPIC)?;
-    let restore = ["backup", "restore", location, "--topic", TOPIC];
-    judge("restore", &restore, "x produce", produce_rate)?;
-    let peak = broker.memory()?.resident_peak as f64;
-    figures.note("peak memory of the node during both", "MB", peak / 1e6);
-    let restored = client.read_to_end(TOPIC)?.records_total;
-    ensure!(
-        restored == read.records_total,
-        "{restored} of {} records came back",
-        read.records_total
-    );
-    Ok(())
+        let peak = broker.memory()?.resident_peak as f64;
+        self.note(&format!("{memory} of the node"), "MB", peak / 1e6);
+        Ok(rate)
+    }
+
+    fn note(&mut self, name: &str, unit: &'static str, value: f64) {
+        let name = format!("{}: {name}", self.name);
+        self.figures.note(&name, unit, value);
+    }
+
+    fn judge(&mut self, name: &str, unit: &'static str, value: f64, goal: Goal) {
+        let name = format!("{}: {name}", self.name);
+        self.figures.judge(&name, unit, value, goal);
+    }
+}
+
+/// Also waits for the journal, so that the next measurement does not.
+fn remove(directory: &Path) -> Result<()> {
+    fs::remove_dir_all(directory)?;
+    let parent = directory.parent().context("it has no parent")?;
+    Ok(File::open(parent)?.sync_all()?)
 }
 
 /// Stores at least so many bytes, and returns the mean rate.
@@ -107,10 +186,14 @@ fn fill(client: &Client<'_>, bytes: u64) -> Result<f64> {
 }
 
 /// Repeats a backup for as long as the producer runs.
-fn p99_during(client: &Client<'_>, backup: &[&str]) -> Result<f64> {
+fn during(
+    client: &Client<'_>,
+    backup: &[&str],
+    producer: impl FnOnce() -> Result<f64> + Send,
+) -> Result<f64> {
     let mut child = client.command(backup).spawn()?;
     thread::scope(|scope| {
-        let producer = scope.spawn(|| client.latency("latency", ACKS));
+        let producer = scope.spawn(producer);
         while !producer.is_finished() {
             if let Some(status) = child.try_wait()? {
                 ensure!(status.success(), "the backup ended with {status}");
@@ -120,7 +203,7 @@ fn p99_during(client: &Client<'_>, backup: &[&str]) -> Result<f64> {
         }
         child.kill()?;
         child.wait()?;
-        Ok(producer.join().expect("it does not panic")?.latency()?.p99)
+        producer.join().expect("it does not panic")
     })
 }
 
