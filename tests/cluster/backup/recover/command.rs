@@ -1,9 +1,7 @@
 //! The old directories stay as they are until the command has succeeded.
 
-use std::time::Duration;
-
-use kelda_server::storage::{read_marker, write_marker};
-use support::{cluster::Cluster, disk::SmallDisk, wait::eventually};
+use kelda_server::storage::read_marker;
+use support::{calls, cluster::Cluster, disk::SmallDisk};
 
 use super::{Operator, assert_refuses_to_run};
 
@@ -80,38 +78,39 @@ async fn it_changes_nothing_without_a_yes_or_after_a_mistake() {
 #[tokio::test]
 async fn after_a_kill_the_originals_are_unchanged_and_the_same_command_succeeds() {
     let mut operator = Operator::with_orders().await;
-    operator.produce("orders", "more", 10_000);
     operator.add_everything();
     let expected = operator.state();
     operator.kill_all();
-    let (before, old) = (checksums(&operator), operator.cluster[0].directory());
-    let old_marker = read_marker(old).expect("read").expect("written");
+    let before = checksums(&operator);
     let line = format!("{} --to new --yes", operator.recover(&[0]));
-    let marker = || read_marker(&operator.path("new")).expect("read");
-    for delay_ms in [0, 10, 40, 100] {
-        let (earlier, running) = (marker(), operator.start(&line));
-        eventually("it writes", async || {
-            marker().filter(|it| Some(it) != earlier.as_ref())
-        })
-        .await;
-        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
-        drop(running);
-        if marker().is_some_and(|it| it.retired.is_none()) {
-            println!("it had finished after {delay_ms} ms");
-            operator.script("rm -r new");
-            write_marker(old, &old_marker).expect("written");
-            continue;
+    let library = calls::library(&operator.path("")).display().to_string();
+    let mut unfinished = 0;
+    for syncs in (1..200).step_by(3) {
+        operator.environment = vec![
+            ("LD_PRELOAD", library.clone()),
+            ("KILLED_AFTER", syncs.to_string()),
+        ];
+        let ended = operator.start(&line).wait();
+        operator.environment.clear();
+        let marker = read_marker(&operator.path("new")).expect("read");
+        if marker.as_ref().is_some_and(|it| it.retired.is_none()) {
+            break;
         }
+        assert_eq!(ended.code, None, "{ended:?}");
         assert_eq!(checksums(&operator), before);
-        operator.says(
-            "serve --data-dir new --node-id node1 --port 0 --cluster-port 0",
-            1,
-            "did not finish",
-        );
+        if marker.is_some() {
+            unfinished += 1;
+            operator.says(
+                "serve --data-dir new --node-id node1 --port 0 --cluster-port 0",
+                1,
+                "did not finish",
+            );
+        }
         operator.script("touch new/notes");
         operator.says(&line, 1, "not empty");
         operator.script("rm new/notes");
     }
-    operator.recover_and_start(&[0], 0).await;
+    assert!(unfinished > 1, "kills come in the middle");
+    operator.start_recovered(0).await;
     operator.gets_state(&expected).await;
 }
