@@ -248,15 +248,9 @@ impl Producer {
         if topic.config.keep_until_settled
             && let Some(limit) = topic.config.retention_bytes
         {
-            let here = targets
-                .iter()
-                .filter_map(|(target, _)| target.here())
-                .collect();
-            Box::pin(
-                self.backlog
-                    .admit(here, limit, topic.topic.is_held(), session),
-            )
-            .await?;
+            let here = targets.iter().filter_map(|(it, _)| it.here()).collect();
+            let is_held = topic.topic.is_held();
+            Box::pin(self.backlog.admit(here, limit, is_held, session)).await?;
         }
         let permit = self.capacity.acquire_permit(bytes, origin).await?;
         drop(waiting);
