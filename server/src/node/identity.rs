@@ -7,7 +7,13 @@ use kelda_proto::internal::v1::{
     catalog_command::{Command, FoundCluster, RaiseProtocol, RegisterNode},
 };
 
-use super::{StartError, bootstrap::Bootstrap, gossip::Gossip, reach};
+use super::{
+    StartError,
+    bootstrap::Bootstrap,
+    gossip::Gossip,
+    reach,
+    waiting::{ADMISSION, Waiting},
+};
 use crate::{
     config::{Config, peer_address},
     consensus::{CatalogGroup, ChangeError},
@@ -101,6 +107,7 @@ pub(super) async fn find(
     marker: Option<Marker>,
     this: &RegisterNode,
     gossip: &Gossip,
+    waiting: &Waiting,
 ) -> Result<Identity, StartError> {
     if let Some(marker) = marker {
         // One that died before it could, or its token would stand for the id longer than the data.
@@ -124,13 +131,17 @@ pub(super) async fn find(
                 keys: gossip.keys(),
                 data_dir: (!config.ephemeral).then_some(config.first_dir()),
             };
-            match bootstrap.run().await? {
+            match bootstrap.run(waiting).await? {
                 Some(joined) => joined,
                 None => found(config)?,
             }
         }
         _ if config.seeds.is_empty() => found(config)?,
-        _ => join(config, this, &gossip.keys()).await?,
+        _ => {
+            waiting
+                .during(ADMISSION, join(config, this, &gossip.keys()))
+                .await?
+        }
     };
     if !config.ephemeral {
         // Before the first word in the cluster: a node that forgot its id would come back as another one.

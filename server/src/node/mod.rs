@@ -266,10 +266,14 @@ impl Start {
         let marker = self.marker.clone();
         let is_founder = identity::founds_alone(&self.config, marker.as_ref());
         let others = is_founder.then(|| self.others.subscribe());
-        let finding = identity::find(&self.config, marker, &self.this, &self.gossip);
-        let has_others = !self.config.seeds.is_empty() || self.config.bootstrap_expect > 1;
-        let reason = has_others.then_some(waiting::ADMISSION);
-        let identity = self.waiting.during(reason, finding).await?;
+        let finding = identity::find(
+            &self.config,
+            marker,
+            &self.this,
+            &self.gossip,
+            &self.waiting,
+        );
+        let identity = Box::pin(finding).await?;
         self.gossip.joined(&identity)?;
         self.threads.joined(&self.config, &identity.cluster_id);
         let (book, addresses) = watch::channel(AddressBook::default());
@@ -305,8 +309,10 @@ impl Start {
             // Before the catalog hears where this node is: it may not be the one that is meant.
             standing.first().await?;
             let entering = identity::enter(&identity, &catalog, self.this.clone(), &path);
-            let reason = identity.has_joined().then_some(waiting::CATALOG);
-            self.waiting.during(reason, entering).await
+            match identity.has_joined() {
+                true => self.waiting.during(waiting::CATALOG, entering).await,
+                false => Box::pin(entering).await,
+            }
         };
         if let Err(error) = entered.await {
             drop(following);
@@ -376,7 +382,7 @@ impl Start {
         // A founder that was restarted before the others joined leads at once.
         if self.marker.is_none() || running.catalog.group().leads() {
             let joining = bootstrap::wait_for_nodes(&running.catalog, &config);
-            self.waiting.during(Some(waiting::FOUNDERS), joining).await;
+            self.waiting.during(waiting::FOUNDERS, joining).await;
         }
         let options = rpc::Options {
             workers: config.worker_count(),

@@ -14,7 +14,7 @@ pub(super) const FOUNDERS: &str =
     "the node waits until as many nodes have joined as --bootstrap-expect says: start them";
 
 /// Calls wait for a step of the start that is shorter than this.
-const BRIEF: Duration = Duration::from_secs(2);
+pub(super) const BRIEF: Duration = Duration::from_secs(2);
 /// How long a node is not ready before it warns, and before it warns again.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 const WARN_AGAIN: Duration = Duration::from_secs(300);
@@ -28,21 +28,22 @@ impl Waiting {
         self.0.subscribe()
     }
 
-    /// Runs a step of the start. It has no `reason` if it needs no other node: then it ends by itself, and calls wait for it.
-    pub(super) async fn during<T>(
-        &self,
-        reason: Option<&'static str>,
-        step: impl Future<Output = T>,
-    ) -> T {
+    pub(super) fn is_refusing(&self) -> bool {
+        !self.0.borrow().is_empty()
+    }
+
+    pub(super) fn refuse(&self, reason: &'static str) {
+        tracing::info!(reason, "refusing calls until this node has started");
+        self.0.send_replace(reason);
+    }
+
+    /// Runs a step of the start that needs other nodes. All other steps end by themselves, and calls wait for them.
+    pub(super) async fn during<T>(&self, reason: &'static str, step: impl Future<Output = T>) -> T {
         let mut step = Box::pin(step);
-        let Some(reason) = reason else {
-            return step.await;
-        };
         if let Ok(done) = timeout(BRIEF, &mut step).await {
             return done;
         }
-        tracing::info!(reason, "refusing calls until this node has started");
-        self.0.send_replace(reason);
+        self.refuse(reason);
         step.await
     }
 }

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{
     StartError,
     identity::{self, Identity},
+    waiting::{ADMISSION, BRIEF, Waiting},
 };
 use crate::{
     config::Config,
@@ -74,14 +75,14 @@ enum Step {
 
 impl Bootstrap<'_> {
     /// Waits until this node has joined, or is the one to found: `None`.
-    pub(super) async fn run(mut self) -> Result<Option<Identity>, StartError> {
+    pub(super) async fn run(mut self, waiting: &Waiting) -> Result<Option<Identity>, StartError> {
         let mut own = self.announcement.founding.unwrap_or_default();
         let mut view = self.membership.watch();
         let mut agreed = match self.data_dir {
             Some(dir) => storage::read_founder(dir)?,
             None => None,
         };
-        let (mut last, mut complain_at) = (None, Instant::now());
+        let (mut last, mut since) = (None, Instant::now());
         let mut refusal = String::new();
         // Each trouble is told of once.
         let mut told = Vec::new();
@@ -91,7 +92,7 @@ impl Bootstrap<'_> {
             let step = step.map_err(StartError::Refused)?;
             let trouble = mem::discriminant(&step);
             if last.replace(trouble) != Some(trouble) {
-                complain_at = Instant::now() + PATIENCE;
+                since = Instant::now();
             }
             let targets = match &step {
                 Step::Found => return Ok(None),
@@ -121,7 +122,8 @@ impl Bootstrap<'_> {
                 changed = view.changed() => if changed.is_err() {
                     return Err(StartError::Refused("gossip has stopped".to_owned()));
                 },
-                () = sleep_until(complain_at), if !told.contains(&trouble) => {
+                () = sleep_until(since + step.calls_wait()), if !waiting.is_refusing() => waiting.refuse(ADMISSION),
+                () = sleep_until(since + PATIENCE), if !told.contains(&trouble) => {
                     told.push(trouble);
                     step.complain(own.expect, &refusal);
                 }
@@ -166,6 +168,15 @@ impl Bootstrap<'_> {
 }
 
 impl Step {
+    /// How long calls wait for it before they are refused.
+    fn calls_wait(&self) -> Duration {
+        match self {
+            // All founders are there, and need only some rounds of gossip.
+            Self::Ask | Self::Consent { .. } | Self::Found => PATIENCE,
+            Self::Join(_) | Self::Wait { .. } | Self::Refuse { .. } => BRIEF,
+        }
+    }
+
     fn complain(&self, expect: u32, refusal: &str) {
         match self {
             Self::Wait { here } => tracing::warn!(
