@@ -61,7 +61,9 @@ pub(super) async fn warn_of_minority(
             .is_err()
         {
             let raft_group = catalog.group();
-            if raft_group.has_quorum() {
+            // A removed node hears nobody either, but its cluster needs no recovery.
+            let is_removed = groups.seems_removed() || catalog.view().node(groups.node()).is_none();
+            if is_removed || raft_group.has_quorum() {
                 continue;
             }
             let voters = raft_group.members().voters.into_iter();
