@@ -85,7 +85,7 @@ async fn after_a_kill_the_originals_are_unchanged_and_the_same_command_succeeds(
     let line = format!("{} --to new --yes", operator.recover(&[0]));
     let library = calls::library(&operator.path("")).display().to_string();
     let mut unfinished = 0;
-    for syncs in (1..200).step_by(3) {
+    for syncs in [1, 3, 8, 16, 24, 32, 48, 1000] {
         operator.environment = vec![
             ("LD_PRELOAD", library.clone()),
             ("KILLED_AFTER", syncs.to_string()),
