@@ -30,6 +30,7 @@ INTERPRETERS = {"bash": "shell", "sh": "shell", "python": "python", "python3": "
 # Documents, data and configuration. Whatever is not named here counts as code, so a new language cannot slip in.
 NOT_CODE = re.compile(
     r"""\.(binpb|conf|csv|ini|json[cl]?|lock|md|png|proptest-regressions|service|svg|toml|txt|xml|ya?ml)$
+    | ^tests/cluster/backup/format-\d+/.*\.(group|segment)$
     | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc)$
     | (^|/)(Dockerfile|LICENSE|Makefile|SHA256SUMS|go\.(mod|sum)|hosts|py\.typed)$""",
     re.VERBOSE,
