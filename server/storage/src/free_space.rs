@@ -17,11 +17,15 @@ const MAX_AGE: Duration = Duration::from_millis(250);
 /// A disk that was below the floor must have this part of it more before that is over: else a disk right at the floor
 /// would fill the log.
 const MARGIN: u64 = 16;
+/// After so long above the floor, it needs no margin: a small disk may lack it even when all records are deleted.
+const STEADY: Duration = Duration::from_secs(10);
 
 /// The result of the last disk check.
 pub(super) struct FreeSpace {
     last: Mutex<Option<(Instant, Status)>>,
     short: watch::Sender<bool>,
+    /// When the disk was last seen below the floor.
+    below: Mutex<Option<Instant>>,
 }
 
 impl FreeSpace {
@@ -29,12 +33,18 @@ impl FreeSpace {
         Self {
             last: Mutex::default(),
             short: watch::Sender::new(false),
+            below: Mutex::default(),
         }
     }
 
-    fn note(&self, status: &Status) {
+    fn note(&self, status: &Status, checked: Instant) {
+        let mut below = self.below.locked();
+        if !status.writable() {
+            *below = Some(checked);
+        }
+        let needs_margin = below.is_some_and(|it| checked < it + STEADY);
         self.short.send_if_modified(|short| {
-            let floor_bytes = match *short {
+            let floor_bytes = match *short && needs_margin {
                 true => status
                     .floor_bytes
                     .saturating_add(status.floor_bytes / MARGIN),
@@ -148,7 +158,7 @@ impl Storage {
         };
         let status = status.without(bytes);
         *last = Some((when, status));
-        free_space.note(&status);
+        free_space.note(&status, when);
         Ok(status)
     }
 
@@ -181,17 +191,35 @@ impl Storage {
 mod tests {
     use super::*;
 
+    fn with_free(free_bytes: u64) -> Status {
+        Status {
+            used_bytes: 0,
+            free_bytes,
+            reusable_bytes: 0,
+            floor_bytes: 1600,
+        }
+    }
+
+    #[test]
+    fn a_disk_that_stays_just_above_the_floor_takes_records_again() {
+        let (free_space, start) = (FreeSpace::new(), Instant::now());
+        for (second, free_bytes, is_short) in [
+            (0, 1599, true),
+            (5, 1599, true),
+            (14, 1601, true),
+            (15, 1601, false),
+        ] {
+            free_space.note(&with_free(free_bytes), start + Duration::from_secs(second));
+            assert_eq!(*free_space.short.borrow(), is_short, "at second {second}");
+        }
+    }
+
     #[test]
     fn a_disk_right_at_the_floor_crosses_it_once() {
-        let free_space = FreeSpace::new();
+        let (free_space, now) = (FreeSpace::new(), Instant::now());
         let mut crossings = free_space.short.subscribe();
         let mut crossed = |free_bytes| {
-            free_space.note(&Status {
-                used_bytes: 0,
-                free_bytes,
-                reusable_bytes: 0,
-                floor_bytes: 1600,
-            });
+            free_space.note(&with_free(free_bytes), now);
             let changed = crossings.has_changed().expect("open");
             changed.then(|| *crossings.borrow_and_update())
         };
