@@ -185,9 +185,25 @@ pub(crate) fn pairs(pairs: &[(&str, String)]) -> String {
         .collect()
 }
 
+/// A path for a command that the user may paste into a shell.
+pub(crate) fn shell_word(path: &std::path::Path) -> String {
+    let text = path.to_string_lossy();
+    let is_plain = |it: char| it.is_alphanumeric() || "/._-".contains(it);
+    match text.chars().all(is_plain) {
+        true => text.into_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_path_in_a_command_stays_one_word() {
+        assert_eq!(shell_word("/a/b-1".as_ref()), "/a/b-1");
+        assert_eq!(shell_word("it's $HOME".as_ref()), r"'it'\''s $HOME'");
+    }
 
     #[test]
     fn columns_are_aligned_and_lines_have_no_trailing_space() {

@@ -7,7 +7,7 @@ use clap::Args;
 use super::{NodeOptions, progress::Progress, view};
 use crate::{
     failure::{Exit, Failure},
-    output::{OutputOption, write_stderr},
+    output::{OutputOption, shell_word, write_stderr},
 };
 
 /// Write all readable data of a stopped node into a new data directory, and list what is lost
@@ -34,7 +34,7 @@ impl Salvage {
         let report = kelda_salvage::salvage(&source, &self.to, &mut |bytes| progress.add(bytes))?;
         drop(progress);
         self.output.output.print(&report, view::text)?;
-        let (dir, name) = (self.to.display(), &report.node_name);
+        let (dir, name) = (shell_word(&self.to), &report.node_name);
         write_stderr(&format!(
             "note: start the node with: kelda serve --data-dir {dir} --node-id {name}"
         ));
