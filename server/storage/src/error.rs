@@ -222,7 +222,7 @@ pub enum OpenError {
     },
     /// A file is missing, unreadable or foreign. Nothing was changed, since that may pass.
     #[error(
-        "{} {problem}. Nothing was changed: check the disk and its mount, put the right file back, and start again. If that does not help, `kelda storage check` shows what it costs, `kelda storage salvage` saves the rest, and --allow-damaged-storage starts with what can be read; see docs/recovery.md",
+        "{} {problem}. Nothing was changed: check the disk and its mount, put the right file back, and start again. If that does not help, `kelda storage check` shows what it costs, `kelda storage salvage` saves the rest, and --allow-damaged-storage starts with what can be read, unless commits or both metadata files are lost; see docs/recovery.md",
         path.display()
     )]
     Unusable {

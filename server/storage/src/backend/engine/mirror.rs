@@ -73,6 +73,10 @@ pub(super) fn choose(databases: &Databases, config: &Config, findings: &mut Find
             }
             return Ok(Ok(chosen));
         }
+        // Only `--allow-damaged-storage` and an inspection get this far without either file.
+        (Err(_), Err(_)) if [METADATA_FILE, MIRROR_FILE].map(|it| databases.size(it)) == [0, 0] => {
+            return Ok(Err(Error::damaged("it and its mirror are missing")));
+        }
         (Err(error), Err(_)) => return Ok(Err(error)),
     };
     if let Error::Damaged(detail) = error {
@@ -92,8 +96,9 @@ fn pair(
 ) -> Result<Chosen, OpenError> {
     let [one, other] = [&first, &second].map(|it| it.metadata.ledger);
     if one.identity != other.identity {
-        let detail =
-            format!("it and {MIRROR_FILE} belong to different storages; put the right file back");
+        let detail = format!(
+            "it and {MIRROR_FILE} belong to different storages; put the right file back, or move the foreign one out of the directory first"
+        );
         return Err(findings.refusal(METADATA_FILE, Error::damaged(&detail)));
     }
     // The generations differ after a crash between their commits.
