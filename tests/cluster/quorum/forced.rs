@@ -177,10 +177,9 @@ async fn a_recovery_outlives_a_crash_and_frozen_replicas_come_back_as_new_ones()
 
     cluster[survivor].kill();
     cluster[survivor].start();
-    assert_eq!(
-        thaw_with_a_write(&mut cluster, &old, "doubtful").await,
-        2 + GAP
-    );
+    let offset = thaw_with_a_write(&mut cluster, &old, "doubtful").await;
+    // The old voters may commit it before the survivor has the catalog again.
+    assert!([2, 2 + GAP].contains(&offset), "{offset}");
     cluster.ready().await;
     assert_eq!(recover(&request).await, Code::Ok, "a repeat");
     ok(
@@ -197,6 +196,8 @@ async fn a_recovery_outlives_a_crash_and_frozen_replicas_come_back_as_new_ones()
     })
     .await;
     assert_eq!(ok(&cluster, old[0], READ_ALL).await, "kept too doubtful");
+    let read = format!("consume orders --from {offset} --max 1");
+    assert_eq!(ok(&cluster, survivor, &read).await, "doubtful");
 }
 
 #[tokio::test]
@@ -205,6 +206,12 @@ async fn partitions_without_any_replica_start_empty_beyond_all_old_offsets() {
     let consume = "consume orders --group readers --max 1";
     assert_eq!(ok(&cluster, 0, consume).await, "kept");
     ok(&cluster, 0, "topic alter __groups --replication-factor 1").await;
+    // A replica that has left counts as a survivor until it is deleted.
+    eventually("16 partitions have deleted two replicas each", async || {
+        let deleted = (0..3).map(|at| cluster[at].replicas_deleted());
+        (deleted.sum::<usize>() >= 32).then_some(())
+    })
+    .await;
     let (old, _) = replicas(&cluster).await;
     let at = (old + 1) % 3;
     fails(&cluster, at, &format!("{RECOVER} --topic other"), 4).await;
