@@ -87,8 +87,9 @@ async fn commands_end_soon_and_say_why(cluster: &Cluster, left: usize) {
     let health = run(cluster, left, &["cluster", "health"]).await;
     let text = String::from_utf8_lossy(&health.stdout).into_owned();
     let own = &cluster[left].options.name;
+    let silent = text.lines().find(|it| it.starts_with("silent nodes"));
     assert!(
-        !text.contains(own.as_str()),
+        silent.is_some_and(|it| !it.contains(own.as_str())),
         "it does not call itself silent: {text}"
     );
     assert!(
