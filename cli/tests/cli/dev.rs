@@ -41,11 +41,11 @@ fn dev_says_that_it_is_ready_and_what_to_try() {
     );
 }
 
-/// A port that is free together with those that three nodes of a cluster take. Apart from those of other tests.
-fn cluster_port() -> u16 {
+/// A port that is free together with those that three nodes of a cluster take. Each test has its own range, 0 to 2.
+fn cluster_port(range: u16) -> u16 {
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let start = u16::try_from(std::process::id() % 100).expect("it is small");
-    let candidates = (0..100).map(|step| 31_100 + 5 * ((start + step) % 100));
+    let candidates = (0..33).map(|step| 31_100 + 5 * (33 * range + (start + step) % 33));
     let mut free = candidates.filter(|port| {
         let mut ports = (0..3).flat_map(|node| [port + node, port + node + 1000]);
         ports.all(is_free)
@@ -57,7 +57,7 @@ fn cluster_port() -> u16 {
 fn dev_runs_a_cluster_of_three_nodes_that_stop_in_order() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("the path is text");
-    let port = cluster_port().to_string();
+    let port = cluster_port(0).to_string();
     let start = || Broker::start(&["--nodes", "3", "--data-dir", path, "--cluster-port", &port]);
     let addresses = |broker: &Broker| -> Vec<String> {
         let line = broker.greeting.lines().nth(1).expect("the addresses");
@@ -119,7 +119,7 @@ fn paste(line: &str) -> Child {
 
 #[test]
 fn the_commands_that_a_cluster_of_two_prints_work_as_they_are() {
-    let port = cluster_port().to_string();
+    let port = cluster_port(1).to_string();
     let broker = Broker::start(&["--nodes", "2", "--ephemeral", "--cluster-port", &port]);
     let (_, commands) = broker
         .greeting
@@ -153,7 +153,7 @@ fn the_commands_that_a_cluster_of_two_prints_work_as_they_are() {
 fn a_directory_that_was_used_another_way_is_refused_before_anything_is_written() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("the path is text");
-    let port = cluster_port().to_string();
+    let port = cluster_port(2).to_string();
     let files = || {
         let files = fs::read_dir(directory.path()).expect("a directory");
         let names = files.map(|file| file.expect("a file").file_name());
