@@ -14,7 +14,7 @@ use kelda_server::{config::text, machine::catalog::validate_node_name, telemetry
 use crate::{
     commands::{confirm::confirmed, storage::Progress},
     failure::{Exit, Failure},
-    output::{OutputOption, write_stderr},
+    output::{OutputOption, shell_word, write_stderr},
 };
 
 /// Make a new cluster from the data directories that are left: a survivor, or disk snapshots
@@ -90,7 +90,7 @@ fn write(recovery: &Recovery, plan: &Plan, dir: &Path) -> Result<(), Failure> {
             "warning: an old directory is not fenced, so start no node on it: {error}"
         ));
     }
-    let (dir, name) = (dir.display(), &plan.node_name);
+    let (dir, name) = (shell_word(dir), &plan.node_name);
     write_stderr(&format!(
         "note: start the node with --data-dir {dir} --node-id {name}, and the others with empty directories and --seeds"
     ));
