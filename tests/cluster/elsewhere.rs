@@ -36,6 +36,11 @@ async fn knows_where_all_are(cluster: &Cluster, asked: usize) {
 
 /// Appends a record by way of a node.
 async fn append(cluster: &Cluster, asked: usize) -> i64 {
+    // A node is ready once it hears a majority, which need not include the leader.
+    eventually("it reaches the leader", async || {
+        crate::ask::fetch(cluster.addresses()[asked], 0).await.ok()
+    })
+    .await;
     let mut service = ProduceServiceClient::new(connect(cluster.addresses()[asked]).await);
     let request = ProduceRequest {
         topic: "orders".to_owned(),
