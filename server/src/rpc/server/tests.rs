@@ -167,6 +167,8 @@ async fn a_connection_too_many_is_closed_and_counted_while_the_others_are_in_use
         ready: _ready,
     } = start(options);
     let mut first = connect(&server).await;
+    // An idle client has one watch, too.
+    let _idle = first.watch(node()).await.unwrap();
     let mut states = first.watch(node()).await.unwrap().into_inner();
     states.next().await.unwrap().unwrap();
     assert!(http1(&server, b"").await.is_empty());
