@@ -27,8 +27,8 @@ ONE_NODE = (
     Case(
         "latency",
         "One producer with one record of 1 KiB in flight.",
-        "the commit of redb. Even a small one writes seven scattered pages: with the "
-        "sync, that took a disk 0.28 ms without Kelda, and one page 0.13 ms.",
+        "the sync of the write-ahead log takes half of the time. The rest is spread over gRPC, Raft and the wake-ups "
+        "between three threads: no function has 3 % of the CPU time (`perf`).",
         also="ack p|raw",
     ),
     Case(
@@ -43,7 +43,7 @@ ONE_NODE = (
         "Small records beside NATS JetStream and Redis Streams, all with an fsync "
         "before each ack. The client sends bare frames, and costs next to nothing. The "
         "200 producers each send one record of 50 bytes a call.",
-        "with one in flight, redb's commit, as in [latency](#latency). With 200 "
+        "with one in flight, the same as in [latency](#latency). With 200 "
         "connections, gRPC: its threads take 80 % of the node's CPU, a third of that "
         "in the kernel, at 3.5 system calls a request (`perf`).",
         grids=(
@@ -75,15 +75,21 @@ ONE_NODE = (
         "One stream reads stored batches from the page cache.",
         grids=(r"^consume of stored (?P<row>.+), (?P<column>one stream)",),
     ),
-    Case("idle", "A node that has nothing to do.", options=IDLE),
+    Case(
+        "idle",
+        "A node that has nothing to do, and one that scrubs 1 GiB after `kill -9`, which takes 17 minutes a day.",
+        also="CPU",
+        options=IDLE,
+    ),
     Case("start", "From the start of the process to the first ack in a new topic."),
 )
 
 STORAGE = (
     Case(
         "size",
-        "Whether a node gets slower as it stores more. Old volumes become holes, so the disk can be smaller.",
-        "for one record of 1 KiB in flight, redb's commit, as in [latency](#latency). None is known for the batches.",
+        "Whether a node gets slower as it stores more. Old volumes become holes, so the disk can be smaller. "
+        "These figures are of storage format 6; [latency](#latency) has today's small commit.",
+        "for one record of 1 KiB in flight, redb's commit. None is known for the batches.",
         grids=(r"^(?P<row>\d+ GiB stored), (?:1 KiB, one in flight, )?(?P<column>.+) \[",),
         options=("--stored-gib",),
     ),
@@ -107,6 +113,8 @@ STORAGE = (
         "`kelda backup` of one partition, beside `consume` and `produce` of the same batches of 1 MiB. It writes "
         "to the node's own disk, and then about 2 GiB to tmpfs, which stands for storage that does not limit it. "
         "The acks are those of unary calls with one record of 1 KiB.",
+        "the backup shares the node's two cores, and in the first run its disk. A rate limit and other storage both "
+        "help, but a lone record still waits for milliseconds.",
         also=".",
         options=("--backup-mib",),
     ),
