@@ -78,6 +78,8 @@ ONE_NODE = (
     Case(
         "idle",
         "A node that has nothing to do, and one that scrubs 1 GiB after `kill -9`, which takes 17 minutes a day.",
+        "the allocator keeps freed pages. After a clean start and a pass at 50 MiB/s or more, a node stays at 41 MB, "
+        "and at 29 MB with `MIMALLOC_PURGE_DELAY=0`.",
         also="CPU",
         options=IDLE,
     ),
