@@ -67,8 +67,8 @@ is_complete() {
 }
 
 the_examples_of_the_configuration_start_a_node() {
-    # Without the other nodes, which this test lacks.
-    sed -E '/^#(seeds|bootstrap_expect) /d; s/^#([a-z_]+ =)/\1/' /etc/kelda/kelda.toml >/tmp/examples.toml
+    # Without the other nodes and the name service, which this test lacks.
+    sed -E '/^#(seeds|bootstrap_expect) /d; s/node1.example.com/127.0.0.1/; s/^#([a-z_]+ =)/\1/' /etc/kelda/kelda.toml >/tmp/examples.toml
     head -c 32 /dev/urandom | base64 | install -m 600 /dev/stdin /etc/kelda/gossip.keys
     kelda serve --config /tmp/examples.toml --ephemeral --address 127.0.0.1 >/tmp/node.log 2>&1 &
     node=$!
