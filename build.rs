@@ -10,7 +10,7 @@ use std::{
 
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 23] = [
+const FILES: [&str; 25] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
@@ -34,6 +34,8 @@ const FILES: [&str; 23] = [
     "kelda/internal/v1/storage.proto",
     "kelda/v1/group_export.proto",
     "kelda/v1/backup_service.proto",
+    "kelda/v1/auth.proto",
+    "kelda/v1/auth_service.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
