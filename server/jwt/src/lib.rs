@@ -1,0 +1,1 @@
+//! Verifies the JWTs of OIDC issuers and Kubernetes for the Kelda broker.

@@ -1,0 +1,1 @@
+//! TLS, credentials, permissions and the audit log, with real nodes.
