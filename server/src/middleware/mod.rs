@@ -5,6 +5,7 @@
 //! come from [`reply`], like those of the services.
 
 mod answer;
+pub mod audit;
 mod browsers;
 mod bucket;
 mod deadline;
