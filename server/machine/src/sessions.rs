@@ -65,12 +65,20 @@ impl Sessions {
         self.by_id.iter()
     }
 
+    /// Whether a session belongs to another principal than `owner`.
+    pub(super) fn has_other_owner(&self, id: &str, owner: u64) -> bool {
+        self.get(id).is_some_and(|it| has_other_owner(it, owner))
+    }
+
     /// Says whether an append is the next of its session (`None`), a repeat, or out of order.
     pub(super) fn check(&self, stamp: &SessionStamp) -> Result<Option<RecentAppend>, Rejection> {
         if stamp.id.is_empty() || stamp.sequence < 0 {
             return Err(Rejection::Malformed);
         }
         let session = self.get(&stamp.id);
+        if session.is_some_and(|it| has_other_owner(it, stamp.owner)) {
+            return Err(Rejection::NotOwned);
+        }
         if let Some(session) = session.filter(|session| stamp.epoch < session.epoch) {
             let current_epoch = session.epoch;
             return Err(Rejection::Fenced { current_epoch });
@@ -105,6 +113,10 @@ impl Sessions {
             last_sequence: stamp.sequence,
             active_ms,
             recent: before.recent,
+            owner: match before.owner {
+                0 => stamp.owner,
+                owner => owner,
+            },
         };
         if stamp.sequence == 0 {
             session.recent.clear();
@@ -179,6 +191,10 @@ impl Sessions {
         self.by_idle.remove(&(session.active_ms, Arc::clone(&id)));
         Some((id, session))
     }
+}
+
+fn has_other_owner(session: &SessionState, owner: u64) -> bool {
+    owner != 0 && session.owner != 0 && session.owner != owner
 }
 
 fn next_is(

@@ -126,6 +126,7 @@ fn append(sequences: &[i64]) -> (Command, Vec<Part>) {
         append.batches.push(BatchHeader {
             record_count: 1,
             session: Some(SessionStamp {
+                owner: 0,
                 id,
                 epoch: 0,
                 sequence,

@@ -106,6 +106,7 @@ impl Batch {
             header: BatchHeader {
                 record_count: values.len() as u32,
                 session: has_session(log).then(|| SessionStamp {
+                    owner: 0,
                     id: format!("client {}", log.client()),
                     epoch: 1,
                     sequence,

@@ -85,6 +85,9 @@ pub enum Rejection {
         /// Epoch of the session now.
         current_epoch: i32,
     },
+    /// The session belongs to another principal.
+    #[error("the session belongs to another principal: choose another id")]
+    NotOwned,
     /// An append of the session is missing before this one.
     #[error("the session's next sequence is {expected_sequence}: send the missing appends first")]
     SequenceOutOfOrder {
@@ -236,6 +239,11 @@ impl Partition {
     /// Where an append was put, if this is a repeat of one that is remembered.
     pub fn first_append(&self, stamp: &SessionStamp) -> Option<RecentAppend> {
         self.sessions.check(stamp).ok()?
+    }
+
+    /// Whether a session belongs to another principal than `owner`.
+    pub fn has_other_owner(&self, session: &str, owner: u64) -> bool {
+        self.sessions.has_other_owner(session, owner)
     }
 
     /// The epoch that a session has reached.

@@ -412,6 +412,11 @@ impl PartitionGroup {
         self.machine.partition().last_sequence(session, epoch)
     }
 
+    /// Whether a session belongs to another principal than `owner`.
+    pub fn has_other_owner(&self, session: &str, owner: u64) -> bool {
+        self.machine.partition().has_other_owner(session, owner)
+    }
+
     /// Where an append was committed, if this is a repeat of one that is remembered.
     pub fn first_append(&self, stamp: &SessionStamp) -> Option<RecentAppend> {
         self.machine.partition().first_append(stamp)

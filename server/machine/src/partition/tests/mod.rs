@@ -38,6 +38,7 @@ fn batch(record_count: u32) -> BatchHeader {
 fn stamped(id: &str, epoch: i32, sequence: i64) -> BatchHeader {
     BatchHeader {
         session: Some(SessionStamp {
+            owner: 0,
             id: id.to_owned(),
             epoch,
             sequence,

@@ -105,6 +105,7 @@ impl Run {
         for (part, plan) in (0..).zip(plans) {
             let next_offset = self.model.next_offset() as i64;
             let stamp = plan.session.map(|(id, epoch, delta)| SessionStamp {
+                owner: 0,
                 id: id.to_owned(),
                 epoch,
                 sequence: self.model.next_sequence(id, epoch) + delta,
@@ -224,6 +225,7 @@ fn any_i64() -> impl Strategy<Value = i64> {
 
 fn any_batch() -> impl Strategy<Value = BatchHeader> {
     let stamp = ("[ab]?", -2..2, any_i64()).prop_map(|(id, epoch, sequence)| SessionStamp {
+        owner: 0,
         id,
         epoch,
         sequence,
