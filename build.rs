@@ -75,6 +75,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".kelda.v1.Topic.restore",
             r#"#[serde(rename = "restore_state", serialize_with = "crate::json::restore")]"#,
         )
+        // It has a secret: see proto/v1.rs.
+        .skip_debug([".kelda.v1.CreateTokenResponse"])
         .bytes(".")
         // Maps that are stored have one byte form, whatever the order of insertion.
         .btree_map(".kelda.internal")
@@ -188,7 +190,12 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec.rs`.
-const GUARDED: [&str; 16] = [
+const GUARDED: [&str; 21] = [
+    "v1.CreateTokenRequest",
+    "v1.AddGrantsRequest",
+    "v1.RemoveGrantsRequest",
+    "v1.CheckPermissionRequest",
+    "v1.ImportAccessRequest",
     "v1.PreviewTrimRequest",
     "v1.CommitOffsetsRequest",
     "v1.ReceiveRequest",

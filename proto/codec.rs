@@ -15,13 +15,16 @@ use tonic_prost::ProstEncoder;
 use crate::{
     batch::nested_items,
     limits::{
-        GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX, PARTITIONS_MAX, RESTORE_BATCHES_MAX,
+        ACCESS_PAGE_ITEMS_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX, PARTITIONS_MAX,
+        RESTORE_BATCHES_MAX,
     },
     v1::{
-        BeginRestoreRequest, CommitOffsetsRequest, ConsumeRequest, DeleteRecordsRequest,
-        FinishRestoreRequest, ImportGroupRequest, PreviewTrimRequest, ProduceRequest,
-        ProduceStreamRequest, ReceiveRequest, ResetOffsetsRequest, RestoreRecordsRequest,
-        SettleRequest, SubscribeRequest, UpdateGroupRequest, UpdateTopicRequest,
+        AddGrantsRequest, BeginRestoreRequest, CheckPermissionRequest, CommitOffsetsRequest,
+        ConsumeRequest, CreateTokenRequest, DeleteRecordsRequest, FinishRestoreRequest,
+        ImportAccessRequest, ImportGroupRequest, PreviewTrimRequest, ProduceRequest,
+        ProduceStreamRequest, ReceiveRequest, RemoveGrantsRequest, ResetOffsetsRequest,
+        RestoreRecordsRequest, SettleRequest, SubscribeRequest, UpdateGroupRequest,
+        UpdateTopicRequest,
     },
 };
 
@@ -199,6 +202,44 @@ impl Guard for FinishRestoreRequest {
             return Err("too many offsets: no topic has so many partitions");
         }
         Ok(())
+    }
+}
+
+/// Checks a request about tokens and grants, which has lists at these paths. The broker checks their exact limits.
+fn check_access_request(encoded: &[u8], paths: &[&[u32]]) -> Result<(), &'static str> {
+    let refusal = "too many tokens, groups and grants: send fewer at once";
+    // A token counts as two messages and its 16 groups.
+    let check = |path: &&[u32]| check_items(encoded, path, 20 * ACCESS_PAGE_ITEMS_MAX, refusal);
+    paths.iter().try_for_each(check)
+}
+
+impl Guard for CreateTokenRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_access_request(encoded, &[&[2], &[5]])
+    }
+}
+
+impl Guard for AddGrantsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_access_request(encoded, &[&[1]])
+    }
+}
+
+impl Guard for RemoveGrantsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_access_request(encoded, &[&[1]])
+    }
+}
+
+impl Guard for CheckPermissionRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_access_request(encoded, &[&[2]])
+    }
+}
+
+impl Guard for ImportAccessRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_access_request(encoded, &[&[1, 1, 1, 3], &[1, 2]])
     }
 }
 

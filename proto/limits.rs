@@ -47,6 +47,8 @@ pub const GROUP_REQUEST_BYTES_MAX: usize = MIB;
 pub const GROUP_REQUEST_ITEMS_MAX: usize = 20_000;
 /// Most batches of a `RestoreRecordsRequest`.
 pub const RESTORE_BATCHES_MAX: usize = 4096;
+/// Most tokens, and most grants, in a request or a page.
+pub const ACCESS_PAGE_ITEMS_MAX: usize = 1000;
 /// Longest delay of a record in a queue: 366 days.
 pub const DELAY_MS_MAX: i64 = 366 * 24 * 3600 * 1000;
 

@@ -18,6 +18,15 @@ mod generated {
 
 pub use generated::*;
 
+/// Leaves out the secret.
+impl std::fmt::Debug for CreateTokenResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CreateTokenResponse")
+            .field("token", &self.token)
+            .finish_non_exhaustive()
+    }
+}
+
 /// The former name of [`LogRecord`].
 #[deprecated(note = "use `LogRecord`")]
 pub type Record = LogRecord;

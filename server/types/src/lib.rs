@@ -1,5 +1,6 @@
 //! Ids, offsets and rows that all parts of the server share. No logic beyond conversions.
 
+pub mod access;
 mod address;
 pub mod lock;
 mod node_names;
