@@ -6,6 +6,7 @@
 //! rule or of a constant here needs a new format version. Only [`placement`] and [`consumer_group`] are free to change:
 //! what they decide goes into commands before they are proposed. Start reading at [`partition`].
 
+pub mod access;
 pub mod catalog;
 pub mod consumer_group;
 pub mod partition;

@@ -102,11 +102,12 @@ impl Target {
         state.cluster_id.clone_from(&self.marker.cluster_id);
         move_to_one_node(&mut state, &self.marker.node_name);
         let topics = state.topics.iter();
-        let rows = topics
+        let mut rows: Vec<_> = topics
             .map(|it| (it.name.clone().into(), Some(encode(it))))
             .collect();
         let catalog = Catalog::restore(state)?;
-        let (snapshot, applied) = (catalog.state(), catalog.state_without_topics());
+        rows.extend(catalog.access().rows_since(&Default::default()));
+        let (snapshot, applied) = (catalog.state(), catalog.state_without_rows());
         self.begin_group(CATALOG_GROUP.0, &snapshot, &applied, rows)
             .map(drop)
     }

@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(rows.collect::<Vec<_>>(), ["kept", "new"]);
         let applied = encode::decode_applied(stored.applied.as_ref().expect("saved"));
         let applied = applied.expect("decoded");
-        assert_eq!(applied.machine, new.state_without_topics().encode_to_vec());
+        assert_eq!(applied.machine, new.state_without_rows().encode_to_vec());
         let restored = CatalogMachine::restore(&groups.home, &stored, &applied);
         assert_eq!(*restored.expect("restored").watch().borrow(), new);
 

@@ -47,8 +47,8 @@ use crate::{
 use connect::{connector, endpoint};
 use lane::LaneSender;
 
-/// Most bytes of a message between nodes: a request of a client, and what goes around it.
-pub const MESSAGE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+/// Most bytes of a message between nodes: a request of a client, or a snapshot of the fullest catalog.
+pub const MESSAGE_BYTES_MAX: usize = 3 * REQUEST_BYTES_MAX;
 
 /// A channel to one node that says who calls.
 pub type PeerChannel = InterceptedService<Channel, Credentials>;

@@ -23,7 +23,7 @@ use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, quota};
 use recent::Recent;
 use rpds::RedBlackTreeMapSync;
 
-use super::protocol::FIRST;
+use super::{access::Access, protocol::FIRST};
 
 pub use description::{
     ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX, validate_node, validate_node_name, validate_rack,
@@ -54,6 +54,7 @@ pub struct Catalog {
     recent: Recent,
     /// Rates per second.
     quotas: Arc<BTreeMap<quota::Key, i64>>,
+    access: Access,
     next_node_id: u64,
     next_topic_id: u64,
     next_group_id: u64,
@@ -172,6 +173,8 @@ pub enum Change {
     ProtocolRaised,
     /// A quota was set or deleted.
     QuotasChanged,
+    /// Tokens or grants have changed.
+    AccessChanged,
     /// Somebody has left a note.
     #[cfg(feature = "tomorrow")]
     Noted,
@@ -269,6 +272,7 @@ impl Default for Catalog {
             groups: RedBlackTreeMapSync::default(),
             recent: Recent::default(),
             quotas: Arc::default(),
+            access: Access::default(),
             next_node_id: 1,
             next_topic_id: 1,
             // 0 is the catalog's own group.
@@ -293,6 +297,11 @@ impl Catalog {
     /// Id of the cluster; empty before it is founded.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
+    }
+
+    /// The tokens and grants.
+    pub fn access(&self) -> &Access {
+        &self.access
     }
 
     /// Returns a topic.
@@ -397,6 +406,9 @@ impl Catalog {
             Some(Command::RaiseProtocol(raise)) => self.raise(raise),
             Some(Command::SetQuota(quota)) => self.set_quota(quota),
             Some(Command::DeleteQuota(key)) => self.delete_quota(key),
+            Some(Command::AddAccess(added)) => self.access.add(added, command.time_ms),
+            Some(Command::RevokeTokens(it)) => Ok(self.access.revoke(&it.ids, command.time_ms)),
+            Some(Command::RemoveGrants(remove)) => self.access.remove(&remove.grants),
             #[cfg(feature = "tomorrow")]
             Some(Command::Note(_)) => Ok(Change::Noted),
         }?;
@@ -418,7 +430,7 @@ impl Catalog {
     }
 }
 
-fn limited(count: usize, limit: usize) -> Result<(), Rejection> {
+pub(crate) fn limited(count: usize, limit: usize) -> Result<(), Rejection> {
     if count > limit {
         Err(Rejection::LimitReached { limit })
     } else {

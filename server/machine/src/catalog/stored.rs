@@ -7,6 +7,7 @@ use kelda_proto::internal::v1::{CatalogNode, CatalogPartition, CatalogState, Cat
 use kelda_types::{COUNTER_MAX, NodeId, PartitionNumber, RaftGroupId, TopicId};
 
 use super::{Catalog, Node, Partition, Recent, Topic};
+use crate::access::Access;
 use crate::protocol::FIRST;
 use crate::recovery::RECOVERIES_MAX;
 use crate::topic_config::validate_name;
@@ -23,6 +24,7 @@ impl Catalog {
             state.next_topic_id,
             state.next_group_id,
             state.version.saturating_add(1),
+            state.access_version.saturating_add(1),
         ];
         ensure(
             counters
@@ -38,6 +40,8 @@ impl Catalog {
             version: state.version,
             recent: Recent::since(state.version),
             protocol: state.protocol.max(FIRST),
+            access: Access::restore(&state.tokens, &state.grants, state.access_version)
+                .map_err(|_| Invalid("tokens or grants not valid"))?,
             ..Self::default()
         };
         for node in state.nodes {
@@ -58,16 +62,21 @@ impl Catalog {
     pub fn state(&self) -> CatalogState {
         CatalogState {
             topics: self.topics.values().map(|it| it.state()).collect(),
-            ..self.state_without_topics()
+            tokens: self.access.tokens().map(Into::into).collect(),
+            grants: self.access.grants().map(|it| (&it).into()).collect(),
+            ..self.state_without_rows()
         }
     }
 
-    /// Returns the part of the state that does not grow with the topics.
-    pub fn state_without_topics(&self) -> CatalogState {
+    /// Returns the state without topics, tokens and grants, each of which is stored as a row.
+    pub fn state_without_rows(&self) -> CatalogState {
         CatalogState {
             cluster_id: self.cluster_id.clone(),
             nodes: self.nodes.values().map(stored_node).collect(),
             topics: Vec::new(),
+            tokens: Vec::new(),
+            grants: Vec::new(),
+            access_version: self.access.version(),
             next_node_id: self.next_node_id,
             next_topic_id: self.next_topic_id,
             next_group_id: self.next_group_id,

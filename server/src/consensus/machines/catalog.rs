@@ -1,4 +1,4 @@
-//! The catalog's machine. Each topic is a row under its name, so that a change writes no other topic.
+//! The catalog's machine. Each topic, token and grant is a row, so that a change writes no other.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -14,7 +14,8 @@ use crate::{
         encode::{AppliedState, Invalid, whole},
     },
     machine::{
-        catalog::{Catalog, TopicRange},
+        access::{GRANT_ROW, TOKEN_ROW},
+        catalog::{Catalog, Change, TopicRange},
         protocol::PROTOCOL,
     },
     storage::{Applied, RaftGroupState},
@@ -41,8 +42,8 @@ impl CatalogMachine {
         self.view.subscribe()
     }
 
-    fn without_topics(&self) -> Bytes {
-        self.catalog.state_without_topics().encode_to_vec().into()
+    fn without_rows(&self) -> Bytes {
+        self.catalog.state_without_rows().encode_to_vec().into()
     }
 
     fn row(&self, name: &str) -> (Bytes, Option<Bytes>) {
@@ -58,8 +59,12 @@ impl Machine for CatalogMachine {
             return Ok(Self::new(Catalog::default()));
         }
         let mut catalog: stored::CatalogState = whole(&applied.machine, "catalog")?;
-        for (_, topic) in &state.state_rows {
-            catalog.topics.push(whole(topic, "topic")?);
+        for (key, row) in &state.state_rows {
+            match key.first() {
+                Some(&TOKEN_ROW) => catalog.tokens.push(whole(row, "token")?),
+                Some(&GRANT_ROW) => catalog.grants.push(whole(row, "grant")?),
+                _ => catalog.topics.push(whole(row, "topic")?),
+            }
         }
         restore(catalog).map(Self::new)
     }
@@ -79,11 +84,16 @@ impl Machine for CatalogMachine {
         let changed = self.catalog.topics_changed_since(before).into_iter();
         let rows = changed.flatten().map(|name| self.row(name));
         applied.state_rows.extend(rows);
+        if reply == Ok(Change::AccessChanged) {
+            applied
+                .state_rows
+                .extend(self.catalog.access().changed_rows());
+        }
         Ok(Reply::Catalog(reply))
     }
 
     fn state_to_save(&mut self) -> Option<Bytes> {
-        Some(self.without_topics())
+        Some(self.without_rows())
     }
 
     fn publish(&self) {
@@ -118,7 +128,9 @@ impl Machine for CatalogMachine {
         let differs = |name: &&str| old.topic(name) != self.catalog.topic(name);
         let rows = names.into_iter().filter(differs).map(|name| self.row(name));
         applied.state_rows.extend(rows);
-        Ok(self.without_topics())
+        let rows = self.catalog.access().rows_since(old.access());
+        applied.state_rows.extend(rows);
+        Ok(self.without_rows())
     }
 }
 

@@ -6,11 +6,15 @@ use kelda_proto::{
         RaftRequest, Snapshot, TableRow, TableWrite, raft_request,
     },
     limits::TOPIC_NAME_BYTES_MAX,
-    v1::{Quota, QuotaKey, QuotaKind, QuotaScope, TopicConfig, TopicRestore},
+    v1::{
+        Grant, HashedToken, Quota, QuotaKey, QuotaKind, QuotaScope, Token, TopicConfig,
+        TopicRestore,
+    },
 };
 use prost::Message as _;
 
 use crate::{
+    machine::access::{GRANTS_BYTES_MAX, GRANTS_MAX, TOKENS_BYTES_MAX, TOKENS_MAX},
     machine::catalog::{
         ADDRESS_BYTES_MAX, CLUSTER_PARTITIONS_MAX, Catalog, NODE_NAME_BYTES_MAX, NODES_MAX,
         QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
@@ -20,6 +24,7 @@ use crate::{
     machine::table::{self, Table},
     peers::MESSAGE_BYTES_MAX,
     types::COUNTER_MAX,
+    types::access::{Operation, Permission, Resource, TOKEN_GROUPS_MAX},
 };
 
 /// Ids of nodes, as high as they get.
@@ -91,6 +96,35 @@ fn quota(number: usize) -> Quota {
     }
 }
 
+fn token(number: usize) -> HashedToken {
+    let groups: Vec<_> = (0..TOKEN_GROUPS_MAX)
+        .map(|it| format!("token-group:{it}"))
+        .collect();
+    let left = TOKENS_BYTES_MAX / TOKENS_MAX - groups.concat().len() - "token:d".len();
+    HashedToken {
+        token: Some(Token {
+            id: format!("{number:016x}"),
+            principal: format!("token:{number:0>left$}"),
+            groups,
+            description: "d".to_owned(),
+            create_time_ms: -1,
+            expire_time_ms: -1,
+            revoke_time_ms: Some(-1),
+        }),
+        sha256: (number as u64).to_be_bytes().repeat(4).into(),
+    }
+}
+
+fn grant(number: usize) -> Grant {
+    let left = GRANTS_BYTES_MAX / GRANTS_MAX - "token:p".len();
+    let name = format!("{number:0>left$}");
+    let permission = Permission::new(Operation::Manage, Resource::TopicPrefix(&name));
+    Grant {
+        principal: "token:p".to_owned(),
+        permission: Some((&permission).into()),
+    }
+}
+
 #[test]
 fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     let catalog = CatalogState {
@@ -98,6 +132,9 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
         nodes: nodes(0, NODES_MAX).map(node).collect(),
         topics: (0..TOPICS_MAX).map(topic).collect(),
         quotas: (0..QUOTAS_MAX).map(quota).collect(),
+        tokens: (0..TOKENS_MAX).map(token).collect(),
+        grants: (0..GRANTS_MAX).map(grant).collect(),
+        access_version: COUNTER_MAX - 1,
         next_node_id: COUNTER_MAX,
         next_topic_id: COUNTER_MAX,
         next_group_id: COUNTER_MAX,
