@@ -1,0 +1,114 @@
+//! The server's side of TLS with clients. Its certificate and CAs can be replaced while connections stay open.
+
+use std::{
+    io,
+    sync::{Arc, Mutex},
+};
+
+use kelda_types::lock::Locked as _;
+use rustls::{
+    ServerConfig,
+    server::{NoServerSessionStorage, WebPkiClientVerifier},
+    sign::SingleCertAndKey,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::watch,
+};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+
+use crate::{ClientAuthorities, ClientCertificate, ServerCertificate, provider};
+
+/// See the module. Clones share their state.
+#[derive(Clone, Debug)]
+pub struct Acceptor {
+    current: Arc<Mutex<Current>>,
+    authority_changes: watch::Sender<()>,
+}
+
+#[derive(Debug)]
+struct Current {
+    certificate: Arc<ServerCertificate>,
+    authorities: Option<Arc<ClientAuthorities>>,
+    config: Arc<ServerConfig>,
+}
+
+impl Acceptor {
+    /// Without `authorities` it asks no client for a certificate.
+    pub fn new(certificate: ServerCertificate, authorities: Option<ClientAuthorities>) -> Self {
+        let current = Current::new(Arc::new(certificate), authorities.map(Arc::new));
+        Self {
+            current: Arc::new(Mutex::new(current)),
+            authority_changes: watch::Sender::default(),
+        }
+    }
+
+    /// Shakes hands. The caller sets the deadline.
+    pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+    ) -> io::Result<(TlsStream<S>, Option<ClientCertificate>)> {
+        let changes = self.authority_changes();
+        let config = Arc::clone(&self.current.locked().config);
+        let stream = TlsAcceptor::from(config).accept(stream).await?;
+        let chain = stream.get_ref().1.peer_certificates();
+        let client = chain.map(|chain| ClientCertificate::new(chain, self.clone(), changes));
+        Ok((stream, client.transpose().map_err(io::Error::other)?))
+    }
+
+    /// The certificate that new connections get.
+    pub fn certificate(&self) -> Arc<ServerCertificate> {
+        Arc::clone(&self.current.locked().certificate)
+    }
+
+    /// Replaces the certificate for new connections.
+    pub fn set_certificate(&self, certificate: ServerCertificate) {
+        let mut current = self.current.locked();
+        *current = Current::new(Arc::new(certificate), current.authorities.clone());
+    }
+
+    /// The CAs that are trusted now.
+    pub fn client_authorities(&self) -> Option<Arc<ClientAuthorities>> {
+        self.current.locked().authorities.clone()
+    }
+
+    /// Replaces the CAs, also for [`ClientCertificate::is_trusted`] of open connections.
+    pub fn set_client_authorities(&self, authorities: Option<ClientAuthorities>) {
+        let mut current = self.current.locked();
+        *current = Current::new(Arc::clone(&current.certificate), authorities.map(Arc::new));
+        self.authority_changes.send_replace(());
+    }
+
+    pub(crate) fn authority_changes(&self) -> watch::Receiver<()> {
+        self.authority_changes.subscribe()
+    }
+}
+
+impl Current {
+    fn new(
+        certificate: Arc<ServerCertificate>,
+        authorities: Option<Arc<ClientAuthorities>>,
+    ) -> Self {
+        let verifier = match &authorities {
+            Some(authorities) => Arc::clone(&authorities.verifier),
+            None => WebPkiClientVerifier::no_client_auth(),
+        };
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("ring has cipher suites for TLS 1.2 and 1.3")
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(
+                &certificate.key,
+            ))));
+        config.alpn_protocols = ["h2", "http/1.1", "http/1.0"].map(Vec::from).into();
+        config.ignore_client_order = true;
+        // A resumed session skips the check of the client's certificate, and connections live too long to gain by it.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Self {
+            certificate,
+            authorities,
+            config: Arc::new(config),
+        }
+    }
+}

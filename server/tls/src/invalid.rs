@@ -1,0 +1,27 @@
+//! Why a certificate or a key cannot be used.
+
+/// Each message says what to do, and none quotes the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Invalid {
+    /// A section does not end, or is not base64.
+    #[error("the PEM text is damaged or cut off: copy the file again")]
+    Pem,
+    /// No section is a certificate.
+    #[error("found no BEGIN CERTIFICATE: use PEM, and convert DER or PKCS #12 with openssl")]
+    NoCertificate,
+    /// No section is a private key.
+    #[error("found no BEGIN PRIVATE KEY: use PEM, and convert DER or PKCS #12 with openssl")]
+    NoKey,
+    /// The key needs a passphrase.
+    #[error("the key is encrypted: remove its passphrase with `openssl pkey -in OLD -out NEW`")]
+    EncryptedKey,
+    /// ring cannot sign with the key.
+    #[error("the key is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")]
+    UnsupportedKey,
+    /// A certificate cannot be parsed.
+    #[error("a certificate is not valid X.509 version 3: issue it again, with a subjectAltName")]
+    Certificate,
+    /// No certificate has the public half of the key.
+    #[error("the key does not belong to the certificate: replace both together")]
+    Mismatch,
+}
