@@ -92,7 +92,7 @@ fn kind(flag: &Arg) -> Kind {
         name if NAMES.contains(&name) => Kind::Name,
         "ORIGIN" => Kind::Origin,
         "FILTER" => Kind::LogFilter,
-        "FILE" => Kind::File,
+        "FILE" | "DIR" => Kind::File,
         _ => Kind::Verbatim,
     }
 }

@@ -211,10 +211,7 @@ impl Config {
             "--node-id must have 1 to 64 of the characters a-z A-Z 0-9 . _ -",
         );
         self.check_cluster(&mut require);
-        require(
-            self.address.is_loopback() || self.insecure,
-            "--address is not loopback, and there is no TLS and no authentication yet: add --insecure if you trust the network",
-        );
+        self.check_security(&mut require);
         self.check_browsers(&mut require);
         self.check_memory(&mut require);
         self.check_writers(&mut require);

@@ -5,6 +5,7 @@
 
 mod advertised;
 pub mod argument;
+mod certificates;
 mod check;
 mod directories;
 pub mod duration;
@@ -13,10 +14,13 @@ mod file;
 mod flags;
 mod former;
 mod gossip;
+mod modules;
 mod network;
 pub mod number;
 mod path;
 pub mod quota;
+pub mod secrets;
+mod security;
 pub mod size;
 mod sources;
 pub mod text;
@@ -36,12 +40,13 @@ pub use self::{
     advertised::{Advertised, InvalidAdvertised},
     environment::unknown_variables,
     flags::Flags,
+    security::{AuthMode, TlsMode},
     sources::Loaded,
 };
+pub(crate) use certificates::CertificateFiles;
 
 use crate::{
-    broker, middleware, storage,
-    telemetry::{NamedMax, otlp},
+    telemetry::NamedMax,
     types::{Address, quota::Quota},
 };
 
@@ -59,7 +64,7 @@ pub struct Config {
     /// Name of the node; its data directory is bound to this name
     #[arg(long, value_name = "NAME", default_value = "node1")]
     pub node_id: String,
-    /// Address to listen on; any other than loopback needs --insecure, since there is no TLS yet
+    /// Address to listen on; any other than loopback needs --secrets or --insecure
     #[arg(long, value_name = "IP", value_parser = network::ip, default_value = "127.0.0.1")]
     pub address: IpAddr,
     /// Port for gRPC, gRPC-Web and HTTP; 0: any free port
@@ -126,7 +131,7 @@ pub struct Config {
     /// Start only if the data directory belongs to this cluster
     #[arg(long, value_name = "ID")]
     pub cluster_id: Option<String>,
-    /// Allow an --address other than loopback although there is no TLS and no authentication
+    /// Allow an --address other than loopback although TLS or authentication is not enforced
     #[arg(long)]
     pub insecure: bool,
     /// Origins whose web pages may use the node, as scheme://host:port, separated by commas; omit ports 80 and 443
@@ -134,8 +139,8 @@ pub struct Config {
     pub allowed_origins: Vec<String>,
     /// Host names by which browsers and monitoring may call the node, separated by commas; .example.com: all subdomains
     ///
-    /// IP addresses, localhost, --node-id, --advertise-address and the host name of the machine are always allowed. gRPC
-    /// clients may use any name.
+    /// IP addresses, localhost, --node-id, --advertise-address, the host name of the machine and the names in the
+    /// certificate are always allowed. gRPC clients may use any name.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub allowed_hosts: Vec<String>,
     /// Log level: off, error, warn, info or debug; or a list with levels of single parts, such as info,storage=debug
@@ -147,6 +152,58 @@ pub struct Config {
     /// Format of the log; json writes one object per line
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub log_format: LogFormat,
+    /// Directory from `kelda init`; turns on TLS, authentication and the cluster key
+    ///
+    /// Changed files take effect within seconds, without a restart. See docs/security.md.
+    #[arg(long, value_name = "DIR", help_heading = SECURITY)]
+    pub secrets: Option<PathBuf>,
+    /// TLS on the ports for clients: off, optional or required; by default required if there is a certificate
+    ///
+    /// Health checks work without TLS in every mode.
+    #[arg(long, value_name = "MODE", help_heading = SECURITY)]
+    pub tls: Option<TlsMode>,
+    /// PEM file with the certificate of the node and its chain; by default tls.crt of --secrets
+    #[arg(long, value_name = "FILE", help_heading = SECURITY)]
+    pub tls_cert_file: Option<PathBuf>,
+    /// PEM file with its private key; by default tls.key of --secrets
+    #[arg(long, value_name = "FILE", help_heading = SECURITY)]
+    pub tls_key_file: Option<PathBuf>,
+    /// PEM file with the CAs of client certificates; by default client-ca.crt of --secrets, if it exists
+    #[arg(long, value_name = "FILE", help_heading = SECURITY)]
+    pub tls_client_ca_file: Option<PathBuf>,
+    /// Mutual TLS between nodes: off, optional or required; by default as --tls with --secrets, otherwise off
+    #[arg(long, value_name = "MODE", help_heading = SECURITY)]
+    pub peer_tls: Option<TlsMode>,
+    /// Authentication and permissions: off, report or enforce; by default enforce with --secrets or any source of credentials
+    #[arg(long, value_name = "MODE", help_heading = SECURITY)]
+    pub auth: Option<AuthMode>,
+    /// How long a node that is cut off from the catalog trusts its tokens and grants; 0: no limit
+    #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "5m", help_heading = SECURITY)]
+    pub auth_stale_timeout: Duration,
+    /// File with the SHA-256 hashes of the tokens of bootstrap:admin; by default admin.sha256 of --secrets, if it exists
+    #[arg(long, value_name = "FILE", help_heading = SECURITY)]
+    pub admin_hash_file: Option<PathBuf>,
+    /// OIDC issuers whose JWTs are accepted, separated by commas
+    #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = SECURITY)]
+    pub oidc_issuer: Vec<String>,
+    /// Audience that those JWTs must have
+    #[arg(long, value_name = "NAME", help_heading = SECURITY)]
+    pub oidc_audience: Option<String>,
+    /// Claim that lists the groups of a caller; by default groups
+    #[arg(long, value_name = "NAME", help_heading = SECURITY)]
+    pub oidc_groups_claim: Option<String>,
+    /// PEM file with the CAs of the issuers; by default those of the system
+    #[arg(long, value_name = "FILE", help_heading = SECURITY)]
+    pub oidc_ca_file: Option<PathBuf>,
+    /// Accept the service account tokens of the Kubernetes cluster in which the node runs
+    #[arg(long, help_heading = SECURITY)]
+    pub kubernetes_auth: bool,
+    /// Audience that those tokens must have; by default kelda
+    #[arg(long, value_name = "NAME", help_heading = SECURITY)]
+    pub kubernetes_audience: Option<String>,
+    /// Directory with the token and ca.crt of the node's own service account; by default where Kubernetes mounts them
+    #[arg(long, value_name = "DIR", help_heading = SECURITY)]
+    pub kubernetes_account_dir: Option<PathBuf>,
     /// Collector that gets traces and metrics over OTLP, such as http://collector:4317
     ///
     /// Overrides OTEL_EXPORTER_OTLP_ENDPOINT. The other OTEL_ variables set the protocol (gRPC by default), headers and sampler.
@@ -291,6 +348,7 @@ pub struct Config {
     pub gossip_key_file: Option<PathBuf>,
 }
 
+const SECURITY: &str = "Security";
 const TELEMETRY: &str = "Telemetry";
 const LIMITS: &str = "Limits";
 const MEMORY: &str = "Memory";
@@ -323,7 +381,7 @@ pub enum LogFormat {
 }
 
 /// Why there is no configuration: all mistakes at once, each with the flag, variable or key to change.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("configuration: {}", .0.join("; "))]
 pub struct Error(Vec<String>);
 
@@ -349,87 +407,6 @@ impl Config {
         self.data_dir
             .first()
             .map_or(Path::new(""), PathBuf::as_path)
-    }
-
-    pub(crate) fn writers(&self) -> storage::Writers {
-        storage::Writers {
-            count: (self.storage_writers > 0).then_some(self.storage_writers),
-            more_dirs: self.data_dir.iter().skip(1).cloned().collect(),
-        }
-    }
-
-    pub(crate) fn storage(&self) -> storage::Config {
-        storage::Config {
-            data_dir: (!self.ephemeral).then(|| self.first_dir().to_owned()),
-            free_floor_bytes: self.free_floor_bytes,
-            tail_bytes: self.tail_bytes,
-            cache_bytes: self.cache_bytes,
-            volume_bytes: self.volume_bytes,
-            allows_damage: self.allow_damaged_storage,
-        }
-    }
-
-    pub(crate) fn broker(&self) -> broker::Config {
-        broker::Config {
-            in_flight_bytes_max: self.in_flight_bytes,
-            retention_interval: self.retention_interval,
-            rebalance_interval: self.rebalance_interval,
-            load_report_interval: self.load_report_interval,
-            members_interval: self.members_interval,
-            scrub_bytes_per_second: self.scrub_bytes_per_second,
-            scrub_interval: self.scrub_interval,
-            quotas: self.quotas.clone(),
-            ready_after_replacement: self.ready_after_replacement,
-            tells_cluster_id: self.cluster_port == 0 || self.gossip_key_file.is_some(),
-        }
-    }
-
-    pub(crate) fn peer_rates(&self) -> middleware::PeerRates {
-        middleware::PeerRates {
-            messages: self.peer_messages_per_second,
-            bytes: self.peer_bytes_per_second,
-        }
-    }
-
-    /// What the flag and the `OTEL_…` variables of the process say.
-    pub(crate) fn otlp(&self) -> Result<otlp::Settings, Error> {
-        otlp::Settings::of_process(self.otlp_endpoint.as_deref())
-            .map_err(|error| Error(vec![error.to_string()]))
-    }
-
-    pub(crate) fn browsers(&self) -> middleware::BrowserConfig {
-        let machine = rustix::system::uname();
-        let own = [
-            self.node_id.as_str(),
-            &*machine.nodename().to_string_lossy(),
-        ]
-        .map(str::to_ascii_lowercase);
-        let hosts = self
-            .allowed_hosts
-            .iter()
-            .map(|host| host.to_ascii_lowercase())
-            .chain(self.advertised_to_clients().host);
-        middleware::BrowserConfig {
-            // All of them are headers, or `check` would have refused them.
-            allowed_origins: self
-                .allowed_origins
-                .iter()
-                .filter_map(|it| it.parse().ok())
-                .collect(),
-            allowed_hosts: own.into_iter().chain(hosts).collect(),
-        }
-    }
-
-    pub(crate) fn client_stack(&self) -> middleware::stacks::ClientConfig {
-        middleware::stacks::ClientConfig {
-            shed: middleware::ShedConfig {
-                calls_max: self.calls_max,
-                streams_max: self.streams_max,
-            },
-            receive_bytes_max: self.receive_bytes,
-            answer_bytes_max: self.answer_bytes,
-            ..middleware::stacks::ClientConfig::default()
-        }
     }
 
     /// Port of calls between nodes, if the node is not to stay alone.

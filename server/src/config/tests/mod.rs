@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use clap::{Command, Parser};
 
 use super::*;
-use crate::membership;
+use crate::{broker, membership, middleware, storage};
 
 #[derive(Parser)]
 struct Line {
@@ -69,6 +69,11 @@ fn a_setting_has_one_name_and_one_value_wherever_it_is_written() {
             ("address", _) => "127.0.0.2",
             ("cluster-port" | "gossip-key-file" | "seeds" | "bootstrap-expect", _) => continue,
             ("advertise-cluster-address", _) => continue,
+            // These need each other: see tests/security/settings.rs.
+            _ if name.starts_with("tls-") || name.starts_with("oidc-") => continue,
+            ("kubernetes-audience" | "kubernetes-account-dir", _) => continue,
+            ("auth-stale-timeout", _) => "1m",
+            (_, "MODE") => "off",
             ("quotas", _) => "node:requests=5,topic/a:bytes-in=1KiB",
             ("peer-messages-per-second", _) => "700",
             (_, "SIZE") => "1023MiB",
