@@ -17,6 +17,7 @@ pub mod reader;
 pub mod refusals;
 pub mod releases;
 pub mod rot;
+pub mod secure;
 pub mod wait;
 
 use std::{net::SocketAddr, path::Path, time::Duration};

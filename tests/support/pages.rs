@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use tokio::{
+    AsyncRead, AsyncWrite,
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
@@ -24,6 +25,15 @@ impl Page {
         headers
             .find(|(given, _)| given == name)
             .map(|(_, value)| value.as_str())
+    }
+
+    /// The value of a series, if this is the page of metrics.
+    pub fn metric(&self, series: &str) -> Option<f64> {
+        let text = self.text();
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
+        Some(value.parse().expect("a metric is a number"))
     }
 
     pub fn text(&self) -> String {
@@ -61,17 +71,19 @@ pub async fn get(node: SocketAddr, path: &str) -> Page {
 
 /// A value of `/metrics` of a node, as [`TestNode::metric`].
 pub async fn metric(node: SocketAddr, series: &str) -> Option<f64> {
-    let text = get(node, "/metrics").await.text();
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;
-    Some(value.parse().expect("a metric is a number"))
+    get(node, "/metrics").await.metric(series)
 }
 
 pub async fn exchange(address: SocketAddr, request: &[u8]) -> Page {
+    let stream = soon("a connection", TcpStream::connect(address)).await;
+    exchange_on(stream.expect("connected"), request).await
+}
+
+/// Sends a request, and reads until the node closes the connection.
+pub async fn exchange_on(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &[u8]) -> Page {
     soon("an HTTP answer", async {
-        let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(request).await.expect("sent");
+        stream.flush().await.expect("sent");
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await.expect("received");
         parse(&answer)
