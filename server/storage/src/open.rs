@@ -24,7 +24,7 @@ const METADATA_TEMPORARY: &str = "kelda.redb.new";
 /// Locked by the process that works here.
 pub(super) const LOCK_FILE: &str = "kelda.lock";
 /// What a data directory may hold before it is ours: file systems put the last one there.
-const OWN_FILES: [&str; 16] = [
+const OWN_FILES: [&str; 17] = [
     WAL_FILE,
     SPARE_FILE,
     METADATA_FILE,
@@ -40,6 +40,8 @@ const OWN_FILES: [&str; 16] = [
     RESERVE_FILE,
     LABEL_FILE,
     LABEL_TEMPORARY,
+    // The keys of JWT issuers, which may arrive before the first start has ended.
+    "jwks",
     "lost+found",
 ];
 /// Records are for nobody but the node.

@@ -1,0 +1,240 @@
+//! Downloads key sets. Redirects are not followed. Files are read for each download, since Kubernetes replaces them.
+
+use std::{
+    error::Error as StdError,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{HeaderValue, Request, StatusCode, Uri, header};
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::TokioExecutor,
+};
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject as _},
+};
+use serde::Deserialize;
+
+use crate::config::protected_url;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+
+/// Where an issuer's keys are.
+pub(crate) enum Source {
+    /// At the address in its discovery document.
+    Discovery {
+        issuer: String,
+        system_roots: RootCertStore,
+        ca_file: Option<PathBuf>,
+    },
+    /// At a fixed path of the API server. Discovery could name another host, which must not see the pod's token.
+    ApiServer { url: Uri, account_dir: PathBuf },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("cannot read {}: {source}", path.display())]
+    File {
+        path: PathBuf,
+        source: std::io::Error,
+    },
+    #[error("{} holds no {expected}", path.display())]
+    Content {
+        path: PathBuf,
+        expected: &'static str,
+    },
+    #[error("cannot get {url}: {cause}")]
+    Transport { url: String, cause: String },
+    #[error("{url} answers {status}")]
+    Status { url: String, status: StatusCode },
+    #[error("no answer within {TIMEOUT:?}")]
+    Timeout,
+    #[error("the discovery document is not JSON with issuer and jwks_uri")]
+    NoDiscovery,
+    #[error("the provider calls itself \"{0:.250}\": --oidc-issuer must be exactly the same")]
+    OtherIssuer(String),
+    #[error("jwks_uri is not an https:// URL")]
+    Unprotected,
+    #[error("the answer is not a JWK set")]
+    NoKeySet,
+}
+
+struct Session {
+    client: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
+    authorization: Option<HeaderValue>,
+}
+
+impl Source {
+    /// Reads the files that a download needs.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        self.session().map(drop)
+    }
+
+    pub(crate) async fn download(self: &Arc<Self>) -> Result<Bytes, Error> {
+        let download = async {
+            let source = self.clone();
+            let session = tokio::task::spawn_blocking(move || source.session());
+            // The task is lost only when the runtime stops.
+            let session = session.await.map_err(|_| Error::Timeout)??;
+            match &**self {
+                Self::ApiServer { url, .. } => session.get(url).await,
+                Self::Discovery { issuer, .. } => {
+                    let base = issuer.trim_end_matches('/');
+                    let url = protected_url(&format!("{base}/.well-known/openid-configuration"));
+                    let document = session.get(&url.ok_or(Error::Unprotected)?).await?;
+                    session.get(&key_set_url(issuer, &document)?).await
+                }
+            }
+        };
+        let downloaded = tokio::time::timeout(TIMEOUT, download).await;
+        downloaded.unwrap_or(Err(Error::Timeout))
+    }
+
+    fn session(&self) -> Result<Session, Error> {
+        match self {
+            Self::Discovery {
+                system_roots,
+                ca_file,
+                ..
+            } => {
+                let mut roots = system_roots.clone();
+                if let Some(path) = ca_file {
+                    roots.extend(read_roots(path)?.roots);
+                }
+                Ok(Session::new(roots, None))
+            }
+            Self::ApiServer { account_dir, .. } => {
+                let bearer = |token: &str| HeaderValue::try_from(format!("Bearer {token}")).ok();
+                let mut authorization = read_pod_token(account_dir, bearer)?;
+                authorization.set_sensitive(true);
+                let roots = read_roots(&account_dir.join("ca.crt"))?;
+                Ok(Session::new(roots, Some(authorization)))
+            }
+        }
+    }
+}
+
+impl Session {
+    fn new(roots: RootCertStore, authorization: Option<HeaderValue>) -> Self {
+        #[expect(
+            deprecated,
+            reason = "ring lacks post-quantum algorithms, but is a much smaller build than aws-lc"
+        )]
+        let provider = rustls::crypto::ring::default_provider();
+        let tls = ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
+        let connector = connector.https_or_http().enable_http1().build();
+        Self {
+            client: Client::builder(TokioExecutor::new()).build(connector),
+            authorization,
+        }
+    }
+
+    async fn get(&self, url: &Uri) -> Result<Bytes, Error> {
+        let mut request = Request::get(url)
+            .header(header::ACCEPT, "application/json, application/jwk-set+json")
+            .header(header::USER_AGENT, "kelda");
+        if let Some(authorization) = &self.authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        let request = request.body(Empty::new()).map_err(|it| failed(url, &it))?;
+        let response = self.client.request(request).await;
+        let response = response.map_err(|it| failed(url, &it))?;
+        if response.status() != StatusCode::OK {
+            let (url, status) = (url.to_string(), response.status());
+            return Err(Error::Status { url, status });
+        }
+        let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX);
+        let body = body.collect().await.map_err(|it| failed(url, &*it))?;
+        Ok(body.to_bytes())
+    }
+}
+
+/// Only the innermost error says what happened.
+fn failed(url: &Uri, mut error: &dyn StdError) -> Error {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    let (url, cause) = (url.to_string(), error.to_string());
+    Error::Transport { url, cause }
+}
+
+fn key_set_url(issuer: &str, discovery: &[u8]) -> Result<Uri, Error> {
+    #[derive(Deserialize)]
+    struct Discovery {
+        issuer: String,
+        jwks_uri: String,
+    }
+    let found: Discovery = serde_json::from_slice(discovery).map_err(|_| Error::NoDiscovery)?;
+    if found.issuer != issuer {
+        return Err(Error::OtherIssuer(found.issuer.escape_debug().collect()));
+    }
+    // A remote issuer must not send the node to a plain port of its own machine.
+    protected_url(&found.jwks_uri)
+        .filter(|url| url.scheme_str() == Some("https") || issuer.starts_with("http:"))
+        .ok_or(Error::Unprotected)
+}
+
+pub(crate) fn read_pod_token<T>(
+    account_dir: &Path,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<T, Error> {
+    read(&account_dir.join("token"), "JWT", parse)
+}
+
+fn read_roots(path: &Path) -> Result<RootCertStore, Error> {
+    read(path, "certificate in PEM format", |text| {
+        let mut roots = RootCertStore::empty();
+        let lines: Vec<&str> = text.lines().map(str::trim).collect();
+        for certificate in CertificateDer::pem_slice_iter(lines.join("\n").as_bytes()) {
+            roots.add_parsable_certificates([certificate.ok()?]);
+        }
+        (!roots.is_empty()).then_some(roots)
+    })
+}
+
+fn read<T>(
+    path: &Path,
+    expected: &'static str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<T, Error> {
+    let path = path.to_owned();
+    let text = match std::fs::read(&path) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).replace('\u{feff}', ""),
+        Err(source) => return Err(Error::File { path, source }),
+    };
+    parse(text.trim()).ok_or(Error::Content { path, expected })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn discovery_must_name_its_issuer_and_a_protected_key_set() {
+        let (remote, local) = ("https://id.example", "http://localhost");
+        for (issuer, named, keys, is_valid) in [
+            (remote, remote, "https://keys.example/?tenant=a", true),
+            (local, local, local, true),
+            (remote, "https://id.example/", remote, false),
+            (remote, remote, "http://id.example", false),
+            (remote, remote, local, false),
+            (local, local, "http://id.example", false),
+        ] {
+            let document = serde_json::json!({"issuer": named, "jwks_uri": keys}).to_string();
+            let url = key_set_url(issuer, document.as_bytes());
+            assert_eq!(url.is_ok(), is_valid, "{issuer}: {document}");
+        }
+    }
+}

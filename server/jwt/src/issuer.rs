@@ -1,0 +1,202 @@
+//! Keeps the keys of one issuer current. One task downloads them, so callers share a download and cannot cancel it.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use ring::digest::{SHA256, digest};
+use tokio::{
+    fs,
+    io::AsyncWriteExt as _,
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
+};
+use tracing::{info, warn};
+
+use crate::{
+    KeySet, Refusal, Rules, Verified,
+    fetch::{Error, Source},
+    rules::{UNKNOWN_KEY, WRONG_SIGNATURE},
+};
+
+/// How long a withdrawn key may still work.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// Strangers can ask for downloads: after a burst, there is one in this time. It is also the pause after a failure.
+const DOWNLOAD_INTERVAL_MIN: Duration = Duration::from_secs(5);
+const DOWNLOAD_BURST: u32 = 4;
+/// How long, and how many, calls wait for a download.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+const WAITING_MAX: usize = 1_024;
+/// In the data directory; storage knows the name.
+const SAVED_KEYS_DIR: &str = "jwks";
+
+pub(crate) struct Issuer {
+    pub(crate) rules: Rules,
+    source: Arc<Source>,
+    file: Option<PathBuf>,
+    state: watch::Sender<State>,
+    wanted: Notify,
+}
+
+#[derive(Clone, Default)]
+struct State {
+    keys: Arc<KeySet>,
+    downloads_begun: u64,
+    downloads_ended: u64,
+    /// Whether the last download failed.
+    has_failed: bool,
+    /// Whether the rate limit holds the next download back.
+    is_throttled: bool,
+}
+
+impl Issuer {
+    pub(crate) fn new(rules: Rules, source: Source, cache_dir: Option<&Path>) -> Self {
+        let name = URL_SAFE_NO_PAD.encode(digest(&SHA256, rules.issuer.as_bytes()));
+        let file = cache_dir.map(|dir| dir.join(SAVED_KEYS_DIR).join(format!("{name}.json")));
+        // The first download replaces a missing or damaged file.
+        let saved = file.as_ref().and_then(|it| std::fs::read(it).ok());
+        let keys = saved.and_then(|it| KeySet::parse(&it)).unwrap_or_default();
+        Self {
+            rules,
+            source: Arc::new(source),
+            file,
+            state: watch::Sender::new(State {
+                keys: Arc::new(keys),
+                ..State::default()
+            }),
+            wanted: Notify::new(),
+        }
+    }
+
+    pub(crate) async fn verify(&self, token: &str, now_ms: i64) -> Result<Verified, Refusal> {
+        let before = self.state.borrow().clone();
+        let mut verdict = self.rules.check(token, &before.keys, now_ms);
+        // A new key shows as a wrong signature if it has no id, or that of the old one.
+        if !matches!(verdict, Err(UNKNOWN_KEY | WRONG_SIGNATURE)) {
+            return verdict;
+        }
+        match self.current_keys(&before).await {
+            Some(keys) if !Arc::ptr_eq(&keys, &before.keys) => {
+                verdict = self.rules.check(token, &keys, now_ms);
+            }
+            None if matches!(verdict, Err(UNKNOWN_KEY)) => verdict = Err(Refusal::Unavailable),
+            _ => {}
+        }
+        verdict
+    }
+
+    /// Keys that are as fresh as the rate limit allows. None if the issuer does not answer.
+    async fn current_keys(&self, before: &State) -> Option<Arc<KeySet>> {
+        self.wanted.notify_one();
+        if self.state.receiver_count() >= WAITING_MAX {
+            return None;
+        }
+        let mut states = self.state.subscribe();
+        let settled = states.wait_for(|state| {
+            // A download that was under way may have missed the key.
+            state.downloads_ended > before.downloads_begun
+                || state.is_throttled
+                || !Arc::ptr_eq(&state.keys, &before.keys)
+        });
+        let state = timeout(WAIT_MAX, settled).await.ok()?.ok()?;
+        (!state.has_failed).then(|| state.keys.clone())
+    }
+
+    pub(crate) async fn keep_current(self: Arc<Self>, withdrawals: watch::Sender<()>) {
+        let issuer = self.rules.issuer.as_str();
+        let mut saved = Bytes::new();
+        let mut last_problem = None;
+        // When the downloads so far would be over at the permitted rate.
+        let mut paid_until = Instant::now();
+        loop {
+            paid_until = paid_until.max(Instant::now()) + DOWNLOAD_INTERVAL_MIN;
+            self.state.send_modify(|it| it.downloads_begun += 1);
+            let problem = self.refresh(&mut saved, &withdrawals).await.err();
+            let problem = problem.map(|it| it.to_string());
+            match &problem {
+                _ if problem == last_problem => {}
+                Some(error) => {
+                    warn!(issuer, %error, "cannot fetch the issuer's keys: known keys stay in use");
+                }
+                None => info!(issuer, "the issuer answers again"),
+            }
+            let owed = paid_until.saturating_duration_since(Instant::now());
+            let pause = owed.saturating_sub(DOWNLOAD_INTERVAL_MIN * (DOWNLOAD_BURST - 1));
+            self.state.send_modify(|state| {
+                state.downloads_ended += 1;
+                state.has_failed = problem.is_some();
+                state.is_throttled = !pause.is_zero();
+            });
+            sleep(pause).await;
+            self.state.send_modify(|it| it.is_throttled = false);
+            let interval = match problem {
+                Some(_) => DOWNLOAD_INTERVAL_MIN,
+                None => REFRESH_INTERVAL,
+            };
+            last_problem = problem;
+            let _ = timeout(interval.saturating_sub(pause), self.wanted.notified()).await;
+        }
+    }
+
+    async fn refresh(
+        &self,
+        saved: &mut Bytes,
+        withdrawals: &watch::Sender<()>,
+    ) -> Result<(), Error> {
+        let issuer = self.rules.issuer.as_str();
+        let document = self.source.download().await?;
+        let mut keys = KeySet::parse(&document).ok_or(Error::NoKeySet)?;
+        // First, so that a restart brings no key back that was refused already.
+        if *saved != document {
+            match self.save(&document).await {
+                Ok(()) => *saved = document,
+                Err(error) => warn!(issuer, %error, "cannot save the issuer's keys for a restart"),
+            }
+            info!(issuer, usable = keys.count(), "fetched the issuer's keys");
+        }
+        let former = self.state.borrow().keys.clone();
+        if !keys.is_same_as(&former) {
+            let has_withdrawn = keys.succeed(&former);
+            self.state.send_modify(|state| {
+                state.keys = Arc::new(keys);
+                state.has_failed = false;
+            });
+            if has_withdrawn {
+                withdrawals.send_replace(());
+            }
+        }
+        Ok(())
+    }
+
+    async fn save(&self, document: &[u8]) -> io::Result<()> {
+        let Some(path) = &self.file else {
+            return Ok(());
+        };
+        let written = timeout(WAIT_MAX, replace(path, document)).await?;
+        if written.is_err() {
+            // The old file may hold a withdrawn key. It may also not exist.
+            let _ = fs::remove_file(path).await;
+        }
+        written
+    }
+}
+
+async fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    let (dir, draft) = (path.with_file_name(""), path.with_extension("new"));
+    let mut dirs = fs::DirBuilder::new();
+    dirs.recursive(true).mode(0o700).create(&dir).await?;
+    let mut options = fs::File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(&draft).await?;
+    file.write_all(content).await?;
+    // Only this reports the error of tokio's last write.
+    file.flush().await?;
+    file.sync_all().await?;
+    fs::rename(draft, path).await?;
+    fs::File::open(dir).await?.sync_all().await
+}
