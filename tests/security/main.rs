@@ -1,1 +1,2 @@
 //! TLS, credentials, permissions and the audit log, with real nodes.
+mod jwt;

@@ -8,6 +8,7 @@ pub mod disk;
 pub mod faults;
 pub mod files;
 pub mod group_faults;
+pub mod issuer;
 pub mod orders;
 pub mod pages;
 pub mod panics;

@@ -1,0 +1,208 @@
+//! How the keys of issuers are fetched, kept and withdrawn.
+
+use std::{fs, sync::Arc, time::Instant};
+
+use futures::future::join_all;
+use kelda_jwt::{Config, Kubernetes, Refusal, Verified, Verifier};
+use rustls::pki_types::PrivateKeyDer;
+use serde_json::json;
+use support::{
+    issuer::{AUDIENCE, Issuer, now_s},
+    wait::{eventually, soon},
+};
+
+fn config(issuers: &[&Issuer]) -> Config {
+    Config {
+        oidc_issuers: issuers.iter().map(|it| it.url()).collect(),
+        oidc_audience: AUDIENCE.to_owned(),
+        ..Config::default()
+    }
+}
+
+fn start(config: &Config) -> Verifier {
+    let verifier = Verifier::new(config).expect("valid settings");
+    tokio::spawn(verifier.run());
+    verifier
+}
+
+fn now_ms() -> i64 {
+    now_s() * 1_000
+}
+
+async fn refusal(verifier: &Verifier, token: &str) -> Option<Refusal> {
+    verifier.verify(token, now_ms()).await.err()
+}
+
+async fn accepted(verifier: &Verifier, token: &str) -> Verified {
+    let look = || async { verifier.verify(token, now_ms()).await.ok() };
+    eventually("the token passes", look).await
+}
+
+async fn invalid(verifier: &Verifier, token: &str) {
+    let look = || async {
+        let refusal = refusal(verifier, token).await.expect("it is refused");
+        matches!(refusal, Refusal::Invalid(_)).then_some(())
+    };
+    eventually("the refusal is final", look).await;
+}
+
+fn of_unknown_key(issuer: &Issuer, id: usize) -> String {
+    let header = json!({"alg": "ES256", "kid": id.to_string()});
+    issuer.sign_with_header(&header, &issuer.claims("eve"))
+}
+
+/// An issuer with HTTPS, and its certificate.
+async fn secure_issuer() -> (Issuer, String) {
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("made");
+    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    let tls = rustls::ServerConfig::builder_with_provider(kelda_tls::provider())
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(vec![made.cert.der().clone()], key)
+        .expect("a pair");
+    let issuer = Issuer::start_with(Some(Arc::new(tls).into())).await;
+    (issuer, made.cert.pem())
+}
+
+#[tokio::test]
+async fn a_token_is_remembered_until_it_expires_or_its_key_is_withdrawn() {
+    let issuer = Issuer::start().await;
+    let verifier = start(&config(&[&issuer]));
+    let mut withdrawals = verifier.withdrawals();
+    let token = issuer.token("ada");
+    let first = accepted(&verifier, &token).await;
+    assert!(verifier.cached(&token, first.expire_time_ms - 1).is_some());
+    assert!(verifier.cached(&token, first.expire_time_ms).is_none());
+    assert!(verifier.cached(&format!("{token}A"), now_ms()).is_none());
+
+    issuer.rotate_keeping(&[issuer.jwk()]);
+    let second = accepted(&verifier, &issuer.token("ada")).await;
+    assert!(first.trust.holds());
+
+    issuer.rotate_keeping(&[issuer.jwk()]);
+    accepted(&verifier, &issuer.token("ada")).await;
+    soon("the withdrawal", withdrawals.changed()).await.unwrap();
+    assert!(!first.trust.holds() && second.trust.holds());
+    assert!(verifier.cached(&token, now_ms()).is_none());
+    invalid(&verifier, &token).await;
+}
+
+#[tokio::test]
+async fn the_first_token_of_a_new_key_waits_for_that_key() {
+    let issuer = Issuer::start().await;
+    let verifier = start(&config(&[&issuer]));
+    accepted(&verifier, &issuer.token("ada")).await;
+    issuer.rotate();
+    // Without a key id, only the signature shows that the key is new.
+    let token = issuer.sign_with_header(&json!({"alg": "ES256"}), &issuer.claims("ada"));
+    let started = Instant::now();
+    let refusal = refusal(&verifier, &token).await;
+    let has_timed_out = started.elapsed().as_secs() >= 3;
+    assert!(refusal.is_none() || has_timed_out, "{refusal:?}");
+}
+
+#[tokio::test]
+async fn unknown_key_ids_cause_few_downloads_and_do_not_hold_a_new_key_back() {
+    let (issuer, started) = (Issuer::start().await, Instant::now());
+    let verifier = start(&config(&[&issuer]));
+    for round in 0..30 {
+        let tokens = [0, 100, 200].map(|id| of_unknown_key(&issuer, id + round));
+        join_all(tokens.iter().map(|it| invalid(&verifier, it))).await;
+    }
+    assert!(issuer.fetches() as u64 <= 4 + started.elapsed().as_secs() / 5);
+    issuer.rotate();
+    accepted(&verifier, &issuer.token("ada")).await;
+}
+
+#[tokio::test]
+async fn keys_outlast_errors_nonsense_and_oversized_answers() {
+    let faults: [fn(&Issuer); 4] = [
+        |issuer| issuer.set_down(true),
+        |issuer| issuer.publish("<html>".to_owned()),
+        |issuer| issuer.publish("{}".to_owned()),
+        |issuer| issuer.publish(json!({"keys": ["x".repeat(1 << 20)]}).to_string()),
+    ];
+    for fault in faults {
+        let issuer = Issuer::start().await;
+        let verifier = start(&config(&[&issuer]));
+        accepted(&verifier, &issuer.token("ada")).await;
+        fault(&issuer);
+        let unknown = refusal(&verifier, &of_unknown_key(&issuer, 0)).await;
+        assert_eq!(unknown, Some(Refusal::Unavailable));
+        assert_eq!(refusal(&verifier, &issuer.token("bob")).await, None);
+    }
+}
+
+#[tokio::test]
+async fn an_issuer_speaks_only_for_itself_and_a_silent_one_holds_no_other_up() {
+    let (one, other) = (Issuer::start().await, Issuer::start().await);
+    let stranger = Issuer::start().await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent_url = format!("http://{}", silent.local_addr().unwrap());
+    let mut config = config(&[&one, &other]);
+    config.oidc_issuers.push(silent_url.clone());
+    let verifier = start(&config);
+
+    let first = accepted(&verifier, &one.token("ada")).await;
+    let second = accepted(&verifier, &other.token("ada")).await;
+    assert_ne!(first.identity.principal, second.identity.principal);
+    invalid(&verifier, &one.sign(&other.claims("ada"))).await;
+    invalid(&verifier, &stranger.token("ada")).await;
+    assert!(stranger.requests().is_empty());
+    let token = one.sign(&json!({"iss": silent_url}));
+    let refusal = soon("an answer", refusal(&verifier, &token)).await;
+    assert_eq!(refusal, Some(Refusal::Unavailable));
+}
+
+#[tokio::test]
+async fn an_issuer_needs_a_trusted_certificate_and_the_ca_file_is_read_again() {
+    let (issuer, certificate) = secure_issuer().await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut config = config(&[&issuer]);
+    config.oidc_ca_file = Some(file.path().to_owned());
+    let error = Verifier::new(&config).unwrap_err().to_string();
+    assert!(error.contains("holds no certificate"), "{error}");
+
+    fs::write(&file, secure_issuer().await.1).unwrap();
+    let (verifier, token) = (start(&config), issuer.token("ada"));
+    assert_eq!(refusal(&verifier, &token).await, Some(Refusal::Unavailable));
+    let from_windows = format!("\u{feff}{}", certificate.replace('\n', "\r\n"));
+    fs::write(&file, from_windows).unwrap();
+    accepted(&verifier, &token).await;
+}
+
+#[tokio::test]
+async fn the_token_of_the_pod_names_the_issuer_and_goes_to_the_api_server_alone() {
+    let (api, certificate) = secure_issuer().await;
+    let (named, oidc) = (Issuer::start().await, Issuer::start().await);
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = config(&[&oidc]);
+    config.kubernetes = Some(Kubernetes {
+        audience: AUDIENCE.to_owned(),
+        account_dir: dir.path().to_owned(),
+        api_server: api.url(),
+    });
+    let error = Verifier::new(&config).unwrap_err().to_string();
+    assert!(error.contains("automountServiceAccountToken"), "{error}");
+    fs::write(dir.path().join("ca.crt"), certificate).unwrap();
+    fs::write(dir.path().join("token"), named.token("first")).unwrap();
+    let verifier = start(&config);
+    let claims = named.claims("system:serviceaccount:shop:cart");
+    let caller = accepted(&verifier, &api.sign(&claims)).await;
+    assert_eq!(caller.identity.principal.to_string(), "k8s:shop/cart");
+
+    let renewed = named.token("renewed");
+    fs::write(dir.path().join("token"), format!("{renewed}\n")).unwrap();
+    let look = || async {
+        invalid(&verifier, &named.sign(&claims)).await;
+        api.requests().concat().find(&format!("Bearer {renewed}"))
+    };
+    eventually("the renewed token is sent", look).await;
+    accepted(&verifier, &oidc.token("ada")).await;
+    assert!(named.requests().is_empty());
+    assert!(!oidc.requests().concat().contains("Bearer"));
+
+    config.oidc_issuers.push(named.url());
+    assert!(Verifier::new(&config).is_err());
+}
