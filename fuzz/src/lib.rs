@@ -4,11 +4,13 @@
 //! ones.
 
 mod batch;
+mod credentials;
 mod entry;
 mod machines;
 mod requests;
 
 pub use batch::record_batch;
+pub use credentials::credentials;
 pub use entry::stored_entry;
 pub use machines::{catalog_machine, group_machine, partition_machine};
 pub use requests::requests;

@@ -156,6 +156,15 @@ proptest! {
     }
 
     #[test]
+    fn any_edit_of_credentials_is_read_or_refused(
+        choice in any::<[u8; 3]>(),
+        removed in prop_oneof![4 => 0..3_u8, 1 => any::<u8>()],
+        inserted in prop_oneof![vec(32..127_u8, 0..3), vec(any::<u8>(), 0..20)],
+    ) {
+        checks::credentials(&[&choice[..], &[removed], &inserted].concat());
+    }
+
+    #[test]
     fn any_record_batch_is_read_or_refused(input in prop_oneof![chosen(), records()]) {
         checks::record_batch(&input);
     }

@@ -1,0 +1,161 @@
+//! Credentials, and the files and documents that they are checked against.
+//!
+//! Random bytes never make a certificate or a signed token, so the input is an edit of a valid sample.
+
+#[path = "../../server/src/middleware/auth/parse.rs"]
+mod parse;
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use kelda_jwt::{KeySet, Rules, Subjects, Verified};
+use kelda_proto::v1;
+use kelda_tls::{CertificateInfo, peer::Key, pem};
+use kelda_types::access::{Grant, Principal};
+use ring::signature::{Ed25519KeyPair, KeyPair as _};
+use serde_json::{Value, json};
+
+const ISSUER: &str = "https://id";
+const HEADER: &str = r#"{"alg":"EdDSA","kid":"a"}"#;
+const CLAIMS: &str = r#"{"iss":"https://id","aud":"k","sub":"a","nbf":1,"exp":9,"g":{"h":["b"]}}"#;
+const NOW_MS: i64 = 5_000;
+const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----
+MIIBYTCCAROgAwIBAgIUBd/isY6DGxtSXzhqbbXKNLlGEIIwBQYDK2VwMBwxDDAK
+BgNVBAoMA29wczEMMAoGA1UEAwwDYXBwMB4XDTI2MTIyNzIxNDgyOFoXDTM2MTIy
+NDIxNDgyOFowHDEMMAoGA1UECgwDb3BzMQwwCgYDVQQDDANhcHAwKjAFBgMrZXAD
+IQCQaWCs5TnHx73aw8Bm2LQhx55I74t31dwAOZ+IZJdgj6NnMGUwHQYDVR0OBBYE
+FKFRXRYvzp1AeIxpbEQGRaBLePa9MB8GA1UdIwQYMBaAFKFRXRYvzp1AeIxpbEQG
+RaBLePa9MA8GA1UdEwEB/wQFMAMBAf8wEgYDVR0RBAswCYIBYYcEfwAAATAFBgMr
+ZXADQQCaQBmcH9JRW5L5sckFBIo0kjn9XOdUT2x+8yO0/Q+h6qV0Qq+ynLO/7onA
+BeiT2RC0HbCa5Ga6NZagkJN2L2wL
+-----END CERTIFICATE-----
+";
+
+/// Replaces `removed` bytes of a sample.
+struct Edit<'a> {
+    at: usize,
+    removed: usize,
+    inserted: &'a [u8],
+}
+
+/// A byte that chooses the parser, two for the position of the edit, one for the length that it removes, and the new bytes.
+pub fn credentials(input: &[u8]) {
+    let Some(([kind, high, low, removed], inserted)) = input.split_first_chunk() else {
+        return;
+    };
+    let edit = Edit {
+        at: u16::from_be_bytes([*high, *low]).into(),
+        removed: usize::from(*removed),
+        inserted,
+    };
+    let checks: [fn(&Edit<'_>); 6] = [token, claims, key_set, secrets, grants, certificate];
+    checks[usize::from(*kind) % checks.len()](&edit);
+}
+
+impl Edit<'_> {
+    fn bytes(&self, sample: &[u8]) -> Vec<u8> {
+        let (before, rest) = sample.split_at(self.at % (sample.len() + 1));
+        let after = rest.get(self.removed..).unwrap_or_default();
+        [before, self.inserted, after].concat()
+    }
+
+    fn text(&self, sample: &str) -> String {
+        String::from_utf8_lossy(&self.bytes(sample.as_bytes())).into_owned()
+    }
+}
+
+fn token(edit: &Edit<'_>) {
+    let valid = sign(HEADER, CLAIMS);
+    let edited = edit.text(&valid);
+    assert_eq!(verify(&edited, &keys()).is_some(), edited == valid);
+    verify(&sign(&edit.text(HEADER), CLAIMS), &keys());
+}
+
+fn claims(edit: &Edit<'_>) {
+    let claims = edit.text(CLAIMS);
+    let Some(verified) = verify(&sign(HEADER, &claims), &keys()) else {
+        return assert_ne!(claims, CLAIMS);
+    };
+    let claims: Value = serde_json::from_str(&claims).expect("valid claims are JSON");
+    let audiences = claims["aud"].as_array();
+    assert!(claims["aud"] == "k" || audiences.is_some_and(|it| it.contains(&json!("k"))));
+    assert!(claims["iss"] == ISSUER && verified.expire_time_ms > NOW_MS);
+    let principal = &verified.identity.principal;
+    assert_eq!(Principal::parse(principal.as_str()).as_ref(), Ok(principal));
+}
+
+fn key_set(edit: &Edit<'_>) {
+    let keys = edit.text(&keys());
+    for algorithm in ["RS256", "ES256", "HS256", "none"] {
+        let header = HEADER.replace("EdDSA", algorithm);
+        assert!(verify(&sign(&header, CLAIMS), &keys).is_none());
+    }
+    verify(&sign(HEADER, CLAIMS), &keys);
+}
+
+fn secrets(edit: &Edit<'_>) {
+    for header in ["Bearer kelda_00", "Basic YTpi"] {
+        let _ = parse::secret(&edit.bytes(header.as_bytes()));
+    }
+    let line = edit.text(&"a1".repeat(32));
+    let _ = parse::hashes(&line);
+    if let Some(key) = Key::parse(&line).filter(|_| line.trim().len() == 64) {
+        let digits = key.0.map(|byte| format!("{byte:02x}")).concat();
+        assert!(digits.eq_ignore_ascii_case(line.trim()));
+    }
+}
+
+/// Names are stored as text, so each must be read back as itself.
+fn grants(edit: &Edit<'_>) {
+    for sample in ["app", "cert-group:a", "oidc:https://id#a", "k8s:a/b"] {
+        let parsed = Principal::parse_with_issuers(&edit.text(sample), &[ISSUER.to_owned()]);
+        if let Ok(principal) = parsed {
+            assert_eq!(Principal::parse(principal.as_str()), Ok(principal));
+        }
+    }
+    let encoded = edit.bytes(b"\x0a\x03app\x12\x09\x08\x02\x10\x01\x1a\x01t\x20\x01");
+    if let Some(Ok(grant)) = super::decode::<v1::Grant>(&encoded).map(|it| Grant::try_from(&it)) {
+        assert_eq!(Grant::try_from(&v1::Grant::from(&grant)), Ok(grant));
+    }
+}
+
+fn certificate(edit: &Edit<'_>) {
+    let text = edit.text(CERTIFICATE);
+    let _ = CertificateInfo::of_pem(&text);
+    let _ = pem::private_key(&text.replace("CERTIFICATE", "PRIVATE KEY"));
+    let valid = pem::certificates(CERTIFICATE).expect("the sample is valid");
+    if let Ok(certificate) = CertificateInfo::of_der(&edit.bytes(&valid[0])) {
+        let _ = certificate.expires_soon(NOW_MS);
+    }
+}
+
+fn signer() -> Ed25519KeyPair {
+    Ed25519KeyPair::from_seed_unchecked(&[7; 32]).expect("any seed is valid")
+}
+
+fn keys() -> String {
+    let x = URL_SAFE_NO_PAD.encode(signer().public_key());
+    let keys = json!({"keys": [
+        {"kty": "OKP", "crv": "Ed25519", "kid": "a", "use": "sig", "x": x},
+        {"kty": "EC", "crv": "P-256", "x": x, "y": "AQ"},
+        {"kty": "RSA", "key_ops": ["verify"], "n": x, "e": "AQAB"},
+    ]});
+    keys.to_string()
+}
+
+fn sign(header: &str, claims: &str) -> String {
+    let parts = [header, claims].map(|it| URL_SAFE_NO_PAD.encode(it));
+    let message = parts.join(".");
+    let signature = URL_SAFE_NO_PAD.encode(signer().sign(message.as_bytes()));
+    format!("{message}.{signature}")
+}
+
+fn verify(token: &str, keys: &str) -> Option<Verified> {
+    let groups_claim = "g.h".to_owned();
+    let rules = Rules {
+        issuer: ISSUER.to_owned(),
+        audience: "k".to_owned(),
+        subjects: Subjects::Oidc { groups_claim },
+    };
+    kelda_jwt::claimed_issuer(token).ok()?;
+    let keys = KeySet::parse(keys.as_bytes())?;
+    rules.check(token, &keys, NOW_MS).ok()
+}
