@@ -18,6 +18,7 @@ pub(super) struct Model {
 /// Every append of a session in its present epoch; the position is the sequence.
 #[derive(Debug)]
 struct Session {
+    owners: Vec<u64>,
     epoch: i32,
     appends: Vec<OffsetRow>,
     active_ms: i64,
@@ -67,6 +68,10 @@ impl Model {
                 return rejected(Rejection::Malformed);
             }
             let session = self.sessions.get(&stamp.id);
+            let owner = session.and_then(|it| it.owners.iter().find(|it| **it != 0));
+            if owner.is_some_and(|it| ![0, *it].contains(&stamp.owner)) {
+                return rejected(Rejection::NotOwned);
+            }
             if let Some(session) = session
                 && session.epoch > stamp.epoch
             {
@@ -115,11 +120,13 @@ impl Model {
         self.rows.push(row);
         if let Some(stamp) = &batch.session {
             let session = self.sessions.entry(stamp.id.clone()).or_insert(Session {
+                owners: Vec::new(),
                 epoch: stamp.epoch,
                 appends: Vec::new(),
                 active_ms: 0,
             });
             session.active_ms = self.active_ms;
+            session.owners.push(stamp.owner);
             if session.epoch != stamp.epoch {
                 session.epoch = stamp.epoch;
                 session.appends.clear();

@@ -16,7 +16,7 @@ struct Plan {
     record_count: u32,
     bytes: u64,
     max_timestamp_ms: i64,
-    session: Option<(&'static str, i32, i64)>,
+    session: Option<(&'static str, i32, i64, u64)>,
     expected: Option<i64>,
 }
 
@@ -32,6 +32,7 @@ fn plan() -> impl Strategy<Value = Plan> {
         prop_oneof![9 => Just("a"), 4 => Just("b"), 2 => Just("c"), 1 => Just("")],
         prop_oneof![30 => Just(0), 1 => -1..3],
         prop_oneof![20 => Just(0), 3 => -5..3_i64, 1 => -40..0_i64],
+        prop_oneof![10 => Just(0), 10 => Just(1), 1 => Just(2)],
     );
     (
         prop_oneof![1 => Just(0_u32), 20 => 1..5_u32],
@@ -104,8 +105,8 @@ impl Run {
         let mut batches = Vec::new();
         for (part, plan) in (0..).zip(plans) {
             let next_offset = self.model.next_offset() as i64;
-            let stamp = plan.session.map(|(id, epoch, delta)| SessionStamp {
-                owner: 0,
+            let stamp = plan.session.map(|(id, epoch, delta, owner)| SessionStamp {
+                owner,
                 id: id.to_owned(),
                 epoch,
                 sequence: self.model.next_sequence(id, epoch) + delta,
