@@ -63,7 +63,7 @@ impl Export {
                     }
                     export.partitions.insert(
                         PartitionId::new(it.topic_id, it.partition),
-                        partition(topic, it),
+                        partition(topic, it, catalog),
                     );
                 }
                 Row::Redriven(it) => {
@@ -159,7 +159,8 @@ fn header(name: &str, settings: &GroupSettings) -> GroupExport {
     }
 }
 
-fn partition(topic: &str, stored: StoredPosition) -> ExportedPartition {
+fn partition(topic: &str, stored: StoredPosition, catalog: &Catalog) -> ExportedPartition {
+    let restore = catalog.topic(topic).and_then(|it| it.restore);
     ExportedPartition {
         topic: topic.to_owned(),
         topic_id: stored.topic_id,
@@ -170,6 +171,7 @@ fn partition(topic: &str, stored: StoredPosition) -> ExportedPartition {
         lost_end_offset: stored.lost_end_offset,
         damaged_end_offset: stored.damaged_end_offset,
         history_offset: stored.history_offset,
+        restored_end_offset: restore.map(|_| stored.restored_end_offset),
         endings: Vec::new(),
         records: Vec::new(),
     }

@@ -254,7 +254,7 @@ impl ConsumerGroup {
                 .map(cut),
             damaged_end_offset: cut(partition.damaged_end_offset),
             history_offset: cut(partition.history_offset),
-            restored_end_offset: end,
+            restored_end_offset: partition.restored_end_offset.map_or(end, cut),
             ..StoredPosition::default()
         };
         // It describes the offset that was committed with it.

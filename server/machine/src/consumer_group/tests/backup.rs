@@ -46,6 +46,10 @@ impl Rig {
 
     /// Another cluster that has imported each page twice, into logs that end at `end`.
     fn staged_copy(&self, end: i64) -> Self {
+        self.staged_import(&self.export(), end)
+    }
+
+    fn staged_import(&self, pages: &[GroupExport], end: i64) -> Self {
         let mut copy = Self::empty(1);
         copy.now = self.now;
         copy.pass(0);
@@ -57,7 +61,7 @@ impl Rig {
             start_offset: 0,
             end_offset,
         });
-        for page in [self.export(), self.export()].concat() {
+        for page in [pages, pages].concat() {
             let request = ImportGroupRequest {
                 page: Some(page),
                 restore_id: 7,
@@ -170,4 +174,25 @@ fn a_record_expires_only_once_its_topic_is_released() {
     copy.set_restore(RestoreState::Released);
     let taken = copy.group.take(None, &asking(1, i64::MAX), 1).unwrap();
     assert_eq!((taken.leases.len(), copy.group.counts().expired), (0, 1));
+}
+
+#[test]
+fn a_second_restore_remembers_where_the_first_one_cut_the_log() {
+    let mut rig = Rig::new(GroupMode::Queue, 2);
+    rig.feed(rig.scheduled(HOUR_MS), 40);
+    rig.commit();
+    let mut pages = rig.staged_copy(10).export();
+    // Every copy of the rig names the same source.
+    pages[0]
+        .partitions
+        .iter_mut()
+        .for_each(|it| it.topic_id -= SHIFT);
+    let mut second = rig.staged_import(&pages, 30);
+    second.set_restore(RestoreState::Held);
+    assert_eq!(
+        second.group.partitions[&restored(0)]
+            .stored
+            .restored_end_offset,
+        10
+    );
 }
