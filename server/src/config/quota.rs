@@ -17,7 +17,8 @@ pub(super) fn quota(text: &str) -> Result<Quota, String> {
         let cause = "a comma separates quotas, so a rate cannot have one";
         return Err(format!("{example}: {cause}"));
     }
-    let (key, rate) = text.split_once('=').ok_or(example)?;
+    // A principal may have an equals sign.
+    let (key, rate) = text.rsplit_once('=').ok_or(example)?;
     // An IPv6 address has colons too.
     let (whose, counted) = key.rsplit_once(':').ok_or(example)?;
     let (subject, kind) = (subject(whose)?, kind(counted)?);

@@ -8,8 +8,10 @@ use std::{
 
 use kelda_proto::v1::{self, QuotaScope};
 
+use crate::access::Principal;
+
 /// Names of the scopes.
-pub const SCOPES: [&str; 3] = ["node", "address", "topic"];
+pub const SCOPES: [&str; 4] = ["node", "address", "topic", "principal"];
 /// The kinds with their names, in the order of [`Kind`].
 pub const KINDS: [(Kind, &str); 5] = [
     (Kind::Requests, "requests"),
@@ -39,7 +41,7 @@ pub struct Key {
     pub kind: Kind,
 }
 
-/// Whose use a quota counts. Without a name, each address or topic that has no such quota of its own.
+/// Whose use a quota counts. Without a name, each address, topic or principal that has no such quota of its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// All clients of a node.
@@ -48,6 +50,8 @@ pub enum Subject {
     Address(Option<IpAddr>),
     /// The clients of a topic.
     Topic(Option<String>),
+    /// The callers with a principal.
+    Principal(Option<Principal>),
 }
 
 /// What a quota counts, in the order of the contract's `QuotaKind`.
@@ -116,19 +120,21 @@ impl Kind {
 impl Subject {
     /// Name of its scope.
     pub fn scope(&self) -> &'static str {
-        let [node, address, topic] = SCOPES;
+        let [node, address, topic, principal] = SCOPES;
         match self {
             Self::Node => node,
             Self::Address(_) => address,
             Self::Topic(_) => topic,
+            Self::Principal(_) => principal,
         }
     }
 
     fn new(scope: QuotaScope, name: Option<&str>) -> Result<Self, Invalid> {
         match (scope, name) {
-            (QuotaScope::Unspecified, _) => {
-                Err(invalid("key.scope", "must be node, address or topic"))
-            }
+            (QuotaScope::Unspecified, _) => Err(invalid(
+                "key.scope",
+                "must be node, address, topic or principal",
+            )),
             (QuotaScope::Node, None) => Ok(Self::Node),
             (QuotaScope::Node, Some(_)) => Err(invalid(
                 "key.name",
@@ -139,6 +145,19 @@ impl Subject {
                 Err(_) => Err(invalid("key.name", "must be an IP address without a port")),
             },
             (QuotaScope::Topic, name) => Ok(Self::Topic(name.map(str::to_owned))),
+            (QuotaScope::Principal, name) => match name.map(Principal::parse).transpose() {
+                Ok(name)
+                    if !name
+                        .as_ref()
+                        .is_some_and(|it| it.is_group() || it.is_anonymous()) =>
+                {
+                    Ok(Self::Principal(name))
+                }
+                _ => Err(invalid(
+                    "key.name",
+                    "must be one principal, as kelda auth whoami shows it",
+                )),
+            },
         }
     }
 
@@ -147,6 +166,10 @@ impl Subject {
             Self::Node => (QuotaScope::Node, None),
             Self::Address(address) => (QuotaScope::Address, address.map(|it| it.to_string())),
             Self::Topic(topic) => (QuotaScope::Topic, topic.clone()),
+            Self::Principal(name) => (
+                QuotaScope::Principal,
+                name.as_ref().map(Principal::to_string),
+            ),
         }
     }
 }
@@ -160,10 +183,13 @@ impl FromStr for Subject {
             Some("node") => QuotaScope::Node,
             Some("address") => QuotaScope::Address,
             Some("topic") => QuotaScope::Topic,
+            Some("principal") => QuotaScope::Principal,
             _ => QuotaScope::Unspecified,
         };
-        Self::new(scope, parts.next())
-            .map_err(|_| "expected node, address, address/IP, topic or topic/NAME")
+        Self::new(scope, parts.next()).map_err(|_| match scope {
+            QuotaScope::Principal => "expected one principal, as kelda auth whoami shows it",
+            _ => "expected node, address[/IP], topic[/NAME] or principal[/NAME]",
+        })
     }
 }
 

@@ -24,9 +24,9 @@ pub(crate) enum Quotas {
 /// Names a quota.
 #[derive(Debug, Args)]
 struct KeyArguments {
-    /// The clients that share the quota: node, address, address/IP, topic or topic/NAME
+    /// The clients that share the quota: node, address, address/IP, topic, topic/NAME, principal or principal/NAME
     ///
-    /// node: all clients of each node. address or topic without a name: each one separately, unless it has its own quota of this kind.
+    /// node: all clients of each node. The others without a name: each one separately, unless it has its own quota of this kind.
     #[arg(value_parser = quota::subject)]
     subject: Subject,
     /// The unit to count: requests, records-in, bytes-in, records-out or bytes-out

@@ -18,7 +18,7 @@ use crate::{
     broker::{Content, Error},
     middleware::{Client, Exceeded, Usage},
     telemetry::Direction,
-    types::{Amount, quota::Kind},
+    types::{Amount, access::Principal, quota::Kind},
 };
 
 /// Longest pause of a stream, after which it notices a quota that was raised.
@@ -29,6 +29,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 pub struct Throttle {
     pub(super) quotas: Arc<Quotas>,
     site: Option<IpAddr>,
+    principal: Option<Principal>,
 }
 
 /// The work that a client is about to cause.
@@ -93,10 +94,11 @@ impl Cost<'_> {
 
 impl Throttle {
     /// The throttle of `client`.
-    pub fn new(quotas: &Arc<Quotas>, client: &Client) -> Self {
+    pub fn new(quotas: &Arc<Quotas>, client: &Client, principal: Option<&Principal>) -> Self {
         Self {
             quotas: Arc::clone(quotas),
             site: client.site(),
+            principal: principal.cloned(),
         }
     }
 
@@ -185,7 +187,7 @@ impl Throttle {
         Ok(())
     }
 
-    pub(super) fn usage<'a>(&self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
+    pub(super) fn usage<'a>(&'a self, topic: &'a str, amounts: &'a [(Kind, u64)]) -> Usage<'a> {
         // Names that clients make up take no account of a topic, and count only as requests.
         let topic = self.quotas.catalog.has_topic(topic).then_some(topic);
         let amounts = match (topic, amounts) {
@@ -194,6 +196,7 @@ impl Throttle {
         };
         Usage {
             site: self.site,
+            principal: self.principal.as_ref(),
             topic,
             amounts,
             has_passed_layer: false,

@@ -18,6 +18,7 @@ use crate::{
     middleware::{bucket::Bucket, reply::Reply},
     telemetry::Metrics,
     types::{
+        access::Principal,
         lock::Locked as _,
         quota::{Key, Kind, Subject},
     },
@@ -44,6 +45,7 @@ struct Scopes {
     node: Accounts<()>,
     addresses: Accounts<IpAddr>,
     topics: Accounts<String>,
+    principals: Accounts<Principal>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +53,7 @@ enum Scope {
     Node,
     Address,
     Topic,
+    Principal,
 }
 
 /// What a client uses.
@@ -58,11 +61,13 @@ enum Scope {
 pub struct Usage<'a> {
     /// Where the client is; `None` for a call that came by no connection.
     pub site: Option<IpAddr>,
+    /// The caller, if it has credentials.
+    pub principal: Option<&'a Principal>,
     /// A topic that exists.
     pub topic: Option<&'a str>,
     /// How much of each kind; 0 asks only whether there is any left.
     pub amounts: &'a [(Kind, u64)],
-    /// Whether the layer has counted the request for the address and the node.
+    /// Whether the layer has counted the request for all but its topic.
     pub has_passed_layer: bool,
 }
 
@@ -82,7 +87,7 @@ impl Limiter {
         self.is_active.load(Relaxed)
     }
 
-    /// Whether the node or an address has a quota of requests.
+    /// Whether the node, an address or a principal has a quota of requests.
     pub(super) fn limits_calls(&self) -> bool {
         self.limits_calls.load(Relaxed)
     }
@@ -94,17 +99,20 @@ impl Limiter {
             key.kind == Kind::Requests && !matches!(key.subject, Subject::Topic(_))
         });
         let (mut node, mut addresses, mut topics) = (Vec::new(), Vec::new(), Vec::new());
+        let mut principals = Vec::new();
         for (Key { subject, kind }, rate) in rates {
             match subject {
                 Subject::Node => node.push((None, kind, rate)),
                 Subject::Address(site) => addresses.push((site, kind, rate)),
                 Subject::Topic(topic) => topics.push((topic, kind, rate)),
+                Subject::Principal(name) => principals.push((name, kind, rate)),
             }
         }
         let (mut scopes, now) = (self.scopes.locked(), Instant::now());
         scopes.node.set_rates(node, now);
         scopes.addresses.set_rates(addresses, now);
         scopes.topics.set_rates(topics, now);
+        scopes.principals.set_rates(principals, now);
         self.is_active.store(is_active, Relaxed);
         self.limits_calls.store(limits_calls, Relaxed);
     }
@@ -131,6 +139,7 @@ impl Limiter {
             Scope::Node => Subject::Node,
             Scope::Address => Subject::Address(usage.site),
             Scope::Topic => Subject::Topic(usage.topic.map(str::to_owned)),
+            Scope::Principal => Subject::Principal(usage.principal.cloned()),
         };
         Err(Exceeded {
             key: Key { subject, kind },
@@ -158,16 +167,18 @@ impl Limiter {
     }
 }
 
-type Concerned<'a> = [(Scope, Option<&'a mut Account>); 3];
+type Concerned<'a> = [(Scope, Option<&'a mut Account>); 4];
 
 impl Scopes {
     fn accounts(&mut self, usage: &Usage<'_>, now: Instant) -> Concerned<'_> {
         let address = usage.site.and_then(|site| self.addresses.of(&site, now));
         let topic = usage.topic.and_then(|topic| self.topics.of(topic, now));
+        let principal = usage.principal.and_then(|it| self.principals.of(it, now));
         [
             (Scope::Node, self.node.of(&(), now)),
             (Scope::Address, address),
             (Scope::Topic, topic),
+            (Scope::Principal, principal),
         ]
     }
 }
@@ -226,6 +237,7 @@ mod tests {
     fn request(topic: &str) -> Usage<'_> {
         Usage {
             site: Some([10, 0, 0, 1].into()),
+            principal: None,
             topic: Some(topic),
             amounts: &[(Kind::Requests, 1)],
             has_passed_layer: false,
@@ -247,6 +259,26 @@ mod tests {
         let counts = ["a", "b", "c", "d"].map(|topic| admitted(&limiter, request(topic)));
         assert_eq!(counts, [2, 5, 2, 1]);
         assert_eq!(limiter.lowest_rate(&request("b")), Some(5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_principal_over_its_quota_takes_nothing_from_the_others() {
+        let limiter = Limiter::default();
+        set(
+            &limiter,
+            &[("principal", 2.0), ("principal/b", 5.0), ("node", 20.0)],
+        );
+        let counts = [Some("a"), Some("token:b"), Some("cert:b"), None].map(|name| {
+            let principal = name.map(|it| Principal::parse(it).unwrap());
+            admitted(
+                &limiter,
+                Usage {
+                    principal: principal.as_ref(),
+                    ..request("t")
+                },
+            )
+        });
+        assert_eq!(counts, [2, 5, 2, 11]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,6 +1,6 @@
-//! Quotas: rate limits by client address, by topic, and for the node as a whole.
+//! Quotas: rate limits by client address, by principal, by topic, and for the node as a whole.
 //!
-//! The layer refuses a unary call whose address or node makes too many, before its request is read. A layer sees no
+//! The layer refuses a unary call whose address, principal or node makes too many, before its request is read. A layer sees no
 //! message, so the broker asks the same [`Limiter`] about topics, records and bytes, and for streams.
 
 mod accounts;
@@ -18,11 +18,11 @@ pub use limiter::{Exceeded, Limiter, Usage};
 use tower::Service;
 use tower_layer::Layer;
 
-use super::{Client, Methods};
+use super::{Client, Methods, auth::Authorizer};
 use crate::{telemetry::Metrics, types::quota::Kind};
 
-/// Exempt, beside health and reflection: an operator must be able to look at the cluster, and to lift a quota.
-const EXEMPT: &str = "/kelda.v1.ClusterService/";
+/// Exempt, beside health and reflection: an operator must be able to look at the cluster, lift a quota and revoke a token.
+const EXEMPT: [&str; 2] = ["/kelda.v1.ClusterService/", "/kelda.v1.AuthService/"];
 
 /// Makes [`LimitRate`].
 #[derive(Clone, Debug)]
@@ -59,12 +59,14 @@ impl Shared {
         }
         let path = request.uri().path();
         let method = self.methods.get(path);
-        if method.probe || method.streaming || path.starts_with(EXEMPT) {
+        if method.probe || method.streaming || EXEMPT.iter().any(|it| path.starts_with(it)) {
             return Ok(());
         }
         let client = request.extensions().get::<Arc<Client>>();
+        let authorizer = Authorizer::of(request.extensions());
         let admitted = self.limiter.admit(&Usage {
             site: client.and_then(|it| it.site()),
+            principal: authorizer.principal(),
             topic: None,
             amounts: &[(Kind::Requests, 1)],
             has_passed_layer: false,
