@@ -15,9 +15,9 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
+use kelda_tls::ServerVerifier;
 use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject as _},
+    ClientConfig, RootCertStore, client::WebPkiServerVerifier, pki_types::CertificateDer,
 };
 use serde::Deserialize;
 
@@ -104,36 +104,48 @@ impl Source {
                 ca_file,
                 ..
             } => {
-                let mut roots = system_roots.clone();
-                if let Some(path) = ca_file {
-                    roots.extend(read_roots(path)?.roots);
-                }
-                Ok(Session::new(roots, None))
+                let trusted = ca_file.as_deref().map(read_certificates).transpose()?;
+                Ok(Session::new(
+                    system_roots.clone(),
+                    trusted.unwrap_or_default(),
+                    None,
+                ))
             }
             Self::ApiServer { account_dir, .. } => {
                 let bearer = |token: &str| HeaderValue::try_from(format!("Bearer {token}")).ok();
                 let mut authorization = read_pod_token(account_dir, bearer)?;
                 authorization.set_sensitive(true);
-                let roots = read_roots(&account_dir.join("ca.crt"))?;
-                Ok(Session::new(roots, Some(authorization)))
+                let trusted = read_certificates(&account_dir.join("ca.crt"))?;
+                Ok(Session::new(
+                    RootCertStore::empty(),
+                    trusted,
+                    Some(authorization),
+                ))
             }
         }
     }
 }
 
 impl Session {
-    fn new(roots: RootCertStore, authorization: Option<HeaderValue>) -> Self {
-        #[expect(
-            deprecated,
-            reason = "ring lacks post-quantum algorithms, but is a much smaller build than aws-lc"
-        )]
-        let provider = rustls::crypto::ring::default_provider();
-        let tls = ClientConfig::builder_with_provider(provider.into())
+    fn new(
+        mut roots: RootCertStore,
+        trusted: Vec<CertificateDer<'static>>,
+        authorization: Option<HeaderValue>,
+    ) -> Self {
+        roots.add_parsable_certificates(trusted.iter().cloned());
+        let provider = kelda_tls::provider();
+        let tls = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
+            .expect("ring supports the default versions");
+        let tls = match WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build()
+        {
+            Ok(inner) => tls
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(ServerVerifier { trusted, inner })),
+            // Without any CA, only an issuer on loopback works.
+            Err(_) => tls.with_root_certificates(RootCertStore::empty()),
+        };
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls.with_no_client_auth());
         let connector = connector.https_or_http().enable_http1().build();
         Self {
             client: Client::builder(TokioExecutor::new()).build(connector),
@@ -193,15 +205,9 @@ pub(crate) fn read_pod_token<T>(
     read(&account_dir.join("token"), "JWT", parse)
 }
 
-fn read_roots(path: &Path) -> Result<RootCertStore, Error> {
-    read(path, "certificate in PEM format", |text| {
-        let mut roots = RootCertStore::empty();
-        let lines: Vec<&str> = text.lines().map(str::trim).collect();
-        for certificate in CertificateDer::pem_slice_iter(lines.join("\n").as_bytes()) {
-            roots.add_parsable_certificates([certificate.ok()?]);
-        }
-        (!roots.is_empty()).then_some(roots)
-    })
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let parse = |text: &str| kelda_tls::pem::certificates(text).ok();
+    read(path, "certificate in PEM format", parse)
 }
 
 fn read<T>(

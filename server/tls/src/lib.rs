@@ -10,6 +10,7 @@ mod invalid;
 pub mod pem;
 mod read_ahead;
 mod server_certificate;
+mod server_verifier;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ pub use self::{
     invalid::Invalid,
     read_ahead::ReadAhead,
     server_certificate::ServerCertificate,
+    server_verifier::ServerVerifier,
 };
 
 /// Whether a port speaks TLS.

@@ -7,7 +7,8 @@ use super::tokens::Token;
 const SHIPPED: [&str; 5] = ["server/", "backup/", "cli/", "clients/", "proto/"];
 
 /// The sources of the server's crates.
-const SERVER: [&str; 5] = [
+const SERVER: [&str; 6] = [
+    "server/jwt",
     "server/src",
     "server/machine",
     "server/salvage",
@@ -19,7 +20,8 @@ const SERVER: [&str; 5] = [
 const LINES_MAX: usize = 500;
 
 /// Names of libraries, as their paths start, and where they may be used. A name stands for all that start with it.
-const HOMES: [(&str, &[&str]); 11] = [
+const HOMES: [(&str, &[&str]); 12] = [
+    ("jsonwebtoken", &["server/jwt"]),
     ("openraft", &["server/src/consensus"]),
     ("redb", &["server/storage"]),
     ("object_store", &["backup/src/store"]),

@@ -51,18 +51,21 @@ fn of_unknown_key(issuer: &Issuer, id: usize) -> String {
     issuer.sign_with_header(&header, &issuer.claims("eve"))
 }
 
-/// An issuer with HTTPS, and its certificate.
+/// An issuer with HTTPS, and its certificate, which calls itself a CA like those of `openssl req -x509`.
 async fn secure_issuer() -> (Issuer, String) {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("made");
-    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let mut fields = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
+    fields.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let certificate = fields.self_signed(&key).expect("it is signed");
+    let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
     let tls = rustls::ServerConfig::builder_with_provider(kelda_tls::provider())
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key)
+        .with_single_cert(vec![certificate.der().clone()], key)
         .expect("a pair");
     let issuer = Issuer::start_with(Some(Arc::new(tls).into())).await;
-    (issuer, made.cert.pem())
+    (issuer, certificate.pem())
 }
 
 #[tokio::test]

@@ -8,7 +8,6 @@ mod exporter;
 mod metrics;
 mod response;
 mod tls;
-mod verifier;
 
 use std::sync::Arc;
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hyper_rustls::ConfigBuilderExt as _;
+use kelda_tls::ServerVerifier;
 use rustls::{
     ClientConfig, RootCertStore,
     client::WebPkiServerVerifier,
@@ -13,7 +14,6 @@ use rustls::{
     },
 };
 
-use super::verifier::Verifier;
 use crate::telemetry::otlp::collector::{Collector, PemFile, Protocol};
 
 /// None of them repeats a value or the content of a file, since either may be a key.
@@ -59,7 +59,7 @@ pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
                 .map_err(|_| Error::Malformed(file.variable.clone()))?;
             builder
                 .dangerous()
-                .with_custom_certificate_verifier(Arc::new(Verifier { trusted, inner }))
+                .with_custom_certificate_verifier(Arc::new(ServerVerifier { trusted, inner }))
         }
         None => builder.with_native_roots().map_err(|_| Error::NoRoots)?,
     };

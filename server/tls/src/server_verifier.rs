@@ -1,6 +1,6 @@
-//! Verifies a collector by the certificates in `OTEL_EXPORTER_OTLP_CERTIFICATE`.
+//! Verifies a server that the node calls, such as a collector or an issuer, by the certificates in a file.
 //!
-//! `openssl req -x509` marks a self-signed certificate as a CA. Other SDKs accept a server with it if it is trusted, while
+//! `openssl req -x509` marks a self-signed certificate as a CA. Other clients accept a server with it if it is trusted, while
 //! rustls never lets a CA serve.
 
 use std::sync::Arc;
@@ -18,12 +18,14 @@ use rustls::{
 
 /// The verifier of rustls, but a server may also show one of the trusted certificates itself.
 #[derive(Debug)]
-pub(super) struct Verifier {
-    pub(super) trusted: Vec<CertificateDer<'static>>,
-    pub(super) inner: Arc<WebPkiServerVerifier>,
+pub struct ServerVerifier {
+    /// The certificates in the file.
+    pub trusted: Vec<CertificateDer<'static>>,
+    /// Has them among its roots.
+    pub inner: Arc<WebPkiServerVerifier>,
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
