@@ -50,12 +50,27 @@ pub(crate) fn in_headers(call: &Call, headers: &mut HeaderMap) {
         return;
     }
     let mut details = status.get_error_details();
+    if is_about_access(&details) {
+        return;
+    }
     let error = translate(call, status.code(), status.message(), &mut details);
     let reason = error.reason().as_str_name().trim_start_matches(PREFIX);
     details.set_error_info(reason, ERROR_DOMAIN, error.metadata);
     let status = Status::with_error_details(error.code.into(), error.message, details);
     // It cannot fail: message and details are encoded.
     let _ = status.add_header(headers);
+}
+
+/// The old contract has no reason for these errors, so they keep today's. Old clients still understand their codes.
+fn is_about_access(details: &ErrorDetails) -> bool {
+    let reason = details.error_info().and_then(|it| New::of_name(&it.reason));
+    reason.is_some_and(|it| {
+        it == New::TlsRequired
+            || matches!(
+                it.meaning().code,
+                Code::Unauthenticated | Code::PermissionDenied
+            )
+    })
 }
 
 /// Translates the error of an append.
@@ -159,6 +174,7 @@ fn stand_in(reason: New, code: Code, metadata: &mut Metadata) -> Old {
         }
         (_, Code::ResourceExhausted) => (Old::Overloaded, one("limit", reason.name())),
         (New::TopicRestoring, _) | (_, Code::Unavailable) => (Old::NotReady, Metadata::new()),
+        (_, Code::Unauthenticated | Code::PermissionDenied) => (Old::Unspecified, Metadata::new()),
         // Those of consumer groups, which no old method has.
         _ => (Old::Internal, Metadata::new()),
     };

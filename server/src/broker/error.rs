@@ -9,7 +9,7 @@ use kelda_proto::v1::ErrorReason;
 use crate::{
     consensus::ChangeError,
     machine::consumer_group::Refusal,
-    middleware::Exceeded,
+    middleware::{Exceeded, auth::Denied},
     storage::Damage,
     types::{NamedNode, NodeId, Offset, PartitionNumber, TopicId},
 };
@@ -236,6 +236,11 @@ pub enum Error {
     TooManyQuotas { limit: usize },
     #[error(transparent)]
     QuotaExceeded(Exceeded),
+    #[error(transparent)]
+    Denied(Box<Denied>),
+    /// The call concerns a topic that the caller may not see, so the refusal asks for all topics.
+    #[error(transparent)]
+    HiddenTopic(Box<Denied>),
     #[error(
         "replication factor {replication_factor} needs {replication_factor} nodes, but the cluster has {nodes}: ask for fewer replicas, or add nodes"
     )]
@@ -296,6 +301,12 @@ pub enum Error {
     Remote(Box<rpc::Status>),
     #[error("internal error: {detail}")]
     Internal { detail: String },
+}
+
+impl From<Denied> for Error {
+    fn from(denied: Denied) -> Self {
+        Self::Denied(Box::new(denied))
+    }
 }
 
 impl From<ChangeError> for Error {

@@ -18,6 +18,7 @@ mod maintenance;
 mod partition;
 mod peer;
 mod produce;
+mod proof;
 mod quotas;
 mod read;
 mod readiness;
@@ -59,6 +60,7 @@ pub use consumer_groups::{
 };
 pub use error::{Error, Violation};
 pub use produce::{PendingProduce, Producer, restore::Restorer};
+pub use proof::{Proof, Visibility, may};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
 pub use read::{
     PartitionReader, Reader,

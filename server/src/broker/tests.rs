@@ -22,6 +22,11 @@ use crate::{
 
 pub(crate) const TOPIC: &str = "orders";
 
+/// Any permission on a name.
+pub(crate) fn proof<P: may::OnName>(name: &str) -> Proof<P> {
+    Proof::own(name)
+}
+
 /// Number of reads of a topic's slots since the last call.
 pub(crate) fn slot_reads(broker: &Broker, topic: &str) -> usize {
     let directory = broker.lookup.directory();
@@ -238,16 +243,16 @@ async fn a_third_machine_is_opened_found_described_and_deleted_as_a_log_is() {
 
     let topic = broker
         .topics
-        .get_topic(TOPIC, None)
+        .get_topic(&proof(TOPIC), None)
         .await
         .expect("described");
     assert_eq!(topic.partitions[0].leader_id, Some(1));
     assert_eq!(topic.partitions[0].end_offset, None);
-    let readers = broker.reader.readers(TOPIC, None, &[], true).await;
+    let readers = broker.reader.readers(&proof(TOPIC), None, &[], true).await;
     assert!(matches!(readers, Err(Error::InvalidFields(_))));
     broker
         .topics
-        .delete_topic(TOPIC, None)
+        .delete_topic(&proof(TOPIC), None)
         .await
         .expect("deleted");
 }

@@ -6,8 +6,12 @@ use tonic::transport::Channel;
 
 use super::Node;
 use crate::{
-    broker::{Acks, OpenStream, Start, tests::slot_reads},
+    broker::{
+        Acks, OpenStream, Start, Visibility,
+        tests::{proof, slot_reads},
+    },
     config::Config,
+    middleware::auth::Authorizer,
     types::PartitionNumber,
 };
 
@@ -34,16 +38,22 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
         let each = slot_reads(broker, TOPIC) / PARTITIONS as usize;
         assert!((1..=LOOKS_MAX).contains(&each), "{call}: {each}");
     };
-    let created = broker
-        .topics()
-        .create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
+    let create = proof(TOPIC);
+    let created =
+        broker
+            .topics()
+            .create_topic(&create, PARTITIONS, 1, TopicConfig::default(), false);
     created.await.unwrap();
     check("CreateTopic");
-    broker.topics().get_topic(TOPIC, None).await.unwrap();
+    broker
+        .topics()
+        .get_topic(&proof(TOPIC), None)
+        .await
+        .unwrap();
     check("GetTopic");
     let listed = broker
         .reader()
-        .list_offsets(TOPIC, None, &[], Start::Latest)
+        .list_offsets(&proof(TOPIC), None, &[], Start::Latest)
         .await;
     let (_, offsets) = listed.unwrap();
     check("ListOffsets");
@@ -53,7 +63,7 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
         .collect();
     broker
         .topics()
-        .delete_records(TOPIC, None, &trims)
+        .delete_records(&proof(TOPIC), None, &trims)
         .await
         .unwrap();
     check("DeleteRecords");
@@ -65,7 +75,11 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
         session_epoch: 0,
         with_sequences: true,
     };
-    broker.producer().open_stream(&open).await.unwrap();
+    broker
+        .producer()
+        .open_stream(&proof(TOPIC), &open)
+        .await
+        .unwrap();
     check("ProduceStream");
     let channel = Channel::from_shared(format!("http://{}", node.address())).unwrap();
     let mut consumer = ConsumeServiceClient::new(channel.connect().await.unwrap());
@@ -85,12 +99,18 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
 async fn those_who_ask_for_the_status_at_the_same_time_share_a_look_at_the_partitions() {
     let node = node().await;
     let broker = node.broker();
-    let created = broker
-        .topics()
-        .create_topic(TOPIC, PARTITIONS, 1, TopicConfig::default(), false);
+    let create = proof(TOPIC);
+    let created =
+        broker
+            .topics()
+            .create_topic(&create, PARTITIONS, 1, TopicConfig::default(), false);
     created.await.unwrap();
     slot_reads(broker, TOPIC);
-    let asked = (0..100).map(|_| broker.status().get());
+    let asked = (0..100).map(|_| {
+        broker
+            .status()
+            .get(Visibility::of(&Authorizer::unrestricted()))
+    });
     for status in join_all(asked).await {
         let status = status.unwrap();
         assert_eq!(status.node.unwrap().leader_count, PARTITIONS);

@@ -9,11 +9,13 @@ use tonic::{Request, Response, Status};
 
 use super::{
     answers::room_of,
+    audited::audit,
     groups::{Answered, ConsumerGroupService, check_import, respond},
+    proofs::{on_cluster, on_name},
     status::status,
 };
 use crate::{
-    broker::{Restorer, Throttle, TopicAdmin},
+    broker::{Restorer, Throttle, TopicAdmin, may},
     middleware::Client,
     types::TopicId,
 };
@@ -33,9 +35,17 @@ impl BackupService for Backup {
         &self,
         request: Request<v1::ExportGroupRequest>,
     ) -> Answered<Self::ExportGroupStream> {
-        let caller = self.groups.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let proof = on_cluster(&request).await?;
+        let caller = self
+            .groups
+            .caller::<may::DescribeGroup, _>(&request, &request.get_ref().group)
+            .await?;
         let answer = room_of(&request);
-        let pages = caller.export().await.map_err(|error| status(&error))?;
+        let pages = caller
+            .export(&proof)
+            .await
+            .map_err(|error| status(&error))?;
         let responses = pages.then(move |page| {
             let answer = Arc::clone(&answer);
             async move {
@@ -51,7 +61,12 @@ impl BackupService for Backup {
         &self,
         request: Request<v1::BeginRestoreRequest>,
     ) -> Answered<v1::BeginRestoreResponse> {
-        let begun = self.topics.begin_restore(request.into_inner()).await;
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().name).await?;
+        let begun = self
+            .topics
+            .begin_restore(&proof, request.into_inner())
+            .await;
         respond(begun.map(|it| v1::BeginRestoreResponse { topic: Some(it) }))
     }
 
@@ -59,11 +74,13 @@ impl BackupService for Backup {
         &self,
         request: Request<v1::RestoreRecordsRequest>,
     ) -> Answered<v1::RestoreRecordsResponse> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
         let client = Client::of(request.extensions());
-        let throttle = Throttle::new(&self.groups.quotas, &client);
+        let throttle = Throttle::new(&self.groups.quotas, &client, proof.principal());
         let restored = self
             .restorer
-            .restore(request.get_ref(), &client, &throttle)
+            .restore(&proof, request.get_ref(), &client, &throttle)
             .await;
         respond(restored.map(|end_offset| v1::RestoreRecordsResponse { end_offset }))
     }
@@ -72,8 +89,12 @@ impl BackupService for Backup {
         &self,
         request: Request<v1::ImportGroupRequest>,
     ) -> Answered<v1::ImportGroupResponse> {
-        let group = check_import(request.get_ref()).map_err(|error| status(&error))?;
-        let caller = self.groups.caller(&request, group)?;
+        audit(&request);
+        let page = request.get_ref().page.as_ref();
+        let proof =
+            on_name::<may::ManageGroup, _>(&request, page.map_or("", |it| &it.group)).await?;
+        check_import(request.get_ref()).map_err(|error| status(&error))?;
+        let caller = self.groups.caller_with(&request, proof)?;
         respond(caller.import(request.into_inner()).await)
     }
 
@@ -81,7 +102,9 @@ impl BackupService for Backup {
         &self,
         request: Request<v1::FinishRestoreRequest>,
     ) -> Answered<v1::FinishRestoreResponse> {
-        let finished = self.topics.finish_restore(request.get_ref()).await;
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let finished = self.topics.finish_restore(&proof, request.get_ref()).await;
         respond(finished.map(|()| v1::FinishRestoreResponse {}))
     }
 
@@ -89,10 +112,12 @@ impl BackupService for Backup {
         &self,
         request: Request<v1::ReleaseTopicRequest>,
     ) -> Answered<v1::ReleaseTopicResponse> {
-        let v1::ReleaseTopicRequest { topic, topic_id } = request.into_inner();
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
+        let topic_id = request.get_ref().topic_id;
         let released = self
             .topics
-            .release_topic(&topic, topic_id.map(TopicId))
+            .release_topic(&proof, topic_id.map(TopicId))
             .await;
         respond(released.map(|released| v1::ReleaseTopicResponse { released }))
     }

@@ -17,6 +17,8 @@ use tonic::{Request, Response, Status};
 
 use super::{
     answers::{List, room_of},
+    audited::audit,
+    proofs::{on_cluster, visibility},
     status::status,
     watch_stream,
 };
@@ -43,9 +45,9 @@ fn answer<T>(answer: Result<T, Error>) -> Result<Response<T>, Status> {
 impl ClusterService for Cluster {
     async fn get_status(
         &self,
-        _request: Request<GetStatusRequest>,
+        request: Request<GetStatusRequest>,
     ) -> Result<Response<GetStatusResponse>, Status> {
-        answer(self.status.get().await)
+        answer(self.status.get(visibility(&request)).await)
     }
 
     async fn list_nodes(
@@ -54,7 +56,7 @@ impl ClusterService for Cluster {
     ) -> Result<Response<ListNodesResponse>, Status> {
         let nodes = self.catalog.view().nodes().count();
         let list = List::of(&request, nodes).await;
-        let nodes = self.placement.nodes().await;
+        let nodes = self.placement.nodes(&visibility(&request)).await;
         list.made(Ok(ListNodesResponse { nodes }))
     }
 
@@ -62,27 +64,35 @@ impl ClusterService for Cluster {
         &self,
         request: Request<GetAssignmentPlanRequest>,
     ) -> Result<Response<GetAssignmentPlanResponse>, Status> {
+        let proof = on_cluster(&request).await?;
         let Ok(moves_max) = usize::try_from(request.get_ref().moves_max) else {
             let error = Error::invalid("moves_max", "must not be negative");
             return Err(status(&error));
         };
         let list = List::of(&request, self.placement.plan_moves_max()).await;
-        list.made(self.placement.assignment_plan(moves_max).await)
+        list.made(self.placement.assignment_plan(&proof, moves_max).await)
     }
 
     async fn rebalance(
         &self,
-        _request: Request<RebalanceRequest>,
+        request: Request<RebalanceRequest>,
     ) -> Result<Response<RebalanceResponse>, Status> {
-        answer(self.placement.rebalance().await)
+        let proof = on_cluster(&request).await?;
+        answer(self.placement.rebalance(&proof).await)
     }
 
     async fn drain_node(
         &self,
         request: Request<DrainNodeRequest>,
     ) -> Result<Response<DrainNodeResponse>, Status> {
+        audit(&request);
+        let proof = on_cluster(&request).await?;
         let DrainNodeRequest { node_id, undo } = request.into_inner();
-        let drained = self.placement.drain_node(NodeId(node_id), undo).await;
+        let drained = self
+            .placement
+            .drain_node(&proof, NodeId(node_id), undo)
+            .await;
+        let drained = drained.map_err(|error| proof.visibility().redact(error));
         answer(drained.map(|node| DrainNodeResponse { node: Some(node) }))
     }
 
@@ -90,14 +100,22 @@ impl ClusterService for Cluster {
         &self,
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<RemoveNodeResponse>, Status> {
+        audit(&request);
+        let proof = on_cluster(&request).await?;
         let RemoveNodeRequest { node_id, force } = request.into_inner();
-        answer(self.placement.remove_node(NodeId(node_id), force).await)
+        let removed = self
+            .placement
+            .remove_node(&proof, NodeId(node_id), force)
+            .await;
+        answer(removed.map_err(|error| proof.visibility().redact(error)))
     }
 
     async fn transfer_leadership(
         &self,
         request: Request<TransferLeadershipRequest>,
     ) -> Result<Response<TransferLeadershipResponse>, Status> {
+        audit(&request);
+        let proof = on_cluster(&request).await?;
         let TransferLeadershipRequest {
             topic,
             partition,
@@ -105,9 +123,9 @@ impl ClusterService for Cluster {
             topic_id,
         } = request.into_inner();
         let (topic_id, partition) = (topic_id.map(TopicId), PartitionNumber(partition));
-        let transferred = self
-            .placement
-            .transfer(&topic, topic_id, partition, NodeId(node_id));
+        let transferred =
+            self.placement
+                .transfer(&proof, &topic, topic_id, partition, NodeId(node_id));
         answer(transferred.await.map(|()| TransferLeadershipResponse {}))
     }
 
@@ -115,15 +133,25 @@ impl ClusterService for Cluster {
         &self,
         request: Request<ListLostPartitionsRequest>,
     ) -> Result<Response<ListLostPartitionsResponse>, Status> {
+        let proof = on_cluster(&request).await?;
         let list = List::of(&request, self.placement.lost_partitions_max()).await;
-        list.made(self.placement.lost_partitions(request.get_ref()).await)
+        list.made(
+            self.placement
+                .lost_partitions(&proof, request.get_ref())
+                .await,
+        )
     }
 
     async fn recover_partition(
         &self,
         request: Request<RecoverPartitionRequest>,
     ) -> Result<Response<RecoverPartitionResponse>, Status> {
-        let recovered = self.placement.recover_partition(request.get_ref()).await;
+        audit(&request);
+        let proof = on_cluster(&request).await?;
+        let recovered = self
+            .placement
+            .recover_partition(&proof, request.get_ref())
+            .await;
         answer(recovered.map(|()| RecoverPartitionResponse {}))
     }
 
@@ -131,8 +159,10 @@ impl ClusterService for Cluster {
         &self,
         request: Request<SetQuotaRequest>,
     ) -> Result<Response<SetQuotaResponse>, Status> {
+        audit(&request);
+        let proof = on_cluster(&request).await?;
         let quota = request.into_inner().quota.unwrap_or_default();
-        let set = self.quotas.set(&quota).await;
+        let set = self.quotas.set(&proof, &quota).await;
         answer(set.map(|()| SetQuotaResponse {}))
     }
 
@@ -140,8 +170,10 @@ impl ClusterService for Cluster {
         &self,
         request: Request<DeleteQuotaRequest>,
     ) -> Result<Response<DeleteQuotaResponse>, Status> {
+        audit(&request);
+        let proof = on_cluster(&request).await?;
         let key = request.into_inner().key.unwrap_or_default();
-        let deleted = self.quotas.delete(&key).await;
+        let deleted = self.quotas.delete(&proof, &key).await;
         answer(deleted.map(|()| DeleteQuotaResponse {}))
     }
 
@@ -149,9 +181,10 @@ impl ClusterService for Cluster {
         &self,
         request: Request<ListQuotasRequest>,
     ) -> Result<Response<ListQuotasResponse>, Status> {
+        let proof = on_cluster(&request).await?;
         let count = self.catalog.view().quotas().count();
         let list = List::of(&request, count).await;
-        let quotas = self.quotas.list();
+        let quotas = self.quotas.list(&proof);
         list.made(Ok(ListQuotasResponse { quotas }))
     }
 
@@ -162,7 +195,7 @@ impl ClusterService for Cluster {
         request: Request<WatchClusterRequest>,
     ) -> Result<Response<Self::WatchClusterStream>, Status> {
         answer(watch_stream::events(
-            &self.placement,
+            self.placement.watch_cluster(visibility(&request)),
             &self.catalog,
             self.stopping.clone(),
             *request.get_ref(),

@@ -31,13 +31,16 @@ use super::{
     convert::{self, Format},
     encoded::{Encoded, EncodedCodec, FETCHED_RECORDS},
     framing::{Requests, Single, grpc, responses},
+    proofs::on_name,
     records::{Outgoing, Wanted, outgoing},
     status::{status, unimplemented},
     subscribe,
 };
 use crate::{
-    broker::{ConsumerGroups, Cost, Error, Fetch, Fetched, Quotas, Reader, Start, Throttle},
-    middleware::{Answer, Client, Pool, ReceiveBody},
+    broker::{
+        ConsumerGroups, Cost, Error, Fetch, Fetched, Proof, Quotas, Reader, Start, Throttle, may,
+    },
+    middleware::{Answer, Client, Pool, ReceiveBody, auth::Authorizer},
     storage::Damage,
     telemetry::Trace,
     types::{PartitionNumber, TopicId},
@@ -59,6 +62,7 @@ pub(super) struct Consume {
 /// The service as one client sees it. Only this has handlers, so none can miss the client's quotas.
 #[derive(Clone)]
 struct ClientConsume {
+    authorizer: Authorizer,
     reader: Reader,
     throttle: Throttle,
     consumer_groups: Arc<ConsumerGroups>,
@@ -73,9 +77,11 @@ impl Consume {
         request: ::http::Request<ReceiveBody<Body>>,
     ) -> BoxFuture<'static, Result<::http::Response<Body>, Infallible>> {
         let client = Client::of(request.extensions());
+        let authorizer = Authorizer::of(request.extensions());
         let service = ClientConsume {
             unread_timeout: self.unread_timeout,
-            throttle: Throttle::new(&self.quotas, &client),
+            throttle: Throttle::new(&self.quotas, &client, authorizer.principal()),
+            authorizer,
             reader: self.reader.for_client(client),
             consumer_groups: Arc::clone(&self.consumer_groups),
             stopping: self.stopping.clone(),
@@ -163,12 +169,13 @@ impl ServerStreamingService<ConsumeRequest> for Opening {
             body,
         ) = (self.0.clone(), self.1.clone());
         async move {
+            let proof = on_name(&request, &request.get_ref().topic).await?;
             let answer = room_of(&request);
             let share = Share::new(&partitions, &Client::of(request.extensions()));
             let request = request.into_inner();
             let events = consume_stream::events(
-                reader,
-                throttle,
+                &proof,
+                (reader, throttle),
                 stopping,
                 request,
                 answer,
@@ -215,6 +222,7 @@ impl ClientConsume {
             responses(subscribe::responses(
                 self.consumer_groups,
                 (self.reader, self.throttle),
+                self.authorizer,
                 self.stopping,
                 requests,
                 answer,
@@ -228,8 +236,9 @@ impl ClientConsume {
         request: FetchRequest,
         answer: &Answer,
     ) -> Result<Encoded<FetchResponse>, Error> {
+        let proof = Proof::for_name(&self.authorizer, &request.topic).await?;
         let (call, format) = convert::fetch(request)?;
-        let (fetched, outgoing) = self.read(call, format, answer).await?;
+        let (fetched, outgoing) = self.read(&proof, call, format, answer).await?;
         let (bounds, topic_id) = (fetched.bounds, fetched.topic_id);
         Ok(Encoded {
             message: FetchResponse {
@@ -250,6 +259,7 @@ impl ClientConsume {
         request: GetRecordRequest,
         answer: &Answer,
     ) -> Result<Encoded<GetRecordResponse>, Error> {
+        let proof = Proof::for_name(&self.authorizer, &request.topic).await?;
         let call = Fetch {
             topic: request.topic,
             partition: PartitionNumber(request.partition),
@@ -261,7 +271,7 @@ impl ClientConsume {
             skip_damaged: false,
             topic_id: request.topic_id.map(TopicId),
         };
-        let (fetched, outgoing) = self.read(call, Format::Records, answer).await?;
+        let (fetched, outgoing) = self.read(&proof, call, Format::Records, answer).await?;
         if outgoing.records.is_empty() {
             return Err(Error::OffsetOutOfRange {
                 offset: request.offset,
@@ -280,6 +290,7 @@ impl ClientConsume {
 
     async fn read(
         &self,
+        proof: &Proof<may::Consume>,
         mut call: Fetch,
         format: Format,
         answer: &Answer,
@@ -296,7 +307,7 @@ impl ClientConsume {
         let trace = span.trace();
         loop {
             let fetched = tokio::select! {
-                fetched = trace.clone().within(self.reader.fetch(&call, answer)) => fetched?,
+                fetched = trace.clone().within(self.reader.fetch(proof, &call, answer)) => fetched?,
                 // A long poll must not hold up the stop. A fetch that is dropped has changed nothing.
                 () = self.stopping.cancelled() => return Err(Error::NotReady),
             };

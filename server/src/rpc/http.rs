@@ -1,34 +1,24 @@
 //! Pages for people, load balancers and Prometheus, on the same port as gRPC.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Extension, Json, Router,
-    extract::State,
-    http::{HeaderValue, StatusCode, header},
+    extract::{FromRequestParts, State},
+    http::{HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
     routing::get,
 };
-use bytes::Bytes;
 use serde_json::json;
-use tokio::{
-    sync::watch,
-    time::{Instant, timeout},
-};
+use tokio::{sync::watch, time::timeout};
 
-use super::answers::wait_to_list;
+use super::{answers::wait_to_list, metrics_page::MetricsPage};
 use crate::{
-    broker::{Broker, NodeStatus, Placement},
-    middleware::Answer,
+    broker::{Broker, Error, NodeStatus, Placement, Proof, Visibility, may},
+    middleware::{Answer, auth::Authorizer},
     telemetry::Metrics,
-    types::lock::Locked as _,
 };
 
-/// How long a page of metrics is served: to make one costs much more than to send it, and all who read it share its memory.
-const METRICS_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a probe waits for a node that has just begun to serve, and has not checked its replicas yet.
 const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -54,30 +44,13 @@ impl Pages {
     }
 }
 
-/// The page of metrics, as it was rendered last.
-struct MetricsPage {
-    metrics: Arc<Metrics>,
-    rendered: Mutex<Option<(Instant, Bytes)>>,
-}
+/// A page that takes a proof is refused to callers without that permission.
+impl<P: may::OnCluster, S: Sync> FromRequestParts<S> for Proof<P> {
+    type Rejection = Response;
 
-impl MetricsPage {
-    fn new(metrics: Arc<Metrics>) -> Self {
-        Self {
-            metrics,
-            rendered: Mutex::default(),
-        }
-    }
-
-    fn text(&self) -> Bytes {
-        let mut rendered = self.rendered.locked();
-        match &*rendered {
-            Some((since, page)) if since.elapsed() < METRICS_AGE_MAX => page.clone(),
-            _ => {
-                let page = Bytes::from(self.metrics.render());
-                *rendered = Some((Instant::now(), page.clone()));
-                page
-            }
-        }
+    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self, Response> {
+        let proof = Self::for_cluster(&Authorizer::of(&request.extensions)).await;
+        proof.map_err(|error| failed(&error))
     }
 }
 
@@ -110,7 +83,7 @@ fn serving(serves: bool) -> Response {
 }
 
 /// As [`health`], but the node must also have caught up: orchestrators stop the next node when this passes.
-async fn ready(State(mut pages): State<Pages>) -> Response {
+async fn ready(State(mut pages): State<Pages>, request: Parts) -> Response {
     if !*pages.readiness.borrow() {
         return serving(false);
     }
@@ -121,6 +94,8 @@ async fn ready(State(mut pages): State<Pages>) -> Response {
     if replicas == Some(0) {
         return serving(true);
     }
+    let visible = Visibility::of(&Authorizer::of(&request.extensions));
+    let replicas = replicas.filter(|_| visible.has_cluster());
     let status = json!({ "status": "catching_up", "replicas": replicas });
     (StatusCode::SERVICE_UNAVAILABLE, Json(status)).into_response()
 }
@@ -130,36 +105,45 @@ pub(super) async fn live() -> impl IntoResponse {
     Json(json!({ "status": "live" }))
 }
 
-async fn metrics(State(pages): State<Pages>) -> impl IntoResponse {
+async fn metrics(
+    State(pages): State<Pages>,
+    proof: Proof<may::DescribeCluster>,
+) -> impl IntoResponse {
     let text = [(
         header::CONTENT_TYPE,
         "text/plain; version=0.0.4; charset=utf-8",
     )];
-    (text, pages.metrics.text())
+    (text, pages.metrics.text_for(&proof))
 }
 
-async fn cluster_status(State(pages): State<Pages>) -> impl IntoResponse {
-    match pages.status.get().await {
-        Ok(status) => (StatusCode::OK, Json(json!(status))),
-        Err(error) => {
-            let error = json!({ "error": error.to_string() });
-            (StatusCode::SERVICE_UNAVAILABLE, Json(error))
-        }
+async fn cluster_status(
+    State(pages): State<Pages>,
+    proof: Proof<may::DescribeCluster>,
+) -> Response {
+    match pages.status.get(proof.visibility()).await {
+        Ok(status) => Json(json!(status)).into_response(),
+        Err(error) => failed(&error),
     }
 }
 
 async fn assignment_plan(
     State(pages): State<Pages>,
+    proof: Proof<may::DescribeCluster>,
     Extension(answer): Extension<Arc<Answer>>,
-) -> impl IntoResponse {
+) -> Response {
     wait_to_list(&answer, pages.placement.plan_moves_max()).await;
-    match pages.placement.assignment_plan(0).await {
-        Ok(plan) => (StatusCode::OK, Json(json!(plan))),
-        Err(error) => {
-            let error = json!({ "error": error.to_string() });
-            (StatusCode::SERVICE_UNAVAILABLE, Json(error))
-        }
+    match pages.placement.assignment_plan(&proof, 0).await {
+        Ok(plan) => Json(json!(plan)).into_response(),
+        Err(error) => failed(&error),
     }
+}
+
+fn failed(error: &Error) -> Response {
+    if let Error::Denied(denied) = error {
+        return denied.page();
+    }
+    let error = json!({ "error": error.to_string() });
+    (StatusCode::SERVICE_UNAVAILABLE, Json(error)).into_response()
 }
 
 async fn not_found() -> Response {
@@ -191,21 +175,4 @@ pub(super) fn refused((status, error): Refusal) -> Response {
         .headers_mut()
         .insert(name, HeaderValue::from_static(value));
     response
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::telemetry::Shed;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_page_of_metrics_is_the_same_for_a_second() {
-        let metrics = Metrics::new("1");
-        let page = MetricsPage::new(Arc::clone(&metrics));
-        let first = page.text();
-        metrics.rpc().shed(Shed::Call);
-        assert_eq!(page.text(), first);
-        tokio::time::advance(METRICS_AGE_MAX).await;
-        assert_ne!(page.text(), first);
-    }
 }

@@ -19,7 +19,7 @@ use axum::{
 };
 use futures::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use http::{Request, Response};
-use kelda_legacy::{Cluster, Topic, Translator};
+use kelda_legacy::{Call, Cluster, Topic, Translator};
 use tonic::body::Body;
 use tonic_health::pb::health_server;
 use tower::{Service, service_fn, util::BoxCloneSyncService};
@@ -31,9 +31,9 @@ use super::{
     routes::{REFLECTION_V1, REFLECTION_V1ALPHA, Routes, service_name},
 };
 use crate::{
-    broker::{Broker, NodeStatus, TopicAdmin},
+    broker::{Broker, NodeStatus, TopicAdmin, Visibility},
     consensus::CatalogGroup,
-    middleware::{BrowserConfig, ReceiveBody, stacks::ClientStack},
+    middleware::{BrowserConfig, ReceiveBody, auth::Authorizer, stacks::ClientStack},
 };
 
 /// Makes the service of the legacy port, whose number is `port`, of the parts of the ordinary one.
@@ -45,24 +45,24 @@ pub(super) fn service(
     routes: Routes,
     pages: Router,
 ) -> BoxCloneSyncService<Request<Body>, Response<Body>, Infallible> {
-    let cluster = Catalog {
+    let translator = Arc::new(LegacyPort {
+        port,
         catalog: broker.catalog().clone(),
         status: Arc::clone(broker.status()),
         topics: Arc::clone(broker.topics()),
-    };
-    let translator = Translator::new(Arc::new(cluster), port);
+    });
     let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_legacy::DESCRIPTORS)
         .expect("the descriptors were compiled by our own build");
     let routes = OldRoutes {
-        translator: translator.clone(),
+        translator: Arc::clone(&translator),
         routes,
         reflection_v1,
         reflection_v1alpha,
     };
-    let pages = pages.layer(from_fn_with_state(translator.clone(), old_page));
+    let pages = pages.layer(from_fn_with_state(Arc::clone(&translator), old_page));
     let dispatch = Dispatch::new(stack, browsers, routes, pages);
     BoxCloneSyncService::new(service_fn(move |request: Request<Body>| {
-        let call = translator.call(request.uri().path());
+        let call = translator.call(&request);
         dispatch.clone().call(request).map_ok(move |mut response| {
             // An error before the first message is among the headers, also with gRPC-Web.
             call.status(response.headers_mut());
@@ -74,7 +74,7 @@ pub(super) fn service(
 /// The gRPC services with the old contract.
 #[derive(Clone)]
 struct OldRoutes {
-    translator: Translator,
+    translator: Arc<LegacyPort>,
     routes: Routes,
     reflection_v1: Boxed,
     reflection_v1alpha: Boxed,
@@ -97,7 +97,7 @@ impl Service<Request<ReceiveBody<Body>>> for OldRoutes {
             REFLECTION_V1ALPHA => return self.reflection_v1alpha.call(request),
             _ => {}
         }
-        let call = self.translator.call(request.uri().path());
+        let call = self.translator.call(&request);
         if let Some(refusal) = call.refusal() {
             return future::ready(Ok(refusal.into_http())).boxed();
         }
@@ -108,11 +108,11 @@ impl Service<Request<ReceiveBody<Body>>> for OldRoutes {
 }
 
 async fn old_page(
-    State(translator): State<Translator>,
+    State(translator): State<Arc<LegacyPort>>,
     request: axum::extract::Request,
     next: Next,
 ) -> axum::response::Response {
-    let call = translator.call(request.uri().path());
+    let call = translator.call(&request);
     let response = next.run(request).await;
     if !call.is_for_changed_page() || !response.status().is_success() {
         return response;
@@ -127,32 +127,52 @@ async fn old_page(
     Response::from_parts(head, page.into())
 }
 
-/// The cluster as this node knows it.
-struct Catalog {
+/// The parts of the broker that translations use.
+struct LegacyPort {
+    port: u16,
     catalog: CatalogGroup,
     status: Arc<NodeStatus>,
     topics: Arc<TopicAdmin>,
 }
 
+/// The cluster as one caller may see it: the translator answers some requests itself, before any handler checks them.
+struct Catalog {
+    node: Arc<LegacyPort>,
+    visible: Visibility,
+}
+
+impl LegacyPort {
+    fn call<B>(self: &Arc<Self>, request: &Request<B>) -> Call {
+        let cluster = Catalog {
+            node: Arc::clone(self),
+            visible: Visibility::of(&Authorizer::of(request.extensions())),
+        };
+        Translator::new(Arc::new(cluster), self.port).call(request.uri().path())
+    }
+}
+
 impl Cluster for Catalog {
     fn id(&self) -> String {
-        self.catalog.view().cluster_id().to_owned()
+        self.node.catalog.view().cluster_id().to_owned()
     }
 
     fn own_address(&self) -> Option<String> {
-        let catalog = self.catalog.view();
-        Some(catalog.node(self.status.node_id())?.address.clone())
+        let catalog = self.node.catalog.view();
+        Some(catalog.node(self.node.status.node_id())?.address.clone())
     }
 
     fn addresses(&self) -> Vec<String> {
-        let catalog = self.catalog.view();
+        let catalog = self.node.catalog.view();
         catalog.nodes().map(|node| node.address.clone()).collect()
     }
 
     fn topic(&self, name: &str) -> Option<Topic> {
-        self.topics.served(name).map(|topic| Topic {
-            partition_count: most(topic.partitions.len()),
-            has_records: topic.has_records(),
-        })
+        self.node
+            .topics
+            .served(&self.visible, name)
+            .map(|topic| Topic {
+                partition_count: most(topic.partitions.len()),
+                has_records: topic.has_records(),
+            })
     }
 }

@@ -4,6 +4,7 @@
 //! Start reading at [`Server::start`], then `produce.rs`. Errors become statuses in `status/` and nowhere else.
 
 mod answers;
+mod audited;
 mod backup;
 mod checked;
 mod cluster;
@@ -21,12 +22,14 @@ mod http;
 mod legacy;
 mod listener;
 mod lobby;
+mod metrics_page;
 mod paced;
 mod peer;
 mod produce;
 mod produce_messages;
 mod produce_stream;
 mod profiles;
+mod proofs;
 mod records;
 mod reflection;
 mod routes;

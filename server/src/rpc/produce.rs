@@ -20,8 +20,8 @@ use super::{
     status::{status, unimplemented},
 };
 use crate::{
-    broker::{Cost, Producer, Quotas, Throttle},
-    middleware::{Client, ReceiveBody, Received},
+    broker::{Cost, Producer, Proof, Quotas, Throttle},
+    middleware::{Client, ReceiveBody, Received, auth::Authorizer},
 };
 
 /// Appends records.
@@ -38,10 +38,12 @@ type Answering = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 impl Produce {
     pub(super) fn call(&self, request: http::Request<ReceiveBody<Body>>) -> Answering {
         let client = Client::of(request.extensions());
+        let authorizer = Authorizer::of(request.extensions());
         let context = Context {
             producer: Arc::clone(&self.producer),
-            throttle: Throttle::new(&self.quotas, &client),
+            throttle: Throttle::new(&self.quotas, &client, authorizer.principal()),
             client,
+            authorizer,
         };
         match request.uri().path() {
             "/kelda.v1.ProduceService/Produce" => {
@@ -83,16 +85,21 @@ async fn produce(
     context: Context,
     mut request: Request<ProduceRequest>,
 ) -> Result<Response<ProduceResponse>, Status> {
+    let proof = Proof::for_name(&context.authorizer, &request.get_ref().topic).await;
+    let proof = proof.map_err(|error| status(&error))?;
     let received = request.extensions_mut().remove::<Arc<Received>>();
     let call = produce_messages::request(request.into_inner()).map_err(|error| status(&error))?;
     let admitted = context
         .throttle
         .admit(&call.topic, Cost::Produce(&call.content));
     admitted.map_err(|error| status(&error))?;
-    let pending = context.producer.begin_produce(call, &context.client).await;
+    let pending = context
+        .producer
+        .begin_produce(&proof, call, &context.client)
+        .await;
     // From here on the broker's own limit bounds the records.
     drop(received);
-    let produced = pending.map_err(|error| status(&error))?.wait().await;
-    let produced = produced.map_err(|error| status(&error))?;
+    let failed = |error| status(&proof.visibility().redact(error));
+    let produced = pending.map_err(failed)?.wait().await.map_err(failed)?;
     Ok(Response::new(produce_messages::produced(produced)))
 }

@@ -30,8 +30,10 @@ use super::{
     status::{item, received, status},
 };
 use crate::{
-    broker::{Error, OpenStream, PendingProduce, Produced, Producer, Throttle, Violation},
-    middleware::{Client, Received},
+    broker::{
+        Error, OpenStream, PendingProduce, Produced, Producer, Proof, Throttle, Violation, may,
+    },
+    middleware::{Client, Received, auth::Authorizer},
     telemetry::StreamTrace,
     types::Amount,
 };
@@ -45,6 +47,7 @@ pub(super) struct Context {
     pub(super) producer: Arc<Producer>,
     pub(super) throttle: Throttle,
     pub(super) client: Arc<Client>,
+    pub(super) authorizer: Authorizer,
 }
 
 /// The responses to a stream of requests.
@@ -95,6 +98,8 @@ struct Opening {
 struct Open {
     context: Context,
     requests: Paced,
+    /// The authentication layer ends the stream when the permission is lost.
+    proof: Proof<may::Produce>,
     stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     /// With the id of the topic that it writes to.
     call: OpenStream,
@@ -140,11 +145,12 @@ impl Opening {
     }
 
     async fn open(self, hello: ProduceHello) -> Result<(ProduceWelcome, Open), Error> {
+        let proof = Proof::for_name(&self.context.authorizer, &hello.topic).await?;
         let with_updates = hello.with_updates;
         let call = produce_messages::open_stream(hello)?;
-        let terms = self.context.producer.open_stream(&call).await?;
+        let terms = self.context.producer.open_stream(&proof, &call).await?;
         let updates = if with_updates {
-            self.context.producer.updates(&call.topic, &terms)
+            self.context.producer.updates(&proof, &terms)
         } else {
             stream::pending().boxed()
         };
@@ -167,6 +173,7 @@ impl Opening {
             topic_id: terms.topic_id.0,
         };
         let open = Open {
+            proof,
             context: self.context,
             requests: Paced::new(self.requests, self.room),
             stopping: self.stopping,
@@ -207,7 +214,7 @@ impl Open {
                     let message = Some(response::Message::Update(update));
                     return Ok(Some(ProduceStreamResponse { message }));
                 }
-                Some((id, produced)) = self.committing.next() => Some(ack(id, produced)),
+                Some((id, produced)) = self.committing.next() => Some(self.ack(id, produced)),
                 (id, queued) = wait_for(&mut self.queueing) => {
                     self.queueing = None;
                     match queued {
@@ -217,10 +224,10 @@ impl Open {
                             None
                         }
                         Err(error @ (Error::BacklogFull { .. } | Error::DiskFull { .. })) => {
-                            self.refusal = Some(ack(id, Err(error)));
+                            self.refusal = Some(self.ack(id, Err(error)));
                             None
                         }
-                        Err(error) => Some(ack(id, Err(error))),
+                        Err(error) => Some(self.ack(id, Err(error))),
                     }
                 }
                 next = self.requests.next(&self.context.throttle, &self.call.topic), if reading => match next {
@@ -242,6 +249,18 @@ impl Open {
             if let Some(ack) = ack {
                 return Ok(Some(self.respond(ack)));
             }
+        }
+    }
+
+    fn ack(&self, correlation_id: u64, produced: Result<Produced, Error>) -> ProduceAck {
+        let result = match produced.map_err(|error| self.proof.visibility().redact(error)) {
+            Ok(produced) => produce_ack::Result::Ok(produce_messages::produced(produced)),
+            Err(error) => produce_ack::Result::Error(item(&in_stream(error))),
+        };
+        ProduceAck {
+            correlation_id,
+            result: Some(result),
+            throttled_ms: 0,
         }
     }
 
@@ -274,16 +293,18 @@ impl Open {
         let id = append.correlation_id;
         let call = match produce_messages::append(&self.call, append) {
             Ok(call) => call,
-            Err(error) => return Some(ack(id, Err(error))),
+            Err(error) => return Some(self.ack(id, Err(error))),
         };
         let Context {
             producer,
             throttle,
             client,
+            ..
         } = &self.context;
         throttle.settle_append(&call.topic, estimate, &call.content);
         let (producer, client) = (Arc::clone(producer), Arc::clone(client));
-        let queueing = async move { producer.begin_produce(call, &client).await };
+        let proof = self.proof.clone();
+        let queueing = async move { producer.begin_produce(&proof, call, &client).await };
         let queueing = self.trace.next_message().within(queueing);
         let queueing = driven(queueing.boxed());
         self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());
@@ -321,18 +342,6 @@ fn in_stream(error: Error) -> Error {
         };
     }
     Error::InvalidFields(violations)
-}
-
-fn ack(correlation_id: u64, produced: Result<Produced, Error>) -> ProduceAck {
-    let result = match produced {
-        Ok(produced) => produce_ack::Result::Ok(produce_messages::produced(produced)),
-        Err(error) => produce_ack::Result::Error(item(&in_stream(error))),
-    };
-    ProduceAck {
-        correlation_id,
-        result: Some(result),
-        throttled_ms: 0,
-    }
 }
 
 /// Waits for a future if there is one, else for ever.

@@ -1,5 +1,5 @@
-//! The pages under `/debug/pprof`. Profiles show the inside of a node and cost it time, so they need `--profiling` and a
-//! client on the same machine.
+//! The pages under `/debug/pprof`. Profiles show the inside of a node and cost it time, so they need `--profiling`, and a
+//! client that may manage the cluster and is on the same machine.
 
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    broker::{Proof, may},
     middleware::Client,
     telemetry::{
         Heap,
@@ -57,9 +58,16 @@ pub(super) fn router<S>(profiling: Option<Heap>, stopping: CancellationToken) ->
         })
 }
 
-async fn cpu(State(profiles): State<Profiles>, request: Parts) -> Result<Response, Error> {
+async fn cpu(
+    State(profiles): State<Profiles>,
+    proof: Proof<may::ManageCluster>,
+    request: Parts,
+) -> Result<Response, Error> {
     profiles.admit(&request)?;
     let (duration, format) = parameters(request.uri.query().unwrap_or_default())?;
+    proof
+        .authorizer()
+        .audit_detail(|| format!("seconds={}", duration.as_secs()));
     let taking = profiles.profiler.cpu(duration, format);
     let taken = profiles.stopping.run_until_cancelled(taking).await;
     let profile = taken.ok_or(Error::Stopping)??;
@@ -70,7 +78,11 @@ async fn cpu(State(profiles): State<Profiles>, request: Parts) -> Result<Respons
     Ok(([(header::CONTENT_TYPE, content_type)], profile).into_response())
 }
 
-async fn heap(State(profiles): State<Profiles>, request: Parts) -> Result<Vec<u8>, Error> {
+async fn heap(
+    State(profiles): State<Profiles>,
+    _: Proof<may::ManageCluster>,
+    request: Parts,
+) -> Result<Vec<u8>, Error> {
     profiles.admit(&request).map(profile::heap)
 }
 

@@ -16,11 +16,13 @@ use tonic::{Request, Response, Status};
 
 use super::{
     answers::List,
+    audited::audit,
     convert::{self, Checks},
+    proofs::{on_name, visibility},
     status::{of_old_request, status},
 };
 use crate::{
-    broker::{ConsumerGroups, Error, Reader, TopicAdmin},
+    broker::{ConsumerGroups, Error, Proof, Reader, TopicAdmin, Visibility, may},
     consensus::CatalogGroup,
     middleware::Client,
     types::{PartitionNumber, TopicId},
@@ -121,6 +123,7 @@ impl Topics {
 
     async fn offsets(
         reader: &Reader,
+        proof: &Proof<may::Describe>,
         request: ListOffsetsRequest,
     ) -> Result<ListOffsetsResponse, Error> {
         let mut checks = Checks::default();
@@ -130,7 +133,7 @@ impl Topics {
         let topic_id = request.topic_id.map(TopicId);
         let partitions = request.partitions.into_iter().map(PartitionNumber);
         let partitions: Vec<_> = partitions.collect();
-        let found = reader.list_offsets(&request.topic, topic_id, &partitions, start);
+        let found = reader.list_offsets(proof, topic_id, &partitions, start);
         let (topic_id, offsets) = found.await?;
         Ok(ListOffsetsResponse {
             offsets,
@@ -138,10 +141,14 @@ impl Topics {
         })
     }
 
-    async fn trimmed(&self, request: DeleteRecordsRequest) -> Result<DeleteRecordsResponse, Error> {
+    async fn trimmed(
+        &self,
+        proof: &Proof<may::Manage>,
+        request: DeleteRecordsRequest,
+    ) -> Result<DeleteRecordsResponse, Error> {
         let trims = trims(&request.partitions)?;
         let topic_id = request.topic_id.map(TopicId);
-        let trimmed = self.topics.delete_records(&request.topic, topic_id, &trims);
+        let trimmed = self.topics.delete_records(proof, topic_id, &trims);
         let (topic_id, offsets, deletions) = trimmed.await?;
         self.consumer_groups.count_losses(&deletions).await;
         Ok(DeleteRecordsResponse {
@@ -150,7 +157,11 @@ impl Topics {
         })
     }
 
-    fn listed(&self, request: &ListTopicsRequest) -> Result<ListTopicsResponse, Error> {
+    fn listed(
+        &self,
+        visible: &Visibility,
+        request: &ListTopicsRequest,
+    ) -> Result<ListTopicsResponse, Error> {
         if request.page_size < 0 {
             return Err(Error::invalid("page_size", "must not be negative"));
         }
@@ -159,7 +170,9 @@ impl Topics {
             Error::invalid("page_token", advice)
         })?;
         let size = page_size(request.page_size);
-        let (topics, next) = self.topics.list_topics(&request.prefix, after, size);
+        let (topics, next) = self
+            .topics
+            .list_topics(visible, &request.prefix, after, size);
         Ok(ListTopicsResponse {
             topics,
             next_page_token: next.as_deref().map_or_else(String::new, page_token),
@@ -173,12 +186,14 @@ impl TopicService for Topics {
         &self,
         request: Request<CreateTopicRequest>,
     ) -> Result<Response<CreateTopicResponse>, Status> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().name).await?;
         // Before anything is done: whoever has no time to wait for the answer has changed nothing.
         let partitions = convert::size(request.get_ref().partition_count);
         let list = List::of(&request, partitions).await;
         let request = request.into_inner();
         let created = self.topics.create_topic(
-            &request.name,
+            &proof,
             request.partition_count,
             request.replication_factor,
             request.config.unwrap_or_default(),
@@ -192,10 +207,11 @@ impl TopicService for Topics {
         &self,
         request: Request<GetTopicRequest>,
     ) -> Result<Response<GetTopicResponse>, Status> {
+        let proof = on_name(&request, &request.get_ref().name).await?;
         let GetTopicRequest { name, topic_id } = request.get_ref();
         let name = given(name)?;
         let list = List::of(&request, self.partition_count(name)).await;
-        let topic = self.topics.get_topic(name, topic_id.map(TopicId)).await;
+        let topic = self.topics.get_topic(&proof, topic_id.map(TopicId)).await;
         list.made(topic.map(|topic| GetTopicResponse { topic: Some(topic) }))
     }
 
@@ -206,18 +222,20 @@ impl TopicService for Topics {
         let topics = self.catalog.view().topic_count();
         let size = page_size(request.get_ref().page_size);
         let list = List::of(&request, topics.min(size)).await;
-        list.made(self.listed(request.get_ref()))
+        list.made(self.listed(&visibility(&request), request.get_ref()))
     }
 
     async fn update_topic(
         &self,
         request: Request<UpdateTopicRequest>,
     ) -> Result<Response<UpdateTopicResponse>, Status> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().name).await?;
         given(&request.get_ref().name)?;
         // Without a number of partitions it answers without them.
         let partitions = convert::size(request.get_ref().partition_count);
         let list = List::of(&request, partitions).await;
-        let updated = self.topics.update_topic(request.into_inner()).await;
+        let updated = self.topics.update_topic(&proof, request.into_inner()).await;
         list.made(updated.map(|topic| UpdateTopicResponse { topic: Some(topic) }))
     }
 
@@ -225,9 +243,12 @@ impl TopicService for Topics {
         &self,
         request: Request<DeleteTopicRequest>,
     ) -> Result<Response<DeleteTopicResponse>, Status> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().name).await?;
         let DeleteTopicRequest { name, topic_id } = request.get_ref();
         let topic_id = topic_id.map(TopicId);
-        let deleted = self.topics.delete_topic(given(name)?, topic_id).await;
+        given(name)?;
+        let deleted = self.topics.delete_topic(&proof, topic_id).await;
         answer(deleted.map(|()| DeleteTopicResponse {}))
     }
 
@@ -235,6 +256,8 @@ impl TopicService for Topics {
         &self,
         request: Request<AddPartitionsRequest>,
     ) -> Result<Response<AddPartitionsResponse>, Status> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().name).await?;
         let partitions = convert::size(request.get_ref().partition_count);
         let list = List::of(&request, partitions).await;
         let AddPartitionsRequest {
@@ -242,9 +265,11 @@ impl TopicService for Topics {
             partition_count,
             topic_id,
         } = request.into_inner();
-        let name = given(&name)?;
+        given(&name)?;
         let topic_id = topic_id.map(TopicId);
-        let grown = self.topics.add_partitions(name, topic_id, partition_count);
+        let grown = self
+            .topics
+            .add_partitions(&proof, topic_id, partition_count);
         let grown = grown.await;
         list.made(grown.map(|topic| AddPartitionsResponse { topic: Some(topic) }))
     }
@@ -253,6 +278,7 @@ impl TopicService for Topics {
         &self,
         request: Request<ListOffsetsRequest>,
     ) -> Result<Response<ListOffsetsResponse>, Status> {
+        let proof = on_name(&request, &request.get_ref().topic).await?;
         let asked = request.get_ref();
         few(asked.partitions.len())?;
         let partitions = match asked.partitions.len() {
@@ -261,13 +287,15 @@ impl TopicService for Topics {
         };
         let list = List::of(&request, partitions).await;
         let reader = self.reader.for_client(Client::of(request.extensions()));
-        list.made(Self::offsets(&reader, request.into_inner()).await)
+        list.made(Self::offsets(&reader, &proof, request.into_inner()).await)
     }
 
     async fn delete_records(
         &self,
         request: Request<DeleteRecordsRequest>,
     ) -> Result<Response<DeleteRecordsResponse>, Status> {
+        audit(&request);
+        let proof = on_name(&request, &request.get_ref().topic).await?;
         let partitions = request.get_ref().partitions.len();
         few(partitions)?;
         let list = List::of(&request, partitions).await;
@@ -279,7 +307,7 @@ impl TopicService for Topics {
             )
         };
         let may_be_old = request.get_ref().partitions.iter().any(is_old);
-        match self.trimmed(request.into_inner()).await {
+        match self.trimmed(&proof, request.into_inner()).await {
             Err(error) if may_be_old => Err(of_old_request(&error)),
             trimmed => list.made(trimmed),
         }

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{answers::wait_to_list, status::status};
 use crate::{
-    broker::{ClusterChanges, Error, Placement},
+    broker::{ClusterChanges, Error},
     consensus::CatalogGroup,
     middleware::Answer,
 };
@@ -29,7 +29,7 @@ type Message = Result<WatchClusterResponse, Status>;
 
 /// Opens a stream: checks the request and starts the task.
 pub(super) fn events(
-    placement: &Arc<Placement>,
+    changes: ClusterChanges,
     catalog: &CatalogGroup,
     stopping: CancellationToken,
     request: WatchClusterRequest,
@@ -44,7 +44,6 @@ pub(super) fn events(
         }
     };
     let heartbeat = Duration::from_millis(u64::from(heartbeat_ms.unsigned_abs()));
-    let changes = placement.watch_cluster();
     let catalog = catalog.view();
     let elements = catalog.nodes().count() + catalog.topic_count() + catalog.partition_count();
     let (sender, receiver) = mpsc::channel(1);

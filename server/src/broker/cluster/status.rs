@@ -5,13 +5,13 @@ use std::{sync::Arc, time::Instant};
 use kelda_proto::v1;
 use tokio::sync::Mutex;
 
-use super::placement::{Placement, from_catalog};
+use super::placement::{Placement, from_catalog, hide_counts};
 use crate::{
     broker::{
-        Error,
+        Error, Visibility,
         blocking::run_blocking,
         contract::{count, node_limits, timestamp},
-        directory::lookup::TopicLookup,
+        directory::{TopicHandle, lookup::TopicLookup},
         readiness::Readiness,
     },
     consensus::{CatalogGroup, CatalogView, Groups},
@@ -77,7 +77,44 @@ impl NodeStatus {
     }
 
     /// Status of this node, and of the cluster as it sees it.
-    pub async fn get(self: &Arc<Self>) -> Result<v1::GetStatusResponse, Error> {
+    pub async fn get(
+        self: &Arc<Self>,
+        visible: Visibility,
+    ) -> Result<v1::GetStatusResponse, Error> {
+        let whole = self.whole().await?;
+        if visible.has_cluster() {
+            return Ok(whole);
+        }
+        let status = Arc::clone(self);
+        run_blocking(move || status.narrow(whole, &visible)).await
+    }
+
+    /// Leaves what every client needs, and counts only the caller's topics.
+    fn narrow(
+        &self,
+        mut whole: v1::GetStatusResponse,
+        visible: &Visibility,
+    ) -> v1::GetStatusResponse {
+        let directory = self.lookup.directory();
+        let topics: Vec<_> = directory
+            .topics()
+            .filter(|it| visible.has_topic(&it.topic.name))
+            .collect();
+        let partitions: usize = topics.iter().map(|it| it.topic.partitions.len()).sum();
+        whole.node.iter_mut().for_each(hide_counts);
+        v1::GetStatusResponse {
+            topic_count: count(topics.len()),
+            partition_count: count(partitions),
+            leaderless_partition_count: count(self.leaderless_among(topics.into_iter())),
+            storage: whole.storage.map(|it| v1::StorageStatus {
+                writable: it.writable,
+                ..v1::StorageStatus::default()
+            }),
+            ..whole
+        }
+    }
+
+    async fn whole(self: &Arc<Self>) -> Result<v1::GetStatusResponse, Error> {
         // Before the scan, so that its result is not older.
         let ready = self.readiness.is_ready();
         let found = self.scan_partitions().await?;
@@ -137,10 +174,11 @@ impl NodeStatus {
     /// Partitions that have no leader, as far as this node can tell: those with a replica here know, and of the others
     /// most replicas must be heard of.
     pub(super) fn leaderless_partitions(&self) -> usize {
-        let directory = self.lookup.directory();
-        let places = directory
-            .topics()
-            .flat_map(|handle| handle.topic.partitions.iter().zip(handle.slots()));
+        self.leaderless_among(self.lookup.directory().topics())
+    }
+
+    fn leaderless_among<'a>(&self, topics: impl Iterator<Item = &'a Arc<TopicHandle>>) -> usize {
+        let places = topics.flat_map(|handle| handle.topic.partitions.iter().zip(handle.slots()));
         let leaderless = places.filter(|(placed, slot)| match slot {
             Ok(partition) => partition.raft_group.leader_in_touch().is_none(),
             Err(_) => !self.most_others_are_heard(&placed.replicas),

@@ -9,12 +9,74 @@ use kelda_proto::v1::{
 };
 use tokio::time::Instant;
 
-use super::{ConsumerGroupCaller, ConsumerGroups, topic::PARTITIONS, wire::Header};
-use crate::{broker::Error, types::TopicId};
+use super::{
+    ConsumerGroupCaller, ConsumerGroups, dead_letters::topic_name, redact::redact_group,
+    topic::PARTITIONS, wire::Header,
+};
+use crate::{
+    broker::{Error, Visibility, may},
+    types::{
+        TopicId,
+        access::{Operation, Resource},
+    },
+};
+
+/// Consumer groups that are looked at in one step, on the search for those that a caller may see.
+const SEARCH_PAGE_SIZE: i32 = 1000;
 
 impl ConsumerGroups {
-    /// A page of consumer groups from all coordinators. Its tokens are plain names.
-    pub async fn list(&self, list: &ListGroupsRequest) -> Result<ListGroupsResponse, Error> {
+    /// A page of the consumer groups that a caller may see. Its tokens are plain names.
+    pub async fn list(
+        &self,
+        visible: &Visibility,
+        list: &ListGroupsRequest,
+    ) -> Result<ListGroupsResponse, Error> {
+        let mut page = if visible.has(Resource::ConsumerGroupPrefix(&list.prefix)) {
+            self.list_all(list).await?
+        } else {
+            self.list_visible(visible, list).await?
+        };
+        for group in &mut page.groups {
+            redact_group(visible, group);
+        }
+        Ok(page)
+    }
+
+    /// Searches on to the first visible consumer group after the page, so that the token tells nothing of hidden ones.
+    async fn list_visible(
+        &self,
+        visible: &Visibility,
+        list: &ListGroupsRequest,
+    ) -> Result<ListGroupsResponse, Error> {
+        let mut search = ListGroupsRequest {
+            page_size: SEARCH_PAGE_SIZE,
+            ..list.clone()
+        };
+        let mut page = ListGroupsResponse::default();
+        loop {
+            let mut found = self.list_all(&search).await?;
+            found.groups.retain(|it| visible.has_group(&it.name));
+            page.damaged_partitions = found.damaged_partitions;
+            // A page takes from one step only, which bounds its bytes.
+            if page.groups.is_empty() {
+                let size = found.groups.len().min(list.page_size as usize);
+                page.groups.extend(found.groups.drain(..size));
+            }
+            if let Some(last) = page.groups.last()
+                && !found.groups.is_empty()
+            {
+                page.next_page_token.clone_from(&last.name);
+                return Ok(page);
+            }
+            if found.next_page_token.is_empty() {
+                return Ok(page);
+            }
+            search.page_token = found.next_page_token;
+        }
+    }
+
+    /// A page from all coordinators.
+    async fn list_all(&self, list: &ListGroupsRequest) -> Result<ListGroupsResponse, Error> {
         self.readiness.check()?;
         if !self.topic.exists(false).await? {
             return Ok(ListGroupsResponse::default());
@@ -67,27 +129,11 @@ fn merge(pages: Vec<ListGroupsResponse>, size: usize) -> ListGroupsResponse {
     }
 }
 
-impl ConsumerGroupCaller {
-    /// Members, assignment and lag.
-    pub async fn describe(&self) -> Result<DescribeGroupResponse, Error> {
-        self.call(&DescribeGroupRequest::default()).await
-    }
-
-    /// Changes topics or configuration, pauses or resumes.
-    pub async fn update(&self, change: UpdateGroupRequest) -> Result<UpdateGroupResponse, Error> {
-        if change.skip_damaged.is_some() {
-            self.gateway.check_upgraded()?;
-        }
-        self.call(&change).await
-    }
-
-    /// Deletes the consumer group.
-    pub async fn delete(&self) -> Result<(), Error> {
-        self.call(&DeleteGroupRequest::default()).await
-    }
-
+impl ConsumerGroupCaller<may::ConsumeGroup> {
     /// Stores all offsets, or none.
     pub async fn commit_offsets(&self, commit: CommitOffsetsRequest) -> Result<(), Error> {
+        self.require_named(commit.offsets.iter().map(|it| &it.topic).collect())
+            .await?;
         let started = Instant::now();
         let all = (0..commit.offsets.len()).collect();
         match self
@@ -107,13 +153,30 @@ impl ConsumerGroupCaller {
             }
         }
     }
+}
 
-    /// The stored offsets.
-    pub async fn fetch_offsets(
-        &self,
-        fetch: FetchOffsetsRequest,
-    ) -> Result<FetchOffsetsResponse, Error> {
-        self.call(&fetch).await
+impl ConsumerGroupCaller<may::ManageGroup> {
+    /// Changes topics or configuration, pauses or resumes.
+    pub async fn update(&self, change: UpdateGroupRequest) -> Result<UpdateGroupResponse, Error> {
+        if change.topics.is_some() {
+            // A consumer group can hold up the retention of its topics, and copies their records into dead letters.
+            self.require_topics(change.topics.as_ref()).await?;
+            // The new topics replace the old ones, also those that the caller was not shown.
+            self.require_on_all_topics(Operation::Describe).await?;
+        }
+        if change.skip_damaged.is_some() {
+            self.gateway.check_upgraded()?;
+        }
+        let mut updated = self.call(&change).await?;
+        if let Some(group) = &mut updated.group {
+            redact_group(&self.proof.visibility(), group);
+        }
+        Ok(updated)
+    }
+
+    /// Deletes the consumer group.
+    pub async fn delete(&self) -> Result<(), Error> {
+        self.call(&DeleteGroupRequest::default()).await
     }
 
     /// Moves the consumer group.
@@ -121,14 +184,43 @@ impl ConsumerGroupCaller {
         &self,
         reset: ResetOffsetsRequest,
     ) -> Result<ResetOffsetsResponse, Error> {
-        self.check_topic_id(&reset.topic, reset.topic_id).await?;
-        self.call(&reset).await
+        if reset.topic.is_empty() {
+            self.require_on_all_topics(Operation::Describe).await?;
+        } else {
+            self.check_topic(&reset.topic, reset.topic_id).await?;
+        }
+        let (mut done, visible) = (self.call(&reset).await?, self.proof.visibility());
+        done.resets.retain(|it| visible.has_topic(&it.topic));
+        Ok(done)
     }
 
     /// Keeps a scheduled record from being delivered.
     pub async fn cancel_scheduled(&self, cancel: CancelScheduledRequest) -> Result<(), Error> {
-        self.check_topic_id(&cancel.topic, cancel.topic_id).await?;
+        self.check_topic(&cancel.topic, cancel.topic_id).await?;
         self.call(&cancel).await
+    }
+}
+
+impl ConsumerGroupCaller<may::DescribeGroup> {
+    /// Members, assignment and lag.
+    pub async fn describe(&self) -> Result<DescribeGroupResponse, Error> {
+        let mut described = self.call(&DescribeGroupRequest::default()).await?;
+        self.redact_description(&mut described);
+        Ok(described)
+    }
+
+    /// The stored offsets.
+    pub async fn fetch_offsets(
+        &self,
+        fetch: FetchOffsetsRequest,
+    ) -> Result<FetchOffsetsResponse, Error> {
+        // An empty answer would make a reader start over.
+        if !fetch.topic.is_empty() {
+            self.check_topic(&fetch.topic, None).await?;
+        }
+        let (mut fetched, visible) = (self.call(&fetch).await?, self.proof.visibility());
+        fetched.offsets.retain(|it| visible.has_topic(&it.topic));
+        Ok(fetched)
     }
 
     /// What became of a record.
@@ -137,7 +229,7 @@ impl ConsumerGroupCaller {
         record: DescribeRecordRequest,
     ) -> Result<DescribeRecordResponse, Error> {
         self.gateway.check_upgraded()?;
-        self.check_topic_id(&record.topic, record.topic_id).await?;
+        self.check_topic(&record.topic, record.topic_id).await?;
         let mut described = self.call(&record).await?;
         if matches!(
             described.state(),
@@ -145,13 +237,23 @@ impl ConsumerGroupCaller {
         ) && let Some(letter) = self.find_dead_letter(&record).await
         {
             described.set_state(RecordState::DeadLetter);
-            (described.attempts, described.dead_letter) = (letter.attempts, Some(letter));
+            described.attempts = letter.attempts;
+            // It has the key of the record.
+            let letters = topic_name(self.group());
+            let may_read = self
+                .proof
+                .authorizer()
+                .allows(Operation::Consume, Resource::Topic(&letters));
+            described.dead_letter = may_read.then_some(letter);
         }
         Ok(described)
     }
+}
 
-    /// Gives the error that names both ids. The coordinator checks again.
-    async fn check_topic_id(&self, topic: &str, id: Option<u64>) -> Result<(), Error> {
+impl<P: may::OnGroup> ConsumerGroupCaller<P> {
+    /// Requires that the caller may see a topic. With an id, gives the error that names both ids; the coordinator checks again.
+    async fn check_topic(&self, topic: &str, id: Option<u64>) -> Result<(), Error> {
+        self.proof.and::<may::Describe>(topic).await?;
         if id.is_some() {
             self.gateway
                 .lookup

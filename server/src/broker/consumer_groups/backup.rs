@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::ConsumerGroupCaller;
 use crate::{
-    broker::{Cost, Error, Throttled, blocking::run_blocking, timing::ROUTE_TIMEOUT},
+    broker::{Cost, Error, Proof, Throttled, blocking::run_blocking, may, timing::ROUTE_TIMEOUT},
     machine::{
         Invalid,
         catalog::Catalog,
@@ -29,9 +29,12 @@ use crate::{
 /// Exports of a node at a time. Each keeps the rows of its consumer group until its client has read them.
 pub(super) const EXPORTS_MAX: usize = 4;
 
-impl ConsumerGroupCaller {
+impl ConsumerGroupCaller<may::DescribeGroup> {
     /// The pages of the consumer group as it is now.
-    pub async fn export(&self) -> Result<BoxStream<'static, Result<GroupExport, Error>>, Error> {
+    pub async fn export(
+        &self,
+        _: &Proof<may::Backup>,
+    ) -> Result<BoxStream<'static, Result<GroupExport, Error>>, Error> {
         self.gateway.check_upgraded()?;
         // Without a topic, it counts only as a request.
         self.throttle
@@ -48,7 +51,7 @@ impl ConsumerGroupCaller {
             });
         };
         let stored = self.call(&ExportGroupRequest::default()).await?;
-        let (name, catalog) = (self.group.clone(), self.gateway.catalog.view());
+        let (name, catalog) = (self.group().to_owned(), self.gateway.catalog.view());
         let failed = move |error: Invalid| Error::Internal {
             detail: format!("consumer group {name} cannot be exported: {error}"),
         };
@@ -65,9 +68,12 @@ impl ConsumerGroupCaller {
         });
         Ok(stream::iter(pages).boxed())
     }
+}
 
+impl ConsumerGroupCaller<may::ManageGroup> {
     /// Imports a page, up to the ends of the restored logs.
     pub async fn import(&self, request: ImportGroupRequest) -> Result<ImportGroupResponse, Error> {
+        self.require_imported(&request).await?;
         let gateway = &self.gateway;
         gateway.check_upgraded()?;
         // A topic that this node has not heard of would be left out in silence.

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::{ConsumerGroups, topic::PARTITIONS, wire::Header};
 use crate::{
-    broker::Error,
+    broker::{Error, Proof, may, proof::HIDDEN_NAME},
     machine::consumer_group::PartitionId,
     types::{PartitionNumber, TopicId},
 };
@@ -120,13 +120,13 @@ impl ConsumerGroups {
     /// What the consumer groups would lose by [`TopicAdmin::delete_records`](crate::broker::TopicAdmin::delete_records).
     pub async fn preview_trim(
         &self,
-        topic: &str,
+        proof: &Proof<may::Manage>,
         topic_id: Option<TopicId>,
         trims: &[(PartitionNumber, Option<i64>)],
     ) -> Result<Vec<GroupLoss>, Error> {
         self.readiness.check()?;
         self.check_upgraded()?;
-        let topic = self.lookup.find_topic(topic, topic_id).await?;
+        let topic = self.lookup.find_topic(proof.name(), topic_id).await?;
         let deletions = self.topics.check_trims(&topic.topic, trims).boxed().await?;
         let plan = self
             .ask_all(DeletionStep::Preview, &deletions, Plan::default())
@@ -135,7 +135,11 @@ impl ConsumerGroups {
         if let Some(error) = plan.unreached() {
             return Err(error.clone());
         }
-        let mut losses = plan.losses;
+        let (mut losses, visible) = (plan.losses, proof.visibility());
+        // Left out, they would make the trim look harmless.
+        for loss in losses.iter_mut().filter(|it| !visible.has_group(&it.group)) {
+            HIDDEN_NAME.clone_into(&mut loss.group);
+        }
         losses.sort_unstable_by(|a, b| a.group.cmp(&b.group));
         losses.dedup_by(|next, sum| {
             let is_same = next.group == sum.group;

@@ -1,10 +1,10 @@
 //! Delivers from a queue: leases records at the coordinator, reads them, and gives back those that cannot be sent.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{
-    internal::v1::{GroupLease, GroupSubmit, GroupTake},
+    internal::v1::{GroupLease, GroupLeases, GroupSubmit, GroupTake},
     v1::{ConsumedRecord, Credit, GroupRecords, LogRecord, ReceiveResponse},
 };
 use prost::Message as _;
@@ -59,11 +59,16 @@ impl ConsumerGroupCaller {
         wait: Duration,
         budget: &Answer,
     ) -> Result<Delivery, Error> {
+        if let Some(terms) = &take.terms {
+            self.require_topics(terms.topics.as_ref()).boxed().await?;
+        }
         let taken = match self.call_waiting(&take, wait).await {
             Err(error) if is_unreached(&error) => self.call(&take).await,
             taken => taken,
         };
-        let taken = taken?;
+        let mut taken = taken?;
+        self.require_taken(&taken).await?;
+        self.redact_throttles(&mut taken.throttles);
         let mut delivery = Delivery {
             response: ReceiveResponse {
                 leases: Vec::new(),
@@ -80,6 +85,20 @@ impl ConsumerGroupCaller {
         self.fill(&mut delivery, taken.leases, budget).boxed().await;
         cancelled.1.take();
         Ok(delivery)
+    }
+
+    /// Gives all leases back if the consumer group has gained a topic that the caller may not consume. Otherwise their records
+    /// would lose attempts, and end as dead letters.
+    async fn require_taken(&self, taken: &GroupLeases) -> Result<(), Error> {
+        if !self.proof.authorizer().is_restricted() {
+            return Ok(());
+        }
+        let mut topics: BTreeSet<_> = taken.leases.iter().map(|it| &it.topic).collect();
+        topics.extend(taken.gaps.iter().map(|it| &it.topic));
+        let mut refused = Cancelled(self, Release::if_cancelled(None, &taken.leases));
+        self.require_offered(topics).await?;
+        refused.1.take();
+        Ok(())
     }
 
     async fn fill(&self, delivery: &mut Delivery, leases: Vec<GroupLease>, budget: &Answer) {
@@ -150,7 +169,7 @@ impl ConsumerGroupCaller {
             }
             let letters = PartitionId::new(lease.letter_topic_id, 0);
             for (offset, letter) in lease.offsets.iter().zip(&lease.letter_offsets) {
-                let record = read_letter(&self.reader, &self.group, (letters, *letter)).await?;
+                let record = read_letter(&self.reader, self.group(), (letters, *letter)).await?;
                 found.push((*offset, record.encoded_len(), record));
             }
             Ok(())
@@ -210,7 +229,7 @@ impl ConsumerGroupCaller {
     async fn give_back(&self, release: Release) -> bool {
         let released = self.call(&GroupSubmit::from(release)).await;
         if let Err(error) = &released {
-            tracing::debug!(consumer_group = self.group, %error, "records that were not sent stay leased until their lease ends");
+            tracing::debug!(consumer_group = self.group(), %error, "records that were not sent stay leased until their lease ends");
         }
         released.is_ok()
     }

@@ -1,15 +1,16 @@
 //! The calls of a member.
 
-use std::{future::ready, time::Duration};
+use std::{collections::BTreeSet, future::ready, time::Duration};
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{
     internal::v1::{
         DamagedRange, GroupJoin, GroupLeave, GroupNews, GroupSubmit, GroupWatch,
         read_request::Question,
     },
     v1::{
-        GroupOffset, GroupOutcome, SubscribeRequest, SubscribeWelcome, subscribe_request::Message,
+        GroupOffset, GroupOutcome, GroupPosition, GroupTopics, SubscribeRequest, SubscribeWelcome,
+        subscribe_request::Message,
     },
 };
 use tokio::time::{Instant, timeout_at};
@@ -17,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{ConsumerGroupCaller, coordinator::context::rack_of_node, is_unreached};
 use crate::{
     broker::{
-        Error, Start,
+        Error, PartitionReader, Start, may,
         read::remote::{LEADERS_AT_ONCE, position},
     },
     machine::consumer_group::{PartitionId, Refusal},
@@ -42,13 +43,34 @@ pub struct Submitted {
 /// What came of one, with its error beside it.
 pub type Outcome = (GroupOutcome, Option<Error>);
 
+impl<P: may::OnGroup> ConsumerGroupCaller<P> {
+    /// Tells the coordinator of damaged records. Returns whether the consumer group skips them, and has counted them.
+    pub async fn report_damage(&self, damaged: DamagedRange) -> Result<bool, Error> {
+        let submit = GroupSubmit {
+            damaged: vec![damaged],
+            ..GroupSubmit::default()
+        };
+        Ok(self.call(&submit).await?.skips_damaged)
+    }
+}
+
 impl ConsumerGroupCaller {
+    /// Checks the topics that a caller names, before they count for a quota. Joining and taking check them in any case.
+    pub async fn check_topics(&self, topics: &GroupTopics) -> Result<(), Error> {
+        self.require_topics(Some(topics)).boxed().await
+    }
+
     /// Joins. From then on this speaks for the member, also if it is cancelled.
     /// The gateway's own fields of the welcome are not set.
     pub async fn join(&mut self, mut join: GroupJoin) -> Result<SubscribeWelcome, Error> {
         let (gateway, member) = (&self.gateway, join.member.get_or_insert_default());
         self.member.clone_from(&member.stream);
         let description = member.description.get_or_insert_default();
+        // A member that resumes has its topics only in its description.
+        let named = join.terms.as_ref().and_then(|it| it.topics.as_ref());
+        self.require_topics(named.or(description.topics.as_ref()))
+            .boxed()
+            .await?;
         let node = gateway.raft_groups.node();
         description.node_id = node.0;
         description.client_address = self
@@ -64,11 +86,14 @@ impl ConsumerGroupCaller {
 
     /// Waits for news; the member's session lasts meanwhile. Fails if the coordinator cannot be reached for some seconds.
     pub async fn watch(&self, watch: GroupWatch) -> Result<GroupNews, Error> {
-        match self.call_waiting(&watch, WATCH_WAIT).await {
+        let mut news = match self.call_waiting(&watch, WATCH_WAIT).await {
             // A call that has waited for long has no time left to look for the next coordinator.
             Err(error) if is_unreached(&error) => self.call(&watch).await,
             response => response,
-        }
+        }?;
+        self.require_offered(offered_topics(&news)).await?;
+        self.redact_throttles(&mut news.throttles);
+        Ok(news)
     }
 
     /// Ends the member's stream.
@@ -76,13 +101,19 @@ impl ConsumerGroupCaller {
         self.call(&leave).await
     }
 
-    /// Tells the coordinator of damaged records. Returns whether the consumer group skips them, and has counted them.
-    pub async fn report_damage(&self, damaged: DamagedRange) -> Result<bool, Error> {
-        let submit = GroupSubmit {
-            damaged: vec![damaged],
-            ..GroupSubmit::default()
-        };
-        Ok(self.call(&submit).await?.skips_damaged)
+    /// A reader of a partition that is assigned to the member.
+    pub async fn reader_of(&self, topic: &str, id: PartitionId) -> Result<PartitionReader, Error> {
+        self.proof.and::<may::Consume>(topic).await?;
+        self.reader.reader_of(topic, id).await
+    }
+
+    /// Adds to the member's positions how long their records have waited, as far as the leaders answer in time.
+    pub async fn measure_lag(
+        &self,
+        positions: Vec<(PartitionId, &mut GroupPosition)>,
+        wait_max: Duration,
+    ) {
+        self.reader.measure_lag(positions, wait_max).await;
     }
 
     /// When a heartbeat is due next. Those of all streams are sent together, which costs an idle node least.
@@ -92,6 +123,7 @@ impl ConsumerGroupCaller {
 
     /// Carries messages out, in one commit. After an error, they may have taken effect or not.
     pub async fn submit(&self, messages: Vec<Submitted>) -> Result<Vec<Outcome>, Error> {
+        self.require_named(submitted_topics(&messages)).await?;
         let started = Instant::now();
         let count = |is: fn(&Message) -> bool| messages.iter().filter(|it| is(&it.message)).count();
         let commits = count(|it| matches!(it, Message::Commit(_)));
@@ -189,4 +221,25 @@ impl ConsumerGroupCaller {
             .await
             .map(drop)
     }
+}
+
+fn offered_topics(news: &GroupNews) -> BTreeSet<&String> {
+    let assigned = news.assign.iter().flat_map(|it| &it.partitions);
+    let queued = news.heartbeat.iter().flat_map(|it| &it.positions);
+    assigned
+        .map(|it| &it.topic)
+        .chain(queued.map(|it| &it.topic))
+        .collect()
+}
+
+fn submitted_topics(messages: &[Submitted]) -> BTreeSet<&String> {
+    let mut topics = BTreeSet::new();
+    for submitted in messages {
+        match &submitted.message {
+            Message::Commit(commit) => topics.extend(commit.offsets.iter().map(|it| &it.topic)),
+            Message::Settle(settle) => topics.extend(settle.settlements.iter().map(|it| &it.topic)),
+            _ => {}
+        }
+    }
+    topics
 }

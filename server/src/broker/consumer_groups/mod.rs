@@ -11,6 +11,8 @@ mod dead_letters;
 pub(super) mod deletions;
 mod deliver;
 mod member;
+mod permissions;
+mod redact;
 mod release;
 mod reset_partition;
 mod routed;
@@ -36,7 +38,7 @@ use wire::Header;
 
 use crate::{
     broker::{
-        Error, Producer, Reader, Throttle, TopicAdmin, directory::lookup::TopicLookup,
+        Error, Producer, Proof, Reader, Throttle, TopicAdmin, directory::lookup::TopicLookup, may,
         readiness::Readiness, route::Router, to_the_end::ChangeRunner,
     },
     consensus::{CatalogGroup, Groups},
@@ -66,12 +68,14 @@ pub struct ConsumerGroups {
 }
 
 /// Calls the coordinator of one consumer group for one client. The fields of requests must have been checked.
+///
+/// Its verbs are those of the permission `P` on the consumer group. They check the permissions on topics themselves.
 #[derive(Clone)]
-pub struct ConsumerGroupCaller {
+pub struct ConsumerGroupCaller<P = may::ConsumeGroup> {
     gateway: Arc<ConsumerGroups>,
     reader: Reader,
     throttle: Throttle,
-    group: String,
+    proof: Proof<P>,
     member: Option<MemberStream>,
 }
 
@@ -132,13 +136,14 @@ impl ConsumerGroups {
         tasks.spawn_on(Arc::clone(&self.topic).replicate(), thread);
     }
 
-    /// The consumer group of this name, which need not exist. `reader` and `throttle` are those of the client.
-    pub fn caller(
+    /// The consumer group of a proof, which need not exist. `reader` and `throttle` are those of the client.
+    pub fn caller<P: may::OnGroup>(
         self: &Arc<Self>,
-        name: &str,
+        proof: Proof<P>,
         reader: Reader,
         throttle: Throttle,
-    ) -> Result<ConsumerGroupCaller, Error> {
+    ) -> Result<ConsumerGroupCaller<P>, Error> {
+        let name = proof.name();
         self.readiness.check()?;
         if name.len() > GROUP_NAME_BYTES_MAX || validate_name(name).is_err() {
             return Err(Error::invalid(
@@ -150,7 +155,7 @@ impl ConsumerGroups {
             gateway: Arc::clone(self),
             reader,
             throttle,
-            group: name.to_owned(),
+            proof,
             member: None,
         })
     }
@@ -188,7 +193,11 @@ impl ConsumerGroups {
     }
 }
 
-impl ConsumerGroupCaller {
+impl<P: may::OnGroup> ConsumerGroupCaller<P> {
+    fn group(&self) -> &str {
+        self.proof.name()
+    }
+
     /// The quotas of the client that it calls for.
     pub fn throttle(&self) -> &Throttle {
         &self.throttle
@@ -197,7 +206,7 @@ impl ConsumerGroupCaller {
     /// The error of a refusal.
     pub fn refused(&self, refusal: Refusal) -> Error {
         Error::Group {
-            group: self.group.clone(),
+            group: self.group().to_owned(),
             refusal,
         }
     }
@@ -218,8 +227,8 @@ impl ConsumerGroupCaller {
             return Err(self.refused(Refusal::Unknown));
         }
         let header = Header {
-            partition: partition_for_key(self.group.as_bytes(), topic::PARTITIONS).cast_signed(),
-            consumer_group: &self.group,
+            partition: partition_for_key(self.group().as_bytes(), topic::PARTITIONS).cast_signed(),
+            consumer_group: self.group(),
             catalog_version: gateway.catalog.view().version(),
             member: self.member.as_ref(),
             wait_ms_max: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{ConsumerGroups, is_unreached, topic::PARTITIONS};
 use crate::{
-    broker::{Error, timing::POLL_INTERVAL},
+    broker::{Error, Proof, Visibility, may, timing::POLL_INTERVAL},
     types::PartitionNumber,
 };
 
@@ -24,7 +24,11 @@ impl ConsumerGroups {
     ///
     /// A consumer group that is created again counts its epochs and leases on from the clock, as after a deletion. So
     /// those of its old members do not fit.
-    pub async fn reset_partition(&self, partition: Option<i32>) -> Result<(), Error> {
+    pub async fn reset_partition(
+        &self,
+        _: &Proof<may::ManageCluster>,
+        partition: Option<i32>,
+    ) -> Result<(), Error> {
         self.readiness.check()?;
         let valid = partition.filter(|it| (0..PARTITIONS.cast_signed()).contains(it));
         let partition = valid.map(PartitionNumber).ok_or_else(|| {
@@ -33,7 +37,10 @@ impl ConsumerGroups {
         self.check_upgraded()?;
         let exists = self.topic.exists(false).await?;
         // Read before the probe: if another reset comes in between, this one changes nothing.
-        let topic = self.topics.served(GROUPS_TOPIC).filter(|_| exists);
+        let topic = self
+            .topics
+            .served(&Visibility::own(), GROUPS_TOPIC)
+            .filter(|_| exists);
         let raft_group = topic.and_then(|topic| Some(topic.partition(partition)?.group));
         let group = raft_group.ok_or(Error::NotDamaged { partition })?.0;
         match self.probe(partition).await {
@@ -42,7 +49,10 @@ impl ConsumerGroups {
             _ => return Err(Error::NotDamaged { partition }),
         }
         // With one replica in the catalog, that error speaks of one node's copy. During a move another may still lead.
-        let described = self.topics.get_topic(GROUPS_TOPIC, None).await?;
+        let described = self
+            .topics
+            .get_topic(&Proof::own(GROUPS_TOPIC), None)
+            .await?;
         let state = described.partitions.get(partition.index());
         if state.is_some_and(|it| it.replicas.len() == 1 && it.leader_id.is_some()) {
             return Err(Error::NotDamaged { partition });

@@ -8,7 +8,7 @@ use kelda_proto::{
 use tokio::time::{Duration, sleep, timeout};
 
 use crate::{
-    broker::{Error, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT},
+    broker::{Error, Proof, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT},
     machine::catalog::{Topic, TopicRange},
 };
 
@@ -110,7 +110,11 @@ impl GroupsTopic {
                 replication_factor: self.topics.default_replication_factor(),
                 ..Default::default()
             };
-            if let Err(error) = self.topics.update_topic(change).await {
+            if let Err(error) = self
+                .topics
+                .update_topic(&Proof::own(&change.name), change)
+                .await
+            {
                 tracing::warn!(%error, "cannot give consumer groups more replicas yet");
                 is_done = false;
             }

@@ -27,13 +27,14 @@ use wide::Pacer;
 
 use crate::{
     broker::{
-        Acks, Error, PartitionProduced, Produce, Produced, Reader, Violation,
+        Acks, Error, PartitionProduced, Produce, Produced, Proof, Reader, Violation,
         blocking::Decompression,
         directory::{
             NotOpen, TopicHandle,
             lookup::{TopicLookup, undemanded},
         },
         log::{Log, unavailable},
+        may,
         readiness::Readiness,
         route::not_led,
         timing::ROUTE_TIMEOUT,
@@ -135,9 +136,11 @@ impl Producer {
     /// same partition whose `begin_produce` had returned.
     pub async fn begin_produce(
         &self,
+        proof: &Proof<may::Produce>,
         call: Produce,
         client: &Client,
     ) -> Result<PendingProduce, Error> {
+        proof.check_covers(&call.topic)?;
         self.begin(call, client, Origin::Client).await
     }
 

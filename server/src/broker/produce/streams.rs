@@ -11,14 +11,20 @@ use kelda_proto::{
 
 use super::{Producer, check};
 use crate::broker::{
-    Error, OpenStream, StreamTerms,
+    Error, OpenStream, Proof, StreamTerms,
     contract::{count, node_limits},
     directory::TopicHandle,
+    may,
 };
 
 impl Producer {
     /// What a produce stream may do, and, if that is asked, what its session has done.
-    pub async fn open_stream(&self, call: &OpenStream) -> Result<StreamTerms, Error> {
+    pub async fn open_stream(
+        &self,
+        proof: &Proof<may::Produce>,
+        call: &OpenStream,
+    ) -> Result<StreamTerms, Error> {
+        proof.check_covers(&call.topic)?;
         self.readiness.check()?;
         check(call.violations())?;
         let topic = &*self.lookup.find_topic(&call.topic, call.topic_id).await?;
@@ -46,7 +52,7 @@ impl Producer {
     /// Yields the partitions and limits of a topic whenever they differ from the last, beginning with these terms.
     pub fn updates(
         &self,
-        topic: &str,
+        proof: &Proof<may::Produce>,
         terms: &StreamTerms,
     ) -> BoxStream<'static, v1::ProduceUpdate> {
         let (id, node) = (terms.topic_id, terms.limits);
@@ -55,7 +61,7 @@ impl Producer {
             partition_count: terms.partition_count.cast_signed(),
         };
         let updates = stream::unfold(
-            (self.lookup.watch(), topic.to_owned(), told),
+            (self.lookup.watch(), proof.name().to_owned(), told),
             move |(mut directory, name, told)| async move {
                 loop {
                     let now = directory

@@ -12,7 +12,7 @@ use kelda_proto::{internal::v1::catalog_command::Command, v1};
 
 use super::Error;
 use crate::{
-    broker::{catalog, readiness::Readiness},
+    broker::{Proof, catalog, may, readiness::Readiness},
     consensus::{CatalogGroup, ChangeError},
     machine::{
         catalog::{Catalog, Rejection},
@@ -102,35 +102,49 @@ impl Quotas {
     }
 
     /// The quotas in force on this node, in ascending order of key.
-    pub fn list(&self) -> Vec<v1::QuotaInfo> {
+    pub fn list(&self, proof: &Proof<may::DescribeCluster>) -> Vec<v1::QuotaInfo> {
         let in_force = self.in_force(&self.catalog.view());
-        in_force.into_values().collect()
+        let visible = proof.visibility();
+        let shown = in_force
+            .into_iter()
+            .filter(|(key, _)| visible.has_quota(&key.into()));
+        shown.map(|(_, info)| info).collect()
     }
 
     /// Sets a quota for the cluster.
-    pub async fn set(&self, quota: &v1::Quota) -> Result<(), Error> {
+    pub async fn set(
+        &self,
+        proof: &Proof<may::ManageCluster>,
+        quota: &v1::Quota,
+    ) -> Result<(), Error> {
         let quota = Quota::try_from(quota)
             .map_err(|it| Error::invalid(format!("quota.{}", it.field), it.rule))?;
         let command = Command::SetQuota((&quota).into());
-        self.change_quotas(&quota.key, "quota.key.name", command)
+        self.change_quotas(proof, &quota.key, "quota.key.name", command)
             .await
     }
 
     /// Deletes a quota of the cluster, if it is there.
-    pub async fn delete(&self, key: &v1::QuotaKey) -> Result<(), Error> {
+    pub async fn delete(
+        &self,
+        proof: &Proof<may::ManageCluster>,
+        key: &v1::QuotaKey,
+    ) -> Result<(), Error> {
         let key = Key::try_from(key).map_err(|it| Error::invalid(it.field, it.rule))?;
         let command = Command::DeleteQuota((&key).into());
-        self.change_quotas(&key, "key.name", command).await
+        self.change_quotas(proof, &key, "key.name", command).await
     }
 
     async fn change_quotas(
         &self,
+        proof: &Proof<may::ManageCluster>,
         key: &Key,
         name_field: &str,
         command: Command,
     ) -> Result<(), Error> {
         self.readiness.check()?;
         if let Subject::Topic(Some(topic)) = &key.subject {
+            proof.and::<may::Describe>(topic).await?;
             validate_name(topic).map_err(|rule| Error::invalid(name_field, rule))?;
         }
         let changed = catalog::commit(&self.catalog, command).await;

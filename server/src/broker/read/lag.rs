@@ -29,7 +29,7 @@ pub(in crate::broker) enum Source {
 impl Reader {
     /// Asks the leaders where the logs end, and how long the records at these positions have waited. Those whose leader does
     /// not answer in time are left without `lag_ms`.
-    pub async fn measure_lag(
+    pub(in crate::broker) async fn measure_lag(
         &self,
         positions: Vec<(PartitionId, &mut GroupPosition)>,
         wait_max: Duration,

@@ -26,13 +26,14 @@ use tokio::{
 
 use crate::{
     broker::{
-        Bounds, Error, Fetch, Fetched, More, ReadBatch, Start,
+        Bounds, Error, Fetch, Fetched, More, Proof, ReadBatch, Start,
         blocking::Decompression,
         directory::{
             Directory,
             lookup::{TopicLookup, undemanded},
         },
         log::Log,
+        may,
         readiness::Readiness,
         route::{Place, Router},
     },
@@ -65,7 +66,7 @@ struct ReadPath {
     pages: Pages,
 }
 
-/// Reads one partition. Clones share where they read from.
+/// Reads one partition, for a caller who has proved that it may consume the topic. Clones share where they read from.
 #[derive(Clone)]
 pub struct PartitionReader {
     reader: Reader,
@@ -123,13 +124,13 @@ impl Reader {
     /// behind them of all others if they are wanted.
     pub async fn readers(
         &self,
-        topic: &str,
+        proof: &Proof<may::Consume>,
         topic_id: Option<TopicId>,
         named: &[PartitionNumber],
         others: bool,
     ) -> Result<Vec<PartitionReader>, Error> {
         self.path.readiness.check()?;
-        let handle = self.path.lookup.find_topic(topic, topic_id).await?;
+        let handle = self.path.lookup.find_topic(proof.name(), topic_id).await?;
         let mut numbers = named.to_vec();
         if others {
             let named: HashSet<PartitionNumber> = named.iter().copied().collect();
@@ -140,7 +141,11 @@ impl Reader {
     }
 
     /// A reader of one partition of the topic of this name, for a consumer group.
-    pub async fn reader_of(&self, topic: &str, id: PartitionId) -> Result<PartitionReader, Error> {
+    pub(super) async fn reader_of(
+        &self,
+        topic: &str,
+        id: PartitionId,
+    ) -> Result<PartitionReader, Error> {
         let handle = self.path.lookup.find_topic(topic, Some(id.topic)).await?;
         let reader = self.open(&handle.topic, id.number).await?;
         if let Source::There(remote) = &mut *reader.source.locked() {
@@ -149,8 +154,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Readers of the partitions that are added to a topic of `known` ones; waits until there are some. Safe to cancel.
-    pub async fn added_readers(
+    async fn added_readers(
         self,
         topic: Arc<Topic>,
         known: usize,
@@ -227,7 +231,13 @@ impl Reader {
 
     /// Reads from one partition, waiting for records if there are none. It reserves memory for the response when it reads,
     /// not while it waits.
-    pub async fn fetch(&self, call: &Fetch, budget: &Answer) -> Result<Fetched, Error> {
+    pub async fn fetch(
+        &self,
+        proof: &Proof<may::Consume>,
+        call: &Fetch,
+        budget: &Answer,
+    ) -> Result<Fetched, Error> {
+        proof.check_covers(&call.topic)?;
         let started = Instant::now();
         let topic = &self
             .path
@@ -314,6 +324,11 @@ impl PartitionReader {
     /// The topic, as it was when the reader was made.
     pub fn topic(&self) -> &Arc<Topic> {
         &self.topic
+    }
+
+    /// Readers of the partitions that are added to its topic of `known` ones; waits until there are some. Safe to cancel.
+    pub async fn added_readers(self, known: usize) -> Result<Vec<Self>, Error> {
+        self.reader.added_readers(self.topic, known).await
     }
 
     /// What there is to read, as far as the reader has seen.

@@ -9,24 +9,39 @@ use kelda_proto::internal::v1::{
     read_request::{Fetch, Question},
 };
 
-use super::{Reader, remote::read_batches};
+use super::{PartitionReader, Reader, pages::Page, remote::read_batches};
 use crate::{
     broker::{Error, ReadBatch, partition::Partition},
     machine::consumer_group::PartitionId,
 };
 
-impl Reader {
+impl PartitionReader {
     /// Committed batches from the one that holds an offset: about `bytes_max` of them, but at least one if there is one.
     pub async fn read_nearby(
         &self,
-        topic: &str,
-        id: PartitionId,
         offset: i64,
         bytes_max: usize,
     ) -> Result<Vec<ReadBatch>, Error> {
-        read_batches(self.fetch_nearby(topic, id, offset, bytes_max).await?)
+        let fetching = self
+            .reader
+            .fetch_nearby(&self.topic.name, self.id(), offset, bytes_max);
+        read_batches(fetching.await?)
     }
 
+    /// The page that holds an offset.
+    pub async fn page(&self, offset: i64) -> Result<Arc<Page>, Error> {
+        self.reader.page(&self.topic.name, self.id(), offset).await
+    }
+
+    fn id(&self) -> PartitionId {
+        PartitionId {
+            topic: self.topic.id,
+            number: self.number,
+        }
+    }
+}
+
+impl Reader {
     pub(super) async fn fetch_nearby(
         &self,
         topic: &str,

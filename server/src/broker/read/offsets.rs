@@ -5,7 +5,7 @@ use kelda_proto::v1;
 
 use super::{Reader, remote::LEADERS_AT_ONCE};
 use crate::{
-    broker::{Bounds, Error, Start},
+    broker::{Bounds, Error, Proof, Start, may},
     types::{Offset, PartitionNumber, TopicId},
 };
 
@@ -13,12 +13,14 @@ impl Reader {
     /// Finds an offset in some partitions of a topic, in all if none is named. Answers with the topic's id.
     pub async fn list_offsets(
         &self,
-        topic: &str,
+        proof: &Proof<may::Describe>,
         topic_id: Option<TopicId>,
         partitions: &[PartitionNumber],
         start: Start,
     ) -> Result<(TopicId, Vec<v1::PartitionOffset>), Error> {
-        let readers = self.readers(topic, topic_id, partitions, partitions.is_empty());
+        // No record leaves these readers.
+        let own = Proof::own(proof.name());
+        let readers = self.readers(&own, topic_id, partitions, partitions.is_empty());
         let readers = readers.await?;
         // A topic has partitions.
         let topic_id = readers.first().map_or(TopicId(0), |it| it.topic().id);

@@ -170,7 +170,12 @@ impl Reader {
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] if the log has no such record, and those of any read.
-    pub async fn page(&self, topic: &str, id: PartitionId, at: i64) -> Result<Arc<Page>, Error> {
+    pub(in crate::broker) async fn page(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        at: i64,
+    ) -> Result<Arc<Page>, Error> {
         let cached = self.path.pages.get(id, at);
         if let Some(page) = cached.filter(|page| self.is_still_there(topic, id, page, at)) {
             return Ok(page);

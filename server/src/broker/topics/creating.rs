@@ -4,6 +4,7 @@ use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::BoxFuture};
 use kelda_proto::{
+    DEAD_LETTER_SUFFIX,
     internal::v1::{
         catalog_command::{Command, DeleteTopic, OpenTopic},
         read_request::Question,
@@ -15,8 +16,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::TopicAdmin;
 use crate::{
     broker::{
-        Error,
+        Error, Proof,
         directory::{self, Directory, TopicHandle},
+        may,
         partition::Partition,
         timing::POLL_INTERVAL,
     },
@@ -189,6 +191,16 @@ impl TopicAdmin {
         }
         Ok(())
     }
+}
+
+/// The name `GROUP.dlq` belongs to its consumer group: the broker writes dead letters there for any of its workers. A stranger
+/// who took the name could block them, and would have a topic that those workers can write to.
+pub(super) async fn check_dead_letter_name(proof: &Proof<may::Create>) -> Result<(), Error> {
+    let group = proof.name().strip_suffix(DEAD_LETTER_SUFFIX);
+    if let Some(group) = group.filter(|it| !it.is_empty()) {
+        proof.and::<may::ManageGroup>(group).await?;
+    }
+    Ok(())
 }
 
 /// Finishes, on the node that leads the catalog, what takes long to create: whoever began it may be gone. Runs until the broker

@@ -17,9 +17,10 @@ use kelda_proto::{
 
 use crate::{
     broker::{
-        Error, Placement, Reader, Violation, catalog,
+        Error, Placement, Proof, Reader, Violation, Visibility, catalog,
         contract::{count, describe_topic},
         directory::{TopicHandle, check_name, lookup::TopicLookup},
+        may,
         readiness::Readiness,
         route::Router,
         space,
@@ -80,12 +81,14 @@ impl TopicAdmin {
     /// Creates a topic, and waits until its partitions have leaders.
     pub async fn create_topic(
         self: &Arc<Self>,
-        name: &str,
+        proof: &Proof<may::Create>,
         partition_count: i32,
         replication_factor: i32,
         config: v1::TopicConfig,
         validate_only: bool,
     ) -> Result<v1::Topic, Error> {
+        let name = proof.name();
+        creating::check_dead_letter_name(proof).await?;
         self.readiness.check()?;
         let partition_count = if partition_count == 0 {
             1
@@ -124,7 +127,7 @@ impl TopicAdmin {
         };
         self.create(name, command::Command::CreateTopic(create))
             .await?;
-        self.get_topic(name, None).await
+        self.get_topic(&Proof::own(name), None).await
     }
 
     /// Creates a topic of the broker's own, with the default number of replicas.
@@ -172,14 +175,18 @@ impl TopicAdmin {
     }
 
     /// A topic as this node serves it now. The catalog may be ahead of that.
-    pub fn served(&self, name: &str) -> Option<Arc<Topic>> {
+    pub fn served(&self, visible: &Visibility, name: &str) -> Option<Arc<Topic>> {
         let handle = self.named(name, None).ok()?;
-        Some(Arc::clone(&handle.topic))
+        visible.has_topic(name).then(|| Arc::clone(&handle.topic))
     }
 
     /// A topic with its partitions.
-    pub async fn get_topic(&self, name: &str, id: Option<TopicId>) -> Result<v1::Topic, Error> {
-        let handle = self.named(name, id)?;
+    pub async fn get_topic(
+        &self,
+        proof: &Proof<may::Describe>,
+        id: Option<TopicId>,
+    ) -> Result<v1::Topic, Error> {
+        let handle = self.named(proof.name(), id)?;
         let mut topic = describe_topic(&handle.topic);
         topic.partitions = self.partitions(&handle).await;
         Ok(topic)
@@ -189,12 +196,15 @@ impl TopicAdmin {
     /// behind, if there are more.
     pub fn list_topics(
         &self,
+        visible: &Visibility,
         prefix: &str,
         after: &str,
         limit: usize,
     ) -> (Vec<v1::Topic>, Option<String>) {
         let catalog = self.catalog.view();
-        let mut found = catalog.topics_from(TopicRange { prefix, after });
+        let mut found = catalog
+            .topics_from(TopicRange { prefix, after })
+            .filter(|it| visible.has_topic(&it.name));
         let topics: Vec<_> = found
             .by_ref()
             .take(limit)
@@ -207,9 +217,14 @@ impl TopicAdmin {
     }
 
     /// Changes a topic: all that is asked, or nothing. Its partitions get another number of replicas later.
-    pub async fn update_topic(&self, change: v1::UpdateTopicRequest) -> Result<v1::Topic, Error> {
+    pub async fn update_topic(
+        &self,
+        proof: &Proof<may::Manage>,
+        change: v1::UpdateTopicRequest,
+    ) -> Result<v1::Topic, Error> {
         self.readiness.check()?;
         let name = &change.name;
+        proof.check_covers(name)?;
         let topic = Arc::clone(&self.named(name, change.topic_id.map(TopicId))?.topic);
         let (config, mut mask) = (
             change.config.unwrap_or_default(),
@@ -262,11 +277,16 @@ impl TopicAdmin {
             return Ok(describe_topic(&self.lookup.directory().topic(name)?.topic));
         }
         self.wait_for_added(&topic, is_repeated).await?;
-        self.get_topic(name, None).await
+        self.get_topic(&Proof::own(name), None).await
     }
 
     /// Deletes a topic. Its records are out of sight when this returns; their space is freed in the background.
-    pub async fn delete_topic(&self, name: &str, id: Option<TopicId>) -> Result<(), Error> {
+    pub async fn delete_topic(
+        &self,
+        proof: &Proof<may::Manage>,
+        id: Option<TopicId>,
+    ) -> Result<(), Error> {
+        let name = proof.name();
         self.readiness.check()?;
         let handle = self.named(name, id)?;
         let mut numbers = (0..)
@@ -292,10 +312,11 @@ impl TopicAdmin {
     /// Gives a topic more partitions, `partition_count` in all, and waits until they have leaders.
     pub async fn add_partitions(
         &self,
-        name: &str,
+        proof: &Proof<may::Manage>,
         id: Option<TopicId>,
         partition_count: i32,
     ) -> Result<v1::Topic, Error> {
+        let name = proof.name();
         self.readiness.check()?;
         let topic = Arc::clone(&self.named(name, id)?.topic);
         check_not_own(name)?;
@@ -321,7 +342,7 @@ impl TopicAdmin {
                 .await?;
         }
         self.wait_for_added(&topic, partition_count == now).await?;
-        self.get_topic(name, None).await
+        self.get_topic(&Proof::own(name), None).await
     }
 
     /// Commits a change of the catalog and waits until this node has carried it out.

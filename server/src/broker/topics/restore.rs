@@ -13,13 +13,15 @@ use kelda_proto::{
 };
 
 use super::{
-    TopicAdmin, check_not_own, check_partition_count, check_replication_factor, violations,
+    TopicAdmin, check_not_own, check_partition_count, check_replication_factor,
+    creating::check_dead_letter_name, violations,
 };
 use crate::{
     broker::{
-        Error, Violation,
+        Error, Proof, Violation,
         contract::describe_topic,
         directory::{TopicHandle, check_name},
+        may,
         read::remote::offset,
     },
     machine::{
@@ -36,8 +38,13 @@ impl TopicAdmin {
     /// Creates a topic to restore into, or finds the one that this restore has created.
     pub async fn begin_restore(
         self: &Arc<Self>,
+        proof: &Proof<may::Manage>,
         request: v1::BeginRestoreRequest,
     ) -> Result<v1::Topic, Error> {
+        proof.check_covers(&request.name)?;
+        // An administrator may manage the audit log, but not create it.
+        let create = proof.and::<may::Create>(&request.name).await?;
+        check_dead_letter_name(&create).await?;
         self.readiness.check()?;
         let (name, source) = (&request.name, check_begin(&request)?);
         self.lookup.catch_up_soon().await?;
@@ -94,7 +101,12 @@ impl TopicAdmin {
     }
 
     /// Opens a restored topic, if its logs end where the client expects.
-    pub async fn finish_restore(&self, request: &v1::FinishRestoreRequest) -> Result<(), Error> {
+    pub async fn finish_restore(
+        &self,
+        proof: &Proof<may::Manage>,
+        request: &v1::FinishRestoreRequest,
+    ) -> Result<(), Error> {
+        proof.check_covers(&request.topic)?;
         self.readiness.check()?;
         // Producers may have appended to a topic that another node has opened.
         self.lookup.catch_up_soon().await?;
@@ -142,7 +154,12 @@ impl TopicAdmin {
     }
 
     /// Lets retention apply to a restored topic. Returns whether it was held.
-    pub async fn release_topic(&self, name: &str, id: Option<TopicId>) -> Result<bool, Error> {
+    pub async fn release_topic(
+        &self,
+        proof: &Proof<may::Manage>,
+        id: Option<TopicId>,
+    ) -> Result<bool, Error> {
+        let name = proof.name();
         self.readiness.check()?;
         self.lookup.catch_up_soon().await?;
         let handle = self.lookup.find(name, id).await?;

@@ -11,8 +11,9 @@ use kelda_proto::{
 use super::TopicAdmin;
 use crate::{
     broker::{
-        Bounds, Error,
+        Bounds, Error, Proof,
         log::Log,
+        may,
         partition::Partition,
         read::{
             offsets::partition_offset,
@@ -31,12 +32,18 @@ impl TopicAdmin {
     /// offsets, and what the consumer groups must be told.
     pub async fn delete_records(
         &self,
-        topic: &str,
+        proof: &Proof<may::Manage>,
         topic_id: Option<TopicId>,
         trims: &[(PartitionNumber, Option<i64>)],
     ) -> Result<(TopicId, Vec<v1::PartitionOffset>, Vec<Deletion>), Error> {
         self.readiness.check()?;
-        let topic = Arc::clone(&self.lookup.directory().topic_of(topic, topic_id)?.topic);
+        let topic = Arc::clone(
+            &self
+                .lookup
+                .directory()
+                .topic_of(proof.name(), topic_id)?
+                .topic,
+        );
         let mut deletions = self.check_trims(&topic, trims).await?;
         let trimming = trims.iter().copied().map(|(number, before)| {
             let topic = &topic;
@@ -61,9 +68,8 @@ impl TopicAdmin {
         trims: &[(PartitionNumber, Option<i64>)],
     ) -> Result<Vec<Deletion>, Error> {
         let numbers: Vec<PartitionNumber> = trims.iter().map(|(number, _)| *number).collect();
-        let readers = self
-            .reader
-            .readers(&topic.name, Some(topic.id), &numbers, false);
+        let own = Proof::own(&topic.name);
+        let readers = self.reader.readers(&own, Some(topic.id), &numbers, false);
         let readers = readers.await?;
         let deletions = readers.iter().zip(trims).map(|(reader, (number, before))| {
             Ok(Deletion {

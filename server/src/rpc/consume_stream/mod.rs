@@ -39,7 +39,7 @@ use super::{
     status::{status, unread},
 };
 use crate::{
-    broker::{Bounds, Cost, Error, More, PartitionReader, Reader, Throttle, Throttled},
+    broker::{Bounds, Cost, Error, More, PartitionReader, Proof, Reader, Throttle, Throttled, may},
     middleware::Answer,
     telemetry::{StreamTrace, Trace},
     types::Offset,
@@ -64,8 +64,8 @@ enum Woken {
 
 /// Opens a stream: checks the request, finds where to start, and starts the task.
 pub(super) async fn events(
-    reader: Reader,
-    throttle: Throttle,
+    proof: &Proof<may::Consume>,
+    (reader, throttle): (Reader, Throttle),
     stopping: CancellationToken,
     request: ConsumeRequest,
     answer: Arc<Answer>,
@@ -76,7 +76,7 @@ pub(super) async fn events(
     let named: Vec<_> = plan.partitions.keys().copied().collect();
     share.fit(plan.partition_count(&reader.catalog()))?;
     let finding = Trace::current().span("find start");
-    let readers = reader.readers(&plan.topic, plan.topic_id, &named, plan.all);
+    let readers = reader.readers(proof, plan.topic_id, &named, plan.all);
     let readers = readers.await?;
     // Some may have been added meanwhile.
     share.fit(readers.len())?;
@@ -238,9 +238,7 @@ impl Stream {
             && self.plan.all
             && self.plan.follow
         {
-            let topic = Arc::clone(first.reader.topic());
-            let added = self.reader.clone();
-            let added = added.added_readers(topic, self.partitions.len());
+            let added = first.reader.clone().added_readers(self.partitions.len());
             self.waiting.push(added.map(Woken::Added).boxed());
         }
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::Stream;
 use crate::{
     broker::{Cost, Error, PartitionReader, Reader, Throttle, Throttled},
-    machine::consumer_group::PartitionId,
     middleware::Answer,
     rpc::{
         convert::{Format, READ_BYTES_DEFAULT},
@@ -91,26 +90,16 @@ impl Read {
 
     async fn read(&self, wanted: Wanted) -> Result<Vec<Outgoing>, Error> {
         let (topic, number) = (self.partition.topic(), self.partition.partition());
-        let (id, from) = (
-            PartitionId {
-                topic: topic.id,
-                number,
-            },
-            wanted.from.into(),
-        );
+        let from = wanted.from.into();
         let batches = match (self.is_for_member, wanted.format) {
             (false, _) => {
                 self.partition
                     .read(wanted.from, self.to, wanted.bytes_max)
                     .await?
             }
-            (true, Format::Batches) => {
-                self.reader
-                    .read_nearby(&topic.name, id, from, wanted.bytes_max)
-                    .await?
-            }
+            (true, Format::Batches) => self.partition.read_nearby(from, wanted.bytes_max).await?,
             (true, Format::Records) => {
-                let page = self.reader.page(&topic.name, id, from).await?;
+                let page = self.partition.page(from).await?;
                 return Ok(vec![of_page(&page, wanted)]);
             }
         };

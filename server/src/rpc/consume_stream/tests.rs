@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    broker::tests::{TOPIC, broker_with_partitions},
+    broker::tests::{TOPIC, broker_with_partitions, proof},
     middleware::{Client, Kind, Pool},
     rpc::Options,
 };
@@ -26,7 +26,7 @@ async fn a_heartbeat_that_is_left_out_takes_no_turn() {
     let share = Share::new(&Pool::new(Kind::Partitions, 2), &Arc::default());
     let (reader, throttle) = (
         broker.reader().clone(),
-        Throttle::new(broker.quotas(), &Client::default()),
+        Throttle::new(broker.quotas(), &Client::default(), None),
     );
     let mut stream = Stream::new(
         plan,
@@ -38,7 +38,7 @@ async fn a_heartbeat_that_is_left_out_takes_no_turn() {
     );
     for reader in broker
         .reader()
-        .readers(TOPIC, None, &[], true)
+        .readers(&proof(TOPIC), None, &[], true)
         .await
         .unwrap()
     {

@@ -10,7 +10,7 @@ use kelda_proto::{
 };
 
 use crate::{
-    broker::{ConsumerGroupCaller, ConsumerGroups, Error},
+    broker::{ConsumerGroupCaller, ConsumerGroups, Error, Proof, Visibility, may},
     rpc::{
         convert::{self, Checks},
         topics::{PAGE_SIZE_MAX, check_unique, name_in, page_token, trims},
@@ -20,6 +20,7 @@ use crate::{
 
 pub(super) async fn list(
     consumer_groups: &ConsumerGroups,
+    visible: &Visibility,
     request: ListGroupsRequest,
 ) -> Result<ListGroupsResponse, Error> {
     let mut checks = Checks::default();
@@ -44,7 +45,7 @@ pub(super) async fn list(
         page_token: after.unwrap_or_default().to_owned(),
         prefix: request.prefix,
     };
-    let mut page = consumer_groups.list(&list).await?;
+    let mut page = consumer_groups.list(visible, &list).await?;
     if !page.next_page_token.is_empty() {
         page.next_page_token = page_token(&page.next_page_token);
     }
@@ -52,7 +53,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn update(
-    caller: &ConsumerGroupCaller,
+    caller: &ConsumerGroupCaller<may::ManageGroup>,
     mut request: UpdateGroupRequest,
 ) -> Result<UpdateGroupResponse, Error> {
     let mut checks = Checks::default();
@@ -77,7 +78,7 @@ pub(super) async fn commit(
 }
 
 pub(super) async fn reset(
-    caller: &ConsumerGroupCaller,
+    caller: &ConsumerGroupCaller<may::ManageGroup>,
     request: ResetOffsetsRequest,
 ) -> Result<ResetOffsetsResponse, Error> {
     let mut checks = Checks::default();
@@ -100,12 +101,13 @@ pub(super) async fn reset(
 
 pub(super) async fn preview_trim(
     consumer_groups: &ConsumerGroups,
+    proof: &Proof<may::Manage>,
     request: PreviewTrimRequest,
 ) -> Result<PreviewTrimResponse, Error> {
     Checks::default().few("partitions", request.partitions.len())?;
     let trims = trims(&request.partitions)?;
     let losses = consumer_groups
-        .preview_trim(&request.topic, request.topic_id.map(TopicId), &trims)
+        .preview_trim(proof, request.topic_id.map(TopicId), &trims)
         .await?;
     Ok(PreviewTrimResponse { losses })
 }

@@ -35,8 +35,7 @@ const UNSETTLED: [RecordState; 7] = [
     RecordState::Cancelled,
 ];
 
-/// Returns the name of the consumer group.
-pub(in crate::rpc) fn check_import(request: &ImportGroupRequest) -> Result<&str, Error> {
+pub(in crate::rpc) fn check_import(request: &ImportGroupRequest) -> Result<(), Error> {
     let page = request
         .page
         .as_ref()
@@ -104,7 +103,7 @@ pub(in crate::rpc) fn check_import(request: &ImportGroupRequest) -> Result<&str,
             checks.fail(format!("page.partitions[{index}]"), rule);
         }
     }
-    checks.done().map(|()| page.group.as_str())
+    checks.done()
 }
 
 fn broken_rule(partition: &ExportedPartition) -> Option<String> {

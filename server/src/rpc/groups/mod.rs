@@ -13,10 +13,12 @@ use tonic::{Request, Response, Status};
 
 use super::{
     answers::{List, room_of},
+    audited::audit,
+    proofs::{on_cluster, on_name, visibility},
     status::status,
 };
 use crate::{
-    broker::{ConsumerGroupCaller, ConsumerGroups, Error, Quotas, Reader, Throttle},
+    broker::{ConsumerGroupCaller, ConsumerGroups, Error, Proof, Quotas, Reader, Throttle, may},
     middleware::Client,
 };
 
@@ -42,15 +44,24 @@ pub(super) fn respond<T>(answer: Result<T, Error>) -> Answered<T> {
 }
 
 impl ConsumerGroupService {
-    pub(super) fn caller<T>(
+    /// Checks the permission `P` on a consumer group.
+    pub(super) async fn caller<P: may::OnGroup, T>(
         &self,
         request: &Request<T>,
         group: &str,
-    ) -> Result<ConsumerGroupCaller, Status> {
+    ) -> Result<ConsumerGroupCaller<P>, Status> {
+        self.caller_with(request, on_name(request, group).await?)
+    }
+
+    pub(super) fn caller_with<P: may::OnGroup, T>(
+        &self,
+        request: &Request<T>,
+        proof: Proof<P>,
+    ) -> Result<ConsumerGroupCaller<P>, Status> {
         let client = Client::of(request.extensions());
-        let throttle = Throttle::new(&self.quotas, &client);
+        let throttle = Throttle::new(&self.quotas, &client, proof.principal());
         self.consumer_groups
-            .caller(group, self.reader.for_client(client), throttle)
+            .caller(proof, self.reader.for_client(client), throttle)
             .map_err(|error| status(&error))
     }
 }
@@ -58,7 +69,7 @@ impl ConsumerGroupService {
 #[tonic::async_trait]
 impl GroupService for ConsumerGroupService {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Answered<v1::ReceiveResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let answer = room_of(&request);
         // A long poll must not hold up the stop. If it has just leased records, their lease runs out.
         tokio::select! {
@@ -68,7 +79,7 @@ impl GroupService for ConsumerGroupService {
     }
 
     async fn settle(&self, request: Request<v1::SettleRequest>) -> Answered<v1::SettleResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         respond(queue::settle(&caller, request.into_inner()).await)
     }
 
@@ -76,7 +87,8 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::CancelScheduledRequest>,
     ) -> Answered<v1::CancelScheduledResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let cancelled = caller.cancel_scheduled(request.into_inner()).await;
         respond(cancelled.map(|()| v1::CancelScheduledResponse {}))
     }
@@ -86,14 +98,21 @@ impl GroupService for ConsumerGroupService {
         request: Request<v1::ListGroupsRequest>,
     ) -> Answered<v1::ListGroupsResponse> {
         let list = List::of(&request, ELEMENTS).await;
-        list.made(admin::list(&self.consumer_groups, request.into_inner()).await)
+        list.made(
+            admin::list(
+                &self.consumer_groups,
+                &visibility(&request),
+                request.into_inner(),
+            )
+            .await,
+        )
     }
 
     async fn describe_group(
         &self,
         request: Request<v1::DescribeGroupRequest>,
     ) -> Answered<v1::DescribeGroupResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.describe().await)
     }
@@ -102,7 +121,7 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::DescribeRecordRequest>,
     ) -> Answered<v1::DescribeRecordResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.describe_record(request.into_inner()).await)
     }
@@ -111,15 +130,17 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::PreviewTrimRequest>,
     ) -> Answered<v1::PreviewTrimResponse> {
+        let proof = on_name(&request, &request.get_ref().topic).await?;
         let list = List::of(&request, ELEMENTS).await;
-        list.made(admin::preview_trim(&self.consumer_groups, request.into_inner()).await)
+        list.made(admin::preview_trim(&self.consumer_groups, &proof, request.into_inner()).await)
     }
 
     async fn update_group(
         &self,
         request: Request<v1::UpdateGroupRequest>,
     ) -> Answered<v1::UpdateGroupResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         respond(admin::update(&caller, request.into_inner()).await)
     }
 
@@ -127,7 +148,8 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::DeleteGroupRequest>,
     ) -> Answered<v1::DeleteGroupResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         respond(caller.delete().await.map(|()| v1::DeleteGroupResponse {}))
     }
 
@@ -135,8 +157,13 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::ResetGroupsPartitionRequest>,
     ) -> Answered<v1::ResetGroupsPartitionResponse> {
+        audit(&request);
+        let proof = on_cluster(&request).await?;
         let partition = request.into_inner().partition;
-        let reset = self.consumer_groups.reset_partition(partition).await;
+        let reset = self
+            .consumer_groups
+            .reset_partition(&proof, partition)
+            .await;
         respond(reset.map(|()| v1::ResetGroupsPartitionResponse {}))
     }
 
@@ -144,7 +171,7 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Answered<v1::CommitOffsetsResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         respond(admin::commit(&caller, request.into_inner()).await)
     }
 
@@ -152,7 +179,7 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Answered<v1::FetchOffsetsResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.fetch_offsets(request.into_inner()).await)
     }
@@ -161,7 +188,8 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::ResetOffsetsRequest>,
     ) -> Answered<v1::ResetOffsetsResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(admin::reset(&caller, request.into_inner()).await)
     }
@@ -170,7 +198,7 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::ListDeadLettersRequest>,
     ) -> Answered<v1::ListDeadLettersResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.list_dead_letters(request.into_inner()).await)
     }
@@ -179,7 +207,7 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::PeekDeadLetterRequest>,
     ) -> Answered<v1::PeekDeadLetterResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.peek_dead_letter(request.into_inner()).await)
     }
@@ -188,7 +216,8 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::RetryDeadLettersRequest>,
     ) -> Answered<v1::RetryDeadLettersResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.retry_dead_letters(request.into_inner()).await)
     }
@@ -197,7 +226,8 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::RedriveDeadLettersRequest>,
     ) -> Answered<v1::RedriveDeadLettersResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         let list = List::of(&request, ELEMENTS).await;
         list.made(caller.redrive_dead_letters(request.into_inner()).await)
     }
@@ -206,7 +236,8 @@ impl GroupService for ConsumerGroupService {
         &self,
         request: Request<v1::PurgeDeadLettersRequest>,
     ) -> Answered<v1::PurgeDeadLettersResponse> {
-        let caller = self.caller(&request, &request.get_ref().group)?;
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
         respond(caller.purge_dead_letters(request.into_inner()).await)
     }
 }

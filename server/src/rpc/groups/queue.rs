@@ -64,6 +64,9 @@ pub(super) async fn receive(
         FETCH_WAIT_MAX_MS,
     );
     checks.done()?;
+    if let Some(topics) = &terms.topics {
+        caller.check_topics(topics).await?;
+    }
     caller
         .throttle()
         .admit(first_topic(&terms), Cost::FirstRead)?;

@@ -18,6 +18,9 @@ const LEADER_RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How long to wait for room in flight.
 const OVERLOAD_RETRY_AFTER: Duration = Duration::from_millis(100);
 
+const HIDDEN_TOPIC_ADVICE: &str =
+    "or name your topics: the consumer group has one that you may not see";
+
 /// As the end of a call or a stream.
 pub(super) fn status(error: &Error) -> Status {
     reply(error).into_status()
@@ -255,6 +258,8 @@ fn reply(error: &Error) -> Reply {
             .with("from_offset", &offsets.start)
             .with("to_offset", &offsets.end),
         Error::QuotaExceeded(exceeded) => exceeded.reply(),
+        Error::Denied(denied) => denied.reply(),
+        Error::HiddenTopic(denied) => denied.reply().with_advice(HIDDEN_TOPIC_ADVICE),
         Error::TooManyQuotas { limit } => say(ErrorReason::LimitReached)
             .with("limit", limit)
             .with_quota("quotas"),

@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::{Context, Sender, liveness::Times};
 use crate::{
-    broker::{ConsumerGroupCaller, ConsumerGroups, Cost, Error, Violation, random},
+    broker::{ConsumerGroupCaller, ConsumerGroups, Cost, Error, Proof, Violation, random},
     machine::topic_config::validate_name,
     rpc::{
         convert::{self, Checks, Format, most},
@@ -79,7 +79,8 @@ async fn join_with(
     sender: &Sender,
 ) -> Result<Joined, Error> {
     let (reader, throttle) = (context.reader.clone(), context.throttle.clone());
-    let mut caller = consumer_groups.caller(&hello.group, reader, throttle)?;
+    let proof = Proof::for_name(&context.authorizer, &hello.group).await?;
+    let mut caller = consumer_groups.caller(proof, reader, throttle)?;
     let mut checks = Checks::default();
     let format = checks.take(convert::format(hello.format));
     let terms = terms(&mut checks, &hello, format);
@@ -95,6 +96,9 @@ async fn join_with(
     );
     let member = member(&mut checks, &hello, &token, processing_ms)?;
     checks.done()?;
+    if let Some(topics) = &terms.topics {
+        caller.check_topics(topics).await?;
+    }
     let times = Times::new(millis(member.session_timeout_ms), millis(processing_ms));
     let resumes = !hello.resume_token.is_empty();
     // Until the welcome, the member hears nothing and its session runs out. Its reads wait for the quotas in any case.
@@ -127,12 +131,7 @@ async fn join_with(
         resume_token: write_token(&token),
         heartbeat_interval_ms: times.heartbeat.as_millis() as i32,
         silence_ms_max: times.silence.as_millis() as i32,
-        limits: Some(GroupLimits {
-            members_max: most(GROUP_MEMBERS_MAX),
-            partitions_max: most(GROUP_PARTITIONS_MAX),
-            request_bytes_max: most(GROUP_REQUEST_BYTES_MAX),
-            request_items_max: most(GROUP_REQUEST_ITEMS_MAX),
-        }),
+        limits: Some(limits()),
         ..welcome
     };
     let last_lease_id = if welcome.resumed {
@@ -147,6 +146,15 @@ async fn join_with(
         format,
         last_lease_id,
     })
+}
+
+fn limits() -> GroupLimits {
+    GroupLimits {
+        members_max: most(GROUP_MEMBERS_MAX),
+        partitions_max: most(GROUP_PARTITIONS_MAX),
+        request_bytes_max: most(GROUP_REQUEST_BYTES_MAX),
+        request_items_max: most(GROUP_REQUEST_ITEMS_MAX),
+    }
 }
 
 async fn join_unless_gone(

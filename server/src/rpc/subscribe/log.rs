@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::Range,
+    sync::Arc,
     time::Duration,
 };
 
@@ -57,7 +58,7 @@ enum Woken {
 
 pub(super) struct LogFeed {
     context: Context,
-    caller: Box<ConsumerGroupCaller>,
+    caller: Arc<ConsumerGroupCaller>,
     format: Format,
     share: Share,
     /// `None` until the member is told its first assignment.
@@ -125,7 +126,7 @@ impl LogFeed {
     ) -> Self {
         Self {
             context,
-            caller: Box::new(caller),
+            caller: Arc::new(caller),
             format,
             share,
             topic_ids: None,
@@ -188,7 +189,7 @@ impl LogFeed {
 
     /// Lets a partition wait until it is open, and then until it has records.
     fn wait(&mut self, key: Key) {
-        let opener = self.context.reader.clone();
+        let caller = Arc::clone(&self.caller);
         let Some(partition) = self.active(key) else {
             return;
         };
@@ -211,7 +212,7 @@ impl LogFeed {
                     if has_failed {
                         sleep(RETRY).await;
                     }
-                    (key, Woken::Opened(opener.reader_of(&topic, key.0).await))
+                    (key, Woken::Opened(caller.reader_of(&topic, key.0).await))
                 }
                 .boxed()
             }
@@ -259,6 +260,7 @@ impl LogFeed {
                 throttle,
                 answer,
                 throttled,
+                ..
             } = self.context.clone();
             // A member that works on its partitions in parallel needs records of each.
             let records = credit.records.unsigned_abs();
@@ -328,7 +330,7 @@ impl LogFeed {
 
     /// Asks the coordinator whether to skip. If not, or without an answer, the records are read again after a pause.
     fn wait_at_damage(&mut self, key: Key, offsets: Range<i64>) {
-        let (caller, opener) = (self.caller.clone(), self.context.reader.clone());
+        let caller = Arc::clone(&self.caller);
         let topic = self.partitions[&key].topic.clone();
         let damaged = DamagedRange {
             topic_id: key.0.topic.0,
@@ -342,7 +344,7 @@ impl LogFeed {
                 return (key, Woken::Skipped(offsets));
             }
             sleep(DAMAGE_RETRY).await;
-            (key, Woken::Opened(opener.reader_of(&topic, key.0).await))
+            (key, Woken::Opened(caller.reader_of(&topic, key.0).await))
         };
         self.wait_for(key, waiting.boxed());
     }
@@ -439,7 +441,7 @@ impl LogFeed {
                 },
             ))
         });
-        let (mut positions, reader) = (positions.collect(), self.context.reader.clone());
+        let (mut positions, caller) = (positions.collect(), Arc::clone(&self.caller));
         most_lagging(&mut positions, |(_, it): &(_, GroupPosition)| {
             it.lag_records
         });
@@ -447,7 +449,7 @@ impl LogFeed {
             let lagging = positions.iter_mut().filter(|(_, it)| it.lag_records > 0);
             let lagging: Vec<_> = lagging.map(|(id, it)| (*id, it)).collect();
             if !lagging.is_empty() {
-                reader.measure_lag(lagging, LAG_PATIENCE).await;
+                caller.measure_lag(lagging, LAG_PATIENCE).await;
             }
             SubscribeHeartbeat {
                 positions: positions.into_iter().map(|(_, it)| it).collect(),

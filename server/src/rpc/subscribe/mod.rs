@@ -25,7 +25,7 @@ use tonic::Status;
 use super::{consume_stream::Share, framing::Requests, status::status};
 use crate::{
     broker::{ConsumerGroups, Error, Reader, Throttle, Throttled},
-    middleware::Answer,
+    middleware::{Answer, auth::Authorizer},
 };
 
 type Sender = mpsc::Sender<Result<Bytes, Status>>;
@@ -33,6 +33,7 @@ type Sender = mpsc::Sender<Result<Bytes, Status>>;
 /// What the parts of a stream share.
 #[derive(Clone)]
 struct Context {
+    authorizer: Authorizer,
     reader: Reader,
     throttle: Throttle,
     /// Room for what is sent.
@@ -47,12 +48,14 @@ struct Slot<T>(Option<BoxFuture<'static, T>>);
 pub(super) fn responses(
     consumer_groups: Arc<ConsumerGroups>,
     (reader, throttle): (Reader, Throttle),
+    authorizer: Authorizer,
     stopping: CancellationToken,
     mut requests: Requests,
     answer: Arc<Answer>,
     share: Share,
 ) -> BoxStream<'static, Result<Bytes, Status>> {
     let context = Context {
+        authorizer,
         reader,
         throttle,
         answer,

@@ -9,7 +9,7 @@ use kelda_proto::{
 
 use super::{Overview, Placement, described, moving};
 use crate::{
-    broker::{Error, catalog, contract::count},
+    broker::{Error, Proof, catalog, contract::count, may},
     consensus::CatalogView,
     machine::{
         catalog::{Topic, TopicRange},
@@ -44,10 +44,15 @@ impl Scope {
 
 impl Placement {
     /// Carries out what the plan begins with.
-    pub async fn rebalance(&self) -> Result<v1::RebalanceResponse, Error> {
+    pub async fn rebalance(
+        &self,
+        proof: &Proof<may::ManageCluster>,
+    ) -> Result<v1::RebalanceResponse, Error> {
         self.readiness.check()?;
         let overview = self.overviews.overview().await?;
-        let moves = self.begin_moves(&overview, Scope::All).await;
+        let mut moves = self.begin_moves(&overview, Scope::All).await;
+        let visible = proof.visibility();
+        moves.retain(|it| visible.has_topic(&it.topic));
         let catalog = self.catalog.view();
         Ok(v1::RebalanceResponse {
             moves,

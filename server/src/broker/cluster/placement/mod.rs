@@ -28,8 +28,8 @@ use watch::LastSent;
 
 use crate::{
     broker::{
-        Error, blocking::run_blocking, cluster::liveness::NodeHealth, contract::count,
-        directory::lookup::TopicLookup, readiness::Readiness, route::Router,
+        Error, Proof, blocking::run_blocking, cluster::liveness::NodeHealth, contract::count,
+        directory::lookup::TopicLookup, may, readiness::Readiness, route::Router,
         to_the_end::ChangeRunner,
     },
     consensus::{CatalogGroup, CatalogView, Groups},
@@ -44,7 +44,7 @@ pub use overview::Overviews;
 pub use watch::ClusterChanges;
 
 pub(in crate::broker) use balancer::run as balance;
-pub(in crate::broker) use nodes::from_catalog;
+pub(in crate::broker) use nodes::{from_catalog, hide_counts};
 pub(in crate::broker) use overview::Overview;
 pub(in crate::broker) use replica_health::closed;
 pub(in crate::broker) use reports::run as report;
@@ -241,6 +241,7 @@ impl Placement {
     /// What would be moved, and how many partitions are moving.
     pub async fn assignment_plan(
         self: &Arc<Self>,
+        proof: &Proof<may::DescribeCluster>,
         moves_max: usize,
     ) -> Result<v1::GetAssignmentPlanResponse, Error> {
         self.readiness.check()?;
@@ -249,13 +250,16 @@ impl Placement {
             0 => PLAN_MOVES_MAX,
             asked => asked.min(PLAN_MOVES_MAX),
         };
+        let visible = proof.visibility();
         let placement = Arc::clone(self);
         run_blocking(move || {
             let catalog = placement.catalog.view();
             let mut moves = placement::plan(&placement.cluster(&catalog, &overview), limit);
             moves.truncate(limit);
+            let mut moves = described(&catalog, &overview, &moves);
+            moves.retain(|it| visible.has_topic(&it.topic));
             v1::GetAssignmentPlanResponse {
-                moves: described(&catalog, &overview, &moves),
+                moves,
                 moving_partition_count: count(moving(&catalog, &overview)),
             }
         })

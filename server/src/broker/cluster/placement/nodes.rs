@@ -19,9 +19,10 @@ use super::{
 };
 use crate::{
     broker::{
-        Error,
+        Error, Proof, Visibility,
         catalog::{self, wait_for_version},
         contract::count,
+        may,
     },
     consensus::{CatalogView, ChangeError},
     machine::{
@@ -45,9 +46,14 @@ pub(super) struct CatalogRoles {
     leader: Option<NodeId>,
 }
 
+/// For a caller that may not describe the cluster: the counts would tell it of others' topics.
+pub(in crate::broker) fn hide_counts(node: &mut v1::Node) {
+    (node.replica_count, node.leader_count) = (0, 0);
+}
+
 impl Placement {
     /// The nodes of the cluster in ascending order of id.
-    pub async fn nodes(&self) -> Vec<v1::Node> {
+    pub async fn nodes(&self, visible: &Visibility) -> Vec<v1::Node> {
         let overview = self.overviews.overview_soon().await;
         let overview = overview.unwrap_or_else(|| Arc::new(self.heard_overview()));
         let mut nodes = described_nodes(
@@ -62,6 +68,9 @@ impl Placement {
             node.ready =
                 node.alive && !overview.silent.contains(&id) && self.health.seems_ready(id);
             node.lacks_room = self.raft_groups.peers().rooms().lacks(id);
+            if !visible.has_cluster() {
+                hide_counts(node);
+            }
         }
         nodes
     }
@@ -105,14 +114,19 @@ impl Placement {
     }
 
     /// Empties a node, or takes that back.
-    pub async fn drain_node(&self, node: NodeId, undo: bool) -> Result<v1::Node, Error> {
+    pub async fn drain_node(
+        &self,
+        proof: &Proof<may::ManageCluster>,
+        node: NodeId,
+        undo: bool,
+    ) -> Result<v1::Node, Error> {
         self.readiness.check()?;
         self.known_node(node)?;
         if !undo {
             self.check_leave(node)?;
         }
         self.set_draining(node, !undo).await?;
-        let nodes = self.nodes().await;
+        let nodes = self.nodes(&proof.visibility()).await;
         let found = nodes.into_iter().find(|it| it.id == node.0);
         found.ok_or(Error::UnknownNode { node })
     }
@@ -120,6 +134,7 @@ impl Placement {
     /// Removes a node. By force it is drained first: the answer says what is left on it, and it is removed once that is 0.
     pub async fn remove_node(
         self: &Arc<Self>,
+        _: &Proof<may::ManageCluster>,
         node: NodeId,
         force: bool,
     ) -> Result<v1::RemoveNodeResponse, Error> {

@@ -12,7 +12,7 @@ use super::{
     survey::{SURVEYED_MAX, Survey},
 };
 use crate::{
-    broker::{Error, catalog, directory::check_name},
+    broker::{Error, Proof, Visibility, catalog, directory::check_name, may},
     consensus::ChangeError,
     machine::{
         catalog::{Catalog, Partition, Rejection, Topic, TopicRange},
@@ -30,8 +30,13 @@ impl Placement {
     /// A page of the partitions that cannot elect a leader.
     pub async fn lost_partitions(
         &self,
+        proof: &Proof<may::DescribeCluster>,
         request: &v1::ListLostPartitionsRequest,
     ) -> Result<v1::ListLostPartitionsResponse, Error> {
+        if let Some(topic) = &request.topic {
+            proof.and::<may::Describe>(topic).await?;
+        }
+        let visible = proof.visibility();
         let after = match request.page_token.as_str() {
             "" => Ok(0),
             token => token.parse(),
@@ -40,7 +45,12 @@ impl Placement {
             after.map_err(|_| Error::invalid("page_token", "must be that of the page before"))?;
         let survey = self
             .survey(&|catalog, overview| {
-                let meant = partitions(catalog, request.topic.as_deref(), request.partition)?;
+                let meant = partitions(
+                    catalog,
+                    &visible,
+                    request.topic.as_deref(),
+                    request.partition,
+                )?;
                 let suspects = meant
                     .iter()
                     .filter(|it| it.group.0 > after && !is_sound(it, overview));
@@ -64,9 +74,11 @@ impl Placement {
     /// Forces a partition to go on, if its loss is still the one that the caller has accepted.
     pub async fn recover_partition(
         &self,
+        proof: &Proof<may::ManageCluster>,
         request: &v1::RecoverPartitionRequest,
     ) -> Result<(), Error> {
         let topic = &request.topic;
+        proof.and::<may::Describe>(topic).await?;
         let survey = self
             .survey(&|catalog, _| Ok(vec![partition_of(catalog, request)?.group]))
             .await?;
@@ -154,12 +166,14 @@ fn is_sound(placed: &Partition, overview: &Overview) -> bool {
 
 fn partitions<'a>(
     catalog: &'a Catalog,
+    visible: &Visibility,
     topic: Option<&str>,
     number: Option<i32>,
 ) -> Result<Vec<&'a Partition>, Error> {
     match (topic, number) {
         (None, None) => Ok(catalog
             .topics_from(TopicRange::default())
+            .filter(|it| visible.has_topic(&it.name))
             .flat_map(|it| &it.partitions)
             .collect()),
         (None, Some(_)) => Err(Error::invalid("partition", "needs a topic")),

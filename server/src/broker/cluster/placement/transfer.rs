@@ -6,7 +6,7 @@ use kelda_proto::internal::v1::{HandOverRequest, HandOverResponse};
 
 use super::Placement;
 use crate::{
-    broker::{Error, partition::Partition, route::LeaderCall},
+    broker::{Error, Proof, may, partition::Partition, route::LeaderCall},
     peers::{CallError, PeerClient},
     types::{NodeId, PartitionNumber, TopicId},
 };
@@ -84,11 +84,13 @@ impl Placement {
     /// Makes a replica the leader, for a client.
     pub async fn transfer(
         &self,
+        proof: &Proof<may::ManageCluster>,
         topic: &str,
         topic_id: Option<TopicId>,
         partition: PartitionNumber,
         to: NodeId,
     ) -> Result<(), Error> {
+        proof.and::<may::Describe>(topic).await?;
         self.readiness.check()?;
         self.transfer_leadership(topic, topic_id, partition, to, TRANSFER_TIMEOUT)
             .await

@@ -16,14 +16,14 @@ use tokio::{
 
 use super::{
     Overview, Placement, is_settled,
-    nodes::{CatalogRoles, described_nodes},
+    nodes::{CatalogRoles, described_nodes, hide_counts},
     overview::{Known, Leader},
 };
 use crate::{
-    broker::{Liveness, contract::describe_topic},
+    broker::{Liveness, Visibility, contract::describe_topic},
     consensus::CatalogView,
     machine::catalog::{Partition, Topic, TopicRange},
-    types::{NodeId, RaftGroupId, lock::Locked as _},
+    types::{NodeId, RaftGroupId, TopicId, lock::Locked as _},
 };
 
 /// Elements of a message at most: the largest stay far below the limit of a message.
@@ -40,17 +40,19 @@ pub struct ClusterChanges {
     catalog: watch::Receiver<CatalogView>,
     full_disks: watch::Receiver<BTreeSet<NodeId>>,
     gossip: Liveness,
+    visible: Visibility,
     sent: Seen,
 }
 
 impl Placement {
     /// What a client will be told that knows nothing yet.
-    pub fn watch_cluster(self: &Arc<Self>) -> ClusterChanges {
+    pub fn watch_cluster(self: &Arc<Self>, visible: Visibility) -> ClusterChanges {
         ClusterChanges {
             placement: Arc::clone(self),
             catalog: self.catalog.watch(),
             full_disks: self.raft_groups.peers().rooms().watch(),
             gossip: self.health.gossip(),
+            visible,
             sent: Seen::default(),
         }
     }
@@ -117,7 +119,14 @@ impl ClusterChanges {
             Some(overview) => share(&self.placement.last_sent, overview),
             None => Arc::clone(&self.sent.overview),
         };
+        let topics = catalog.topics_from(TopicRange::default());
+        let visible = topics
+            .filter(|it| self.visible.has_topic(&it.name))
+            .map(|it| it.id);
+        let visible_topics = (!self.visible.has_all_topics()).then(|| visible.collect());
         let now = Seen {
+            visible_topics,
+            hides_counts: !self.visible.has_cluster(),
             unready: nodes
                 .filter(|id| !self.placement.health.seems_ready(*id))
                 .collect(),
@@ -169,6 +178,9 @@ struct Seen {
     lacking: BTreeSet<NodeId>,
     /// Nodes that cannot serve.
     unready: BTreeSet<NodeId>,
+    /// `None`: all. A new grant shows as a new topic, and a removed one as a removed topic.
+    visible_topics: Option<BTreeSet<TopicId>>,
+    hides_counts: bool,
 }
 
 impl Seen {
@@ -178,6 +190,8 @@ impl Seen {
             && self.lacking == before.lacking
             && self.unready == before.unready
             && self.roles == before.roles
+            && self.visible_topics == before.visible_topics
+            && self.hides_counts == before.hides_counts
         {
             return Vec::new();
         }
@@ -191,19 +205,34 @@ impl Seen {
         for id in known.keys().filter(|id| !nodes.contains_key(id)) {
             chunks.next().removed_node_ids.push(*id);
         }
-        for topic in self.catalog.topics_from(TopicRange::default()) {
+        for topic in self.topics() {
             self.add_topic(topic, before, &mut chunks);
         }
-        for topic in before.catalog.topics_from(TopicRange::default()) {
-            if self.catalog.topic(&topic.name).is_none() {
+        for topic in before.topics() {
+            if self.topic(&topic.name).is_none() {
                 chunks.next().removed_topics.push(topic.name.clone());
             }
         }
         chunks.done()
     }
 
+    fn is_visible(&self, topic: &Topic) -> bool {
+        self.visible_topics
+            .as_ref()
+            .is_none_or(|it| it.contains(&topic.id))
+    }
+
+    fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        let all = self.catalog.topics_from(TopicRange::default());
+        all.filter(|it| self.is_visible(it))
+    }
+
+    fn topic(&self, name: &str) -> Option<&Topic> {
+        self.catalog.topic(name).filter(|it| self.is_visible(it))
+    }
+
     fn add_topic(&self, topic: &Topic, before: &Self, chunks: &mut Chunks) {
-        let known = before.catalog.topic(&topic.name);
+        let known = before.topic(&topic.name);
         if known.is_none_or(|known| describe_topic(known) != describe_topic(topic)) {
             chunks.next().topics.push(describe_topic(topic));
         }
@@ -223,6 +252,9 @@ impl Seen {
             let id = NodeId(node.id);
             node.ready = self.overview.hears(id) && !self.unready.contains(&id);
             node.lacks_room = self.lacking.contains(&id);
+            if self.hides_counts {
+                hide_counts(&mut node);
+            }
             (node.id, node)
         });
         nodes.collect()

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 
 use super::ConsumerGroupCaller;
 use crate::{
-    broker::Error,
+    broker::{Error, may},
     types::{Amount, Offset, PartitionNumber},
 };
 
@@ -35,12 +35,13 @@ const PAGE_SIZE_DEFAULT: usize = 100;
 /// How long the dead letter of one record is looked for.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl ConsumerGroupCaller {
+impl ConsumerGroupCaller<may::DescribeGroup> {
     /// A page of dead letters. Checks the fields of the request.
     pub async fn list_dead_letters(
         &self,
         request: ListDeadLettersRequest,
     ) -> Result<ListDeadLettersResponse, Error> {
+        self.require_on_dead_letters::<may::Consume>().await?;
         let filter = check_filter(request.filter)?;
         let start = check_offset("start_offset", request.start_offset)?;
         let page_size =
@@ -70,6 +71,7 @@ impl ConsumerGroupCaller {
         &self,
         request: PeekDeadLetterRequest,
     ) -> Result<PeekDeadLetterResponse, Error> {
+        self.require_on_dead_letters::<may::Consume>().await?;
         let missing = |log: &Range<i64>| Error::NoDeadLetter {
             offset: request.offset,
             log_start: Offset(log.start.cast_unsigned()),
@@ -86,34 +88,6 @@ impl ConsumerGroupCaller {
         let dead_letter = Some(letter.message);
         self.count_read(&store.topic.name, dead_letter.as_slice())?;
         Ok(PeekDeadLetterResponse { dead_letter })
-    }
-
-    /// Deletes the oldest dead letters, or all. Checks the fields of the request.
-    pub async fn purge_dead_letters(
-        &self,
-        request: PurgeDeadLettersRequest,
-    ) -> Result<PurgeDeadLettersResponse, Error> {
-        let end = check_offset("end_offset", request.end_offset.unwrap_or(i64::MAX))?;
-        let Some(mut store) = self.store(request.topic_id).await? else {
-            return Ok(PurgeDeadLettersResponse::default());
-        };
-        // The first dead letter that stays keeps its detached headers.
-        let end = match store.get(end).await {
-            Err(error) if error.is_corrupt() => end,
-            kept => kept?.map_or(end, |it| it.first_offset),
-        };
-        let (start, end) = (store.log.start, end.min(store.log.end).max(store.log.start));
-        let overlap =
-            |it: &OffsetRange| (it.end_offset.min(end) - it.start_offset.max(start)).max(0);
-        let redriven: i64 = store.redriven.ranges.iter().map(overlap).sum();
-        // First: from then on, no retry can begin to need one of them.
-        store.redriven = self
-            .add_redriven(store.topic.id.0, vec![below(end)])
-            .await?;
-        store.trim(end).await?;
-        Ok(PurgeDeadLettersResponse {
-            purged_count: end - start - redriven,
-        })
     }
 
     /// The dead letter of a record, if it can be found soon.
@@ -171,6 +145,37 @@ impl ConsumerGroupCaller {
         self.throttle
             .deliver(topic, amount)
             .map_err(|exceeded| self.throttle.refusal(exceeded))
+    }
+}
+
+impl ConsumerGroupCaller<may::ManageGroup> {
+    /// Deletes the oldest dead letters, or all. Checks the fields of the request.
+    pub async fn purge_dead_letters(
+        &self,
+        request: PurgeDeadLettersRequest,
+    ) -> Result<PurgeDeadLettersResponse, Error> {
+        self.require_on_dead_letters::<may::Manage>().await?;
+        let end = check_offset("end_offset", request.end_offset.unwrap_or(i64::MAX))?;
+        let Some(mut store) = self.store(request.topic_id).await? else {
+            return Ok(PurgeDeadLettersResponse::default());
+        };
+        // The first dead letter that stays keeps its detached headers.
+        let end = match store.get(end).await {
+            Err(error) if error.is_corrupt() => end,
+            kept => kept?.map_or(end, |it| it.first_offset),
+        };
+        let (start, end) = (store.log.start, end.min(store.log.end).max(store.log.start));
+        let overlap =
+            |it: &OffsetRange| (it.end_offset.min(end) - it.start_offset.max(start)).max(0);
+        let redriven: i64 = store.redriven.ranges.iter().map(overlap).sum();
+        // First: from then on, no retry can begin to need one of them.
+        store.redriven = self
+            .add_redriven(store.topic.id.0, vec![below(end)])
+            .await?;
+        store.trim(end).await?;
+        Ok(PurgeDeadLettersResponse {
+            purged_count: end - start - redriven,
+        })
     }
 }
 

@@ -22,7 +22,7 @@ use super::{
     topic_name,
 };
 use crate::{
-    broker::{ConsumerGroupCaller, Content, Cost, Error, directory::TopicHandle},
+    broker::{ConsumerGroupCaller, Content, Cost, Error, Proof, directory::TopicHandle, may},
     machine::{
         catalog::Topic,
         consumer_group::{REDRIVEN_RANGES_MAX, Refusal, join_ranges},
@@ -48,21 +48,25 @@ pub(super) enum Recipient {
 }
 
 struct Step<'a> {
-    caller: &'a ConsumerGroupCaller,
-    store: Store<'a>,
+    caller: &'a ConsumerGroupCaller<may::ManageGroup>,
+    store: Store<'a, may::ManageGroup>,
     wanted: Wanted,
     recipient: Recipient,
     /// `None`: each goes where it came from.
-    target: Option<Arc<TopicHandle>>,
+    target: Option<Destination>,
     rest: Range<i64>,
     redriven_count: usize,
     skipped_count: usize,
 }
 
+/// A topic that the caller may produce to.
+type Destination = (Proof<may::Produce>, Arc<TopicHandle>);
+
 /// The produces of a round, by destination.
 type Round = BTreeMap<(TopicId, Option<PartitionNumber>), Batch>;
 
 struct Batch {
+    proof: Proof<may::Produce>,
     topic: Arc<Topic>,
     records: Vec<LogRecord>,
     bytes: usize,
@@ -79,13 +83,14 @@ struct Sent {
     failures: Vec<Error>,
 }
 
-impl ConsumerGroupCaller {
+impl ConsumerGroupCaller<may::ManageGroup> {
     /// One step of a redrive. Checks the fields of the request.
     pub async fn redrive_dead_letters(
         &self,
         request: RedriveDeadLettersRequest,
     ) -> Result<RedriveDeadLettersResponse, Error> {
-        self.redrive(request, Recipient::Topic).boxed().await
+        let step = self.redrive(request, Recipient::Topic).boxed().await;
+        step.map_err(|error| self.proof.visibility().redact(error))
     }
 
     pub(super) async fn redrive(
@@ -93,12 +98,16 @@ impl ConsumerGroupCaller {
         request: RedriveDeadLettersRequest,
         recipient: Recipient,
     ) -> Result<RedriveDeadLettersResponse, Error> {
+        self.require_on_dead_letters::<may::Consume>().await?;
+        if !request.topic.is_empty() {
+            self.proof.and::<may::Produce>(&request.topic).await?;
+        }
         let filter = check_filter(request.filter)?;
         let rate = check_count("records_per_second", request.records_per_second, RATE_MAX)?
             .unwrap_or(RATE_DEFAULT);
         let start = check_offset("start_offset", request.start_offset)?;
         let end = check_offset("end_offset", request.end_offset.unwrap_or(i64::MAX))?;
-        if request.topic == topic_name(&self.group) {
+        if request.topic == topic_name(self.group()) {
             return Err(Error::invalid(
                 "topic",
                 "must not be the dead-letter topic itself",
@@ -107,7 +116,7 @@ impl ConsumerGroupCaller {
         let store = self.store(request.topic_id).await?;
         let target = match request.topic.as_str() {
             "" => None,
-            name => Some(self.gateway.lookup.find_topic(name, None).await?),
+            name => Some(self.destination(name).await?),
         };
         let Some(store) = store else {
             return Ok(RedriveDeadLettersResponse::default());
@@ -129,6 +138,11 @@ impl ConsumerGroupCaller {
             skipped_count: 0,
         };
         step.run(rate).boxed().await
+    }
+
+    async fn destination(&self, topic: &str) -> Result<Destination, Error> {
+        let proof = self.proof.and(topic).await?;
+        Ok((proof, self.gateway.lookup.find_topic(topic, None).await?))
     }
 
     /// Produces a round, and marks the records of the produces that have succeeded.
@@ -220,15 +234,10 @@ impl Step<'_> {
             first_offset,
             message,
         } = letter;
-        let (handle, partition) = match &self.target {
-            Some(target) => (Arc::clone(target), None),
+        let ((proof, handle), partition) = match &self.target {
+            Some(target) => (target.clone(), None),
             None => {
-                let source = self
-                    .caller
-                    .gateway
-                    .lookup
-                    .find_topic(&message.source_topic, None)
-                    .await?;
+                let source = self.caller.destination(&message.source_topic).await?;
                 (source, Some(PartitionNumber(message.source_partition)))
             }
         };
@@ -249,6 +258,7 @@ impl Step<'_> {
             return Ok(false);
         }
         let batch = round.entry(destination).or_insert_with(|| Batch {
+            proof,
             topic: Arc::clone(&handle.topic),
             records: Vec::new(),
             bytes: 0,
@@ -298,7 +308,7 @@ impl Batch {
     /// Returns its ranges when it is committed.
     async fn send(
         self,
-        caller: &ConsumerGroupCaller,
+        caller: &ConsumerGroupCaller<may::ManageGroup>,
         partition: Option<PartitionNumber>,
     ) -> Result<Vec<OffsetRange>, Error> {
         let content = Content::Records(self.records);
@@ -308,7 +318,7 @@ impl Batch {
         caller
             .gateway
             .dead_letters
-            .append(&self.topic, partition, content)
+            .append(&self.proof, &self.topic, partition, content)
             .await?;
         Ok(self.ranges)
     }

@@ -11,11 +11,11 @@ use prost::Message as _;
 
 use super::{format::Letter, redrive::Recipient, store::Store};
 use crate::{
-    broker::{ConsumerGroupCaller, Error, consumer_groups::key_hash},
+    broker::{ConsumerGroupCaller, Error, consumer_groups::key_hash, may},
     machine::{catalog::Catalog, consumer_group::Refusal},
 };
 
-impl ConsumerGroupCaller {
+impl ConsumerGroupCaller<may::ManageGroup> {
     /// One step of a redrive to this consumer group alone. Checks the fields of the request.
     pub async fn retry_dead_letters(
         &self,
@@ -44,7 +44,7 @@ impl ConsumerGroupCaller {
     /// Returns how many of the first dead letters are back: at least one, if there are any.
     pub(super) async fn put_back(
         &self,
-        store: &mut Store<'_>,
+        store: &mut Store<'_, may::ManageGroup>,
         letters: &[Letter],
     ) -> Result<usize, Error> {
         if letters.is_empty() {

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     broker::{
-        ConsumerGroupCaller, Cost, Error, Page, Reader, TopicAdmin, timing::CATCH_UP_TIMEOUT,
+        ConsumerGroupCaller, Cost, Error, Page, Reader, TopicAdmin, may, timing::CATCH_UP_TIMEOUT,
     },
     machine::{catalog::Topic, consumer_group::PartitionId},
     types::TopicId,
@@ -31,8 +31,8 @@ const READS_MAX: usize = 16;
 const READ_RECORDS_MAX: usize = 256;
 
 /// See the module.
-pub(super) struct Store<'a> {
-    caller: &'a ConsumerGroupCaller,
+pub(super) struct Store<'a, P> {
+    caller: &'a ConsumerGroupCaller<P>,
     topics: &'a TopicAdmin,
     pub(super) topic: Arc<Topic>,
     /// Start and end of the log.
@@ -61,10 +61,10 @@ pub(super) struct Scan {
     bytes: usize,
 }
 
-impl ConsumerGroupCaller {
+impl<P: may::OnGroup> ConsumerGroupCaller<P> {
     /// `None` if the topic is missing. Fails unless the consumer group is a queue, and the quotas allow a read.
-    pub(super) async fn store(&self, topic_id: Option<u64>) -> Result<Option<Store<'_>>, Error> {
-        let (lookup, name) = (&self.gateway.lookup, topic_name(&self.group));
+    pub(super) async fn store(&self, topic_id: Option<u64>) -> Result<Option<Store<'_, P>>, Error> {
+        let (lookup, name) = (&self.gateway.lookup, topic_name(self.group()));
         self.throttle.admit(&name, Cost::FirstRead)?;
         if lookup.directory().topic(&name).is_err() {
             // The coordinator may have created it just now.
@@ -135,7 +135,7 @@ fn partition(topic: &Topic) -> PartitionId {
     }
 }
 
-impl Store<'_> {
+impl<P: may::OnGroup> Store<'_, P> {
     /// The first offset from this one on that is neither deleted nor redriven.
     pub(super) fn pending_from(&self, offset: i64) -> i64 {
         let offset = offset.max(self.log.start);

@@ -8,8 +8,9 @@ use kelda_proto::v1::{LogRecord, TopicConfig};
 use super::{PARTITION, format, read_letter, topic_name};
 use crate::{
     broker::{
-        Acks, Content, Error, Produce, Producer, Reader, TopicAdmin,
+        Acks, Content, Error, Produce, Producer, Proof, Reader, TopicAdmin,
         directory::{TopicHandle, lookup::TopicLookup},
+        may,
     },
     machine::{catalog::Topic, consumer_group::Dead},
     middleware::Client,
@@ -68,10 +69,16 @@ impl DeadLetterWriter {
                 records.push(read_letter(reader, group, letter).await?);
             }
         }
+        let own = Proof::own(&handle.topic.name);
         // All are checked first: otherwise each retry would write those before a refused one again.
         for batch in batches(&handle, records, dead, now_ms())? {
-            self.append(&handle.topic, Some(PARTITION), Content::Records(batch))
-                .await?;
+            self.append(
+                &own,
+                &handle.topic,
+                Some(PARTITION),
+                Content::Records(batch),
+            )
+            .await?;
         }
         Ok(())
     }
@@ -88,7 +95,7 @@ impl DeadLetterWriter {
         match self
             .topics
             .create_topic(
-                name,
+                &Proof::own(name),
                 1,
                 self.topics.default_replication_factor(),
                 for_ever,
@@ -105,6 +112,7 @@ impl DeadLetterWriter {
     /// Produces, and waits for the commit.
     pub(super) async fn append(
         &self,
+        proof: &Proof<may::Produce>,
         topic: &Topic,
         partition: Option<PartitionNumber>,
         content: Content,
@@ -119,7 +127,7 @@ impl DeadLetterWriter {
             expected_offset: None,
         };
         self.producer
-            .begin_produce(call, &self.client)
+            .begin_produce(proof, call, &self.client)
             .boxed()
             .await?
             .wait()

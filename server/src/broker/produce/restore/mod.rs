@@ -17,8 +17,9 @@ use tokio::{sync::OwnedSemaphorePermit, time::timeout};
 use super::{PERMIT_BYTES_MIN, Producer, pending::Origin};
 use crate::{
     broker::{
-        Cost, Error, Throttle,
+        Cost, Error, Proof, Throttle,
         log::{Log, unavailable},
+        may,
         partition::Partition,
         read::remote::offset,
         route::{LeaderCall, Router},
@@ -58,10 +59,13 @@ impl Restorer {
     /// Returns the end of the log, once the batches are committed.
     pub async fn restore(
         &self,
+        proof: &Proof<may::Manage>,
         request: &RestoreRecordsRequest,
         client: &Client,
         throttle: &Throttle,
     ) -> Result<i64, Error> {
+        proof.check_covers(&request.topic)?;
+        proof.and::<may::Produce>(&request.topic).await?;
         let amount = entries::check_request(request)?;
         throttle.admit(&request.topic, Cost::Restore(amount))?;
         let admitted = self.admit(request, client, amount, Origin::Client).await?;
