@@ -27,8 +27,8 @@ async fn main() -> Result<(), Error> {
     log_member(&client).await?;
     queue_worker(&client).await?;
     errors(&client).await?;
-    if let Ok(proxy) = std::env::var("KELDA_TLS_SERVER") {
-        tls_and_token(proxy).await?;
+    if let Ok(server) = std::env::var("KELDA_TLS_SERVER") {
+        tls_and_token(server).await?;
     }
     Ok(())
 }
@@ -216,13 +216,13 @@ async fn errors(client: &Client) -> Result<(), Error> {
     Ok(())
 }
 
-async fn tls_and_token(proxy: String) -> Result<Client, Error> {
+async fn tls_and_token(server: String) -> Result<Client, Error> {
     // task: tls-and-token
     // Needs the feature `tls`.
     let options = Options {
-        servers: vec![proxy],
+        servers: vec![server],
         tls: Some(Tls {
-            ca_file: Some("ca.pem".into()),
+            ca_file: Some("ca.crt".into()),
             ..Default::default()
         }),
         token: Some(Token::File("token".into())),

@@ -1,6 +1,7 @@
 //! Which of several servers to use: the first that says that it can serve. One that is dead, frozen or cut off from the
 //! others holds nobody up, since the next is asked beside it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -30,7 +31,7 @@ pub(crate) struct Choice {
 ///
 /// # Errors
 /// Why the last one did not answer, if none does.
-pub(crate) async fn choose(routes: &[Route], first: usize) -> Result<Choice, String> {
+pub(crate) async fn choose(routes: &[Arc<Route>], first: usize) -> Result<Choice, String> {
     let mut next = (0..routes.len()).map(|turn| (first + turn) % routes.len());
     let mut asked = FuturesUnordered::new();
     let mut spare = None;
@@ -59,7 +60,7 @@ pub(crate) async fn choose(routes: &[Route], first: usize) -> Result<Choice, Str
 }
 
 /// Connects to one server, and asks it.
-pub(crate) async fn ask(server: usize, route: &Route) -> Result<Choice, String> {
+pub(crate) async fn ask(server: usize, route: &Arc<Route>) -> Result<Choice, String> {
     let channel = route.connect().await?;
     let is_ready = is_ready(channel.clone()).await;
     Ok(Choice {
@@ -82,6 +83,7 @@ pub(crate) async fn is_ready(channel: Channel) -> Result<bool, Error> {
         Err(status) => match Error::from(status) {
             // It waits for its cluster, and may serve before a call's timeout.
             error if error.reason() == Some(ErrorReason::NotReady) => Ok(false),
+            error if error.reason() == Some(ErrorReason::AuthUnavailable) => Ok(false),
             error if error.blames_server() => Err(error),
             // It answers, and does not say that it cannot serve.
             _ => Ok(true),

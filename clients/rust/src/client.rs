@@ -16,12 +16,13 @@ use tonic::{Code, Request, Response, Status};
 use crate::close::Parts;
 use crate::cluster::Cluster;
 use crate::connection::{Connections, Pool};
+use crate::credentials::{CredentialsVersion, FRESH_FOR};
 use crate::error::Error;
 use crate::groups::Groups;
 use crate::retry::{Backoff, Retry};
 use crate::text;
 use crate::tls::Tls;
-use crate::token::{Token, TokenVersion};
+use crate::token::Token;
 use crate::topics::Topics;
 use crate::transport::Channel;
 
@@ -51,7 +52,7 @@ pub struct Options {
     pub spread: bool,
     /// TLS. None: plain HTTP/2.
     pub tls: Option<Tls>,
-    /// The token for a proxy in front of the nodes. Without TLS it is sent in the clear.
+    /// A token of the cluster, or a JWT. Without TLS it is sent in the clear.
     pub token: Option<Token>,
     /// How long one attempt to connect may take; with several servers, 2 seconds at most.
     pub connect_timeout: Duration,
@@ -201,22 +202,18 @@ impl Client {
         self.connections.replace(failed).await
     }
 
-    /// The version of the token, which an attempt notes for [`Client::renew`].
-    pub(crate) fn token_version(&self) -> TokenVersion {
-        let bearer = self.connections.bearer.as_ref();
-        bearer.map(|it| it.version()).unwrap_or_default()
+    /// The version of the credentials, which an attempt notes for [`Client::renew`].
+    pub(crate) fn credentials_version(&self) -> CredentialsVersion {
+        self.connections.credentials.version(FRESH_FOR)
     }
 
-    /// The error of an attempt that began with the token `used`: one that may pass, if a refused token has a successor.
-    pub(crate) fn renew(&self, error: Error, used: TokenVersion) -> Error {
-        match &self.connections.bearer {
-            Some(bearer)
-                if error.code() == Code::Unauthenticated && bearer.has_changed_since(used) =>
-            {
-                Error::TokenRenewed
-            }
-            _ => error,
+    /// The error of an attempt that began with the credentials `used`: a retryable one, if they were refused and have changed.
+    pub(crate) fn renew(&self, error: Error, used: CredentialsVersion) -> Error {
+        let credentials = &self.connections.credentials;
+        if error.code() == Code::Unauthenticated && credentials.version(Duration::ZERO) != used {
+            return Error::TokenRenewed;
         }
+        error
     }
 
     /// A request with the deadline of an attempt, for the broker to know.
@@ -248,7 +245,7 @@ impl Client {
         let mut said = None;
         let mut pool = self.pool();
         loop {
-            let token = self.token_version();
+            let credentials = self.credentials_version();
             let error = match self
                 .within_timeout(&pool, attempt(pool.channel()), deadline)
                 .await
@@ -259,7 +256,7 @@ impl Client {
                         unsure,
                     };
                 }
-                Err(error) => self.renew(error, token),
+                Err(error) => self.renew(error, credentials),
             };
             let pause = backoff.next_attempt(error.retry_after());
             let helps = error.retryable() && (repeat == Repeat::Always || !error.indefinite());

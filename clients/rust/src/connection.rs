@@ -9,8 +9,8 @@ use tokio::task::AbortHandle;
 
 use crate::choice::{self, Choice};
 use crate::client::Options;
+use crate::credentials::Credentials;
 use crate::error::Error;
-use crate::token::Bearer;
 use crate::transport::{Channel, Route};
 
 /// Pause between two probes of a server that is not in use, when calls are spread.
@@ -23,7 +23,6 @@ pub(crate) struct Pool {
     /// Counts the pools: says which one failed.
     pub(crate) generation: u64,
     server: usize,
-    route: Route,
     /// Whether the server said that it can serve when it was chosen.
     is_ready: bool,
     /// Never empty. The first is next. Each further reference is a stream.
@@ -45,7 +44,7 @@ impl Pool {
         let has_room = |channel: &&Arc<Channel>| Arc::strong_count(channel) <= STREAMS_MAX;
         let channel = channels.iter().find(has_room).cloned();
         let channel = channel.unwrap_or_else(|| {
-            let added = Arc::new(channels[0].sibling(&self.route));
+            let added = Arc::new(channels[0].sibling());
             channels.push(Arc::clone(&added));
             added
         });
@@ -64,7 +63,7 @@ impl Pool {
 
 /// The pools in use.
 pub(crate) struct Connections {
-    pub(crate) bearer: Option<Arc<Bearer>>,
+    pub(crate) credentials: Arc<Credentials>,
     servers: Arc<Servers>,
     /// Held while a new pool is made: those who find the old one broken wait for one of them.
     replacing: tokio::sync::Mutex<()>,
@@ -74,7 +73,7 @@ pub(crate) struct Connections {
 
 struct Servers {
     addresses: Vec<String>,
-    routes: Vec<Route>,
+    routes: Vec<Arc<Route>>,
     channels: usize,
     /// At most one for each server, and never none once the client is made. The first is next.
     in_use: Mutex<Vec<Arc<Pool>>>,
@@ -84,10 +83,9 @@ struct Servers {
 impl Connections {
     /// Connects to the first server that answers.
     pub(crate) async fn open(options: &Options) -> Result<Connections, Error> {
-        let bearer = options.token.as_ref().map(Bearer::new).transpose()?;
-        let bearer = bearer.map(Arc::new);
+        let credentials = Arc::new(Credentials::new(options)?);
         let routes = options.servers.iter();
-        let routes = routes.map(|server| Route::new(server, options, bearer.clone()));
+        let routes = routes.map(|server| Route::new(server, options, Arc::clone(&credentials)));
         let servers = Arc::new(Servers {
             addresses: options.servers.clone(),
             routes: routes.collect::<Result<_, _>>()?,
@@ -99,7 +97,7 @@ impl Connections {
         let prober = (options.spread && servers.routes.len() > 1)
             .then(|| tokio::spawn(Arc::clone(&servers).probe_all()).abort_handle());
         Ok(Connections {
-            bearer,
+            credentials,
             servers,
             replacing: tokio::sync::Mutex::new(()),
             prober,
@@ -201,15 +199,13 @@ impl Servers {
         if let Some(ready) = in_use.first().filter(|_| !choice.is_ready) {
             return Arc::clone(ready);
         }
-        let route = &self.routes[choice.server];
         let mut channels = vec![Arc::new(choice.channel)];
         while channels.len() < self.channels {
-            channels.push(Arc::new(channels[0].sibling(route)));
+            channels.push(Arc::new(channels[0].sibling()));
         }
         let pool = Arc::new(Pool {
             generation: self.generations.fetch_add(1, Ordering::Relaxed),
             server: choice.server,
-            route: route.clone(),
             is_ready: choice.is_ready,
             channels: Mutex::new(channels),
         });
@@ -244,7 +240,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_that_cannot_serve_does_not_join_one_that_came_into_use_meanwhile() {
-        let route = |_| Route::new("127.0.0.1:1", &Options::default(), None).unwrap();
+        let route = |_| Route::new("127.0.0.1:1", &Options::default(), Arc::default()).unwrap();
         let servers = Servers {
             addresses: Vec::new(),
             routes: (0..2).map(route).collect(),

@@ -44,6 +44,7 @@
 //! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
 //! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
+mod auth;
 mod backups;
 mod choice;
 mod client;
@@ -51,6 +52,7 @@ mod close;
 mod cluster;
 mod connection;
 mod consumer;
+mod credentials;
 mod error;
 mod groups;
 mod log;
@@ -69,6 +71,7 @@ mod trace;
 mod transport;
 mod value;
 
+pub use auth::Auth;
 pub use backups::Backups;
 pub use client::{Client, Options};
 pub use cluster::Cluster;

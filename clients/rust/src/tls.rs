@@ -1,13 +1,19 @@
-//! TLS to a proxy in front of the nodes.
+//! TLS, and the renewal of its files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tonic::transport::Endpoint;
 
 use crate::error::Error;
+use crate::text;
 
 /// How to secure connections. It needs the feature `tls`. The default trusts the roots of the system.
+///
+/// A call reads the files again after 2 seconds, and at once after UNAUTHENTICATED. If they have changed, later calls and streams
+/// get new connections. While a file is missing or broken, or the key does not fit the certificate, the last contents stay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
     /// PEM file with the certificates to trust instead of the roots of the system.
@@ -18,7 +24,7 @@ pub struct Tls {
     pub server_name: Option<String>,
 }
 
-/// A client certificate. Its files are read once, by [`crate::Client::connect`].
+/// A client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// PEM file with the chain of certificates.
@@ -27,23 +33,106 @@ pub struct Identity {
     pub key_file: PathBuf,
 }
 
-impl Tls {
+/// The last usable contents of the files.
+pub(crate) struct TlsFiles {
+    tls: Tls,
+    current: Mutex<Current>,
+}
+
+struct Current {
+    contents: Contents,
+    version: u64,
+    read_at: Instant,
+}
+
+/// Without `Debug`, because of the key.
+#[derive(Clone, PartialEq)]
+struct Contents {
+    roots: Option<String>,
+    chain: Option<String>,
+    key: Option<String>,
+}
+
+impl TlsFiles {
+    pub(crate) fn new(tls: &Tls) -> Result<TlsFiles, Error> {
+        let current = Mutex::new(Current {
+            contents: Contents::read(tls)?,
+            version: 0,
+            read_at: Instant::now(),
+        });
+        Ok(TlsFiles {
+            tls: tls.clone(),
+            current,
+        })
+    }
+
+    /// The number of changes as of at most `age` ago.
+    pub(crate) fn version(&self, age: Duration) -> u64 {
+        let mut current = self.current();
+        if current.read_at.elapsed() >= age {
+            current.read_at = Instant::now();
+            // It blocks, but the files are small and local. A failure may be a replacement that is half done.
+            if let Ok(contents) = Contents::read(&self.tls)
+                && contents != current.contents
+                && contents.is_usable(&self.tls)
+            {
+                current.contents = contents;
+                current.version += 1;
+            }
+        }
+        current.version
+    }
+
+    pub(crate) fn secure(&self, endpoint: Endpoint) -> Result<Endpoint, Error> {
+        let contents = self.current().contents.clone();
+        contents.secure(&self.tls, endpoint)
+    }
+
+    fn current(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Contents {
+    fn read(tls: &Tls) -> Result<Contents, Error> {
+        let (ca_file, identity) = (tls.ca_file.as_ref(), tls.identity.as_ref());
+        let roots = ca_file.map(|it| read_pem(it, "CERTIFICATE"));
+        let chain = identity.map(|it| read_pem(&it.certificate_file, "CERTIFICATE"));
+        let key = identity.map(|it| read_pem(&it.key_file, "PRIVATE KEY"));
+        Ok(Contents {
+            roots: roots.transpose()?,
+            chain: chain.transpose()?,
+            key: key.transpose()?,
+        })
+    }
+
+    fn is_usable(&self, tls: &Tls) -> bool {
+        // tonic parses the files only for an endpoint. Nothing connects to this one.
+        self.secure(tls, Endpoint::from_static("https://localhost"))
+            .is_ok()
+    }
+
     #[cfg(feature = "tls")]
-    pub(crate) fn secure(&self, endpoint: Endpoint, timeout: Duration) -> Result<Endpoint, Error> {
+    fn secure(&self, tls: &Tls, endpoint: Endpoint) -> Result<Endpoint, Error> {
         use tonic::transport::{self, Certificate, ClientTlsConfig};
 
-        let read = |path: &PathBuf| std::fs::read(path).map_err(|it| Error::unreadable(path, &it));
-        let mut config = ClientTlsConfig::new().timeout(timeout);
-        config = match &self.ca_file {
-            Some(file) => config.ca_certificate(Certificate::from_pem(read(file)?)),
+        // rustls takes an IPv6 address without the brackets that a URI has.
+        let host = endpoint
+            .uri()
+            .host()
+            .unwrap_or_default()
+            .trim_matches(['[', ']']);
+        let mut config =
+            ClientTlsConfig::new().domain_name(tls.server_name.as_deref().unwrap_or(host));
+        if let Some(timeout) = endpoint.get_connect_timeout() {
+            config = config.timeout(timeout);
+        }
+        config = match &self.roots {
+            Some(roots) => config.ca_certificate(Certificate::from_pem(roots)),
             None => config.with_native_roots(),
         };
-        if let Some(identity) = &self.identity {
-            let (certificate, key) = (read(&identity.certificate_file)?, read(&identity.key_file)?);
-            config = config.identity(transport::Identity::from_pem(certificate, key));
-        }
-        if let Some(name) = &self.server_name {
-            config = config.domain_name(name);
+        if let (Some(chain), Some(key)) = (&self.chain, &self.key) {
+            config = config.identity(transport::Identity::from_pem(chain, key));
         }
         let secured = endpoint.tls_config(config);
         secured.map_err(|error| Error::Credentials {
@@ -52,9 +141,21 @@ impl Tls {
     }
 
     #[cfg(not(feature = "tls"))]
-    pub(crate) fn secure(&self, _: Endpoint, _: Duration) -> Result<Endpoint, Error> {
+    fn secure(&self, _: &Tls, _: Endpoint) -> Result<Endpoint, Error> {
         Err(Error::Credentials {
             detail: "TLS needs the feature `tls` of kelda-client".to_owned(),
         })
     }
+}
+
+/// Requires a block with this label: tonic would take a CA file without one, and then trust nobody.
+fn read_pem(path: &Path, label: &str) -> Result<String, Error> {
+    let bytes = std::fs::read(path).map_err(|error| Error::unreadable(path, &error))?;
+    let pem = text::trim(&text::decode(&bytes)).to_owned();
+    if !pem.contains(&format!(" {label}-----")) {
+        return Err(Error::Credentials {
+            detail: format!("{} has no {} in PEM", path.display(), label.to_lowercase()),
+        });
+    }
+    Ok(pem)
 }

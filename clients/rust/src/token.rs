@@ -10,12 +10,11 @@ use std::time::Duration;
 use http::HeaderValue;
 use tokio::time::Instant;
 
+use crate::credentials::FRESH_FOR;
 use crate::error::Error;
 use crate::text;
 
-/// A call reads the file again if the last reading is this old.
-const FRESH_FOR: Duration = Duration::from_secs(2);
-/// More than any proxy takes in a header.
+/// More than any server takes in a header.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// The token that each call carries as `authorization: Bearer <token>`. White space and a byte order mark around it do not
@@ -38,10 +37,6 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Counts the changes of a token. An attempt notes it before it begins.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TokenVersion(u64);
-
 /// The token in use.
 #[derive(Debug)]
 pub(crate) struct Bearer {
@@ -52,7 +47,7 @@ pub(crate) struct Bearer {
 #[derive(Debug)]
 struct Current {
     header: HeaderValue,
-    version: TokenVersion,
+    version: u64,
     read_at: Instant,
 }
 
@@ -64,7 +59,7 @@ impl Bearer {
         };
         let current = Mutex::new(Current {
             header,
-            version: TokenVersion::default(),
+            version: 0,
             read_at: Instant::now(),
         });
         Ok(Bearer { file, current })
@@ -75,13 +70,9 @@ impl Bearer {
         self.not_older_than(FRESH_FOR).header.clone()
     }
 
-    pub(crate) fn version(&self) -> TokenVersion {
-        self.not_older_than(FRESH_FOR).version
-    }
-
-    /// Reads the file now, and says whether the token has changed since `used`.
-    pub(crate) fn has_changed_since(&self, used: TokenVersion) -> bool {
-        self.not_older_than(Duration::ZERO).version != used
+    /// The number of changes as of at most `age` ago.
+    pub(crate) fn version(&self, age: Duration) -> u64 {
+        self.not_older_than(age).version
     }
 
     fn not_older_than(&self, age: Duration) -> MutexGuard<'_, Current> {
@@ -93,7 +84,7 @@ impl Bearer {
             // It blocks, but the file is small and local. A failure may be a replacement that is half done.
             if let Some(header) = read(file).ok().filter(|header| *header != current.header) {
                 current.header = header;
-                current.version.0 += 1;
+                current.version += 1;
             }
         }
         current
@@ -131,16 +122,15 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         fs::write(&file, " old\n").expect("written");
         let bearer = Bearer::new(&Token::File(file.path().into())).expect("readable");
-        let old = bearer.version();
+        let version = || bearer.version(Duration::ZERO);
         assert_eq!(bearer.header(), "Bearer old");
-        assert!(!bearer.has_changed_since(old));
+        assert_eq!(version(), 0);
 
         fs::write(&file, "").expect("written");
-        assert!(!bearer.has_changed_since(old), "it is being replaced");
+        assert_eq!(version(), 0, "it is being replaced");
         fs::write(&file, "new").expect("written");
-        assert!(bearer.has_changed_since(old) && bearer.has_changed_since(old));
+        assert_eq!([version(), version()], [1, 1]);
         assert_eq!(bearer.header(), "Bearer new");
-        assert!(!bearer.has_changed_since(bearer.version()));
     }
 
     #[test]

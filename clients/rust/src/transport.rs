@@ -1,7 +1,8 @@
 //! One connection, and the way to a server that it takes.
 
-use std::sync::Arc;
+use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use tonic::{Code, Status};
 use tower_service::Service;
 
 use crate::client::Options;
+use crate::credentials::{Credentials, FRESH_FOR};
 use crate::error::{Error, root_cause};
-use crate::token::Bearer;
 
 /// Lets one stream fill the pipe: the default of 64 KiB stalls on every larger batch.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -33,12 +34,22 @@ const TURN_MAX: Duration = Duration::from_secs(2);
 
 /// A connection that adds the token to each call: the transport of the bare stubs, such as
 /// [`crate::Client::topic_service`].
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Channel {
-    inner: transport::Channel,
-    bearer: Option<Arc<Bearer>>,
+    route: Arc<Route>,
+    /// Shared by all clones.
+    connection: Arc<Mutex<Versioned<transport::Channel>>>,
+    /// The connection that `poll_ready` has chosen for the next call.
+    chosen: Option<transport::Channel>,
     /// Shared by all connections of a pool.
     has_failed: Arc<AtomicBool>,
+}
+
+/// A value that was made from one version of the files of TLS.
+#[derive(Clone)]
+struct Versioned<T> {
+    value: T,
+    version: u64,
 }
 
 impl Channel {
@@ -48,11 +59,32 @@ impl Channel {
     }
 
     /// One more connection on the same route, which is made when it is used.
-    pub(crate) fn sibling(&self, route: &Route) -> Channel {
+    pub(crate) fn sibling(&self) -> Channel {
         Channel {
-            inner: route.endpoint.connect_lazy(),
-            ..self.clone()
+            has_failed: Arc::clone(&self.has_failed),
+            ..self.route.connect_lazy()
         }
+    }
+
+    /// Replaces the connection if the files of TLS have changed. The old one closes after its last stream.
+    fn connection(&self) -> transport::Channel {
+        let latest = self.route.credentials.tls_version(FRESH_FOR);
+        let mut connection = self
+            .connection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if connection.version < latest {
+            let endpoint = self.route.endpoint();
+            connection.value = endpoint.value.connect_lazy();
+            connection.version = endpoint.version;
+        }
+        connection.value.clone()
+    }
+}
+
+impl fmt::Debug for Channel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Channel").finish_non_exhaustive()
     }
 }
 
@@ -62,15 +94,17 @@ impl Service<Request<Body>> for Channel {
     type Future = BoxFuture<'static, Result<Response<Body>, transport::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.inner.poll_ready(context)
+        let chosen = self.chosen.take().unwrap_or_else(|| self.connection());
+        self.chosen.insert(chosen).poll_ready(context)
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(bearer) = &self.bearer {
+        if let Some(bearer) = &self.route.credentials.bearer {
             request.headers_mut().insert(AUTHORIZATION, bearer.header());
         }
         let has_failed = Arc::clone(&self.has_failed);
-        let response = self.inner.call(request).map_ok(as_grpc);
+        let mut chosen = self.chosen.take().unwrap_or_else(|| self.connection());
+        let response = chosen.call(request).map_ok(as_grpc);
         Box::pin(response.inspect_err(move |_| has_failed.store(true, Ordering::Relaxed)))
     }
 }
@@ -99,37 +133,62 @@ fn as_grpc(response: Response<Body>) -> Response<Body> {
 }
 
 /// The way to one server.
-#[derive(Clone)]
 pub(crate) struct Route {
-    endpoint: Endpoint,
-    bearer: Option<Arc<Bearer>>,
+    endpoint: Mutex<Versioned<Endpoint>>,
+    credentials: Arc<Credentials>,
 }
 
 impl Route {
     pub(crate) fn new(
         server: &str,
         options: &Options,
-        bearer: Option<Arc<Bearer>>,
-    ) -> Result<Route, Error> {
-        let endpoint = endpoint(server, options)?;
-        Ok(Route { endpoint, bearer })
+        credentials: Arc<Credentials>,
+    ) -> Result<Arc<Route>, Error> {
+        let mut value = endpoint(server, options)?;
+        if let Some(tls) = &credentials.tls {
+            value = tls.secure(value)?;
+        }
+        let endpoint = Mutex::new(Versioned { value, version: 0 });
+        Ok(Arc::new(Route {
+            endpoint,
+            credentials,
+        }))
     }
 
     /// A connection, or why there is none.
-    pub(crate) async fn connect(&self) -> Result<Channel, String> {
-        let inner = self.endpoint.connect().await;
-        Ok(self.channel(inner.map_err(|error| root_cause(&error))?))
+    pub(crate) async fn connect(self: &Arc<Self>) -> Result<Channel, String> {
+        // Boxed, since every call would otherwise carry its size along.
+        let endpoint = Box::new(self.endpoint());
+        let connected = endpoint.value.connect().await;
+        let connected = connected.map_err(|error| root_cause(&error))?;
+        Ok(self.channel(connected, endpoint.version))
     }
 
-    #[cfg(test)]
-    pub(crate) fn connect_lazy(&self) -> Channel {
-        self.channel(self.endpoint.connect_lazy())
+    pub(crate) fn connect_lazy(self: &Arc<Self>) -> Channel {
+        let endpoint = self.endpoint();
+        self.channel(endpoint.value.connect_lazy(), endpoint.version)
     }
 
-    fn channel(&self, inner: transport::Channel) -> Channel {
+    fn endpoint(&self) -> Versioned<Endpoint> {
+        let latest = self.credentials.tls_version(FRESH_FOR);
+        let mut endpoint = self.endpoint.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(tls) = &self.credentials.tls
+            && endpoint.version < latest
+        {
+            endpoint.version = latest;
+            // The files were usable, so this fails only if the roots of the system have gone since.
+            if let Ok(secured) = tls.secure(endpoint.value.clone()) {
+                endpoint.value = secured;
+            }
+        }
+        endpoint.clone()
+    }
+
+    fn channel(self: &Arc<Self>, value: transport::Channel, version: u64) -> Channel {
         Channel {
-            inner,
-            bearer: self.bearer.clone(),
+            route: Arc::clone(self),
+            connection: Arc::new(Mutex::new(Versioned { value, version })),
+            chosen: None,
             has_failed: Arc::default(),
         }
     }
@@ -174,10 +233,7 @@ fn endpoint(server: &str, options: &Options) -> Result<Endpoint, Error> {
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES);
-    match &options.tls {
-        Some(tls) => tls.secure(endpoint, turn),
-        None => Ok(endpoint),
-    }
+    Ok(endpoint)
 }
 
 #[cfg(test)]

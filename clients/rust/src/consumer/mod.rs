@@ -14,10 +14,10 @@ use kelda_proto::v1::consume_response::Event as Message;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, LogRecord, RecordFormat};
 
 use crate::client::Client;
+use crate::credentials::CredentialsVersion;
 use crate::error::Error;
 use crate::position::Position;
 use crate::retry::{Patience, pause_for};
-use crate::token::TokenVersion;
 use messages::{Messages, Opened};
 use progress::Progress;
 
@@ -96,8 +96,8 @@ pub struct Consumer {
     state: State,
     /// Connections of the last stream, or attempt to open one.
     generation: u64,
-    /// The token as it was before that.
-    token: TokenVersion,
+    /// The credentials as they were before that.
+    credentials: CredentialsVersion,
     patience: Patience,
     throttled: Duration,
 }
@@ -127,7 +127,7 @@ impl Client {
             state: opening(self.clone(), request.clone(), None, Duration::ZERO, left),
             request,
             generation: 0,
-            token: self.token_version(),
+            credentials: self.credentials_version(),
             patience,
             throttled: Duration::ZERO,
         };
@@ -217,8 +217,8 @@ impl Consumer {
     /// Begins to open the next stream at the present positions, or gives up with `error`.
     fn reopen(&mut self, error: Error) -> Result<(), Error> {
         self.state = State::Finished;
-        let error = self.client.renew(error, self.token);
-        self.token = self.client.token_version();
+        let error = self.client.renew(error, self.credentials);
+        self.credentials = self.client.credentials_version();
         let failed = error.blames_server().then_some(self.generation);
         let asked = error.retry_after();
         let pause = self.patience.pause(error, asked)?;

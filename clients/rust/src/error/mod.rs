@@ -74,8 +74,9 @@ pub enum Error {
         /// What is wrong with them.
         detail: String,
     },
-    /// A token was refused, and its file has another one by now. The client repeats the call while it has time.
-    #[error("the token was refused, and has been renewed since")]
+    /// A token or a client certificate was refused, and its file has another one by now. The client repeats the call while it
+    /// has time.
+    #[error("the credentials were refused, and have been renewed since")]
     TokenRenewed,
     /// A text is not a [`crate::Position`].
     #[error("this is not a position: use the text of a reader, such as 7:0=120,1=88")]
@@ -270,6 +271,7 @@ impl Error {
                         | ErrorReason::NoLeader
                         | ErrorReason::NoCatalogLeader
                         | ErrorReason::ChangeUnknown
+                        | ErrorReason::AuthUnavailable
                 ),
                 None => *code == Code::Unavailable,
             },
@@ -291,6 +293,7 @@ impl Error {
                         ErrorReason::NotReady
                             | ErrorReason::NoCatalogLeader
                             | ErrorReason::Overloaded
+                            | ErrorReason::AuthUnavailable
                     )
                 ) && matches!(
                     code,

@@ -16,9 +16,9 @@ use tonic::Streaming;
 
 use super::session::duration;
 use crate::client::{Client, FOREVER, consume_service};
+use crate::credentials::CredentialsVersion;
 use crate::error::Error;
 use crate::retry::{Patience, pause_for};
-use crate::token::TokenVersion;
 use crate::transport::Channel;
 
 /// Most messages that wait for the transport.
@@ -36,8 +36,8 @@ pub(super) struct Link {
     state: State,
     /// Connections of the last stream, or attempt to open one.
     generation: u64,
-    /// The token as it was before that.
-    token: TokenVersion,
+    /// The credentials as they were before that.
+    credentials: CredentialsVersion,
     patience: Patience,
     /// How long it may be without a stream after its first one.
     pub(super) reconnect_timeout: Duration,
@@ -70,7 +70,7 @@ impl Link {
         let patience = Patience::new(client.options());
         let left = patience.time_left();
         Link {
-            token: client.token_version(),
+            credentials: client.credentials_version(),
             state: opening(client.clone(), hello, None, Duration::ZERO, left),
             client,
             generation: 0,
@@ -139,8 +139,8 @@ impl Link {
 
     /// Begins to open the next stream, or gives up with `error`.
     pub(super) fn reopen(&mut self, hello: SubscribeHello, error: Error) -> Result<(), Error> {
-        let error = self.client.renew(error, self.token);
-        self.token = self.client.token_version();
+        let error = self.client.renew(error, self.credentials);
+        self.credentials = self.client.credentials_version();
         let failed = error.blames_server().then_some(self.generation);
         let asked = match &self.state {
             // The session runs out meanwhile, and the next server has not asked for a pause.

@@ -13,10 +13,10 @@ use super::ProducerOptions;
 use super::limits::now_ms;
 use crate::client::{Client, produce_service};
 use crate::connection::Pool;
+use crate::credentials::CredentialsVersion;
 use crate::error::Error;
 use crate::random;
 use crate::retry::Backoff;
-use crate::token::TokenVersion;
 use crate::transport::Channel;
 
 /// Under which name the broker remembers a producer. An empty id: not at all.
@@ -83,8 +83,8 @@ pub(super) struct Stream {
     pub(super) session: Session,
     /// The connections it is on.
     pub(super) pool: Arc<Pool>,
-    /// The token that it was opened with.
-    pub(super) token: TokenVersion,
+    /// The credentials that it was opened with.
+    pub(super) credentials: CredentialsVersion,
     _channel: Arc<Channel>,
 }
 
@@ -110,7 +110,7 @@ impl Stream {
             with_updates: true,
         };
         hand_over(&appends, Request::Hello(hello))?;
-        let (after, token) = (options.ack_timeout, client.token_version());
+        let (after, credentials) = (options.ack_timeout, client.credentials_version());
         let opening = async {
             let mut service = produce_service(Channel::clone(&channel));
             let requests = ReceiverStream::new(requests);
@@ -127,7 +127,7 @@ impl Stream {
         let (answers, first) = tokio::time::timeout(after, opening)
             .await
             .map_err(|_| Error::Timeout { after })?
-            .map_err(|error| client.renew(error, token))?;
+            .map_err(|error| client.renew(error, credentials))?;
         let welcome = welcome(first)?;
         let stream = Stream {
             appends,
@@ -135,7 +135,7 @@ impl Stream {
             window: welcome.window.min(in_flight),
             session,
             pool,
-            token,
+            credentials,
             _channel: channel,
         };
         Ok((stream, welcome))

@@ -23,6 +23,8 @@ struct Server {
     /// None: it never answers, as one that looks for the others in vain.
     name: Option<&'static str>,
     asked: Arc<Notify>,
+    /// It answers all calls with AUTH_UNAVAILABLE.
+    is_stale: Arc<AtomicBool>,
 }
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -30,6 +32,7 @@ type Answer<T> = Result<Response<T>, Status>;
 #[tonic::async_trait]
 impl ClusterService for Server {
     async fn get_status(&self, _: Request<GetStatusRequest>) -> Answer<GetStatusResponse> {
+        self.authenticate()?;
         Ok(Response::new(GetStatusResponse {
             ready: self.is_ready.load(Ordering::Relaxed),
             ..GetStatusResponse::default()
@@ -37,6 +40,7 @@ impl ClusterService for Server {
     }
 
     async fn list_nodes(&self, _: Request<ListNodesRequest>) -> Answer<ListNodesResponse> {
+        self.authenticate()?;
         self.asked.notify_one();
         let Some(name) = self.name else {
             return std::future::pending().await;
@@ -111,6 +115,13 @@ impl ClusterService for Server {
 }
 
 impl Server {
+    fn authenticate(&self) -> Result<(), Status> {
+        if self.is_stale.load(Ordering::Relaxed) {
+            return Err(crate::support::status(ErrorReason::AuthUnavailable));
+        }
+        Ok(())
+    }
+
     fn new(name: Option<&'static str>, is_ready: bool) -> Server {
         Server {
             is_ready: Arc::new(AtomicBool::new(is_ready)),
@@ -243,4 +254,19 @@ async fn an_address_without_its_host_or_port_is_refused_at_once() {
             "{server}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_server_that_cannot_authenticate_is_left_and_not_chosen() {
+    let stale = Server::new(Some("stale"), true);
+    let servers = [
+        stale.start().await,
+        Server::new(Some("well"), true).start().await,
+    ];
+    let client = connect(&servers).await;
+    stale.is_stale.store(true, Ordering::Relaxed);
+    assert_eq!(answering(&client).await, "well");
+    // A bare stub has one attempt.
+    let mut stub = connect(&servers).await.cluster_service();
+    stub.list_nodes(ListNodesRequest {}).await.unwrap();
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use crate::support::{Fault, Node, Script, Shared, TOPIC, before_any_timeout, client, connect};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use kelda_client::v1::{ConsumeRequest, ErrorReason, ListTopicsRequest, LogRecord};
+use kelda_client::v1::{
+    ConsumeRequest, CreateTokenResponse, ErrorReason, ListTopicsRequest, LogRecord,
+};
 use kelda_client::{Code, Error, Options, ProducerOptions, ProducerService, Token};
 use tower_service::Service as _;
 
@@ -183,4 +185,25 @@ async fn bare_stubs_leave_a_dead_node() {
     before_any_timeout(async { while is_answered().await == is_answered().await {} }).await;
     drop(first);
     before_any_timeout(async { while !(is_answered().await && is_answered().await) {} }).await;
+}
+
+#[tokio::test]
+async fn debug_output_has_no_token() {
+    let node = Node::start(&Shared::new(1));
+    let client = connect(Options {
+        servers: vec![node.address.clone()],
+        token: Some(Token::Text("hush".to_owned())),
+        ..Options::default()
+    })
+    .await;
+    let created = CreateTokenResponse {
+        token: None,
+        secret: "hush".to_owned(),
+    };
+    let error = client.auth().who_am_i().await.unwrap_err();
+    let shown = format!(
+        "{:?}",
+        (client.options(), client.auth_service(), created, error)
+    );
+    assert!(!shown.contains("hush"), "{shown}");
 }

@@ -136,7 +136,7 @@ impl Driver {
                 answer = stream.answer() => {
                     let leave = match answer {
                         Ok(answer) => self.take_answer(answer),
-                        Err(error) => Some(broken(self.target.client.renew(error, stream.token))),
+                        Err(error) => Some(broken(self.target.client.renew(error, stream.credentials))),
                     };
                     if let Some(leave) = leave {
                         return leave;
