@@ -9,6 +9,7 @@ use kelda_server::config::unknown_variables;
 use crate::{
     client::ClientOptions,
     commands::{
+        audit::Audit,
         backup::Backup,
         bench::Bench,
         broker::{Dev, Serve},
@@ -66,6 +67,7 @@ enum Command {
     /// Set, list and delete limits on the rates of clients
     #[command(subcommand)]
     Quota(Quotas),
+    Audit(Audit),
     /// Back up a running cluster to a directory or an S3 bucket, and restore it
     #[command(subcommand)]
     Backup(Backup),
@@ -135,6 +137,7 @@ impl Arguments {
             Command::Health(command) => block_on(command.run(&options)),
             Command::Doctor(command) => block_on(command.run(&options)),
             Command::Storage(command) => command.run(),
+            Command::Audit(command) => block_on(command.run(&options)),
             Command::Quota(command) => block_on(command.run(&options)),
             Command::Backup(command) => block_on(command.run(&options)),
             Command::Bench(command) => command.run(&options),

@@ -1,0 +1,129 @@
+//! `kelda audit`: the events of the audit topic, merged by time.
+
+mod entry;
+mod partition;
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use kelda_client::Client;
+use kelda_proto::v1::{AuthMode, ErrorReason, StartPosition};
+use kelda_server::{
+    telemetry::clock,
+    types::access::{AUDIT_TOPIC, Principal},
+};
+
+use self::{entry::Entry, partition::Partition};
+use crate::{
+    client::ClientOptions,
+    failure::Failure,
+    output::{OutputOption, closed_stdout, write_stderr},
+    parse::{duration::duration, start::moment},
+};
+
+/// Lines of a summary, which is kept in memory.
+const SUMMARY_MAX: usize = 100_000;
+
+/// Read the audit log: refused calls and administrative calls, oldest first
+///
+/// With -o json each event is one object per line: time_ms, node, outcome, principal, token_id, address, method, reason, detail
+/// and count. The outcome is succeeded, failed, cancelled, refused, would_refuse, or gap for events that a node had to drop.
+#[derive(Debug, Args)]
+pub(crate) struct Audit {
+    /// Start at this age, such as 7d, or at this time, such as 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = since, default_value = "24h")]
+    since: i64,
+    /// Only the events of this principal; anonymous stands for callers without valid credentials
+    #[arg(long, value_name = "NAME", value_parser = Principal::parse)]
+    principal: Option<Principal>,
+    /// Only calls that were refused, or would be without --auth report
+    #[arg(long)]
+    refused: bool,
+    /// Only administrative calls
+    #[arg(long, conflicts_with = "refused")]
+    administrative: bool,
+    /// Print equal events once, with their number and the time of the last
+    #[arg(long, conflicts_with = "follow")]
+    summary: bool,
+    /// Wait for new events at the end instead of stopping
+    #[arg(long, short)]
+    follow: bool,
+    #[command(flatten)]
+    output: OutputOption,
+}
+
+fn since(typed: &str) -> Result<i64, String> {
+    let Ok(age) = duration(typed) else {
+        return moment(typed).map_err(|cause| format!("{cause}; or give an age such as 7d"));
+    };
+    let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+    Ok(clock::now_ms().saturating_sub(age_ms).max(0))
+}
+
+impl Audit {
+    pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        let client = options.connect().await?;
+        tokio::select! {
+            read = Box::pin(self.read(&client)) => read,
+            () = closed_stdout() => Ok(()),
+        }
+    }
+
+    async fn read(&self, client: &Client) -> Result<(), Failure> {
+        if !self.has_topic(client).await? {
+            write_stderr("note: the audit log is empty");
+            return Ok(());
+        }
+        let start = StartPosition::at_time_ms(self.since);
+        let mut calls = Partition::new(client, 0, (!self.refused).then_some(start));
+        let mut refusals = Partition::new(client, 1, (!self.administrative).then_some(start));
+        let mut summary = BTreeMap::new();
+        while let Some(entry) = partition::oldest(&mut calls, &mut refusals).await? {
+            if !self.summary {
+                self.print(&entry)?;
+            } else if self.selects(&entry) {
+                entry.add_to(&mut summary);
+            }
+            if summary.len() > SUMMARY_MAX {
+                let advice = "too many different events for a summary: give a later --since";
+                return Err(Failure::failed(advice));
+            }
+        }
+        summary.values().try_for_each(|it| self.print(it))?;
+        if self.follow {
+            let print = |it: &Entry| self.print(it);
+            tokio::try_join!(calls.follow(print), refusals.follow(print))?;
+        }
+        Ok(())
+    }
+
+    /// The first event creates the topic.
+    async fn has_topic(&self, client: &Client) -> Result<bool, Failure> {
+        loop {
+            match client.topics().get(AUDIT_TOPIC).await {
+                Err(error) if error.reason() == Some(ErrorReason::UnknownTopic) => {}
+                found => return Ok(found.map(|_| true)?),
+            }
+            if client.auth().who_am_i().await?.mode() == AuthMode::Off {
+                let advice = "this broker keeps no audit log: start it with --secrets";
+                return Err(Failure::failed(advice));
+            }
+            if !self.follow {
+                return Ok(false);
+            }
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
+    }
+
+    fn selects(&self, entry: &Entry) -> bool {
+        let wanted = self.principal.as_ref();
+        entry.time_ms >= self.since && wanted.is_none_or(|it| entry.may_be_of(it))
+    }
+
+    fn print(&self, entry: &Entry) -> Result<(), Failure> {
+        if !self.selects(entry) {
+            return Ok(());
+        }
+        self.output.output.print_line(entry, Entry::line)
+    }
+}
