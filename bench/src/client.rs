@@ -17,6 +17,7 @@ use crate::workspace::Workspace;
 pub(crate) struct Client<'a> {
     workspace: &'a Workspace,
     addresses: Vec<SocketAddr>,
+    environment: Vec<(&'static str, String)>,
 }
 
 /// What `kelda bench` measured.
@@ -88,7 +89,14 @@ impl<'a> Client<'a> {
         Self {
             workspace,
             addresses,
+            environment: Vec::new(),
         }
+    }
+
+    /// The same client with a variable for its commands.
+    pub(crate) fn with(mut self, variable: &'static str, value: String) -> Self {
+        self.environment.push((variable, value));
+        self
     }
 
     /// Creates a topic of so many partitions and replicas.
@@ -284,6 +292,7 @@ impl<'a> Client<'a> {
         let mut command = Command::new(self.workspace.kelda());
         command
             .env("KELDA_SERVER", servers.join(","))
+            .envs(self.environment.iter().cloned())
             .args(arguments)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());

@@ -52,7 +52,7 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
 }
 
 /// Memory in MB, and CPU in percent of a core.
-fn watch(plan: &Plan, broker: &Broker) -> Result<(f64, f64)> {
+pub(super) fn watch(plan: &Plan, broker: &Broker) -> Result<(f64, f64)> {
     thread::sleep(SETTLE);
     let before = broker.cpu()?;
     thread::sleep(plan.idle);

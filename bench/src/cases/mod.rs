@@ -17,6 +17,7 @@ mod partitions;
 mod raw;
 mod replicas;
 mod restart;
+mod security;
 mod size;
 mod space;
 mod start;
@@ -97,6 +98,8 @@ pub(crate) enum Case {
     Overload,
     /// Quotas, traces and a scrape beside a node without them.
     Telemetry,
+    /// Tokens, grants and TLS beside a node without them.
+    Security,
     /// Consumer groups and queues: see --part.
     Groups,
 }
@@ -125,6 +128,7 @@ impl Case {
             Self::Storm => "storm",
             Self::Overload => "overload",
             Self::Telemetry => "telemetry",
+            Self::Security => "security",
             Self::Busy => "busy",
             Self::Door => "door",
             Self::Writers => "writers",
@@ -174,6 +178,7 @@ impl Case {
             Self::Storm => storm::measure(plan),
             Self::Overload => overload::measure(plan),
             Self::Telemetry => telemetry::measure(plan),
+            Self::Security => security::measure(plan),
             Self::Busy => batches::measure_busy(plan),
             Self::Door => door::measure(plan),
             Self::Writers => writers::measure(plan),
