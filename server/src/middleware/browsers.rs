@@ -17,6 +17,8 @@ pub struct BrowserConfig {
     /// Names by which clients know the node, in lower case; one that begins with a dot stands for all names that end so.
     /// Addresses and `localhost` need no mention: no stranger can make them point elsewhere.
     pub allowed_hosts: Vec<String>,
+    /// The names in its current certificate are allowed too.
+    pub tls: Option<kelda_tls::Acceptor>,
 }
 
 impl BrowserConfig {
@@ -65,6 +67,10 @@ impl BrowserConfig {
         name == "localhost"
             || address.parse::<IpAddr>().is_ok()
             || self.allowed_hosts.iter().any(allows)
+            || self
+                .tls
+                .as_ref()
+                .is_some_and(|it| it.certificate().leaf().covers(&name))
     }
 }
 
@@ -75,6 +81,7 @@ mod tests {
     #[test]
     fn only_pages_that_were_let_in_may_use_a_node_and_only_by_its_names() {
         let config = BrowserConfig {
+            tls: None,
             allowed_origins: vec![HeaderValue::from_static("https://console.example")],
             allowed_hosts: vec!["node1".to_owned(), ".kelda.svc".to_owned()],
         };

@@ -65,7 +65,7 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    /// There are at most `size` at a time. Without `closes_idle` those that are there stay.
+    /// There are at most `size` at a time. Without `closes_idle` those that have made a request stay.
     pub(super) fn new(size: usize, closes_idle: bool) -> Self {
         Self {
             permits: Pool::new(Kind::Connections, size),
@@ -108,13 +108,13 @@ impl Connections {
 
     /// Asks some to go that are idle, of all or of one address. Says whether there is one.
     pub(super) fn close_idle(&mut self, of: Option<&Arc<Held>>) -> bool {
-        if !self.closes_idle {
-            return false;
-        }
         self.open.retain(|open| open.strong_count() > 0);
         let open = self.open.iter().filter_map(Weak::upgrade);
         let may_go = |it: &Arc<Connection>| {
-            !it.client.is_busy() && of.is_none_or(|address| it.client.is_of(address))
+            let (was_used, _) = it.last_used();
+            (self.closes_idle || !was_used)
+                && !it.client.is_busy()
+                && of.is_none_or(|address| it.client.is_of(address))
         };
         let mut idle: Vec<_> = open.filter(may_go).collect();
         idle.sort_by_cached_key(|connection| connection.last_used());

@@ -14,7 +14,10 @@ use pin_project_lite::pin_project;
 use tonic::body::Body;
 use tower::Service;
 
-use super::http::{Refusal, refused};
+use super::{
+    http::{Refusal, refused},
+    tls::LacksTls,
+};
 use crate::middleware::{
     BrowserConfig, Protocol, ReceiveBody,
     stacks::{Client, ClientStack, Pages, Web, cors},
@@ -112,6 +115,9 @@ impl<S: Grpc> Service<Request<Body>> for Dispatch<S> {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if let response @ Some(_) = LacksTls::refusal(&request) {
+            return DispatchFuture::Refused { response };
+        }
         match self.shared.sort(&request) {
             Ok(Kind::Grpc) => DispatchFuture::Grpc {
                 inner: self.shared.grpc.clone().call(request),

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{
-    StartError,
+    StartError, Tls,
     connections::{Connection, Connections},
     lobby::Lobby,
 };
@@ -59,6 +59,7 @@ pub(super) struct Accepted {
     pub(super) port: usize,
     pub(super) connection: Arc<Connection>,
     pub(super) traffic: Traffic,
+    pub(super) tls: Option<Tls>,
 }
 
 /// A port that is listened on. Taken before anything else is started, so that a port in use is found first.
@@ -67,6 +68,14 @@ pub struct Listener {
     inner: std::net::TcpListener,
     address: SocketAddr,
     lobby: Lobby,
+    pub(super) tls: Option<Tls>,
+}
+
+/// A [`Listener`] on the runtime that accepts.
+pub(super) struct Port {
+    listener: TcpListener,
+    lobby: Lobby,
+    tls: Option<Tls>,
 }
 
 impl Listener {
@@ -82,6 +91,7 @@ impl Listener {
                 inner,
                 address,
                 lobby: Lobby::default(),
+                tls: None,
             })
         };
         listen().map_err(|source: io::Error| match source.kind() {
@@ -94,6 +104,12 @@ impl Listener {
                 flag,
             },
         })
+    }
+
+    /// Sets how the port speaks TLS.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<Tls>) -> Self {
+        Self { tls, ..self }
     }
 
     /// Where it listens.
@@ -115,18 +131,23 @@ impl Listener {
             inner: self.inner.try_clone()?,
             address: self.address,
             lobby: self.lobby.clone(),
+            tls: self.tls.clone(),
         })
     }
 
     /// Puts it on the current runtime.
-    pub(super) fn start(self) -> io::Result<(TcpListener, Lobby)> {
-        Ok((TcpListener::from_std(self.inner)?, self.lobby))
+    pub(super) fn start(self) -> io::Result<Port> {
+        Ok(Port {
+            listener: TcpListener::from_std(self.inner)?,
+            lobby: self.lobby,
+            tls: self.tls,
+        })
     }
 }
 
 /// Accepts until it is dropped. All ports share the permits; connections for which there is none are closed at once.
 pub(super) async fn accept(
-    ports: Vec<(TcpListener, Lobby)>,
+    ports: Vec<Port>,
     workers: Vec<mpsc::Sender<Accepted>>,
     mut connections: Connections,
     metrics: Arc<Metrics>,
@@ -154,6 +175,7 @@ pub(super) async fn accept(
                     port,
                     connection,
                     traffic,
+                    tls: ports[port].tls.clone(),
                 };
                 // A worker that is gone is one that has stopped, and then this is about to be dropped.
                 let _ = worker.send(accepted).await;
@@ -165,14 +187,16 @@ pub(super) async fn accept(
 
 /// The next connection, however many fail, with the position of its port. Ports are asked from position `first` on.
 async fn next(
-    ports: &[(TcpListener, Lobby)],
+    ports: &[Port],
     first: usize,
     connections: &mut Connections,
 ) -> (usize, (TcpStream, SocketAddr)) {
     loop {
         let accepting = poll_fn(|cx| {
             for port in (first..first + ports.len()).map(|port| port % ports.len()) {
-                let (listener, lobby) = &ports[port];
+                let Port {
+                    listener, lobby, ..
+                } = &ports[port];
                 if let Some(early) = lobby.take() {
                     return Poll::Ready(Ok((port, early)));
                 }

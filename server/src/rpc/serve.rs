@@ -24,7 +24,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::body::Body;
 use tower::Service;
 
-use super::{listener::Accepted, socket::Socket};
+use super::{
+    greeting::Greeting,
+    listener::Accepted,
+    socket::Socket,
+    tls::{Stream, Transport, Turns},
+};
 use crate::middleware::is_unread;
 
 /// How long a client may let an answer wait that it does not read. The streams of Kelda end earlier, and say why; this is
@@ -50,6 +55,7 @@ pub(super) async fn serve<S>(
         + 'static,
 {
     let protocol = Arc::new(protocol(streams_max));
+    let turns = Arc::new(Turns::default());
     let connections = TaskTracker::new();
     loop {
         // What is accepted and not taken is closed with the channel.
@@ -63,6 +69,7 @@ pub(super) async fn serve<S>(
             services[next.port].clone(),
             next,
             Arc::clone(&protocol),
+            Arc::clone(&turns),
             stopping.clone(),
         );
         connections.spawn(serving);
@@ -76,6 +83,7 @@ async fn serve_one<S>(
     service: S,
     accepted: Accepted,
     protocol: Arc<auto::Builder<Answering>>,
+    turns: Arc<Turns>,
     stopping: CancellationToken,
 ) where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
@@ -88,6 +96,7 @@ async fn serve_one<S>(
         stream,
         connection,
         traffic,
+        tls,
         ..
     } = accepted;
     let stream = match TcpStream::from_std(stream) {
@@ -97,15 +106,29 @@ async fn serve_one<S>(
             return;
         }
     };
+    let socket = traffic.count(Socket::new(stream, stopping.clone()));
+    let opened = match tls {
+        None => Some((Box::new(socket) as Box<dyn Stream>, Transport::Unmarked)),
+        // No request has been read yet, so none is lost.
+        Some(tls) => tokio::select! {
+            opened = tls.open(socket, &connection, &turns) => opened,
+            () = stopping.cancelled() => None,
+            () = connection.leave.notified() => None,
+        },
+    };
+    let Some((stream, transport)) = opened else {
+        return;
+    };
     let answer = service_fn(|request: Request<Incoming>| {
         connection.used();
         let mut request = request.map(Body::new);
         request
             .extensions_mut()
             .insert(Arc::clone(&connection.client));
+        transport.mark(&mut request, &connection);
         service.clone().call(request)
     });
-    let io = TokioIo::new(traffic.count(Socket::new(stream, stopping.clone())));
+    let io = TokioIo::new(Greeting::new(stream));
     let mut serving = pin!(protocol.serve_connection(io, answer));
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {

@@ -1,4 +1,4 @@
-//! The socket of a connection, which is given up if its client says nothing to begin with, or stops to take bytes.
+//! The socket of a connection, which is given up if its client stops to take bytes.
 
 use std::{
     io,
@@ -14,10 +14,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Bytes by which a client has shown that it speaks HTTP: the preface of HTTP/2.
-const GREETING_BYTES: usize = 24;
-/// How long it may take to send them. The timeouts of HTTP begin only behind them.
-const GREETING_WAIT: Duration = Duration::from_secs(10);
 /// How long a client may take no bytes that are there for it.
 const WRITE_WAIT: Duration = Duration::from_secs(60);
 /// How long a node that stops waits for a client to close its side.
@@ -29,28 +25,26 @@ pub(super) struct Socket {
     stopping: CancellationToken,
     /// Set once this side is closed.
     lingering: Option<Pin<Box<Sleep>>>,
-    greeting: Option<Greeting>,
     /// How long the client may go on to take nothing, if it does not.
     writing: Option<Pin<Box<Sleep>>>,
 }
 
-struct Greeting {
-    bytes_read: usize,
-    patience: Pin<Box<Sleep>>,
-}
-
 impl Socket {
-    /// Must be called on the runtime that will serve it.
     pub(super) fn new(stream: TcpStream, stopping: CancellationToken) -> Self {
         Self {
             stream,
             stopping,
             lingering: None,
-            greeting: Some(Greeting {
-                bytes_read: 0,
-                patience: Box::pin(sleep(GREETING_WAIT)),
-            }),
             writing: None,
+        }
+    }
+
+    /// Waits for the first byte, and leaves it to be read.
+    pub(super) async fn first_byte(&self) -> io::Result<u8> {
+        let mut first = [0];
+        match self.stream.peek(&mut first).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(first[0]),
         }
     }
 
@@ -89,7 +83,7 @@ impl Socket {
     }
 }
 
-fn timed_out(why: &'static str) -> io::Error {
+pub(super) fn timed_out(why: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, why)
 }
 
@@ -99,18 +93,7 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        let filled = buffer.filled().len();
-        let read = Pin::new(&mut this.stream).poll_read(cx, buffer);
-        if let Some(greeting) = &mut this.greeting {
-            greeting.bytes_read += buffer.filled().len() - filled;
-            if greeting.bytes_read >= GREETING_BYTES {
-                this.greeting = None;
-            } else if read.is_pending() && greeting.patience.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(Err(timed_out("client sent no request in time")));
-            }
-        }
-        read
+        Pin::new(&mut self.get_mut().stream).poll_read(cx, buffer)
     }
 }
 
@@ -194,26 +177,6 @@ mod tests {
             socket.shutdown().await.unwrap();
             assert_eq!(began.elapsed().as_secs(), expected.as_secs());
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_client_that_stops_in_its_greeting_is_given_up() {
-        let (mut client, mut socket) = pair().await;
-        client.write_all(b"PRI").await.unwrap();
-        let mut bytes = Vec::new();
-        let error = socket.read_to_end(&mut bytes).await.unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_client_that_has_greeted_may_be_silent() {
-        let (mut client, mut socket) = pair().await;
-        client.write_all(&[b'x'; GREETING_BYTES]).await.unwrap();
-        let mut bytes = [0; GREETING_BYTES];
-        socket.read_exact(&mut bytes).await.unwrap();
-        let more = socket.read_u8();
-        let waited = tokio::time::timeout(GREETING_WAIT * 100, more).await;
-        assert!(waited.is_err(), "it is still open");
     }
 
     #[tokio::test(start_paused = true)]

@@ -97,6 +97,13 @@ impl Traffic {
     }
 }
 
+impl<S> Counted<S> {
+    /// The connection itself.
+    pub fn get_ref(&self) -> &S {
+        &self.inner
+    }
+}
+
 impl<S> Drop for Counted<S> {
     fn drop(&mut self) {
         self.traffic.0.open.fetch_sub(1, Relaxed);

@@ -3,6 +3,7 @@
 use std::{
     io,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use kelda_types::lock::Locked as _;
@@ -12,12 +13,17 @@ use rustls::{
     sign::SingleCertAndKey,
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink},
     sync::watch,
+    time::timeout,
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::{ClientAuthorities, ClientCertificate, ServerCertificate, provider};
+
+/// How long and how much a refused client may still send.
+const LINGER: Duration = Duration::from_secs(1);
+const LINGER_BYTES: u64 = 64 << 10;
 
 /// See the module. Clones share their state.
 #[derive(Clone, Debug)]
@@ -50,7 +56,17 @@ impl Acceptor {
     ) -> io::Result<(TlsStream<S>, Option<ClientCertificate>)> {
         let changes = self.authority_changes();
         let config = Arc::clone(&self.current.locked().config);
-        let stream = TlsAcceptor::from(config).accept(stream).await?;
+        let stream = match TlsAcceptor::from(config)
+            .accept(stream)
+            .into_fallible()
+            .await
+        {
+            Ok(stream) => stream,
+            Err((error, stream)) => {
+                linger(stream).await;
+                return Err(error);
+            }
+        };
         let chain = stream.get_ref().1.peer_certificates();
         let client = chain.map(|chain| ClientCertificate::new(chain, self.clone(), changes));
         Ok((stream, client.transpose().map_err(io::Error::other)?))
@@ -111,4 +127,14 @@ impl Current {
             config: Arc::new(config),
         }
     }
+}
+
+/// A client of TLS 1.3 sends its request before it hears that it was refused. A reset would hide the alert that says why.
+async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+    let discarding = async {
+        stream.shutdown().await?;
+        copy(&mut stream.take(LINGER_BYTES), &mut sink()).await
+    };
+    // The connection is closed either way.
+    let _ = timeout(LINGER, discarding).await;
 }

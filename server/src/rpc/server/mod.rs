@@ -69,7 +69,7 @@ pub struct Options {
     pub workers: usize,
     /// Connections at a time. Default 10,000; each needs a file descriptor.
     pub connections_max: usize,
-    /// Where there are too many, close connections that are idle. Default true.
+    /// Where there are too many, close idle connections, not only those that never made a request. Default true.
     pub closes_idle: bool,
     /// Requests of a connection at a time. Default 256: whoever changes its windows makes the library look at all of them.
     pub connection_streams_max: u32,
@@ -147,7 +147,8 @@ impl Server {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
         let limiter = Arc::clone(broker.quotas().limiter());
-        let stack = ClientStack::new(methods, Arc::clone(&metrics), limiter, options.stack);
+        let stack = ClientStack::new(methods, Arc::clone(&metrics), limiter, options.stack)
+            .with_authenticator(broker.authenticator());
         let stopping = CancellationToken::new();
         let profiles = profiles::router(options.profiling, stopping.clone());
         let pages = http::router(Pages::new(broker, Arc::clone(&metrics)), profiles);
@@ -215,6 +216,10 @@ impl Server {
             + 'static,
     {
         let (listeners, services): (Vec<_>, Vec<_>) = ports.into_iter().unzip();
+        // The ports of a server share one.
+        if let Some(tls) = &listeners[0].tls {
+            tls.observe(metrics.instruments());
+        }
         let addresses = listeners.iter().map(Listener::address).collect();
         let listeners = listeners.into_iter().map(Listener::start);
         let listeners = listeners.collect::<Result<_, _>>()?;

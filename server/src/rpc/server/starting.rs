@@ -6,7 +6,7 @@ use ::http::{Request, StatusCode};
 use axum::{Json, Router, routing::get};
 use kelda_proto::v1::ErrorReason;
 use serde_json::json;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 
@@ -21,6 +21,8 @@ use crate::{
 const CONNECTIONS_MAX: usize = 256;
 /// How long its clients may take to leave. They hear that their last calls were not carried out, which a reset would not say.
 const LEAVE_MAX: Duration = Duration::from_millis(250);
+/// How long the lobby stands in at a port with TLS. It cannot read an HTTPS probe, which Kubernetes gives one second.
+const LOBBY_WITH_TLS_MAX: Duration = Duration::from_millis(700);
 
 type Listeners = (Listener, Option<Listener>);
 
@@ -36,6 +38,7 @@ impl Server {
         let probes = listeners.0.answer_probes()?;
         let ports = [&listeners.0].into_iter().chain(&listeners.1);
         let ports = ports.map(Listener::try_clone).collect::<Result<_, _>>()?;
+        let has_tls = listeners.0.tls.is_some();
         let mut starting = Box::pin(start(listeners));
         // The start goes on below. Nothing is lost with the probes: other connections stay in the lobby.
         tokio::select! {
@@ -43,6 +46,7 @@ impl Server {
             started = &mut starting => return Ok(started),
             never = probes => match never {},
             Ok(()) = reason.changed() => {}
+            () = sleep(LOBBY_WITH_TLS_MAX), if has_tls => {}
         }
         let stand_in = Self::refuse(ports, browsers, reason)?;
         let started = starting.await;
@@ -69,11 +73,11 @@ impl Server {
         let pages = Router::new()
             .route("/health/live", get(live))
             .fallback(move || {
-                let status = json!({ "status": "not_serving", "error": *shown.borrow() });
+                let status = json!({ "status": "not_serving", "error": why(&shown) });
                 ready((StatusCode::SERVICE_UNAVAILABLE, Json(status)))
             });
         let calls = tower::service_fn(move |_: Request<ReceiveBody<Body>>| {
-            let refusal = Reply::new(ErrorReason::NotReady, *reason.borrow());
+            let refusal = Reply::new(ErrorReason::NotReady, why(&reason));
             ready(Ok::<_, Infallible>(refusal.into_response::<Body>()))
         });
         let service = Dispatch::new(stack, browsers, calls, pages);
@@ -88,5 +92,12 @@ impl Server {
             options,
             CancellationToken::new(),
         )
+    }
+}
+
+fn why(reason: &watch::Receiver<&'static str>) -> &'static str {
+    match *reason.borrow() {
+        "" => "the node is starting: try again",
+        reason => reason,
     }
 }

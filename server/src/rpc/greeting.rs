@@ -1,0 +1,122 @@
+//! Gives a connection up whose client says nothing to begin with. It counts decrypted bytes: a handshake is no request.
+
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Sleep, sleep},
+};
+
+use super::{socket::timed_out, tls::Stream};
+
+/// Bytes by which a client has shown that it speaks HTTP: the preface of HTTP/2.
+const GREETING_BYTES: usize = 24;
+/// How long it may take to send them. The timeouts of HTTP begin only behind them.
+const GREETING_WAIT: Duration = Duration::from_secs(10);
+
+/// See the module.
+pub(super) struct Greeting {
+    stream: Box<dyn Stream>,
+    bytes_read: usize,
+    /// Until the client has greeted.
+    patience: Option<Pin<Box<Sleep>>>,
+}
+
+impl Greeting {
+    /// Must be called on the runtime that will serve it.
+    pub(super) fn new(stream: Box<dyn Stream>) -> Self {
+        Self {
+            stream,
+            bytes_read: 0,
+            patience: Some(Box::pin(sleep(GREETING_WAIT))),
+        }
+    }
+}
+
+impl AsyncRead for Greeting {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let filled = buffer.filled().len();
+        let read = Pin::new(&mut this.stream).poll_read(cx, buffer);
+        if let Some(patience) = &mut this.patience {
+            this.bytes_read += buffer.filled().len() - filled;
+            if this.bytes_read >= GREETING_BYTES {
+                this.patience = None;
+            } else if read.is_pending() && patience.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Err(timed_out("client sent no request in time")));
+            }
+        }
+        read
+    }
+}
+
+impl AsyncWrite for Greeting {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+
+    use super::*;
+
+    fn pair() -> (DuplexStream, Greeting) {
+        let (client, server) = duplex(1024);
+        (client, Greeting::new(Box::new(server)))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_stops_in_its_greeting_is_given_up() {
+        let (mut client, mut socket) = pair();
+        client.write_all(b"PRI").await.unwrap();
+        let mut bytes = Vec::new();
+        let error = socket.read_to_end(&mut bytes).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_has_greeted_may_be_silent() {
+        let (mut client, mut socket) = pair();
+        client.write_all(&[b'x'; GREETING_BYTES]).await.unwrap();
+        let mut bytes = [0; GREETING_BYTES];
+        socket.read_exact(&mut bytes).await.unwrap();
+        let more = socket.read_u8();
+        let waited = tokio::time::timeout(GREETING_WAIT * 100, more).await;
+        assert!(waited.is_err(), "it is still open");
+    }
+}
