@@ -144,6 +144,8 @@ impl Secrets {
     pub fn config(&self) -> Config {
         Config {
             secrets: Some(self.path().to_owned()),
+            // All callers of a test have one address.
+            auth_failures_per_minute: 0,
             ..crate::config(None)
         }
     }

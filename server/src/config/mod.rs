@@ -180,6 +180,9 @@ pub struct Config {
     /// How long a node that is cut off from the catalog trusts its tokens and grants; 0: no limit
     #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "5m", help_heading = SECURITY)]
     pub auth_stale_timeout: Duration,
+    /// Maximum rate of calls with invalid credentials from one address; 0: no limit
+    #[arg(long, value_name = "N", default_value = "100", help_heading = SECURITY)]
+    pub auth_failures_per_minute: u32,
     /// File with the SHA-256 hashes of the tokens of bootstrap:admin; by default admin.sha256 of --secrets, if it exists
     #[arg(long, value_name = "FILE", help_heading = SECURITY)]
     pub admin_hash_file: Option<PathBuf>,

@@ -1,6 +1,6 @@
 //! The part of the configuration that each module gets.
 
-use super::{Config, Error};
+use super::{AuthMode, Config, Error};
 use crate::{broker, middleware, storage, telemetry::otlp};
 
 impl Config {
@@ -50,7 +50,7 @@ impl Config {
             .map_err(|error| Error(vec![error.to_string()]))
     }
 
-    pub(crate) fn browsers(&self) -> middleware::BrowserConfig {
+    pub(crate) fn browsers(&self, tls: Option<kelda_tls::Acceptor>) -> middleware::BrowserConfig {
         let machine = rustix::system::uname();
         let own = [
             self.node_id.as_str(),
@@ -70,8 +70,21 @@ impl Config {
                 .filter_map(|it| it.parse().ok())
                 .collect(),
             allowed_hosts: own.into_iter().chain(hosts).collect(),
-            tls: None,
+            tls,
         }
+    }
+
+    /// Nothing with `--auth off`.
+    pub(crate) fn authenticator(&self) -> Option<middleware::auth::AuthConfig> {
+        Some(middleware::auth::AuthConfig {
+            mode: match self.auth_mode() {
+                AuthMode::Off => return None,
+                AuthMode::Report => middleware::auth::Mode::Report,
+                AuthMode::Enforce => middleware::auth::Mode::Enforce,
+            },
+            stale_timeout: self.auth_stale_timeout,
+            failures_per_minute: self.auth_failures_per_minute,
+        })
     }
 
     pub(crate) fn client_stack(&self) -> middleware::stacks::ClientConfig {

@@ -11,6 +11,9 @@ pub enum StartError {
     /// The configuration.
     #[error(transparent)]
     Config(#[from] config::Error),
+    /// The issuers of JWTs.
+    #[error(transparent)]
+    Issuer(#[from] kelda_jwt::ConfigError),
     /// The export to a collector.
     #[error(transparent)]
     Export(#[from] otlp::Error),

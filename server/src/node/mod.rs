@@ -7,6 +7,7 @@ mod following;
 mod gossip;
 mod identity;
 mod reach;
+mod security;
 mod standing;
 mod stopping;
 mod waiting;
@@ -18,6 +19,7 @@ use gossip::Gossip;
 use identity::Identity;
 use kelda_proto::internal::v1::catalog_command::RegisterNode;
 use reach::Reach;
+use security::{Secrets, Security};
 use standing::Standing;
 use tokio::{sync::watch, task::JoinSet};
 use waiting::Waiting;
@@ -53,6 +55,7 @@ pub struct Node {
     stop_timeout: Duration,
     cluster_id: String,
     disowned: watch::Receiver<Option<Disowned>>,
+    _security: Security,
     /// Last, for the tasks on them.
     threads: Threads,
 }
@@ -71,17 +74,22 @@ impl Node {
 
     async fn assemble(config: Config, heap: Heap) -> Result<Self, StartError> {
         config.validate()?;
+        let secrets = Secrets::load(&config)?;
         // The port first: a second broker by mistake must not touch any data.
         let bind = |port, flag| rpc::Listener::bind(SocketAddr::new(config.address, port), flag);
-        let listener = bind(config.port, "--port")?;
+        let for_clients = |port, flag| bind(port, flag).map(|it| it.with_tls(secrets.tls.clone()));
+        let listener = for_clients(config.port, "--port")?;
         let peer_listener = config
             .raft_port()
             .map(|it| bind(it, "--cluster-port"))
             .transpose()?;
-        let legacy_listener = config.legacy_port.map(|it| bind(it, "--legacy-port"));
+        let legacy_listener = config
+            .legacy_port
+            .map(|it| for_clients(it, "--legacy-port"));
         let (listeners, waiting) = ((listener, legacy_listener.transpose()?), Waiting::default());
-        let (browsers, reason) = (config.browsers(), waiting.reason());
-        let start = |listeners| Self::start_on(listeners, peer_listener, config, heap, waiting);
+        let (browsers, reason) = (config.browsers(secrets.acceptor()), waiting.reason());
+        let start =
+            |listeners| Self::start_on(listeners, peer_listener, config, secrets, heap, waiting);
         rpc::Server::while_starting(listeners, browsers, reason, start).await?
     }
 
@@ -89,6 +97,7 @@ impl Node {
         listeners: (rpc::Listener, Option<rpc::Listener>),
         peer_listener: Option<rpc::Listener>,
         config: Config,
+        secrets: Secrets,
         heap: Heap,
         waiting: Waiting,
     ) -> Result<Self, StartError> {
@@ -99,6 +108,7 @@ impl Node {
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
         heap.register(metrics.instruments());
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
+        let security = secrets.start(&config, &metrics, threads.background.handle())?;
         let roll = Roll::new(gossip::start_number()?);
         let storage = open_storage(&config, &metrics, &roll).await?;
         standing::begin(&config, &storage, &roll).await;
@@ -117,6 +127,7 @@ impl Node {
             Ok(gossip) => {
                 let start = Start {
                     config,
+                    security,
                     listeners,
                     waiting,
                     peer_listener,
@@ -192,6 +203,7 @@ impl Node {
 /// A start that has its ports and its storage.
 struct Start {
     config: Config,
+    security: Security,
     /// For today's clients, and for those of the first release.
     listeners: (rpc::Listener, Option<rpc::Listener>),
     peer_listener: Option<rpc::Listener>,
@@ -371,6 +383,7 @@ impl Start {
                 background: self.threads.background.handle().clone(),
             },
             config: config.broker(),
+            authenticator: self.security.authenticator.clone(),
         };
         let (broker, mut tasks) = Broker::start(resources).await;
         api.set_broker(broker.clone());
@@ -391,7 +404,7 @@ impl Start {
             stack: config.client_stack(),
             ..rpc::Options::default()
         };
-        let browsers = config.browsers();
+        let browsers = config.browsers(self.security.acceptor.clone());
         let (listeners, metrics) = (self.listeners, self.metrics);
         match rpc::Server::start_with_legacy(listeners, &broker, metrics, browsers, options) {
             Ok(server) => Ok(Node {
@@ -405,6 +418,7 @@ impl Start {
                 stop_timeout: config.stop_timeout,
                 cluster_id,
                 disowned: self.disowned.subscribe(),
+                _security: self.security,
                 threads: self.threads,
             }),
             Err(error) => {
