@@ -1,5 +1,5 @@
 # Generated from deploy/helm/kelda by `make manifests`.
-# The nodes. They need your image and a secret with the gossip keys; see docs/kubernetes.md.
+# The nodes. They need your image and a secret with their keys; see docs/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -100,6 +100,7 @@ spec:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: peer, containerPort: 8946, protocol: TCP}
+          # The probes need neither TLS nor a token.
           # A node is live also while it waits for the others, whose machines may still be starting.
           startupProbe:
             httpGet: {path: /health/live, port: client}

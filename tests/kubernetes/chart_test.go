@@ -59,6 +59,8 @@ func TestWrongValuesAreRefusedByName(t *testing.T) {
 		"replicas=2":                            "replicas",
 		"replicaCount=5":                        "replicaCount",
 		"updateStrategy=Recreate":               "updateStrategy",
+		"security.secret=keys":                  "security.enabled",
+		"security.auth=reprot":                  "auth",
 		"image.tag=":                            "tag",
 		"storage.size=50GB":                     "size",
 		"fullnameOverride=My.Queue":             "fullnameOverride",

@@ -48,7 +48,7 @@ contexts: [{name: test, context: {cluster: test, user: test}}]`, c.url, c.token)
 	waitFor(t, func() error { return get(host+":12379/health", host) })
 	spawn(t, c.command(t.Context(), "kube-apiserver", "--etcd-servers="+etcd, "--cert-dir="+c.home, "--token-auth-file="+tokens,
 		"--bind-address="+host, "--advertise-address="+host, "--secure-port=16443", "--endpoint-reconciler-type=none",
-		"--service-cluster-ip-range=127.96.0.0/24", "--disable-admission-plugins=ServiceAccount",
+		"--service-cluster-ip-range=127.96.0.0/24", "--disable-admission-plugins=ServiceAccount", "--authorization-mode=RBAC",
 		"--service-account-issuer="+c.url, "--service-account-key-file="+keyFile, "--service-account-signing-key-file="+keyFile))
 	waitFor(t, c.connect)
 	spawn(t, c.command(t.Context(), "kube-controller-manager", "--kubeconfig="+config, "--controllers=statefulset,disruption",

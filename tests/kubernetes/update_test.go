@@ -13,6 +13,8 @@ import (
 
 func TestWithTheControllersOfKubernetes(t *testing.T) {
 	c := startControlPlane(t)
+	// Before the others, since its nodes use the same addresses.
+	t.Run("security is turned on in phases, and admits a service account", func(t *testing.T) { secure(t, c.namespace(t, "secure")) })
 	// They mostly wait, and only the first runs nodes.
 	run := func(title, name string, test func(*testing.T, *namespace)) {
 		t.Run(title, func(t *testing.T) {

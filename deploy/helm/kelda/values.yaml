@@ -13,7 +13,29 @@ image:
 # Such as [{name: registry}].
 imagePullSecrets: []
 
-# An existing secret whose entry `keys` has the gossip keys. Empty: the name of the objects, with "-gossip".
+# TLS, authentication and permissions. Without them, everyone who reaches a pod can read and write everything.
+security:
+  enabled: false
+  # An existing secret with the files of `kelda init`. Empty: the name of the objects, with "-secrets".
+  secret: ""
+  # An existing secret whose tls.crt and tls.key replace those of `kelda init`, such as one of cert-manager.
+  certificateSecret: ""
+  # A running cluster first needs an update with `optional` and `report`.
+  tls: required
+  auth: enforce
+  oidc:
+    # Such as [https://login.example.com].
+    issuers: []
+    audience: kelda
+    groupsClaim: groups
+    # An existing config map whose entry ca.crt has the issuers' CA, if that is a private one.
+    caConfigMap: ""
+  # Accepts the tokens of service accounts.
+  kubernetes:
+    enabled: false
+    audience: kelda
+
+# Only without security: an existing secret whose entry `keys` has the gossip keys. Empty: the name of the objects, with "-gossip".
 gossipSecret: ""
 
 # Threads that serve connections, and as many that run partitions. Raise it with the CPU request.
@@ -61,3 +83,7 @@ podMonitor:
   enabled: false
   # The labels by which your Prometheus selects its monitors.
   labels: {}
+  # With security: an existing secret whose entry `token` may monitor. Empty: the name of the objects, with "-monitor".
+  tokenSecret: ""
+  # Empty: the ca.crt beside the certificate, and the name NAME.NAMESPACE.svc.
+  tlsConfig: {}

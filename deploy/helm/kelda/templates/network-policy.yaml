@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "kelda.name" . -}}
-# There is no TLS and no authentication yet: everyone who reaches port 8080 can read and write everything.
+# Without the chart's security.enabled, everyone who reaches port 8080 can read and write everything.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -12,6 +12,20 @@ spec:
       app.kubernetes.io/name: {{ $name }}
   podMetricsEndpoints:
     - port: client
+      {{- if include "kelda.scrapesWithTLS" . }}
+      scheme: https
+      authorization:
+        credentials: {name: {{ .Values.podMonitor.tokenSecret | default (print $name "-monitor") | quote }}, key: token}
+      tlsConfig:
+        {{- with .Values.podMonitor.tlsConfig }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        # Prometheus calls the address of the pod, which is in no certificate.
+        serverName: {{ $name }}.{{ .Release.Namespace }}.svc
+        ca:
+          secret: {name: {{ .Values.security.certificateSecret | default (include "kelda.secret" .) | quote }}, key: ca.crt}
+        {{- end }}
+      {{- end }}
       relabelings:
         # The dashboards show one job as one cluster.
         - {targetLabel: job, replacement: kelda/{{ .Release.Namespace }}/{{ $name }}}

@@ -1,5 +1,10 @@
 {{- $name := include "kelda.name" . -}}
-# The nodes. They need your image and a secret with the gossip keys; see docs/kubernetes.md.
+{{- $security := .Values.security -}}
+{{- if and (not $security.enabled) (or $security.secret $security.certificateSecret $security.oidc.issuers $security.kubernetes.enabled) -}}
+{{- fail "the values under security have no effect without security.enabled=true" -}}
+{{- end -}}
+{{- $scheme := include "kelda.scrapesWithTLS" . | empty | ternary dict (dict "prometheus.io/scheme" "https") -}}
+# The nodes. They need your image and a secret with their keys; see docs/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -35,7 +40,7 @@ spec:
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- with .Values.podAnnotations }}
+      {{- with mergeOverwrite $scheme (.Values.podAnnotations | default dict) }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -55,7 +60,10 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      automountServiceAccountToken: false
+      {{- if $security.kubernetes.enabled }}
+      serviceAccountName: {{ $name }}
+      {{- end }}
+      automountServiceAccountToken: {{ $security.kubernetes.enabled }}
       # Their variables would start with KELDA_, like settings.
       enableServiceLinks: false
       # Covers preStop, --stop-timeout, and up to 5 s for transfers of leadership before and after it.
@@ -94,14 +102,20 @@ spec:
             - --node-id=$(POD_NAME)
             - --rack=$(ZONE)
             - --address=0.0.0.0
+            {{- if $security.enabled }}
+            {{- include "kelda.securityArgs" $security | nindent 12 }}
+            {{- else }}
             - --insecure
+            {{- end }}
             {{- /* A node refuses a higher number. Without the flag, it only joins. */}}
             {{- if le (int .Values.replicas) 9 }}
             # A new cluster forms with exactly these nodes. Later ones join it.
             - --bootstrap-expect={{ .Values.replicas }}
             {{- end }}
             - --seeds={{ include "kelda.seeds" . }}
+            {{- if not $security.enabled }}
             - --gossip-key-file=/etc/kelda/keys
+            {{- end }}
             - --data-dir=/var/lib/kelda
             - --allowed-hosts={{ $name }},{{ $name }}.$(NAMESPACE),.$(NAMESPACE).svc,.$(NAMESPACE).svc.{{ .Values.clusterDomain }}{{ range .Values.allowedHosts }},{{ . }}{{ end }}
             - --stop-timeout=10s
@@ -137,6 +151,7 @@ spec:
             - {name: gossip-tcp, containerPort: 7946, protocol: TCP}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: peer, containerPort: 8946, protocol: TCP}
+          # The probes need neither TLS nor a token.
           # A node is live also while it waits for the others, whose machines may still be starting.
           startupProbe:
             httpGet: {path: /health/live, port: client}
@@ -170,14 +185,22 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /var/lib/kelda}
+            {{- if $security.enabled }}
+            {{- include "kelda.securityMounts" $security | nindent 12 }}
+            {{- else }}
             - {name: gossip, mountPath: /etc/kelda, readOnly: true}
+            {{- end }}
             - {name: tmp, mountPath: /tmp}
       volumes:
+        {{- if $security.enabled }}
+        {{- include "kelda.securityVolumes" . | nindent 8 }}
+        {{- else }}
         - name: gossip
           secret:
             secretName: {{ .Values.gossipSecret | default (print $name "-gossip") | quote }}
             # A node refuses keys that everyone can read.
             defaultMode: 0440
+        {{- end }}
         # CPU profiles need a temporary file.
         - name: tmp
           emptyDir: {sizeLimit: 64Mi}
