@@ -31,10 +31,10 @@ COPY LICENSE /usr/share/doc/kelda/
 COPY --from=binary /certs /etc/ssl/certs
 COPY --from=binary /kelda /usr/local/bin/kelda
 # A binary for another platform fails here, not in production. A new volume inherits the owner of the directory.
-RUN kelda --version && install -d -o 10001 -g 10001 -m 700 /var/lib/kelda
+RUN kelda --version && install -d -o 10001 -g 10001 -m 700 /var/lib/kelda && install -d -o 10001 -g 10001 /etc/kelda
 # A number, so that Kubernetes can verify runAsNonRoot.
 USER 10001:10001
-# The image does not set --insecure: that is the operator's decision.
+# The image sets neither --secrets nor --insecure: that is the operator's decision.
 ENV KELDA_ADDRESS=0.0.0.0 KELDA_DATA_DIR=/var/lib/kelda
 VOLUME /var/lib/kelda
 EXPOSE 8080 7946 7946/udp 8946

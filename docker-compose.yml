@@ -19,7 +19,7 @@ x-node: &node
   # A node transfers its leaderships for up to 5 s before and after --stop-timeout, which is 10 s.
   stop_grace_period: 30s
   environment:
-    # There is no TLS and no authentication yet, so all ports are published on loopback only.
+    # So all ports are published on loopback only. docker-compose.secure.yml adds TLS and authentication.
     KELDA_INSECURE: "true"
     KELDA_BOOTSTRAP_EXPECT: "3"
     KELDA_SEEDS: node1:7946,node2:7946,node3:7946

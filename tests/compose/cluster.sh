@@ -159,6 +159,28 @@ a_volume_is_lost() {
 
 is_silent() { [[ $(json '*(node["id"] for node in it if not node["alive"])' cluster nodes) == "$1" ]]; }
 
+# is_refused WHAT MESSAGE ARGUMENT...
+is_refused() {
+    ! kelda "${@:3}" >refused.log 2>&1 || fail "$1 is let in"
+    grep -q -- "$2" refused.log || fail "$1: expected '$2', found '$(<refused.log)'"
+    ok "$1 is refused"
+}
+
+the_cluster_becomes_secure() {
+    documented docs/deploy.md secure
+    documented docs/deploy.md client
+    export KELDA_CA_FILE=credentials/ca.crt
+    KELDA_TOKEN_FILE=credentials/app.token kelda consume orders | cmp - sent
+    ok "a client with a token reads the old records"
+    is_refused "a client without a token" token consume orders
+    is_refused "a client without the grant" "kelda auth grant" topic create other --token-file credentials/app.token
+    unset KELDA_CA_FILE
+    is_refused "a client without TLS" TLS consume orders
+    wait_for "the health checks need no credentials" containers_are_healthy
+    expect "a node does not see the operator's files" "" "$(docker exec -u 10001 "$(container node1)" ls /etc/kelda/secrets/operator 2>/dev/null)"
+    docker compose --profile observability config --quiet
+}
+
 the_readme_starts_a_cluster
 the_context_has_the_sources
 the_containers_are_confined
@@ -166,5 +188,6 @@ the_leader_is_killed_under_load
 nodes_restart
 the_cluster_goes_down_and_up
 a_volume_is_lost
+the_cluster_becomes_secure
 docker compose down --volumes
 expect "down --volumes leaves nothing" "" "$(docker ps -aq && docker volume ls -q)"
