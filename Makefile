@@ -69,7 +69,7 @@ test: tools ## Runs every Rust test that needs no root, a short simulation and t
 # `clients` needs that lock, and the last steps use what `drivers` has built.
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
 	@BUILT=yes tools/steps 'install-all build-all | latest-release' \
-		'root-tests cookbook h2spec python legacy workers dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test fuzz-build' \
+		'root-tests cookbook h2spec python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test fuzz-build' \
 		'generate-check clients collector browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
@@ -250,6 +250,11 @@ collector: tools ## Lets nodes export to the OTLP receiver of the OpenTelemetry 
 	@tools/install go
 	@$(BINARY)
 	cd tests/collector && go test -count=1 -vet=off -parallel=6 . -kelda "$(abspath $(KELDA))"
+
+oidc: tools ## Lets a node accept the tokens of a real OIDC provider, which changes its keys and stops.
+	@tools/install oidc
+	@$(BINARY)
+	node tests/oidc/provider.test.mjs $(KELDA)
 
 languages: tools ## Runs programs on generated stubs in Go, Java, Python, TypeScript, C++ and Ruby.
 	@tools/install languages
