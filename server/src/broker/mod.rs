@@ -40,6 +40,7 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::{
     consensus::{CatalogGroup, Groups},
+    middleware::auth::Authenticator,
     storage::Storage,
     telemetry::Metrics,
     types::quota::Quota,
@@ -125,6 +126,8 @@ pub struct Resources {
     pub catalog: CatalogGroup,
     /// Where it counts.
     pub metrics: Arc<Metrics>,
+    /// Checks credentials, unless authentication is off.
+    pub authenticator: Option<Arc<Authenticator>>,
     /// Who lives.
     pub liveness: Liveness,
     /// When the process started, for people.
@@ -151,6 +154,7 @@ pub struct Threads {
 #[derive(Clone)]
 pub struct Broker {
     catalog: CatalogGroup,
+    authenticator: Option<Arc<Authenticator>>,
     lookup: Arc<TopicLookup>,
     readiness: Arc<Readiness>,
     quotas: Arc<Quotas>,
@@ -198,6 +202,11 @@ impl Broker {
     /// Manages quotas. A [`Throttle`] applies them to a client.
     pub fn quotas(&self) -> &Arc<Quotas> {
         &self.quotas
+    }
+
+    /// Checks credentials against the catalog, unless authentication is off.
+    pub fn authenticator(&self) -> Option<&Arc<Authenticator>> {
+        self.authenticator.as_ref()
     }
 
     /// Registers joining nodes.

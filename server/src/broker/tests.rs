@@ -59,6 +59,7 @@ async fn broker() -> (Broker, JoinSet<()>) {
     .await;
     let thread = Handle::current();
     let resources = Resources {
+        authenticator: None,
         storage,
         raft_groups,
         catalog,

@@ -10,6 +10,7 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 use super::{
     Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader, Registrar,
     Resources, Restorer, Threads, TopicAdmin,
+    access::follow::follow,
     blocking::Decompression,
     cluster::{gauges, liveness::NodeHealth, placement},
     directory::{Directory, lookup::TopicLookup},
@@ -129,6 +130,7 @@ impl Broker {
         );
         Self {
             catalog: catalog(),
+            authenticator: resources.authenticator.clone(),
             lookup: lookup(),
             readiness: readiness(),
             quotas: Arc::new(quotas),
@@ -167,6 +169,10 @@ impl Broker {
             raft_groups.clone(),
         );
         tasks.spawn_on(absence, metadata);
+        if let Some(authenticator) = self.authenticator.clone() {
+            let following = follow(authenticator, self.catalog.clone(), raft_groups.clone());
+            tasks.spawn_on(following, metadata);
+        }
         let catch_up = maintenance::catch_up::CatchUp {
             readiness: Arc::clone(&self.readiness),
             lookup: Arc::clone(&self.lookup),

@@ -1,9 +1,9 @@
 //! Keeps web pages out that nobody has let in. A browser on the machine of a node, or in its network, lets every page send
-//! requests there, and nothing else protects a node.
+//! requests there, and adds its client certificate or a remembered password by itself.
 //!
 //! A page of another origin is told by `Origin`, which browsers add to whatever could change something. A page that has
 //! made its own name point to the node (DNS rebinding) is of the same origin, and is told by the name in `Host`. Plain
-//! gRPC without `Origin` needs neither check: no browser speaks HTTP/2 without TLS.
+//! gRPC without `Origin` needs neither check: a browser can speak it over TLS, but names the origin of every POST.
 
 use std::net::IpAddr;
 

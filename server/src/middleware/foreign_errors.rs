@@ -53,12 +53,14 @@ pub fn from_decoder(status: &Status) -> Option<Reply> {
             let message = format!("{}: send it without compression", status.message());
             Some(Reply::new(ErrorReason::Unimplemented, message))
         }
-        Code::Unimplemented => {
-            let message = "the broker does not have this method: it may be older than the client";
-            Some(Reply::new(ErrorReason::Unimplemented, message))
-        }
+        Code::Unimplemented => Some(unknown_method()),
         _ => None,
     }
+}
+
+pub(super) fn unknown_method() -> Reply {
+    let message = "the broker does not have this method: it may be older than the client";
+    Reply::new(ErrorReason::Unimplemented, message)
 }
 
 /// For a request above the limit of its service.

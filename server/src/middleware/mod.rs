@@ -6,6 +6,8 @@
 
 mod answer;
 pub mod audit;
+#[cfg(feature = "node")]
+pub mod auth;
 mod browsers;
 mod bucket;
 mod deadline;
@@ -20,11 +22,13 @@ mod peer_caps;
 mod peer_identity;
 mod pool;
 mod protocol;
+#[cfg(feature = "node")]
 mod quota;
 mod receive;
 pub mod reply;
 mod shed;
 mod shed_events;
+#[cfg(feature = "node")]
 pub mod stacks;
 mod validate;
 
@@ -42,6 +46,7 @@ pub use peer_identity::{
 };
 pub use pool::{Client, Full, Held, Kind, Pool, TURNS_MAX, Taken, Turn};
 pub use protocol::Protocol;
+#[cfg(feature = "node")]
 pub use quota::{Exceeded, Limiter, Usage};
 pub use receive::{ReceiveBody, Received};
 pub use shed::ShedConfig;

@@ -6,12 +6,12 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
     time::Instant,
 };
 
-use http::{HeaderMap, Request, Response, header::HOST, uri::Authority};
+use http::{Extensions, HeaderMap, Request, Response, header::HOST, uri::Authority};
 use pin_project_lite::pin_project;
 use tower::Service;
 use tower_layer::Layer;
@@ -20,7 +20,10 @@ use super::{
     Client, Method, Methods,
     guarded::{Guard, GuardedBody},
 };
-use crate::telemetry::{Metrics, SERVER_FAULTS, Span, SpanKind, Trace, trace_context, trace_state};
+use crate::{
+    telemetry::{Metrics, SERVER_FAULTS, Span, SpanKind, Trace, trace_context, trace_state},
+    types::access::Principal,
+};
 
 /// Longest name of a host. The client chooses it, and spans wait in memory.
 const HOST_BYTES_MAX: usize = 253;
@@ -49,10 +52,23 @@ pub struct Call {
     /// Where the spans of its work go.
     trace: Trace,
     log: tracing::Span,
+    principal: Option<SpanPrincipal>,
+}
+
+/// Where a later layer names the caller; among the extensions of a request whose span is recorded.
+#[derive(Clone, Default)]
+pub(super) struct SpanPrincipal(Arc<OnceLock<Principal>>);
+
+impl SpanPrincipal {
+    pub(super) fn set(extensions: &Extensions, principal: &Principal) {
+        if let Some(Self(slot)) = extensions.get() {
+            slot.get_or_init(|| principal.clone());
+        }
+    }
 }
 
 impl Call {
-    fn begin<Q>(layer: &ObserveLayer, request: &Request<Q>) -> Self {
+    fn begin<Q>(layer: &ObserveLayer, request: &mut Request<Q>) -> Self {
         let method = layer.methods.get(request.uri().path()).clone();
         let traceparent = trace_context::from_headers(request.headers());
         let root = layer.metrics.trace_root();
@@ -64,6 +80,10 @@ impl Call {
             span = with_addresses(span, request);
         }
         let log = trace_context::log_span(&method.name, &trace, traceparent);
+        let principal = trace.is_sampled().then(SpanPrincipal::default);
+        if let Some(principal) = &principal {
+            request.extensions_mut().insert(principal.clone());
+        }
         layer.metrics.rpc().began();
         if method.streaming {
             layer.metrics.rpc().opened(&method.name);
@@ -76,6 +96,7 @@ impl Call {
             span,
             trace,
             log,
+            principal,
         }
     }
 
@@ -108,7 +129,10 @@ impl Drop for Call {
         if code != "OK" {
             self.run(|| tracing::debug!(code, "call failed"));
         }
-        let span = std::mem::take(&mut self.span).with("rpc.response.status_code", code);
+        let mut span = std::mem::take(&mut self.span).with("rpc.response.status_code", code);
+        if let Some(principal) = self.principal.as_ref().and_then(|it| it.0.get()) {
+            span = span.with_text("enduser.id", principal);
+        }
         if SERVER_FAULTS.contains(&code) {
             span.with("error.type", code).fail(&code);
         }
@@ -202,8 +226,8 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Q>) -> Self::Future {
-        let mut call = Call::begin(&self.layer, &request);
+    fn call(&mut self, mut request: Request<Q>) -> Self::Future {
+        let mut call = Call::begin(&self.layer, &mut request);
         let inner = call.run(|| self.inner.call(request));
         ObserveFuture {
             inner,

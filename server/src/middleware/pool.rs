@@ -34,6 +34,8 @@ pub const TURNS_MAX: usize = 3;
 pub enum Kind {
     /// Connections.
     Connections,
+    /// Requests whose credentials wait for the catalog or an issuer.
+    Authentications,
     /// Unary calls.
     Calls,
     /// Streams.
@@ -96,16 +98,17 @@ pub struct Client {
     ip: Option<IpAddr>,
     /// How many times a stream of the connection was left unread for a quota.
     pub(super) pauses: AtomicUsize,
+    #[cfg(feature = "node")]
+    pub(super) auth: super::auth::Connection,
 }
 
 impl Client {
     /// A connection from an address.
     pub fn new(ip: IpAddr, address: Arc<Held>) -> Self {
         Self {
-            connection: Held::default(),
             address,
             ip: Some(ip),
-            pauses: AtomicUsize::new(0),
+            ..Self::default()
         }
     }
 
@@ -146,6 +149,7 @@ impl Client {
     pub fn is_busy(&self) -> bool {
         [Kind::Calls, Kind::Streams, Kind::Checks, Kind::Probes]
             .into_iter()
+            .chain([Kind::Authentications])
             .any(|kind| self.holds(kind))
     }
 

@@ -10,6 +10,7 @@ use tower_http::cors::{self, Cors, CorsLayer};
 use super::{
     BrowserConfig, DeadlineConfig, Limiter, Methods, PeerRates, ShedConfig,
     answer::{AnswerLayer, LimitAnswers},
+    auth::{Authenticate, AuthenticatePages, Authenticator, CutOff},
     deadline::{DeadlineLayer, EnforceDeadline},
     foreign_errors::{ForeignErrors, ForeignErrorsLayer},
     observe::{Observe, ObserveLayer},
@@ -56,14 +57,15 @@ impl Default for ClientConfig {
 }
 
 /// A service in the client stack.
-pub type Client<S> =
-    Observe<EnforceDeadline<LimitRate<ShedLoad<LimitReceived<LimitAnswers<ForeignErrors<S>>>>>>>;
+pub type Client<S> = Observe<EnforceDeadline<Authenticate<Limited<ForeignErrors<CutOff<S>>>>>>;
+
+type Limited<S> = LimitRate<ShedLoad<LimitReceived<LimitAnswers<S>>>>;
 
 /// A service in the client stack as browsers reach it.
 pub type Web<S> = LimitAnswers<Cors<GrpcWebService<Client<S>>>>;
 
 /// Pages in the client stack.
-pub type Pages<S> = ShedLoad<LimitAnswers<S>>;
+pub type Pages<S> = AuthenticatePages<ShedLoad<LimitAnswers<S>>>;
 
 /// The stack around what clients call. Clones share their limits.
 #[derive(Clone, Debug)]
@@ -71,6 +73,7 @@ pub struct ClientStack {
     methods: Arc<Methods>,
     observe: ObserveLayer,
     deadline: DeadlineLayer,
+    authenticator: Option<Arc<Authenticator>>,
     quota: QuotaLayer,
     shed: ShedLayer,
     receive: ReceiveLayer,
@@ -96,6 +99,7 @@ impl ClientStack {
                 methods: Arc::clone(&methods),
                 config: config.deadline,
             },
+            authenticator: None,
             quota: QuotaLayer::new(Arc::clone(&methods), Arc::clone(&metrics), limiter),
             shed: ShedLayer::new(Arc::clone(&methods), Arc::clone(&metrics), config.shed),
             receive: ReceiveLayer::new(
@@ -106,6 +110,13 @@ impl ClientStack {
             answer: AnswerLayer::new(metrics, config.answer_bytes_max),
             methods,
         }
+    }
+
+    /// Makes it check credentials, if there is an authenticator.
+    #[must_use]
+    pub fn with_authenticator(mut self, authenticator: Option<&Arc<Authenticator>>) -> Self {
+        self.authenticator = authenticator.cloned();
+        self
     }
 
     /// Whether a path is that of a method.
@@ -120,6 +131,8 @@ impl ClientStack {
             .layer(&self.observe)
             // Outside of the permits: a call that has run out of time must give its permit back.
             .layer(&self.deadline)
+            // Before quotas and permits: strangers use up none, and their requests are not read.
+            .layer_fn(|inner| Authenticate::new(inner, self.authenticator.clone()))
             // Before the permits: a client over its quota takes none from others.
             .layer(&self.quota)
             // Before any work, and before the request is read.
@@ -128,8 +141,10 @@ impl ClientStack {
             .layer(&self.receive)
             // Around what makes answers, which takes room before it does.
             .layer(&self.answer)
-            // Right around the services: it translates what tonic says in their place.
+            // Inside our other errors: it translates what tonic says in their place.
             .layer(ForeignErrorsLayer)
+            // Inside `answer`, which cuts messages into pieces: a stream must end between two messages.
+            .layer_fn(CutOff)
             .service(service)
     }
 
@@ -146,6 +161,7 @@ impl ClientStack {
     /// Puts what pages need around them.
     pub fn pages<S>(&self, pages: S) -> Pages<S> {
         ServiceBuilder::new()
+            .layer_fn(|inner| AuthenticatePages::new(inner, self.authenticator.clone()))
             .layer(self.shed.of_pages())
             .layer(&self.answer)
             .service(pages)
@@ -199,7 +215,8 @@ pub fn cors(browsers: &BrowserConfig) -> CorsLayer {
     CorsLayer::new()
         .allow_origin(browsers.allowed_origins.clone())
         .allow_methods([http::Method::POST])
-        .allow_headers(cors::Any)
+        // To a browser, `*` covers every header but `authorization`.
+        .allow_headers(cors::AllowHeaders::mirror_request())
         .expose_headers(EXPOSED_HEADERS)
         .max_age(Duration::from_secs(3600))
 }

@@ -33,6 +33,8 @@ struct Counts {
     caught_up: u64,
     /// The last absence that [`Absences::note_removal`] has counted.
     removal: u64,
+    /// When the last absence began, or an earlier one that was not caught up with by then.
+    left: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
@@ -61,9 +63,12 @@ impl Absences {
         // Held until the absence is counted, or another thread could miss both the pause and the count.
         let mut last = last.0.locked();
         let now = Instant::now() + clock::suspended();
-        if last.replace(now).is_some_and(|it| now - it >= OUT_OF_TOUCH) {
-            self.counts
-                .send_modify(|it| it.absences += u64::from(it.absences > 0));
+        if let Some(left) = last.replace(now).filter(|it| now - *it >= OUT_OF_TOUCH) {
+            self.counts.send_modify(|it| {
+                let earlier = it.left.filter(|_| it.absences > it.caught_up);
+                it.left = Some(earlier.map_or(left, |earlier| earlier.min(left)));
+                it.absences += u64::from(it.absences > 0);
+            });
         }
     }
 
@@ -94,6 +99,23 @@ impl Groups {
         let mut counts = self.absence_counts().subscribe();
         let next = counts.wait_for(|it| it.absences > it.caught_up).await;
         next.expect("`self` has the sender").absences
+    }
+
+    /// The number of absences, with a freeze that ends this moment, and how long ago the node last left.
+    pub fn absences(&self) -> (u64, Duration) {
+        self.home.inbox.signs().absences.note_running();
+        let counts = *self.absence_counts().borrow();
+        let left = counts
+            .left
+            .map(|it| Instant::now() + clock::suspended() - it);
+        (counts.absences, left.unwrap_or_default())
+    }
+
+    /// Waits until there were more absences than `count`.
+    pub async fn absence_after(&self, count: u64) {
+        let mut counts = self.absence_counts().subscribe();
+        // It cannot fail: `self` has the sender.
+        let _ = counts.wait_for(|it| it.absences > count).await;
     }
 
     /// Whether another node has called this one removed since it last caught up.

@@ -1,0 +1,33 @@
+//! Finds out who calls, and keeps each call to its caller's permissions for as long as it is open (ADR 0044).
+//!
+//! `layer.rs` and `pages.rs` admit a request by its rule and its credentials (`admission.rs`), before its body is read. They see no
+//! message, so they give the handler an [`Authorizer`], which checks and remembers permissions. `connection.rs` checks open calls
+//! again after every change, and `cut_off.rs` ends those that have lost their right.
+
+mod admission;
+mod audited;
+mod authenticator;
+mod authorizer;
+mod call;
+mod caller;
+mod connection;
+mod cut_off;
+mod denied;
+mod failures;
+mod freshness;
+mod layer;
+mod metrics;
+mod pages;
+mod parse;
+mod rules;
+pub mod token;
+
+pub use authenticator::{AuthConfig, Authenticator, BadHashLine, Mode};
+pub use authorizer::Authorizer;
+pub(super) use connection::Connection;
+pub(super) use cut_off::CutOff;
+pub use denied::Denied;
+pub use freshness::{AccessSource, Freshness};
+pub(super) use layer::Authenticate;
+pub(super) use pages::AuthenticatePages;
+pub use rules::has_rule;
