@@ -13,6 +13,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(9);
 pub(super) struct Times {
     pub(super) heartbeat: Duration,
     pub(super) silence: Duration,
+    pub(super) session: Duration,
     processing: Duration,
 }
 
@@ -40,6 +41,7 @@ impl Times {
             // The pace is looked at with each heartbeat.
             heartbeat: HEARTBEAT_MAX.min(session * 2 / 5).min(processing / 4),
             silence: SILENCE_MAX.min(session),
+            session,
             processing,
         }
     }

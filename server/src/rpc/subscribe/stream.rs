@@ -17,7 +17,7 @@ use super::{
     Context, Sender, Slot,
     hello::Joined,
     inbox::Inbox,
-    liveness::{Liveness, Pace},
+    liveness::{Liveness, Pace, Times},
     log::LogFeed,
     outbox::Outbox,
     queue::QueueFeed,
@@ -35,6 +35,8 @@ use crate::{
 
 /// About the time that a node takes to restart.
 const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(1);
+/// How long a member that has lost its right keeps its partitions and leases, to resume with new credentials.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct Stream {
     context: Context,
@@ -67,6 +69,8 @@ enum End {
     Left,
     /// The connection has broken, or the call was cancelled.
     Gone,
+    /// The member has lost its credentials or a permission.
+    Denied,
     Silent,
     Stalled,
     Failed(Status),
@@ -134,10 +138,11 @@ impl Stream {
         let (caller, mut outbox) = (self.caller, self.outbox);
         let confirmed = confirm_rest(&caller, self.inbox, &mut outbox).await;
         let end = match (end, confirmed) {
+            _ if self.context.authorizer.has_ended() => End::Denied,
             (End::Left, Err(error)) => error.into(),
             (end, _) => end,
         };
-        let error = Box::pin(leave(&caller, end, self.liveness.times.silence))
+        let error = Box::pin(leave(&caller, end, self.liveness.times))
             .await
             .err();
         for message in std::iter::from_fn(|| outbox.pop())
@@ -349,8 +354,8 @@ async fn confirm_rest(
 }
 
 /// Tells the coordinator what it cannot know by itself, and returns the status of the stream.
-async fn leave(caller: &ConsumerGroupCaller, end: End, silence: Duration) -> Result<(), Status> {
-    let (silent_ms, stalled, cause) = match end {
+async fn leave(caller: &ConsumerGroupCaller, end: End, times: Times) -> Result<(), Status> {
+    let (silence, stalled, cause) = match end {
         End::Left => {
             return caller
                 .leave(GroupLeave::default())
@@ -359,9 +364,16 @@ async fn leave(caller: &ConsumerGroupCaller, end: End, silence: Duration) -> Res
         }
         End::Gone => return Ok(()),
         End::Failed(status) => return Err(status),
-        End::Silent => (silence.as_millis() as u32, false, "it sent no heartbeat"),
-        End::Stalled => (0, true, "it let records wait for its processing timeout"),
+        End::Silent => (times.silence, false, "it sent no heartbeat"),
+        End::Denied if times.session <= RENEWAL_TIMEOUT => return Ok(()),
+        End::Denied => (times.session - RENEWAL_TIMEOUT, false, "it lost its right"),
+        End::Stalled => (
+            Duration::ZERO,
+            true,
+            "it let records wait for its processing timeout",
+        ),
     };
+    let silent_ms = silence.as_millis() as u32;
     // Otherwise its session runs out.
     let _ = caller.leave(GroupLeave { silent_ms, stalled }).await;
     Err(status(&caller.refused(Refusal::SessionEnded(cause))))
