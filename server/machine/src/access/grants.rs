@@ -36,12 +36,18 @@ impl Access {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
+        if forges_audit(operation, resource) {
+            return false;
+        }
         identity.principal.is_bootstrap_admin()
             || self.find(identity, operation, resource).is_some()
     }
 
     /// A grant because of which [`Access::allows`] says yes.
     pub fn allowing_grant(&self, identity: &Identity, wanted: &Permission) -> Option<Grant> {
+        if forges_audit(wanted.operation, wanted.resource()) {
+            return None;
+        }
         bootstrap_grant(identity).or_else(|| {
             let (principal, (scope, name, operation)) =
                 self.find(identity, wanted.operation, wanted.resource())?;
@@ -187,6 +193,12 @@ impl Held {
             })
         })
     }
+}
+
+/// Only the broker writes the audit log: not even an administrator may.
+fn forges_audit(operation: Operation, resource: Resource<'_>) -> bool {
+    resource == Resource::Topic(AUDIT_TOPIC)
+        && matches!(operation, Operation::Produce | Operation::Create)
 }
 
 /// The operations that include this one on the same resource.

@@ -48,9 +48,18 @@ impl Grant {
         )?;
         let permission = grant.permission.as_ref();
         let permission = permission.ok_or(Invalid("a grant must have a permission"))?;
+        let permission = Permission::try_from(permission)?;
+        let reads = matches!(
+            permission.operation,
+            Operation::Describe | Operation::Consume
+        );
+        ensure(
+            reads || permission.resource() != Resource::Topic(AUDIT_TOPIC),
+            "only the broker writes the audit log, and only an administrator manages it",
+        )?;
         Ok(Self {
             principal,
-            permission: permission.try_into()?,
+            permission,
         })
     }
 }

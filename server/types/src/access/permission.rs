@@ -118,6 +118,7 @@ impl Permission {
         let is_audit = self.resource() == Resource::Topic(AUDIT_TOPIC);
         match (self.scope.kind(), self.operation) {
             (_, Operation::Admin) => "--admin".to_owned(),
+            (_, Operation::Manage) if is_audit => "--admin".to_owned(),
             (_, Operation::Consume) if is_audit => "--cluster audit".to_owned(),
             (ResourceKind::Cluster, operation) => format!("--cluster {operation}"),
             (ResourceKind::Topic, operation) => format!("--{operation}{joint}{pattern}"),
