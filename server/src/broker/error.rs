@@ -234,6 +234,14 @@ pub enum Error {
     LimitReached { limit: usize },
     #[error("the limit of {limit} quotas is reached: delete some first")]
     TooManyQuotas { limit: usize },
+    #[error("{}", super::access::limit_message(*limit))]
+    AccessLimitReached { limit: usize },
+    #[error(
+        "this node runs with --auth off, and manages no tokens or grants: start it with --secrets"
+    )]
+    AuthDisabled { stored: bool },
+    #[error("there is no token {target}: see kelda auth token list")]
+    UnknownToken { target: String },
     #[error(transparent)]
     QuotaExceeded(Exceeded),
     #[error(transparent)]

@@ -5,6 +5,7 @@
 //! their dependencies, and [`Broker`] hands them to `rpc`. Start reading at `produce/mod.rs`, `read/mod.rs` or `topics/mod.rs`.
 //! Every verb fails with an [`Error`] that names one fact.
 
+mod access;
 mod blocking;
 mod calls;
 mod catalog;
@@ -46,6 +47,7 @@ use crate::{
     types::quota::Quota,
 };
 
+pub use access::AccessAdmin;
 pub use calls::{
     Acks, Bounds, Content, Fetch, Fetched, More, OpenStream, PartitionProduced, Produce, Produced,
     ReadBatch, Session, Start, StreamTerms,
@@ -97,6 +99,8 @@ pub struct Config {
     pub ready_after_replacement: bool,
     /// Quotas that count where the catalog has none with the same key.
     pub quotas: Vec<Quota>,
+    /// The OIDC issuers that the node trusts. If there is only one, a grant need not name it.
+    pub oidc_issuers: Vec<String>,
 }
 
 impl Default for Config {
@@ -112,6 +116,7 @@ impl Default for Config {
             tells_cluster_id: true,
             ready_after_replacement: false,
             quotas: Vec::new(),
+            oidc_issuers: Vec::new(),
         }
     }
 }
@@ -157,6 +162,7 @@ pub struct Broker {
     authenticator: Option<Arc<Authenticator>>,
     lookup: Arc<TopicLookup>,
     readiness: Arc<Readiness>,
+    access: Arc<AccessAdmin>,
     quotas: Arc<Quotas>,
     reader: Reader,
     producer: Arc<Producer>,
@@ -197,6 +203,11 @@ impl Broker {
     /// Places and moves replicas, and drains and removes nodes.
     pub fn placement(&self) -> &Arc<Placement> {
         &self.placement
+    }
+
+    /// Manages tokens and grants.
+    pub fn access(&self) -> &Arc<AccessAdmin> {
+        &self.access
     }
 
     /// Manages quotas. A [`Throttle`] applies them to a client.

@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
-    Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader, Registrar,
-    Resources, Restorer, Threads, TopicAdmin,
+    AccessAdmin, Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader,
+    Registrar, Resources, Restorer, Threads, TopicAdmin,
     access::follow::follow,
     blocking::Decompression,
     cluster::{gauges, liveness::NodeHealth, placement},
@@ -102,6 +102,8 @@ impl Broker {
         let decompression = Decompression::default();
 
         let quotas = Quotas::new(config.quotas.clone(), catalog(), readiness(), metrics());
+        let access =
+            AccessAdmin::new(catalog(), raft_groups(), readiness(), config.oidc_issuers.clone());
         let reader = Reader::new(
             lookup(), router(), raft_groups(), readiness(), metrics(), decompression.clone(),
         );
@@ -133,6 +135,7 @@ impl Broker {
             authenticator: resources.authenticator.clone(),
             lookup: lookup(),
             readiness: readiness(),
+            access: Arc::new(access),
             quotas: Arc::new(quotas),
             reader,
             producer: producer(),

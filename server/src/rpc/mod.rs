@@ -5,6 +5,7 @@
 
 mod answers;
 mod audited;
+mod auth;
 mod backup;
 mod checked;
 mod cluster;

@@ -15,6 +15,7 @@ use http::{Request, Response};
 use kelda_proto::{
     limits::{GROUP_REQUEST_BYTES_MAX, REQUEST_BYTES_MAX},
     v1::{
+        auth_service_server::{self, AuthServiceServer},
         backup_service_server::{self, BackupServiceServer},
         cluster_service_server::{self, ClusterServiceServer},
         consume_service_server,
@@ -30,6 +31,7 @@ use tower::Service;
 
 use super::{
     Options,
+    auth::Auth,
     backup::Backup,
     cluster::Cluster,
     consume::Consume,
@@ -51,6 +53,17 @@ use crate::{
 pub(super) const REFLECTION_V1: &str = "grpc.reflection.v1.ServerReflection";
 pub(super) const REFLECTION_V1ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
 
+/// The services that health knows.
+const SERVICE_NAMES: [&str; 7] = [
+    produce_service_server::SERVICE_NAME,
+    consume_service_server::SERVICE_NAME,
+    group_service_server::SERVICE_NAME,
+    topic_service_server::SERVICE_NAME,
+    cluster_service_server::SERVICE_NAME,
+    backup_service_server::SERVICE_NAME,
+    auth_service_server::SERVICE_NAME,
+];
+
 /// All gRPC services of a node. A clone costs one reference.
 #[derive(Clone)]
 pub(super) struct Routes {
@@ -64,6 +77,7 @@ struct Services {
     topics: TopicServiceServer<Topics>,
     cluster: ClusterServiceServer<Cluster>,
     backup: BackupServiceServer<Backup>,
+    auth: AuthServiceServer<Auth>,
     health: HealthServer<HealthService>,
     health_list: HealthList,
     reflection_v1: Boxed,
@@ -72,14 +86,7 @@ struct Services {
 
 impl Routes {
     pub(super) fn new(broker: &Broker, stopping: &CancellationToken, options: &Options) -> Self {
-        let names = vec![
-            produce_service_server::SERVICE_NAME,
-            consume_service_server::SERVICE_NAME,
-            group_service_server::SERVICE_NAME,
-            topic_service_server::SERVICE_NAME,
-            cluster_service_server::SERVICE_NAME,
-            backup_service_server::SERVICE_NAME,
-        ];
+        let names = SERVICE_NAMES.to_vec();
         let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_proto::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
         let produce = Produce {
@@ -112,6 +119,9 @@ impl Routes {
             reader: broker.reader().clone(),
             catalog: broker.catalog().clone(),
         };
+        let auth = AuthServiceServer::new(Auth {
+            access: Arc::clone(broker.access()),
+        });
         let health_list = HealthList {
             services: names.clone(),
             readiness: broker.readiness(),
@@ -128,6 +138,7 @@ impl Routes {
             services: Arc::new(Services {
                 produce,
                 consume,
+                auth: auth.max_decoding_message_size(REQUEST_BYTES_MAX),
                 backup: backup.max_decoding_message_size(REQUEST_BYTES_MAX),
                 groups: GroupServiceServer::new(groups)
                     .max_decoding_message_size(GROUP_REQUEST_BYTES_MAX),
@@ -165,6 +176,9 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
             }
             topic_service_server::SERVICE_NAME => {
                 services.topics.clone().call(request.map(Single::new))
+            }
+            auth_service_server::SERVICE_NAME => {
+                services.auth.clone().call(request.map(Single::new))
             }
             backup_service_server::SERVICE_NAME => {
                 services.backup.clone().call(request.map(Single::new))

@@ -29,6 +29,7 @@ use tonic_health::pb::{
 };
 
 const SERVICES: [&str; 6] = [
+    "kelda.v1.AuthService",
     "kelda.v1.BackupService",
     "kelda.v1.ProduceService",
     "kelda.v1.ConsumeService",

@@ -260,6 +260,11 @@ fn reply(error: &Error) -> Reply {
         Error::QuotaExceeded(exceeded) => exceeded.reply(),
         Error::Denied(denied) => denied.reply(),
         Error::HiddenTopic(denied) => denied.reply().with_advice(HIDDEN_TOPIC_ADVICE),
+        Error::AccessLimitReached { limit } => {
+            say(ErrorReason::AccessLimitReached).with("limit", limit)
+        }
+        Error::AuthDisabled { stored } => say(ErrorReason::AuthDisabled).with("stored", stored),
+        Error::UnknownToken { .. } => say(ErrorReason::UnknownToken),
         Error::TooManyQuotas { limit } => say(ErrorReason::LimitReached)
             .with("limit", limit)
             .with_quota("quotas"),
