@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kelda_machine::{catalog::Catalog, protocol::PROTOCOL};
 use kelda_proto::{
-    internal::v1::{CatalogPartition, CatalogState, CatalogTopic, MachineKind},
+    internal::v1::{CatalogCommand, CatalogPartition, CatalogState, CatalogTopic, MachineKind},
     v1::TopicConfig,
 };
 use kelda_storage::salvage::{Log, Remains};
@@ -12,7 +12,7 @@ use kelda_types::{CATALOG_GROUP, LogIndex, RaftGroupId};
 use prost::Message as _;
 
 use crate::{
-    Error,
+    Error, access,
     saved::{Saved, command, ends_before},
 };
 
@@ -23,12 +23,14 @@ const COUNTER_GAP: u64 = 1_000_000;
 pub(crate) fn recover(remains: &Remains) -> Result<(CatalogState, bool), Error> {
     let log = remains.log(CATALOG_GROUP)?;
     let rows = log.state.state_rows.iter();
+    let rows = rows.filter(|(key, _)| !access::is_row(key));
     let topics = rows.filter_map(|(_, row)| CatalogTopic::decode(row.clone()).ok());
     let mut applied = Saved::<CatalogState>::applied(&log);
     let applied_end = applied.as_ref().map_or(u64::MAX, |it| it.next_index);
     applied.take_if(|_| !log.has_all_state_rows);
     if let Some(applied) = &mut applied {
         applied.machine.topics.extend(topics.clone());
+        access::take_rows(&mut applied.machine, &log.state.state_rows);
     }
     let (mut state, end) = replay(&log, applied.or_else(|| Saved::snapshot(&log)))?;
     if state.protocol > PROTOCOL {
@@ -37,6 +39,10 @@ pub(crate) fn recover(remains: &Remains) -> Result<(CatalogState, bool), Error> 
     if ends_before(&log, end) {
         return Ok((state, true));
     }
+    if end < applied_end {
+        access::take_rows(&mut state, &log.state.state_rows);
+    }
+    access::withdraw(&mut state, &commands_from(&log, end)?);
     let known = std::mem::take(&mut state.topics).into_iter();
     let known = known.chain(topics.filter(|_| end < applied_end));
     let mut topics: BTreeMap<_, _> = known.map(|it| (it.name.clone(), it)).collect();
@@ -78,6 +84,16 @@ fn replay(log: &Log<'_>, from: Option<Saved<CatalogState>>) -> Result<(CatalogSt
         next += 1;
     }
     Ok((catalog.state(), next))
+}
+
+/// The commands that can be read, with any holes between them.
+fn commands_from(log: &Log<'_>, mut next: u64) -> Result<Vec<CatalogCommand>, Error> {
+    let mut commands = Vec::new();
+    while let Some(entry) = log.entry_from(LogIndex(next))? {
+        commands.extend(command::<CatalogCommand>(&entry));
+        next = entry.head.id.index.0 + 1;
+    }
+    Ok(commands)
 }
 
 /// The entries of a table have no parts.

@@ -6,6 +6,7 @@
 //!
 //! [`recover`] does the same for the directories of several nodes, and then fences them.
 
+mod access;
 mod catalog;
 mod copy;
 mod error;

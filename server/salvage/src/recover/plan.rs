@@ -18,7 +18,7 @@ pub struct Plan {
     pub needed_bytes: u64,
     /// The old directories.
     pub directories: Vec<DirectoryPlan>,
-    /// Where its topics, their settings and the quotas come from.
+    /// Where its topics, quotas, tokens and grants come from.
     pub catalog: Origin,
     /// Topics that only other catalogs have. As a rule, they were deleted.
     pub omitted_topics: Vec<String>,

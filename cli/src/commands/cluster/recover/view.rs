@@ -56,7 +56,7 @@ fn table(plan: &Plan) -> Table {
         "(catalog)",
         "-".to_owned(),
         &plan.catalog,
-        "topics and quotas".to_owned(),
+        "topics, quotas, tokens and grants".to_owned(),
         "newer changes",
     );
     for it in &plan.consumer_groups {
