@@ -3,6 +3,7 @@
 //! This crate is a client of the public contract, and knows nothing of a node's files. `format` has the stored bytes, which
 //! `docs/backup-format.md` specifies, and `store` reads and writes them. Each command has a module; start at `create`.
 
+mod access;
 mod create;
 mod error;
 mod format;
@@ -14,12 +15,13 @@ mod store;
 mod task;
 mod verify;
 
+pub use access::AccessSkipped;
 pub use create::{CreateOptions, Created, create};
 pub use error::{Damage, Error};
 pub use format::manifest::{Gap, GapCause};
 pub use list::{Listed, Summary, list};
 pub use meter::{Meter, Progress};
 pub use prune::{PruneOptions, Pruned, prune};
-pub use restore::{RestoreOptions, Restored, RestoredTopic, restore};
+pub use restore::{RestoreAccess, RestoreOptions, Restored, RestoredTopic, restore};
 pub use store::{Location, Store};
 pub use verify::{DamagedObject, Verified, verify};

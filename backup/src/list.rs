@@ -4,7 +4,7 @@ use chrono::{DateTime, SecondsFormat};
 use serde::Serialize;
 
 use crate::{
-    Damage, Error, Gap, Store,
+    Damage, Error, Gap, Store, access,
     format::manifest::{Manifest, Partition},
 };
 
@@ -18,6 +18,9 @@ pub struct Summary {
     pub selection: Vec<String>,
     pub topics: Vec<String>,
     pub groups: Vec<String>,
+    /// With those that are expired or revoked.
+    pub tokens: usize,
+    pub grants: usize,
     pub records: i64,
     /// Of its segments, including those that other backups share.
     pub size_bytes: u64,
@@ -75,12 +78,15 @@ impl Summary {
             .clone()
             .flat_map(|it| &it.segments)
             .map(|it| it.bytes);
+        let (tokens, grants) = access::count(&manifest.access);
         Self {
             id: manifest.id.clone(),
             start_time: start.to_rfc3339_opts(SecondsFormat::Millis, true),
             selection: manifest.selection.clone(),
             topics: manifest.topics.iter().map(|it| it.name.clone()).collect(),
             groups: manifest.groups.iter().map(|it| it.name.clone()).collect(),
+            tokens,
+            grants,
             records: partitions
                 .map(Partition::records)
                 .fold(0, i64::saturating_add),

@@ -14,12 +14,13 @@ use std::sync::Arc;
 
 use chrono::DateTime;
 use kelda_client::Client;
+use kelda_proto::v1::AuthMode;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
 use self::reuse::Earlier;
 use crate::{
-    Error, Meter, Store, Summary,
+    AccessSkipped, Error, Meter, Store, Summary, access,
     format::{
         manifest::{Encoded, Manifest},
         names,
@@ -53,6 +54,8 @@ pub struct Created {
     pub copied_bytes: u64,
     /// Topics that were deleted meanwhile, or whose restore is unfinished.
     pub skipped_topics: Vec<String>,
+    /// Why a backup of the whole cluster lacks the tokens and grants.
+    pub access_skipped: Option<AccessSkipped>,
 }
 
 /// What all steps of one run share.
@@ -61,6 +64,7 @@ struct Run<'a> {
     store: &'a Store,
     options: &'a CreateOptions,
     meter: &'a Meter,
+    mode: AuthMode,
     /// One permit for each segment on its way to the store.
     uploads: Arc<Semaphore>,
 }
@@ -77,6 +81,7 @@ pub async fn create(
         store,
         options,
         meter,
+        mode: access::mode(client).await?,
         uploads: Arc::new(Semaphore::new(store.writes_at_once())),
     };
     let lock = Lock::new(store, Access::Write);
@@ -105,6 +110,10 @@ impl Run<'_> {
         manifest.selection.dedup();
         let earlier = Earlier::read(self.store, &ids, &manifest.selection).await?;
 
+        let mut access_skipped = None;
+        if manifest.selection.is_empty() {
+            (manifest.access, access_skipped) = access::export(self.client, self.mode).await?;
+        }
         let quotas = self.client.cluster().quotas().await;
         let quotas = quotas.map_err(Error::cannot("list the quotas"))?;
         let stored = quotas.into_iter().filter(|it| !it.from_configuration);
@@ -125,6 +134,7 @@ impl Run<'_> {
             backup: Summary::of(&manifest),
             copied_bytes: self.meter.progress().bytes,
             skipped_topics,
+            access_skipped,
         })
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::{
-    DEAD_LETTER_SUFFIX, GROUPS_TOPIC,
+    DEAD_LETTER_SUFFIX,
     v1::{self, ErrorReason},
 };
 
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     Error,
+    access::is_internal,
     format::{
         group::Group,
         manifest::{Encoded, Manifest, Topic},
@@ -90,7 +91,7 @@ async fn choose(run: &Run<'_>, manifest: &Manifest) -> Result<Vec<v1::Topic>, Er
     let mut topics = topics.map_err(Error::cannot("list the topics"))?;
     let letters = BTreeSet::from_iter(manifest.groups.iter().map(Group::dead_letter_topic));
     topics.retain(|it| match manifest.selection.as_slice() {
-        [] => it.name != GROUPS_TOPIC,
+        [] => !is_internal(&it.name, run.mode),
         names => names.contains(&it.name) || letters.contains(&it.name),
     });
     Ok(topics)

@@ -11,7 +11,7 @@ use super::{group::Group, names, segment::Segment};
 use crate::{Damage, Error};
 
 /// Rises with anything that an earlier version would drop or misread, in any object.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -23,6 +23,9 @@ pub(crate) struct Manifest {
     pub(crate) topics: Vec<Topic>,
     pub(crate) groups: Vec<Group>,
     pub(crate) quotas: Vec<Encoded<v1::Quota>>,
+    /// Tokens and grants.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) access: Vec<Encoded<v1::AccessExport>>,
     pub(crate) gaps: Vec<Gap>,
     /// Partitions of `__groups` whose consumer groups are missing.
     pub(crate) damaged_group_partitions: Vec<i32>,
@@ -95,7 +98,8 @@ impl Manifest {
     pub(crate) fn encode(&self) -> Bytes {
         let backup = serde_json::value::to_raw_value(self).expect("it is plain data");
         let envelope = Envelope {
-            format: FORMAT,
+            // Format 2 adds only `access`, so earlier versions can still read a backup without it.
+            format: if self.access.is_empty() { 1 } else { FORMAT },
             crc32c: crc32c(backup.get().as_bytes()),
             backup: &backup,
         };

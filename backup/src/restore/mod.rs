@@ -1,4 +1,4 @@
-//! Restores a backup: creates closed topics, fills them, imports consumer groups and quotas, and opens the topics last.
+//! Restores a backup: creates closed topics, fills them, imports consumer groups, quotas and grants, and opens the topics last.
 //!
 //! The cluster knows how far a restore is, and every step can be repeated. So a second run resumes without any state of its own.
 
@@ -13,14 +13,14 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_client::Client;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
-    v1::{self, QuotaScope, RestoreState},
+    v1::{self, AuthMode, QuotaScope, RestoreState},
 };
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
 use crate::{
-    Error, Gap, GapCause, Meter, Store,
-    format::manifest::{Manifest, Topic},
+    AccessSkipped, Error, Gap, GapCause, Meter, Store, access,
+    format::manifest::{Encoded, Manifest, Topic},
     store::lock::{Access, Lock},
 };
 
@@ -43,6 +43,18 @@ pub struct RestoreOptions {
     pub replication_factor: Option<i32>,
     /// Whether to go on without the content of damaged objects.
     pub skips_damaged: bool,
+    pub access: RestoreAccess,
+}
+
+/// Whether to restore tokens and grants. They are added to those of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreAccess {
+    /// With everything else, but not with one topic.
+    WithCluster,
+    /// Never.
+    Skip,
+    /// Nothing else, and into any cluster.
+    Only,
 }
 
 /// What was restored.
@@ -57,6 +69,12 @@ pub struct Restored {
     /// Consumer groups that were left out, each with the reason.
     pub skipped_groups: BTreeMap<String, String>,
     pub quotas: usize,
+    pub tokens: usize,
+    pub grants: usize,
+    /// Why the tokens and grants of the backup were left out.
+    pub access_skipped: Option<AccessSkipped>,
+    /// Topics of the backup whose names the broker keeps for itself.
+    pub skipped_topics: Vec<String>,
     /// Bytes of batches that this run has copied.
     pub copied_bytes: u64,
     /// Records that the topics lack, under the names of the backup.
@@ -84,6 +102,7 @@ struct Run<'a> {
     store: &'a Store,
     options: &'a RestoreOptions,
     meter: &'a Meter,
+    mode: AuthMode,
     manifest: Manifest,
     restore_id: u64,
     /// One permit for each request with batches.
@@ -114,6 +133,7 @@ pub async fn restore(
             store,
             options,
             meter,
+            mode: access::mode(client).await?,
             restore_id: plan::restore_id(&manifest.id, options),
             manifest,
             requests: Arc::new(Semaphore::new(REQUESTS_AT_ONCE)),
@@ -134,9 +154,23 @@ pub(crate) fn is_unfinished(topic: &v1::Topic) -> bool {
 
 impl Run<'_> {
     async fn restore(&self, existing: &[v1::Topic]) -> Result<Restored, Error> {
-        let beginning = plan::topics(self, existing)?
-            .into_iter()
-            .map(|it| self.begin(it));
+        let mut restored = Restored {
+            backup: self.manifest.id.clone(),
+            ..Restored::default()
+        };
+        if self.options.access == RestoreAccess::Only {
+            self.import_access(&mut restored).await?;
+            return Ok(restored);
+        }
+        let planned = plan::topics(self, existing)?;
+        restored.access_skipped = self.plan_access(existing).await?;
+        if self.options.topic.is_none() {
+            let names = self.manifest.topics.iter().map(|it| it.name.clone());
+            restored.skipped_topics = names
+                .filter(|it| access::is_internal(it, self.mode))
+                .collect();
+        }
+        let beginning = planned.into_iter().map(|it| self.begin(it));
         let targets: Vec<_> = stream::iter(beginning)
             .buffered(TOPICS_AT_ONCE)
             .try_collect()
@@ -144,11 +178,10 @@ impl Run<'_> {
         let (targets, finished): (Vec<_>, Vec<_>) =
             targets.into_iter().partition(|it| is_unfinished(&it.topic));
         let mut restored = Restored {
-            backup: self.manifest.id.clone(),
             finished_before: finished.into_iter().map(|it| it.topic.name).collect(),
             damaged_group_partitions: self.manifest.damaged_group_partitions.clone(),
             groups_unavailable: self.manifest.groups_unavailable,
-            ..Restored::default()
+            ..restored
         };
         if targets.is_empty() && !restored.finished_before.is_empty() {
             return Ok(restored);
@@ -157,6 +190,10 @@ impl Run<'_> {
         groups::import(self, &mut restored).await?;
         // After the records, which they would throttle.
         restored.quotas = self.set_quotas().await?;
+        // After the consumer groups, which clients with a grant could create first.
+        if restored.access_skipped.is_none() {
+            self.import_access(&mut restored).await?;
+        }
         // A queue may need its dead letters as soon as its topic opens.
         let mut topics = Vec::from_iter(&restored.topics);
         topics.sort_by_key(|it| !it.name.ends_with(DEAD_LETTER_SUFFIX));
@@ -170,6 +207,29 @@ impl Run<'_> {
             finished.map_err(Error::cannot(format!("open topic {}", topic.name)))?;
         }
         Ok(restored)
+    }
+
+    /// Says why the tokens and grants stay out, if they do.
+    async fn plan_access(&self, existing: &[v1::Topic]) -> Result<Option<AccessSkipped>, Error> {
+        let is_open = |it: &v1::Topic| !is_unfinished(it) && it.restore.is_some();
+        Ok(if self.manifest.access.is_empty() {
+            None
+        } else if self.options.topic.is_some() || self.options.access == RestoreAccess::Skip {
+            Some(AccessSkipped::NotChosen)
+        } else if self.mode == AuthMode::Off {
+            Some(AccessSkipped::AuthOff)
+        } else if existing.iter().any(is_open) {
+            Some(AccessSkipped::InUse)
+        } else {
+            // A caller who may not import should hear so now, not after all records.
+            access::import(self.client, &[Encoded(v1::AccessExport::default())]).await?;
+            None
+        })
+    }
+
+    async fn import_access(&self, restored: &mut Restored) -> Result<(), Error> {
+        (restored.tokens, restored.grants) = access::count(&self.manifest.access);
+        access::import(self.client, &self.manifest.access).await
     }
 
     async fn begin<'a>(&self, saved: &'a Topic) -> Result<Target<'a>, Error> {

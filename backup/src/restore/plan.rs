@@ -1,10 +1,11 @@
 //! Chooses the backup and its topics, and refuses a restore before it has changed anything.
 
-use kelda_proto::{GROUPS_TOPIC, batch::crc32c, v1};
+use kelda_proto::{batch::crc32c, v1};
 
 use super::{RestoreOptions, Run, is_unfinished};
 use crate::{
     Error, Store,
+    access::is_internal,
     format::{
         manifest::{Manifest, Topic},
         names,
@@ -78,7 +79,8 @@ pub(super) fn topics<'a>(
     existing: &[v1::Topic],
 ) -> Result<Vec<&'a Topic>, Error> {
     let (options, manifest) = (run.options, &run.manifest);
-    let is_foreign = |it: &&v1::Topic| it.name != GROUPS_TOPIC && !belongs_to(it, run.restore_id);
+    let is_foreign =
+        |it: &&v1::Topic| !is_internal(&it.name, run.mode) && !belongs_to(it, run.restore_id);
     let foreign = |name: &str| {
         existing
             .iter()
@@ -99,7 +101,8 @@ pub(super) fn topics<'a>(
         });
     }
     let Some(name) = &options.topic else {
-        return Ok(manifest.topics.iter().collect());
+        let all = manifest.topics.iter();
+        return Ok(all.filter(|it| !is_internal(&it.name, run.mode)).collect());
     };
     let mut names = vec![name.clone()];
     // Dead letters name their topic, so they are of no use to one with another name.

@@ -4,7 +4,7 @@ use clap::Args;
 use kelda_backup::{CreateOptions, Created, Error, Meter, Store};
 use kelda_server::telemetry::clock::now_ms;
 
-use super::{RateOption, StoreOptions, connect, progress, view};
+use super::{RateOption, StoreOptions, access, connect, progress, view};
 use crate::{
     client::ClientOptions,
     failure::{Exit, Failure},
@@ -14,17 +14,17 @@ use crate::{
 
 const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// Back up the topics, records, consumer groups and quotas of a running cluster
+/// Back up the topics, records, consumer groups, quotas, tokens and grants of a running cluster
 ///
 /// It copies only the records that the location lacks, so it also resumes a run that was killed. If retention overtakes it, or
 /// records are damaged, it saves the rest and exits with 6.
 ///
-/// JSON: the fields of backup list, copied_bytes, skipped_topics.
+/// JSON: the fields of backup list, copied_bytes, skipped_topics, access_skipped (null, auth_off or refused).
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     #[command(flatten)]
     store: StoreOptions,
-    /// Only these topics, with their consumer groups and dead letters
+    /// Only these topics, with their consumer groups and dead letters, but without tokens and grants
     #[arg(long, value_name = "TOPIC")]
     topic: Vec<String>,
     #[command(flatten)]
@@ -72,6 +72,7 @@ impl Create {
         let backup = &created.backup;
         view::warn_of_gaps(&backup.gaps);
         view::warn_of_groups(&backup.damaged_group_partitions, backup.groups_unavailable);
+        access::warn_after_create(&client, &created).await;
         for topic in &created.skipped_topics {
             write_stderr(&format!(
                 "warning: the backup lacks topic {topic}: it was deleted meanwhile, or is being restored"
@@ -94,12 +95,13 @@ fn segment_bytes(typed: &str) -> Result<u64, String> {
 fn text(created: &Created) -> String {
     let backup = &created.backup;
     format!(
-        "created backup {}: {}, {}, {} in {}; copied {}",
+        "created backup {}: {}, {}, {} in {}; copied {}{}",
         backup.id,
         counted(backup.topics.len(), "topic"),
         counted(backup.groups.len(), "consumer group"),
         counted(backup.records, "record"),
         view::bytes(backup.size_bytes),
         view::bytes(created.copied_bytes),
+        access::counts("saved", backup.tokens, backup.grants),
     )
 }

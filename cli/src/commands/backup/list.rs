@@ -12,8 +12,8 @@ use crate::{
 /// List the backups of a location, oldest first; needs no broker
 ///
 /// JSON: [{id, start_time, selection, topics, groups, records, size_bytes, complete, gaps [{topic, partition, start_offset,
-/// end_offset, cause}], damaged_group_partitions, groups_unavailable}]. A gap excludes its end_offset. Its cause is missed,
-/// overtaken, settled, damaged, damaged_before or unavailable.
+/// end_offset, cause}], damaged_group_partitions, groups_unavailable, tokens, grants}]. A gap excludes its end_offset. Its
+/// cause is missed, overtaken, settled, damaged, damaged_before or unavailable.
 #[derive(Debug, Args)]
 pub(crate) struct List {
     #[command(flatten)]

@@ -1,5 +1,6 @@
 //! `kelda backup`: backups of a running cluster. The crate `kelda_backup` does the work.
 
+mod access;
 mod create;
 mod list;
 mod progress;

@@ -1,9 +1,9 @@
 //! `kelda backup restore`.
 
 use clap::Args;
-use kelda_backup::{Meter, RestoreOptions, Restored};
+use kelda_backup::{Meter, RestoreAccess, RestoreOptions, Restored};
 
-use super::{RateOption, StoreOptions, connect, progress, view};
+use super::{RateOption, StoreOptions, access, connect, progress, view};
 use crate::{
     client::ClientOptions,
     failure::Failure,
@@ -17,7 +17,8 @@ use crate::{
 /// `kelda topic release`. After a failure or a kill, the same command resumes.
 ///
 /// JSON: backup, topics [{name, id, replication_factor, records, end_offsets}], finished_before, groups, skipped_groups, quotas,
-/// copied_bytes, gaps, damaged_group_partitions, groups_unavailable.
+/// copied_bytes, gaps, damaged_group_partitions, groups_unavailable, skipped_topics, tokens, grants, access_skipped (null,
+/// auth_off, not_chosen or in_use).
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
@@ -40,6 +41,12 @@ pub(crate) struct Restore {
     /// Go on without damaged objects; readers see their records as damaged
     #[arg(long)]
     skip_damaged: bool,
+    /// Leave out the tokens and grants, as for a copy of the cluster that others use
+    #[arg(long)]
+    skip_access: bool,
+    /// Only add the tokens and grants, to any cluster
+    #[arg(long, conflicts_with_all = ["skip_access", "topic"])]
+    only_access: bool,
     #[command(flatten)]
     limit: RateOption,
     #[command(flatten)]
@@ -56,6 +63,11 @@ impl Restore {
             until_ms: self.until,
             replication_factor: self.replication_factor,
             skips_damaged: self.skip_damaged,
+            access: match (self.skip_access, self.only_access) {
+                (true, _) => RestoreAccess::Skip,
+                (_, true) => RestoreAccess::Only,
+                _ => RestoreAccess::WithCluster,
+            },
         };
         let meter = Meter::new(self.limit.rate);
         let work = kelda_backup::restore(&client, &store, &options, &meter);
@@ -68,6 +80,7 @@ impl Restore {
         let restored = restored?;
         self.output.output.print(&restored, text)?;
 
+        access::warn_after_restore(&restored, options.access);
         view::warn_of_gaps(&restored.gaps);
         view::warn_of_groups(
             &restored.damaged_group_partitions,
@@ -87,7 +100,7 @@ impl Restore {
             write_stderr(
                 "note: retention is held: check the topics, then run kelda topic release NAME, or --all",
             );
-        } else if restored.finished_before.is_empty() {
+        } else if restored.finished_before.is_empty() && !self.only_access {
             write_stderr("warning: this backup has no topics: choose another with --backup");
         }
         Ok(())
@@ -108,11 +121,12 @@ fn text(restored: &Restored) -> String {
         )
     });
     format!(
-        "{}restored {}, {} and {} from backup {}",
+        "{}restored {}, {} and {} from backup {}{}",
         String::from_iter(before.chain(topics)),
         counted(restored.topics.len(), "topic"),
         counted(restored.groups.len(), "consumer group"),
         counted(restored.quotas, "quota"),
         restored.backup,
+        access::counts("restored", restored.tokens, restored.grants),
     )
 }
