@@ -10,6 +10,7 @@ use crate::{
     client::ClientOptions,
     commands::{
         audit::Audit,
+        auth::Auth,
         backup::Backup,
         bench::Bench,
         broker::{Dev, Serve},
@@ -64,6 +65,9 @@ enum Command {
     /// Show and manage the cluster: nodes, health, balance
     #[command(subcommand)]
     Cluster(Cluster),
+    /// Manage tokens and grants, and explain permissions
+    #[command(subcommand)]
+    Auth(Auth),
     /// Set, list and delete limits on the rates of clients
     #[command(subcommand)]
     Quota(Quotas),
@@ -138,6 +142,7 @@ impl Arguments {
             Command::Doctor(command) => block_on(command.run(&options)),
             Command::Storage(command) => command.run(),
             Command::Audit(command) => block_on(command.run(&options)),
+            Command::Auth(command) => block_on(command.run(&options)),
             Command::Quota(command) => block_on(command.run(&options)),
             Command::Backup(command) => block_on(command.run(&options)),
             Command::Bench(command) => command.run(&options),

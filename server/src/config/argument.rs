@@ -15,7 +15,7 @@ use super::{network, number, path, text};
 /// Names of values that are no plain numbers, whatever their type: their parsers read units.
 const MEASURES: [&str; 6] = ["DURATION", "POSITION", "RATE", "SECONDS", "SIZE", "TIME"];
 /// Names of values that are names or addresses, which never begin or end with a space.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 15] = [
     "ADDRESSES",
     "GROUP",
     "HOST:PORT",
@@ -26,6 +26,7 @@ const NAMES: [&str; 14] = [
     "NAME",
     "NODE",
     "PREFIX",
+    "PRINCIPAL",
     "SUBJECT",
     "SUBJECT:KIND=RATE",
     "TOPIC",
