@@ -110,7 +110,10 @@ audited! { it;
 }
 
 fn text(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+    let mut starts = text.char_indices().map(|(start, _)| start);
+    &text[..starts
+        .find(|it| *it >= TEXT_BYTES_MAX)
+        .unwrap_or(text.len())]
 }
 
 fn texts(texts: &[String]) -> String {

@@ -66,7 +66,8 @@ impl<P: OnName> Proof<P> {
     /// Checks the permission on a name, which need not exist or be valid.
     pub async fn for_name(authorizer: &Authorizer, name: &str) -> Result<Self, Error> {
         // A refusal repeats the name, which may have megabytes. Cut here, it is still too long to be valid.
-        let checked = &name[..name.ceil_char_boundary(TOPIC_NAME_BYTES_MAX + 1)];
+        let too_long = name.char_indices().nth(TOPIC_NAME_BYTES_MAX + 1);
+        let checked = too_long.map_or(name, |(end, _)| &name[..end]);
         authorizer
             .require(P::OPERATION, P::resource(checked))
             .await?;
