@@ -1,0 +1,317 @@
+//! Lists, counts, metrics and errors tell nothing of things that the caller may not see. All those have `secret` in their names.
+
+use std::fmt::Debug;
+
+use kelda_proto::v1::{self, QuotaScope, produce_stream_request, watch_cluster_response::Event};
+use prost::Message as _;
+use support::{
+    secure::{SecureCluster, SecureNode},
+    wait::{eventually, soon},
+};
+use tonic::Code;
+
+use super::{
+    calls::{
+        call, commit, fill, grant, holder, lacks, next, open, permission, produce, produce_hello,
+        records, succeed, token, trim_all,
+    },
+    table::quota,
+};
+
+const NAMES: [&str; 5] = ["a-secret", "invoices", "j-secret", "orders", "secret"];
+
+/// A topic and a consumer group of each name.
+async fn start() -> SecureNode {
+    let node = SecureNode::start_with(|config| config.legacy_port = Some(0)).await;
+    fill(&node, &NAMES).await;
+    for name in NAMES {
+        succeed(&node.admin(), "Group/CommitOffsets", commit(name, name)).await;
+    }
+    node
+}
+
+#[track_caller]
+fn assert_shows_only(told: &impl Debug, own: &str) {
+    let told = format!("{told:?}");
+    assert!(told.contains(own) && !told.contains("secret"), "{told}");
+}
+
+#[tokio::test]
+async fn pages_and_counts_are_those_of_a_cluster_without_the_hidden_things() {
+    let node = start().await;
+    let app = holder(
+        &node,
+        "produce topic inv*, consume topic orders, consume group inv*, describe group orders",
+    )
+    .await;
+    let mut page_token = String::new();
+    for name in ["invoices", "orders"] {
+        let request = message!(ListTopicsRequest, page_size: 1, page_token: &page_token);
+        let topics: v1::ListTopicsResponse = call(&app, "Topic/ListTopics", request).await.unwrap();
+        let request = message!(ListGroupsRequest, page_size: 1, page_token: &page_token);
+        let groups: v1::ListGroupsResponse = call(&app, "Group/ListGroups", request).await.unwrap();
+        assert_shows_only(&topics, name);
+        assert_shows_only(&groups, name);
+        assert_eq!((topics.topics.len(), groups.groups.len()), (1, 1));
+        assert_eq!(topics.next_page_token, groups.next_page_token);
+        page_token = topics.next_page_token;
+    }
+    assert_eq!(page_token, "");
+
+    let status: v1::GetStatusResponse = call(&app, "Cluster/GetStatus", ()).await.unwrap();
+    assert_eq!((status.topic_count, status.partition_count), (2, 2));
+    assert_eq!(
+        status.storage,
+        Some(message!(StorageStatus, writable: true))
+    );
+    assert!(status.limits.is_some());
+    let listed: v1::ListNodesResponse = call(&app, "Cluster/ListNodes", ()).await.unwrap();
+    for node in [&status.node.unwrap(), &listed.nodes[0]] {
+        assert_eq!((node.replica_count, node.leader_count), (0, 0));
+        assert_ne!(node.address, "");
+    }
+
+    succeed(
+        &node.admin(),
+        "Group/CommitOffsets",
+        commit("orders", "secret"),
+    )
+    .await;
+    let offsets = call::<v1::FetchOffsetsResponse>(
+        &app,
+        "Group/FetchOffsets",
+        message!(FetchOffsetsRequest, group: "orders"),
+    )
+    .await;
+    assert_shows_only(&offsets.unwrap(), "orders");
+    succeed(
+        &node.admin(),
+        "Group/CommitOffsets",
+        commit("secret", "orders"),
+    )
+    .await;
+    let owner = holder(&node, "manage topic orders").await;
+    let request = message!(PreviewTrimRequest, topic: "orders", partitions: trim_all());
+    let preview: v1::PreviewTrimResponse =
+        call(&owner, "Group/PreviewTrim", request).await.unwrap();
+    assert_eq!(
+        preview.losses,
+        [message!(GroupLoss, group: "(hidden)", records: 2)]
+    );
+}
+
+#[tokio::test]
+async fn a_watch_follows_the_grants() {
+    let node = start().await;
+    let app = node.bearer(
+        &node
+            .token("app", vec![permission("produce topic orders")])
+            .await,
+    );
+    let request = message!(WatchClusterRequest, heartbeat_interval_ms: 100).encode_to_vec();
+    let mut watch = open(&app, "Cluster/WatchCluster", vec![request], false)
+        .await
+        .unwrap();
+    let mut until = async |wanted: fn(&v1::ClusterUpdate) -> bool| loop {
+        let response: v1::WatchClusterResponse = next(&mut watch).await.unwrap();
+        assert_shows_only(&response, "");
+        if let Some(Event::State(update) | Event::Change(update)) = response.event {
+            assert!(update.nodes.iter().all(|it| it.replica_count == 0));
+            if wanted(&update) {
+                break;
+            }
+        }
+    };
+    soon(
+        "its topic",
+        until(|it| it.partitions.iter().any(|it| it.topic == "orders")),
+    )
+    .await;
+    node.create_topic("new-secret", 1).await;
+    succeed(
+        &node.admin(),
+        "Topic/DeleteTopic",
+        message!(DeleteTopicRequest, name: "secret"),
+    )
+    .await;
+    let grants = || grant("app", "describe topic invoices");
+    succeed(
+        &node.admin(),
+        "Auth/AddGrants",
+        message!(AddGrantsRequest, grants: grants()),
+    )
+    .await;
+    soon(
+        "the new topic",
+        until(|it| it.partitions.iter().any(|it| it.topic == "invoices")),
+    )
+    .await;
+    succeed(
+        &node.admin(),
+        "Auth/RemoveGrants",
+        message!(RemoveGrantsRequest, grants: grants()),
+    )
+    .await;
+    soon("its removal", until(|it| it.removed_topics == ["invoices"])).await;
+}
+
+#[tokio::test]
+async fn metrics_quotas_and_refusals_name_nothing_hidden() {
+    let node = start().await;
+    let secret = token(
+        &node,
+        "describe cluster, consume topic orders, describe group orders",
+    )
+    .await;
+    let (app, legacy) = (
+        node.bearer(&secret),
+        node.node.server().legacy_address().unwrap(),
+    );
+    let labels = |name: &str| [format!("topic=\"{name}\""), format!("group=\"{name}\"")];
+    eventually("all have series", || async {
+        let page = node.get("/metrics").await.text();
+        NAMES
+            .into_iter()
+            .flat_map(labels)
+            .all(|it| page.contains(&it))
+            .then_some(())
+    })
+    .await;
+    for address in [node.address(), legacy] {
+        let page = node
+            .secrets
+            .bearer(&secret)
+            .get(address, "/metrics")
+            .await
+            .text();
+        assert!(
+            labels("orders").iter().all(|it| page.contains(it)),
+            "{page}"
+        );
+        assert!(
+            page.contains("kelda_topics") && !page.contains("secret\""),
+            "{page}"
+        );
+    }
+
+    for (scope, name) in [
+        (QuotaScope::Topic, "orders"),
+        (QuotaScope::Topic, "secret"),
+        (QuotaScope::Principal, "token:secret"),
+    ] {
+        succeed(
+            &node.admin(),
+            "Cluster/SetQuota",
+            message!(SetQuotaRequest, quota: quota(scope, name)),
+        )
+        .await;
+    }
+    assert_shows_only(
+        &call::<v1::ListQuotasResponse>(&app, "Cluster/ListQuotas", ()).await,
+        "orders",
+    );
+    // One produce uses this quota up: a refused one neither takes from it nor hears of it.
+    lacks(&app, "Produce/Produce", produce("secret")).await;
+    succeed(&node.admin(), "Produce/Produce", produce("secret")).await;
+    lacks(&app, "Produce/Produce", produce("secret")).await;
+
+    let hidden: v1::GetTopicResponse = call(
+        &node.admin(),
+        "Topic/GetTopic",
+        message!(GetTopicRequest, name: "secret"),
+    )
+    .await
+    .unwrap();
+    let by_id = message!(FetchRequest, topic: "orders", topic_id: hidden.topic.unwrap().id);
+    assert_shows_only(
+        &call::<()>(&app, "Consume/Fetch", by_id).await.unwrap_err(),
+        "orders",
+    );
+    // The translator would answer with the number of partitions.
+    let old = node.secrets.bearer(&secret).channel(legacy);
+    lacks(
+        &old,
+        "Topic/AddPartitions",
+        message!(AddPartitionsRequest, name: "secret", partition_count: 1),
+    )
+    .await;
+    lacks(&app, "Produce/Produce", produce(&"€".repeat(100_000))).await;
+}
+
+#[tokio::test]
+async fn no_node_names_a_hidden_consumer_group_or_a_hidden_lost_partition() {
+    let mut nodes = SecureCluster::start(3).await;
+    let config = message!(TopicConfig, keep_until_settled: true, retention_bytes: 1000_i64);
+    let create =
+        message!(CreateTopicRequest, name: "orders", replication_factor: 1, config: config);
+    let admin = nodes.admin(0);
+    eventually("a consumer group holds the topic", || async {
+        // An earlier attempt may have created it.
+        let _ = call::<()>(&admin, "Topic/CreateTopic", create.clone()).await;
+        call::<()>(&admin, "Group/CommitOffsets", commit("secret", "orders"))
+            .await
+            .ok()
+    })
+    .await;
+    let token = nodes
+        .token(
+            "app",
+            ["produce topic orders", "describe cluster"]
+                .map(permission)
+                .into(),
+        )
+        .await;
+    let app = nodes.secrets.bearer(&token);
+    // Two of them forward.
+    for (at, address) in nodes.cluster.addresses().into_iter().enumerate() {
+        let (admin, app) = (nodes.admin(at), app.channel(address));
+        eventually("the backlog is full", || async {
+            let refusal = call::<()>(&admin, "Produce/Produce", produce("orders"))
+                .await
+                .err()?;
+            refusal.message().contains("secret").then_some(())
+        })
+        .await;
+        let refusal = call::<()>(&app, "Produce/Produce", produce("orders"))
+            .await
+            .unwrap_err();
+        assert_eq!(refusal.code(), Code::ResourceExhausted);
+        assert_shows_only(
+            &(
+                refusal.message(),
+                String::from_utf8_lossy(refusal.details()),
+            ),
+            "1000 bytes of unsettled",
+        );
+        let append =
+            message!(ProduceAppend, payload: v1::produce_append::Payload::RecordSet(records()));
+        let append = message!(ProduceStreamRequest, message: produce_stream_request::Message::Append(append));
+        let requests = vec![
+            produce_hello("orders").encode_to_vec(),
+            append.encode_to_vec(),
+        ];
+        let mut stream = open(&app, "Produce/ProduceStream", requests, false)
+            .await
+            .unwrap();
+        next::<()>(&mut stream).await.unwrap();
+        assert_shows_only(&soon("an ack", stream.message()).await, "BACKLOG_FULL");
+    }
+
+    nodes.create_topic("secret", 12, 1).await;
+    nodes.cluster[2].kill();
+    let lost = async |caller| {
+        call::<v1::ListLostPartitionsResponse>(caller, "Cluster/ListLostPartitions", ())
+            .await
+            .ok()
+    };
+    eventually("partitions are lost", || async {
+        lost(&admin)
+            .await?
+            .partitions
+            .into_iter()
+            .find(|it| it.topic == "secret")
+    })
+    .await;
+    let app = app.channel(nodes.cluster[0].address());
+    assert_shows_only(&eventually("a list", || lost(&app)).await, "");
+}
