@@ -4,6 +4,7 @@
 //! rule on purpose, because a rule that cannot fail is worth nothing.
 
 pub(crate) mod planted;
+mod proofs;
 pub(crate) mod rooms;
 pub(crate) mod rules;
 pub(crate) mod source;
