@@ -9,9 +9,10 @@ import time
 from pathlib import Path
 
 import panels
+import security
 from stack import NODES, ROOT, SHIPPED, Stack, require
 
-CASES = SHIPPED / "rules/tests/alerts.yml"
+CASES = sorted(SHIPPED.glob("rules/tests/*.yml"))
 SELECTOR = re.compile(r"\b(?:up\b|(?:\w+:)?(?:kelda|process)_[\w:]+)(?:{[^}]*})?")
 
 
@@ -91,7 +92,7 @@ def faults(stack):
 
 def check_rules(stack):
     rules = [rule for group in stack.api("rules")["groups"] for rule in group["rules"]]
-    runbook, cases = (ROOT / "docs/alerts.md").read_text(), CASES.read_text()
+    runbook, cases = (ROOT / "docs/alerts.md").read_text(), "".join(path.read_text() for path in CASES)
     needed = set()
     for rule in rules:
         name = rule["name"]
@@ -120,12 +121,14 @@ def main():
         for n in NODES:
             stack.start_node(n)
         promtool("check", "config", SHIPPED / "prometheus.yml")
-        promtool("test", "rules", CASES, CASES.with_name("pods.yml"))
+        promtool("check", "config", "--syntax-only", SHIPPED / "prometheus-secure.yml")
+        promtool("test", "rules", *CASES)
         healthy_load(stack)
         losses(stack)
         faults(stack)
-        check_rules(stack)
         panels.check(stack, since)
+        security.check(stack)
+        check_rules(stack)
 
 
 main()

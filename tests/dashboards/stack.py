@@ -121,7 +121,7 @@ class Stack:
         config = config.replace("labels: {", "labels: {app_kubernetes_io_name: kelda, ")
         (self.work / "prometheus.yml").write_text(config)
         (self.work / "rules").symlink_to(SHIPPED / "rules")
-        self.spawn(
+        self.prometheus = self.spawn(
             "prometheus", "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=prometheus",
             f"--web.listen-address={self.address(0)}",
         )

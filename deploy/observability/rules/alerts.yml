@@ -1,4 +1,4 @@
-# docs/alerts.md has a section for each alert, and tests/alerts.yml its cases.
+# docs/alerts.md has a section for each alert, and tests/ its cases.
 # Pods may share a job, so a cluster is known by job, namespace and app_kubernetes_io_name. The last two may be absent.
 groups:
   - name: kelda-alerts
@@ -204,3 +204,41 @@ groups:
         annotations:
           summary: "Partition {{ $labels.partition }} of __groups is running out of room for consumer groups."
           runbook: docs/alerts.md#keldacoordinatornearlimit
+
+      - alert: KeldaCertificateExpiring
+        expr: kelda_tls_certificate_expires_soon == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.file }} of {{ $labels.instance }} expires soon."
+          runbook: docs/alerts.md#keldacertificateexpiring
+
+      - alert: KeldaCertificateExpired
+        expr: kelda_tls_certificate_expiry_timestamp_seconds{file="certificate"} < time()
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has expired."
+          runbook: docs/alerts.md#keldacertificateexpired
+
+      - alert: KeldaSecretReloadFailing
+        expr: kelda_secret_reload_failing == 1 or label_replace(kelda_cluster_key_file_broken == 1, "file", "cluster_key", "", "")
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its new {{ $labels.file }}."
+          runbook: docs/alerts.md#keldasecretreloadfailing
+
+      # Long before --auth-stale-timeout, from which the node refuses the token of Prometheus too.
+      - alert: KeldaGrantsStale
+        expr: kelda_auth_grants_age_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not learn of revoked tokens and grants."
+          runbook: docs/alerts.md#keldagrantsstale
+
+      - alert: KeldaAuditGap
+        expr: increase(kelda_audit_dropped_events_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has dropped audit events."
+          runbook: docs/alerts.md#keldaauditgap
