@@ -70,11 +70,13 @@ the_examples_of_the_configuration_start_a_node() {
     # Without the other nodes and the name service, which this test lacks.
     sed -E '/^#(seeds|bootstrap_expect) /d; s/node1.example.com/127.0.0.1/; s/^#([a-z_]+ =)/\1/' /etc/kelda/kelda.toml >/tmp/examples.toml
     head -c 32 /dev/urandom | base64 | install -m 600 /dev/stdin /etc/kelda/gossip.keys
+    kelda init /tmp/secrets --host 127.0.0.1 --no-context >/dev/null
+    eval "$(sed -n 's|^#   \(install .*\)DIR|\1/tmp/secrets|p' /etc/kelda/kelda.toml)"
     kelda serve --config /tmp/examples.toml --ephemeral --address 127.0.0.1 >/tmp/node.log 2>&1 &
     node=$!
-    kelda cluster health --wait --timeout 1m >/dev/null
+    kelda cluster health --wait --timeout 1m --ca-file /tmp/secrets/ca.crt --token-file /tmp/secrets/operator/admin.token >/dev/null
     stop_node
-    rm /etc/kelda/gossip.keys
+    rm -r /etc/kelda/{gossip.keys,secrets} /tmp/secrets
     ok "the examples of the configuration start a node"
 }
 
