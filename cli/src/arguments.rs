@@ -7,7 +7,7 @@ use clap::{
 use kelda_server::config::unknown_variables;
 
 use crate::{
-    client::ClientOptions,
+    client::{ClientOptions, token},
     commands::{
         audit::Audit,
         auth::Auth,
@@ -17,6 +17,7 @@ use crate::{
         cluster::Cluster,
         completions::Completions,
         consume::Consume,
+        context::Context,
         dlq::DeadLetters,
         doctor::Doctor,
         group::Group,
@@ -25,11 +26,12 @@ use crate::{
         produce::Produce,
         profile::Profile,
         quota::Quotas,
+        secrets::{Init, Secrets},
         storage::Storage,
         top::Top,
         topic::Topic,
     },
-    failure::{EXIT_CODES_HELP, Failure},
+    failure::{EXIT_CODES_HELP, Exit, Failure},
     output::write_stderr,
     parse::line::Line,
 };
@@ -43,12 +45,23 @@ pub(crate) struct Arguments {
     client: ClientOptions,
     #[command(subcommand)]
     command: Command,
+    #[arg(skip)]
+    needs_broker: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
     Dev(Dev),
     Serve(Serve),
+    Init(Init),
+    /// Renew certificates, rotate the cluster key and reset the administrator's token in a secrets directory
+    #[command(subcommand)]
+    Secrets(Secrets),
+    /// Save and choose contexts: the addresses, the CA and the credentials for a cluster
+    ///
+    /// They are in kelda/contexts.json below XDG_CONFIG_HOME, or below ~/.config.
+    #[command(subcommand)]
+    Context(Context),
     /// Create, show, change and delete topics
     #[command(subcommand)]
     Topic(Topic),
@@ -106,9 +119,8 @@ impl Arguments {
         }
         // Other programs may have variables that begin so: no reason to refuse.
         let broker = command.find_subcommand("serve");
-        for (variable, nearest) in
-            unknown_variables(std::env::vars_os(), broker.expect("it is a command"))
-        {
+        let variables = std::env::vars_os().filter(|(name, _)| name != token::VARIABLE);
+        for (variable, nearest) in unknown_variables(variables, broker.expect("it is a command")) {
             let hint = nearest.map_or_else(String::new, |it| format!(": did you mean {it}?"));
             write_stderr(&format!(
                 "warning: the environment variable {variable} is not a setting{hint}"
@@ -122,14 +134,32 @@ impl Arguments {
             matches.value_source("timeout") != Some(ValueSource::DefaultValue);
         arguments.client.is_server_given =
             matches.value_source("server") != Some(ValueSource::DefaultValue);
+        arguments.client.typed = typed_options(&typed);
+        arguments.needs_broker = needs_broker(&typed);
         arguments
     }
 
     /// Runs the command to its end.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let options = self.client;
-        match self.command {
-            Command::Dev(command) => command.run(),
+        let mut options = self.client;
+        if self.needs_broker {
+            options.resolve()?;
+        }
+        let context = options.target.context.clone();
+        Self::dispatch(self.command, options).map_err(|failure| match context {
+            Some(name) if failure.exit() != Exit::Interrupted => {
+                failure.context(format!("context {name}"))
+            }
+            _ => failure,
+        })
+    }
+
+    fn dispatch(command: Command, options: ClientOptions) -> Result<(), Failure> {
+        match command {
+            Command::Dev(command) => command.run(&options),
+            Command::Init(command) => command.run(&options),
+            Command::Secrets(command) => command.run(),
+            Command::Context(command) => command.run(&options),
             Command::Serve(command) => command.run(),
             Command::Topic(command) => block_on(command.run(&options)),
             Command::Produce(command) => block_on(command.run(&options)),
@@ -139,7 +169,7 @@ impl Arguments {
             Command::Cluster(command) => block_on(command.run(&options)),
             Command::Top(command) => block_on(command.run(&options)),
             Command::Health(command) => block_on(command.run(&options)),
-            Command::Doctor(command) => block_on(command.run(&options)),
+            Command::Doctor(command) => block_on(command.run(options)),
             Command::Storage(command) => command.run(),
             Command::Audit(command) => block_on(command.run(&options)),
             Command::Auth(command) => block_on(command.run(&options)),
@@ -158,34 +188,55 @@ fn option_without_use(matches: &ArgMatches) -> Option<String> {
     let (command, inner) = matches.subcommand()?;
     let (command, instead) = match (command, inner.subcommand_name()) {
         ("serve" | "dev", _) => (command, "runs one: see --address, --port and --seeds"),
+        ("init", _) => (command, "writes local files: see --host"),
+        ("secrets", _) => (command, "changes local files"),
         ("storage", _) => (command, "reads local files: see --data-dir"),
         ("cluster", Some("recover")) => ("cluster recover", "reads local files"),
         _ => return None,
     };
-    let options = ClientOptions::augment_args(clap::Command::new("kelda"));
-    let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
-    let mut given = options
-        .get_arguments()
-        .filter(|it| is_given(it.get_id().as_str()));
-    let option = given.next()?.get_long()?;
+    let mut given = typed_options(matches).into_iter();
+    let option = given
+        .find(|id| (command, id.as_str()) != ("init", "context"))?
+        .replace('_', "-");
     Some(format!(
         "--{option} is for commands that connect to a broker, but {command} {instead}"
     ))
 }
 
+/// Ids of the options for a connection that are on the command line.
+fn typed_options(typed: &ArgMatches) -> Vec<String> {
+    let options = ClientOptions::augment_args(clap::Command::new("kelda"));
+    let ids = options.get_arguments().map(|it| it.get_id().to_string());
+    ids.filter(|id| typed.value_source(id) == Some(ValueSource::CommandLine))
+        .collect()
+}
+
+fn needs_broker(typed: &ArgMatches) -> bool {
+    typed.subcommand().is_some_and(|(command, inner)| {
+        !matches!(
+            (command, inner.subcommand_name()),
+            (
+                "serve"
+                    | "dev"
+                    | "doctor"
+                    | "storage"
+                    | "init"
+                    | "secrets"
+                    | "context"
+                    | "completions"
+                    | "man-pages",
+                _
+            ) | ("cluster", Some("recover"))
+                | ("backup", Some("list" | "verify" | "prune"))
+        )
+    })
+}
+
 /// What is wrong if `KELDA_SERVER` is blank, as from an unset variable: the command would go to the default broker instead.
 fn blank_server(typed: &ArgMatches) -> Option<String> {
-    let (command, inner) = typed.subcommand()?;
-    let needs_no_broker = matches!(
-        (command, inner.subcommand_name()),
-        (
-            "serve" | "dev" | "doctor" | "storage" | "completions" | "man-pages",
-            _
-        ) | ("cluster", Some("recover"))
-    );
     let is_ignored = std::env::var_os("KELDA_SERVER").is_some()
         && typed.value_source("server") == Some(ValueSource::DefaultValue);
-    (is_ignored && !needs_no_broker)
+    (is_ignored && needs_broker(typed))
         .then(|| "KELDA_SERVER is blank: set it to host:port, or unset it".to_owned())
 }
 

@@ -56,6 +56,16 @@ impl Failure {
         Self::new(Exit::Failed, message)
     }
 
+    /// The command line or the configuration is wrong.
+    pub(crate) fn usage(message: impl Into<String>) -> Self {
+        Self::new(Exit::Usage, message)
+    }
+
+    /// Its kind.
+    pub(crate) fn exit(&self) -> Exit {
+        self.exit
+    }
+
     /// The same kind of failure, told with what was being done.
     pub(crate) fn context(self, doing: impl fmt::Display) -> Self {
         Self {

@@ -5,6 +5,7 @@ mod arguments;
 mod client;
 mod commands;
 mod failure;
+mod files;
 mod interrupt;
 mod output;
 mod page;

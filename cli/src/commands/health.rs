@@ -1,7 +1,5 @@
 //! `kelda health`.
 
-use std::time::Duration;
-
 use clap::Args;
 use futures::future::join_all;
 use http::StatusCode;
@@ -22,8 +20,8 @@ pub(crate) struct Health {
 impl Health {
     pub(crate) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
         let state = if self.live { "live" } else { "ready" };
-        let servers = options.options().servers;
-        let checks = servers.iter().map(|it| check(it, state, options.timeout));
+        let servers = &options.target.servers;
+        let checks = servers.iter().map(|it| check(it, state, options));
         let outcomes = join_all(checks).await.into_iter();
         let problems: Vec<String> = outcomes.filter_map(Result::err).collect();
         if problems.is_empty() {
@@ -35,8 +33,15 @@ impl Health {
     }
 }
 
-async fn check(server: &str, state: &str, timeout: Duration) -> Result<(), String> {
-    let response = page::get(server, &format!("/health/{state}"), timeout).await;
+async fn check(server: &str, state: &str, options: &ClientOptions) -> Result<(), String> {
+    let security = options.target.security.without_token();
+    let response = page::get(
+        server,
+        &format!("/health/{state}"),
+        &security,
+        options.timeout,
+    )
+    .await;
     let response = response.map_err(|failure| failure.to_string())?;
     let body: serde_json::Value = serde_json::from_slice(response.body()).unwrap_or_default();
     match response.status() {

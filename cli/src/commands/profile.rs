@@ -9,7 +9,6 @@ use std::{
 use clap::Subcommand;
 use kelda_server::telemetry::profile::{SECONDS_DEFAULT, SECONDS_MAX};
 use rustix::fs::{Access, access};
-use serde_json::Value;
 
 use crate::{
     client::ClientOptions,
@@ -63,11 +62,15 @@ impl Profile {
         // Never the next one: its profile would be taken for that of the first.
         let servers = options.options().servers;
         let server = servers.first().map_or("", String::as_str);
-        let response = page::get(server, &path, options.timeout.saturating_add(wait)).await?;
+        let response = page::get(
+            server,
+            &path,
+            &options.target.security,
+            options.timeout.saturating_add(wait),
+        )
+        .await?;
         if !response.status().is_success() {
-            let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-            let status = response.status().to_string();
-            let message = body["error"].as_str().unwrap_or(&status);
+            let message = page::refusal(&response).unwrap_or_else(|| response.status().to_string());
             return Err(Failure::failed(message).context(server));
         }
         fs::write(&output, response.body()).map_err(unwritable)?;

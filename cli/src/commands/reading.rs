@@ -6,7 +6,7 @@ use kelda_client::{Client, Options};
 use kelda_proto::v1::{GetStatusRequest, GetStatusResponse, ListNodesRequest, Node};
 
 use crate::{
-    client::refused,
+    client::{Security, refused},
     failure::{Exit, Failure},
     page,
     parse::metrics::Metrics,
@@ -23,14 +23,16 @@ pub(super) struct Reading {
 /// Asks the node at one address. Unlike other commands, it neither retries nor goes on to another node.
 pub(super) struct Reader {
     pub(super) address: String,
+    security: Security,
     timeout: Duration,
     client: Option<Client>,
 }
 
 impl Reader {
-    pub(super) fn new(address: &str, timeout: Duration) -> Self {
+    pub(super) fn new(address: &str, security: &Security, timeout: Duration) -> Self {
         Self {
             address: address.to_owned(),
+            security: security.clone(),
             timeout,
             client: None,
         }
@@ -49,11 +51,14 @@ impl Reader {
     async fn ask(&mut self) -> Result<Reading, Failure> {
         // It is put back only if it works.
         let client = self.client.take();
-        let page = page::get(&self.address, "/metrics", self.timeout).await?;
+        let page = page::get(&self.address, "/metrics", &self.security, self.timeout).await?;
         if !page.status().is_success() {
             let (address, status) = (&self.address, page.status());
+            let cause = page::refusal(&page)
+                .map(|it| format!(": {it}"))
+                .unwrap_or_default();
             return Err(Failure::failed(format!(
-                "{address} answers {status} for /metrics"
+                "{address} answers {status} for /metrics{cause}"
             )));
         }
         let client = match client {
@@ -76,6 +81,8 @@ impl Reader {
     fn options(&self) -> Options {
         Options {
             servers: vec![self.address.clone()],
+            tls: self.security.tls.clone(),
+            token: self.security.token.clone(),
             connect_timeout: self.timeout,
             keepalive_timeout: Duration::from_secs(1),
             ..Options::default()

@@ -17,7 +17,7 @@ mod gossip;
 mod modules;
 mod network;
 pub mod number;
-mod path;
+pub mod path;
 pub mod quota;
 pub mod secrets;
 mod security;

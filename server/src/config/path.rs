@@ -25,7 +25,7 @@ pub(super) fn file(typed: &OsStr) -> PathBuf {
 }
 
 /// The directory that a clean text names. Refuses a name that nobody can mean, since the node would create it.
-pub(super) fn directory(text: &str) -> Result<PathBuf, String> {
+pub fn directory(text: &str) -> Result<PathBuf, String> {
     if text.contains(|c: char| c.is_control() || (is_blank(c) && !c.is_whitespace())) {
         return Err(format!(
             "{text:?} has an invisible character, such as a carriage return: remove it"

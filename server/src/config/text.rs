@@ -44,7 +44,7 @@ pub fn word(typed: &str) -> String {
 /// The text of a file in UTF-8 or UTF-16, without a byte order mark and with line feeds as line ends.
 ///
 /// Bytes of any other encoding become U+FFFD: nobody can tell which letters they are, and a comment may have them.
-pub(super) fn decode(bytes: &[u8]) -> String {
+pub fn decode(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = bytes.as_chunks();
         let units = pairs.iter().copied().map(unit);

@@ -81,14 +81,14 @@ async fn connect(options: &ClientOptions) -> Result<Client, Failure> {
     } else {
         CALL_TIMEOUT
     };
-    let options = Options {
+    let patient = Options {
         request_timeout: timeout,
         call_timeout: timeout,
         // Pings wait behind megabytes of batches.
         keepalive_timeout: Options::default().keepalive_timeout,
         ..options.options()
     };
-    Ok(Client::try_connect(options).await?)
+    options.connect_with(patient).await
 }
 
 impl From<Error> for Failure {

@@ -24,7 +24,8 @@ pub(super) struct TopicOptions {
 impl TopicOptions {
     /// Creates the topic if that was asked for.
     pub(super) async fn prepare(&self, client: &Client) -> Result<(), Failure> {
-        if !self.create {
+        // A topic that exists takes no grant to create it.
+        if !self.create || client.topics().get(&self.topic).await.is_ok() {
             return Ok(());
         }
         let request = CreateTopicRequest {

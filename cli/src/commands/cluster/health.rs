@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::AGAIN;
 use crate::{
-    client::ClientOptions,
+    client::{ClientOptions, is_refusal},
     commands::{node_names::NodeNames, replica::trouble},
     failure::{Exit, Failure},
     output::{OutputOption, pairs},
@@ -74,12 +74,18 @@ struct Known {
 
 impl Health {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        options.target.security.check(&options.options().servers)?;
+        match options.check_handshakes().await {
+            Err(failure) if self.wait && failure.exit() == Exit::Unreachable => {}
+            checked => checked?,
+        }
         let deadline = Instant::now() + options.timeout;
         let mut last = None;
         let view = loop {
             let looked = timeout_at(deadline, self.look(options, &mut last)).await;
             match looked {
                 Ok(Ok(view)) => break view,
+                Ok(Err(error)) if is_refusal(&error) => return Err(error.into()),
                 Ok(Err(error)) if !self.wait && !may_pass(&error) => return Err(error.into()),
                 Ok(Err(_)) if Instant::now() + AGAIN < deadline => sleep(AGAIN).await,
                 Ok(Err(error)) if last.is_none() => return Err(error.into()),

@@ -124,6 +124,8 @@ impl Drop for Running<'_> {
 
 fn shell(script: &str) -> Command {
     let mut shell = Command::new("/bin/sh");
+    // A command handles the records of others, and may well log its environment.
+    shell.env_remove(crate::client::token::VARIABLE);
     // In a process group of its own, no signal to that of the worker reaches it, such as the terminal's Ctrl-C.
     shell
         .args(["-c", script])

@@ -9,7 +9,7 @@ use futures::{StreamExt as _, future::LocalBoxFuture, stream::FuturesUnordered};
 
 use super::{INTERVAL_MIN, sources::Sources};
 use crate::{
-    client::ClientOptions,
+    client::{ClientOptions, Security},
     commands::reading::{Reader, Reading},
     failure::Failure,
 };
@@ -23,6 +23,7 @@ pub(super) struct Poll {
     first_interval: Duration,
     interval: Duration,
     timeout: Duration,
+    security: Security,
     requests: FuturesUnordered<Request>,
     /// The addresses of `requests`.
     asked: BTreeSet<String>,
@@ -36,6 +37,7 @@ impl Poll {
             first_interval: if is_live { INTERVAL_MIN } else { interval },
             interval,
             timeout: options.timeout,
+            security: options.target.security.clone(),
             requests: FuturesUnordered::new(),
             asked: BTreeSet::new(),
         }
@@ -52,7 +54,7 @@ impl Poll {
     pub(super) async fn next(&mut self) {
         for address in self.sources.addresses() {
             if self.asked.insert(address.to_owned()) {
-                let reader = Reader::new(address, self.timeout);
+                let reader = Reader::new(address, &self.security, self.timeout);
                 self.requests.push(request(reader, Duration::ZERO));
             }
         }

@@ -98,12 +98,13 @@ impl Sources {
         all.all(|it| it.last.is_some() && it.answer().is_none_or(|answer| !answer.is_first))
     }
 
-    /// Fails if every address has failed, in the way of the first.
+    /// Fails if every address has failed, in the way of the first. A refusal says more than silence does.
     pub(super) fn check_reachable(&self) -> Result<(), Failure> {
         let failures: Option<Vec<&Failure>> = self.all.iter().map(Source::failure).collect();
-        match failures.as_deref() {
-            Some(&[first, ..]) => Err(first.clone().context("no node of --server answers")),
-            _ => Ok(()),
+        let failures = failures.into_iter().flatten();
+        match failures.min_by_key(|it| it.exit() == Exit::Unreachable) {
+            Some(first) => Err(first.clone().context("no node of --server answers")),
+            None => Ok(()),
         }
     }
 

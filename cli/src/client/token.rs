@@ -1,0 +1,99 @@
+//! Reads a token, and decides where it may go.
+
+use std::{
+    env,
+    io::{self, Read as _},
+    path::Path,
+};
+
+use kelda_client::Token;
+use kelda_server::config::text::{clean, decode};
+
+use crate::{failure::Failure, files, page};
+
+/// No flag stands for it, so that a token is in no list of processes and in no help.
+pub(crate) const VARIABLE: &str = "KELDA_TOKEN";
+/// As much as the library reads.
+const BYTES_MAX: u64 = 64 << 10;
+
+/// The token of the environment.
+pub(super) fn of_variable() -> Result<Option<String>, Failure> {
+    let value = env::var_os(VARIABLE).unwrap_or_default();
+    let text = value.to_string_lossy();
+    let is_set = !clean(&text).is_empty();
+    is_set
+        .then(|| parse(&text).map_err(|it| it.context(VARIABLE)))
+        .transpose()
+}
+
+/// The token of `--token-file` if it can be read only once, as from standard input or a pipe.
+pub(super) fn of_stream(file: &Path) -> Result<Option<String>, Failure> {
+    let stream: Box<dyn io::Read> = match file.metadata() {
+        _ if file == Path::new("-") || file == Path::new("/dev/stdin") => Box::new(io::stdin()),
+        Ok(it) if !it.is_file() && !it.is_dir() => Box::new(std::fs::File::open(file)?),
+        // Any other error would repeat it.
+        Err(_) if looks_like_token(&file.to_string_lossy()) => {
+            return Err(Failure::usage(format!(
+                "--token-file takes the name of a file, not a token: save the token in a file, or set {VARIABLE}"
+            )));
+        }
+        _ => return Ok(None),
+    };
+    let mut bytes = Vec::new();
+    stream.take(BYTES_MAX).read_to_end(&mut bytes)?;
+    parse(&decode(&bytes))
+        .map(Some)
+        .map_err(|it| it.context("--token-file"))
+}
+
+/// The text of a token at this moment.
+pub(crate) fn text(token: &Token) -> Result<String, Failure> {
+    match token {
+        Token::Text(text) => parse(text),
+        Token::File(file) => parse(&files::read(file)?).map_err(|it| it.context(file.display())),
+    }
+}
+
+/// Refuses an address that a token would reach over a network, for a connection without TLS.
+pub(crate) fn check_plain(server: &str) -> Result<(), Failure> {
+    page::host_and_port(server)?;
+    if page::is_loopback(server) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "a token is not sent to {server} without TLS: give --ca-file or an https:// address, or leave out the token ({VARIABLE}, --token-file)"
+    )))
+}
+
+fn parse(text: &str) -> Result<String, Failure> {
+    let token = clean(text);
+    if token.is_empty() || !token.bytes().all(|it| it.is_ascii_graphic()) {
+        return Err(Failure::usage("expected one token, and nothing else"));
+    }
+    Ok(token.to_owned())
+}
+
+/// Whether it is like one of Kelda's, or like a JWT.
+fn looks_like_token(text: &str) -> bool {
+    text.len() > 64 && !text.contains('/') && (text.contains("kelda_") || text.contains("eyJ"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_gets_a_token_without_tls() {
+        for near in ["localhost:1", "http://127.0.0.2:1/", "[::1]:1"] {
+            assert_eq!(check_plain(near), Ok(()));
+        }
+        for far in [
+            "10.0.0.1:1",
+            "localhost.example:1",
+            "127.0.0.1.example:1",
+            "localhost:1@a:1",
+        ] {
+            assert!(check_plain(far).is_err(), "{far}");
+        }
+    }
+}
