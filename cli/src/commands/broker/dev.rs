@@ -9,16 +9,20 @@ use kelda_server::{
     types::Address,
 };
 
-use super::{directory, flags::Flags, run::run};
+use super::{
+    directory,
+    flags::Flags,
+    run::run,
+    security::{self, Access},
+};
 use crate::{
+    client::{ClientOptions, contexts::Context},
     failure::{Exit, Failure},
     output::write_stdout,
 };
 
 /// Nodes in one process at most.
 pub(super) const NODES_MAX: u16 = 9;
-/// Where clients look by themselves.
-const DEFAULT_SERVER: &str = "127.0.0.1:8080";
 
 /// Run a broker for development: like serve, but alone by default, and prints commands to try
 #[derive(Debug, Args)]
@@ -32,22 +36,29 @@ pub(crate) struct Dev {
 }
 
 impl Dev {
-    pub(crate) fn run(self) -> Result<(), Failure> {
-        let (data, configs) = if self.nodes == 1 {
+    pub(crate) fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        let (config, configs) = if self.nodes == 1 {
             let config = self.flags.load()?;
             directory::check_alone(&config)?;
-            (data(&config), vec![config])
+            (config.clone(), vec![config])
         } else {
             let config = self.flags.load_of_cluster()?;
             let nodes = cluster(&config, self.nodes)?;
             directory::check_cluster(&config, self.nodes)?;
-            (data(&config), nodes)
+            (config, nodes)
         };
         run(configs, move |nodes| {
             let addresses: Vec<SocketAddr> = nodes.iter().map(Node::address).collect();
             let cluster = nodes.first().map_or("", Node::cluster_id);
+            let access = Access::of(&config, &addresses, |servers| {
+                match options.context_for(servers) {
+                    Ok(found) => found.map(|(_, context)| context),
+                    // A broken file is in the way as the context of another cluster is.
+                    Err(_) => Some(Context::default()),
+                }
+            });
             // Without a reader of the greeting the nodes serve all the same.
-            let _ = write_stdout(greeting(&addresses, cluster, &data).as_bytes());
+            let _ = write_stdout(greeting(&addresses, cluster, &config, &access).as_bytes());
         })
     }
 }
@@ -132,18 +143,21 @@ fn data(config: &Config) -> String {
     dirs.collect::<Vec<_>>().join(", ")
 }
 
-fn greeting(addresses: &[SocketAddr], cluster: &str, data: &str) -> String {
-    let list = |separator: &str| {
-        let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-        texts.join(separator)
-    };
-    let (all, first) = (list(","), addresses.first().map(ToString::to_string));
-    let first = first.unwrap_or_default();
-    let server = if all == DEFAULT_SERVER {
-        String::new()
-    } else {
-        format!(" --server {all}")
-    };
+fn greeting(addresses: &[SocketAddr], cluster: &str, config: &Config, access: &Access) -> String {
+    let all = Vec::from_iter(addresses.iter().map(ToString::to_string)).join("  ");
+    let first = addresses
+        .first()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let Access {
+        scheme,
+        flags,
+        grpcurl,
+    } = access;
+    let security = security::summary(config)
+        .map(|it| format!("  security        {it}\n"))
+        .unwrap_or_default();
+    let data = data(config);
     let partitions = match addresses.len() {
         1 => String::new(),
         count => format!(" --partitions {count}"),
@@ -151,17 +165,16 @@ fn greeting(addresses: &[SocketAddr], cluster: &str, data: &str) -> String {
     format!(
         "\
 ready
-  gRPC, gRPC-Web  {}
-  HTTP            http://{first}/health  /cluster/status  /metrics
+  gRPC, gRPC-Web  {all}
+  HTTP            {scheme}://{first}/health  /cluster/status  /metrics
   data            {data}
   cluster         {cluster}
-
+{security}
 Try, in another terminal:
-  kelda topic create demo{partitions}{server} && echo hello | kelda produce demo{server}
-  kelda consume demo{server} --follow
-  grpcurl -plaintext -d '{{\"topic\":\"demo\"}}' {first} kelda.v1.ConsumeService/Consume
-",
-        list("  ")
+  kelda topic create demo{partitions}{flags} && echo hello | kelda produce demo{flags}
+  kelda consume demo{flags} --follow
+  {grpcurl} -d '{{\"topic\":\"demo\"}}' {first} kelda.v1.ConsumeService/Consume
+"
     )
 }
 
@@ -173,19 +186,38 @@ mod tests {
         SocketAddr::from(([127, 0, 0, 1], port))
     }
 
+    fn greeting(addresses: &[SocketAddr], context: Option<Context>) -> String {
+        let config = Config::of_cluster();
+        super::greeting(
+            addresses,
+            "c",
+            &config,
+            &Access::of(&config, addresses, |_| context),
+        )
+    }
+
+    #[test]
+    fn the_commands_do_not_go_to_the_cluster_of_the_current_context() {
+        let text = greeting(&[at(8080)], Some(Context::default()));
+        assert!(
+            text.contains("kelda produce demo --context none\n"),
+            "{text}"
+        );
+    }
+
     #[test]
     fn the_commands_name_the_server_only_where_it_is_not_the_default() {
-        let text = greeting(&[at(8080)], "c", "d");
+        let text = greeting(&[at(8080)], None);
         assert!(
             text.contains("kelda produce demo\n") && text.starts_with("ready\n"),
             "{text}"
         );
-        let text = greeting(&[at(9000)], "c", "d");
+        let text = greeting(&[at(9000)], None);
         assert!(
             text.contains("kelda consume demo --server 127.0.0.1:9000 --follow\n"),
             "{text}"
         );
-        let text = greeting(&[at(8080), at(8081)], "c", "d");
+        let text = greeting(&[at(8080), at(8081)], None);
         assert!(
             text.contains("create demo --partitions 2 --server 127.0.0.1:8080,127.0.0.1:8081 "),
             "{text}"

@@ -4,6 +4,7 @@ mod dev;
 mod directory;
 mod flags;
 mod run;
+mod security;
 mod serve;
 mod systemd;
 

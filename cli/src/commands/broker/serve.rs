@@ -3,7 +3,7 @@
 use clap::{Arg, Args};
 use kelda_server::config::CLUSTER_PORT;
 
-use super::{directory, flags::Flags, run::run};
+use super::{directory, flags::Flags, run::run, security};
 use crate::{failure::Failure, output::write_stdout};
 
 /// Run a broker: a node of a cluster, or a single one
@@ -27,10 +27,13 @@ impl Serve {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let config = self.flags.load()?;
         directory::check_alone(&config)?;
+        let security = security::summary(&config)
+            .map(|it| format!("security: {it}\n"))
+            .unwrap_or_default();
         run(vec![config], |nodes| {
             for node in nodes {
                 // Without a reader the node serves all the same.
-                let _ = write_stdout(format!("ready {}\n", node.address()).as_bytes());
+                let _ = write_stdout(format!("ready {}\n{security}", node.address()).as_bytes());
             }
         })
     }

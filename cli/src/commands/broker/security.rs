@@ -1,0 +1,103 @@
+//! What the greeting of a broker says about security.
+
+use std::{net::SocketAddr, path::Path};
+
+use kelda_server::config::{
+    AuthMode, Config, TlsMode,
+    secrets::{ADMIN_TOKEN, CA},
+};
+
+use crate::{
+    client::{DEFAULT_SERVER, contexts::Context},
+    output::shell_word,
+};
+
+/// How the commands of a greeting reach the nodes.
+pub(super) struct Access {
+    pub(super) scheme: &'static str,
+    /// Flags of `kelda`, each after a space.
+    pub(super) flags: String,
+    /// The start of the command, with its flags.
+    pub(super) grpcurl: String,
+}
+
+/// Nothing if it is all off.
+pub(super) fn summary(config: &Config) -> Option<String> {
+    let (tls, peer_tls, auth) = (
+        config.tls_mode(),
+        config.peer_tls_mode(),
+        config.auth_mode(),
+    );
+    if (tls, peer_tls, auth) == (TlsMode::Off, TlsMode::Off, AuthMode::Off) {
+        return None;
+    }
+    let name = |mode| match mode {
+        TlsMode::Off => "off",
+        TlsMode::Optional => "optional",
+        TlsMode::Required => "required",
+    };
+    let peers = match config.cluster_port {
+        0 => String::new(),
+        _ => format!(", TLS between nodes {}", name(peer_tls)),
+    };
+    let auth = match auth {
+        AuthMode::Off => "off",
+        AuthMode::Report => "only reported, not enforced",
+        AuthMode::Enforce => "enforced",
+    };
+    Some(format!(
+        "TLS for clients {}{peers}, authentication and grants {auth}",
+        name(tls)
+    ))
+}
+
+impl Access {
+    /// `context_for` gives the context that a command with these values of `--server` would use.
+    pub(super) fn of(
+        config: &Config,
+        addresses: &[SocketAddr],
+        context_for: impl FnOnce(&[String]) -> Option<Context>,
+    ) -> Self {
+        let all = Vec::from_iter(addresses.iter().map(ToString::to_string));
+        let servers = if all == [DEFAULT_SERVER] {
+            &[][..]
+        } else {
+            &all
+        };
+        let context = context_for(servers);
+        let has_tls = config.tls_mode() != TlsMode::Off;
+        let directory = config
+            .secrets
+            .as_deref()
+            .and_then(|it| it.canonicalize().ok());
+        let [ca, token] =
+            [CA, ADMIN_TOKEN].map(|it| directory.as_deref().unwrap_or(Path::new("")).join(it));
+        let (mut own, mut grpcurl) = (String::new(), "grpcurl -plaintext".to_owned());
+        if context.is_some() {
+            own.push_str(" --context none");
+        }
+        if has_tls {
+            own += &format!(" --ca-file {}", shell_word(&ca));
+            grpcurl = format!("grpcurl -cacert {}", shell_word(&ca));
+        }
+        if config.auth_mode() != AuthMode::Off {
+            own += &format!(" --token-file {}", shell_word(&token));
+            grpcurl = format!(
+                "TOKEN=$(cat {}) {grpcurl} -expand-headers -H 'authorization: Bearer ${{TOKEN}}'",
+                shell_word(&token)
+            );
+        }
+        let first = servers.first().map_or(DEFAULT_SERVER, String::as_str);
+        if has_tls && context.is_some_and(|it| it.ca_file == Some(ca) && it.has(first)) {
+            own.clear();
+        }
+        Self {
+            scheme: if has_tls { "https" } else { "http" },
+            flags: match servers {
+                [] => own,
+                _ => format!(" --server {}{own}", servers.join(",")),
+            },
+            grpcurl,
+        }
+    }
+}
