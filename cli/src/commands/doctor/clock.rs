@@ -9,7 +9,7 @@ use super::{
     cluster::{Contact, NO_CONTACT},
     finding::{Check, Finding},
 };
-use crate::{page, parse::time};
+use crate::{client::Security, page, parse::time};
 
 const CLOCK: Check = Check("clock");
 const FIX: &str = "synchronise all clocks by NTP, for example with timedatectl set-ntp true";
@@ -26,8 +26,13 @@ pub(super) async fn check(contacts: &[Contact], timeout: Duration) -> Vec<Findin
         return vec![CLOCK.failed("the clock of this machine shows a year before 2025", FIX)];
     }
     let mut skews = Vec::new();
-    for Contact { address, reading } in contacts {
-        if let Some(seconds) = ahead_seconds(address, timeout).await {
+    for Contact {
+        address,
+        security,
+        reading,
+    } in contacts
+    {
+        if let Some(seconds) = ahead_seconds(address, security, timeout).await {
             skews.push(judge(address, seconds, "this machine"));
         }
         for (labels, seconds) in reading.metrics.series("kelda_clock_skew_seconds") {
@@ -46,10 +51,12 @@ pub(super) async fn check(contacts: &[Contact], timeout: Duration) -> Vec<Findin
 }
 
 /// The least time by which a node is ahead, so that a slow answer does not look like a wrong clock.
-async fn ahead_seconds(address: &str, timeout: Duration) -> Option<f64> {
+async fn ahead_seconds(address: &str, security: &Security, timeout: Duration) -> Option<f64> {
     // The header has whole seconds.
     let earliest_ms = now_ms() - 1000;
-    let response = page::get(address, "/health/live", timeout).await.ok()?;
+    let response = page::get(address, "/health/live", &security.without_token(), timeout)
+        .await
+        .ok()?;
     let told_ms = date_ms(response.headers().get(DATE)?.to_str().ok()?)?;
     Some((told_ms - told_ms.max(earliest_ms).min(now_ms())) as f64 / 1000.0)
 }
@@ -103,6 +110,7 @@ mod tests {
             let page = format!("kelda_clock_skew_seconds{{peer=\"node2\"}} {seconds}");
             let contact = Contact {
                 address: String::new(),
+                security: Security::default(),
                 reading: Reading {
                     metrics: Metrics::parse(&page),
                     ..Reading::default()

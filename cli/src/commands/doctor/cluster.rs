@@ -1,19 +1,17 @@
 //! Finds running nodes to compare this machine with, and compares their versions.
 
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    time::Duration,
+use std::{collections::BTreeSet, time::Duration};
+
+use futures::future::{join, join_all};
+
+use super::{
+    certificates,
+    finding::{Check, Finding},
 };
-
-use futures::future::join_all;
-use kelda_server::config::Config;
-
-use super::finding::{Check, Finding};
 use crate::{
-    client::ClientOptions,
+    client::{ClientOptions, Security},
     commands::reading::{Reader, Reading},
-    failure::Failure,
+    failure::{Exit, Failure},
 };
 
 const SERVER: Check = Check("server");
@@ -26,38 +24,47 @@ pub(super) const NO_CONTACT: &str = "no node to compare with: name a running one
 /// A node that has answered.
 pub(super) struct Contact {
     pub(super) address: String,
+    pub(super) security: Security,
     pub(super) reading: Reading,
 }
 
-/// The node of this configuration, if it runs.
-pub(super) async fn own_node(config: &Config, timeout: Duration) -> Option<Contact> {
-    let ip = match config.address {
-        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
-    let address = SocketAddr::new(ip, config.port).to_string();
-    let contact = contact(address, timeout).await.ok()?;
-    (contact.reading.status.node.as_ref()?.name == config.node_id).then_some(contact)
-}
-
-/// The nodes of `--server`, and a finding for each that does not answer.
+/// The nodes of `--server`, a finding for each that does not answer, and one for each certificate.
 pub(super) async fn servers(options: &ClientOptions) -> (Vec<Contact>, Vec<Finding>) {
     const FIX: &str = "start that node, open its port, or correct --server";
-    let servers = options.options().servers.into_iter();
+    const FIX_REFUSED: &str =
+        "correct --server, --ca-file or the credentials, which need the grant --monitor";
+    let (security, timeout) = (&options.target.security, options.timeout);
+    let servers = options.target.servers.iter();
+    let asked = servers.map(|it| {
+        join(
+            contact(it, security, timeout),
+            certificates::presented(it, security, timeout),
+        )
+    });
     let (mut contacts, mut findings) = (Vec::new(), Vec::new());
-    for outcome in join_all(servers.map(|it| contact(it, options.timeout))).await {
+    for (outcome, certificate) in join_all(asked).await {
         match outcome {
             Ok(contact) => contacts.push(contact),
-            Err(failure) => findings.push(SERVER.failed(failure.to_string(), FIX)),
+            Err(failure) if failure.exit() == Exit::Unreachable => {
+                findings.push(SERVER.failed(failure.to_string(), FIX))
+            }
+            Err(failure) => findings.push(SERVER.failed(failure.to_string(), FIX_REFUSED)),
         }
+        findings.extend(certificate);
     }
     (contacts, findings)
 }
 
-async fn contact(address: String, timeout: Duration) -> Result<Contact, Failure> {
-    let reading = Reader::new(&address, timeout).read().await?;
-    Ok(Contact { address, reading })
+pub(super) async fn contact(
+    address: &str,
+    security: &Security,
+    timeout: Duration,
+) -> Result<Contact, Failure> {
+    Ok(Contact {
+        reading: Reader::new(address, security, timeout).read().await?,
+        address: address.to_owned(),
+        security: security.clone(),
+    })
 }
 
 pub(super) fn versions(contacts: &[Contact]) -> Finding {

@@ -1,13 +1,16 @@
 //! `kelda doctor`. Each file measures one thing and judges it; `finding` has the form of the results.
 
+mod certificates;
 mod clock;
 mod cluster;
 mod directory;
 mod disk;
 mod finding;
 mod mount;
+mod own_node;
 mod ports;
 mod resources;
+mod secrets;
 mod seeds;
 
 use std::path::PathBuf;
@@ -15,7 +18,10 @@ use std::path::PathBuf;
 use clap::{Arg, Args};
 use kelda_server::config::{self, CLUSTER_PORT, Config};
 
-use self::finding::{Finding, Report, Status};
+use self::{
+    finding::{Finding, Report, Status},
+    own_node::OwnNode,
+};
 use crate::{
     client::ClientOptions,
     commands::broker,
@@ -26,11 +32,12 @@ use crate::{
 
 /// Check whether this machine is fit to run a node, and say how to fix each problem
 ///
-/// It checks the data directory, disk space and speed, fsync, the limit of open files, memory, ports, seeds, versions
-/// and clocks. Run it as the user of the node, before or while the node runs, and with the node's settings: it takes
+/// It checks the data directory, disk space and speed, fsync, the limit of open files, memory, ports, seeds, versions,
+/// clocks, secrets and the expiry of certificates.
+/// Run it as the user of the node, before or while the node runs, and with the node's settings: it takes
 /// all flags and environment variables of `kelda serve`. It writes about 32 MiB to a temporary file on the data disk.
 ///
-/// Versions and clocks are compared with the cluster of --server, otherwise with that of the node itself if it runs.
+/// Versions and clocks are compared with the cluster of --server or --context, otherwise with that of the node itself if it runs.
 /// The exit code is 1 if a check failed.
 ///
 /// JSON: status (ok, warning or failed), findings [{check, status (also skipped), detail, fix (or null)}].
@@ -56,13 +63,14 @@ fn hide_setting(flag: Arg) -> Arg {
 }
 
 impl Doctor {
-    pub(crate) async fn run(mut self, options: &ClientOptions) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, mut options: ClientOptions) -> Result<(), Failure> {
+        options.resolve_if_named()?;
         for server in &options.options().servers {
             page::host_and_port(server)?;
         }
         self.settings.set_default("cluster-port", CLUSTER_PORT);
         let config = broker::load(self.config.as_deref(), &self.settings)?;
-        let report = Report::new(Box::pin(examine(&config, options)).await);
+        let report = Report::new(Box::pin(examine(&config, &options)).await);
         self.output.output.print(&report, Report::text)?;
         let least = if self.strict {
             Status::Warning
@@ -83,20 +91,29 @@ async fn examine(config: &Config, options: &ClientOptions) -> Vec<Finding> {
     // These block, so they come before anything that has a timeout.
     let mut findings = directory::check(config);
     findings.extend([resources::open_files(config), resources::memory(config)]);
+    findings.extend(secrets::check(config));
     let timeout = options.timeout;
-    let (own, seeds) = tokio::join!(
-        cluster::own_node(config, timeout),
+    let ((own, certificate), seeds) = tokio::join!(
+        own_node::find(config, options),
         seeds::check(config, timeout)
     );
-    let running = own.as_ref().and_then(|it| it.reading.status.node.as_ref());
-    findings.extend(ports::check(config, running));
+    let (ports, own) = match own {
+        OwnNode::Absent => (ports::check(config, None), None),
+        OwnNode::Running(it) => (
+            ports::check(config, it.reading.status.node.as_ref()),
+            Some(*it),
+        ),
+        OwnNode::Closed(finding) => (vec![finding], None),
+    };
+    findings.extend(ports);
     findings.extend(seeds);
-    let (contacts, unreachable) = if options.is_server_given {
+    let (contacts, of_servers) = if options.names_a_cluster() {
         cluster::servers(options).await
     } else {
-        (Vec::from_iter(own), Vec::new())
+        (Vec::from_iter(own), Vec::from_iter(certificate))
     };
-    findings.extend(unreachable);
+    findings.extend(of_servers);
+    findings.extend(contacts.iter().flat_map(certificates::reported));
     findings.push(cluster::versions(&contacts));
     findings.extend(clock::check(&contacts, timeout).await);
     findings
