@@ -32,7 +32,9 @@ fn verbs(source: &Source) -> Vec<Violation> {
                 is_exempt = head(at).any(|it| HOLDERS.contains(it) || WITHOUT_VERBS.contains(it));
             }
             ["pub", "async", "fn", name, ..] => {
-                let has_proof = head(at).any(|it| HOLDERS.contains(it));
+                // With an authorizer, the verb makes its proof itself.
+                let mut parameters = head(at).take_while(|it| !it.starts_with('-'));
+                let has_proof = parameters.any(|it| HOLDERS.contains(it) || *it == "Authorizer");
                 if !(is_exempt
                     || has_proof
                     || name.ends_with(PEER_SUFFIX)

@@ -239,8 +239,8 @@ async fn metrics_quotas_and_refusals_name_nothing_hidden() {
 }
 
 #[tokio::test]
-async fn no_node_names_a_hidden_consumer_group_or_a_hidden_lost_partition() {
-    let mut nodes = SecureCluster::start(3).await;
+async fn no_node_names_the_hidden_consumer_group_of_a_full_backlog() {
+    let nodes = SecureCluster::start(3).await;
     let config = message!(TopicConfig, keep_until_settled: true, retention_bytes: 1000_i64);
     let create =
         message!(CreateTopicRequest, name: "orders", replication_factor: 1, config: config);
@@ -254,12 +254,7 @@ async fn no_node_names_a_hidden_consumer_group_or_a_hidden_lost_partition() {
     })
     .await;
     let token = nodes
-        .token(
-            "app",
-            ["produce topic orders", "describe cluster"]
-                .map(permission)
-                .into(),
-        )
+        .token("app", vec![permission("produce topic orders")])
         .await;
     let app = nodes.secrets.bearer(&token);
     // Two of them forward.
@@ -296,6 +291,35 @@ async fn no_node_names_a_hidden_consumer_group_or_a_hidden_lost_partition() {
         next::<()>(&mut stream).await.unwrap();
         assert_shows_only(&soon("an ack", stream.message()).await, "BACKLOG_FULL");
     }
+}
+
+#[tokio::test]
+async fn plans_and_lost_partitions_leave_hidden_topics_out() {
+    let mut nodes = SecureCluster::start_with(3, &["--rebalance-interval", "1h"]).await;
+    let token = nodes.token("app", vec![permission("manage cluster")]).await;
+    let (admin, app) = (
+        nodes.admin(0),
+        nodes
+            .secrets
+            .bearer(&token)
+            .channel(nodes.cluster[0].address()),
+    );
+    nodes.create_topic("uneven-secret", 6, 3).await;
+    let plan = async |caller| {
+        call::<v1::GetAssignmentPlanResponse>(caller, "Cluster/GetAssignmentPlan", ())
+            .await
+            .ok()
+    };
+    eventually("leaders are uneven", || async {
+for partition in 0..6 {
+let transfer = message!(TransferLeadershipRequest, topic: "uneven-secret", partition: partition, node_id: 1_u64);
+call::<()>(&admin, "Cluster/TransferLeadership", transfer).await.ok()?; }
+plan(&admin).await?.moves.into_iter().find(|it| it.topic == "uneven-secret") }).await;
+    assert_eq!(eventually("a plan", || plan(&app)).await.moves, []);
+    assert_shows_only(
+        &call::<v1::RebalanceResponse>(&app, "Cluster/Rebalance", ()).await,
+        "",
+    );
 
     nodes.create_topic("secret", 12, 1).await;
     nodes.cluster[2].kill();
@@ -312,6 +336,6 @@ async fn no_node_names_a_hidden_consumer_group_or_a_hidden_lost_partition() {
             .find(|it| it.topic == "secret")
     })
     .await;
-    let app = app.channel(nodes.cluster[0].address());
+
     assert_shows_only(&eventually("a list", || lost(&app)).await, "");
 }
