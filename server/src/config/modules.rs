@@ -32,6 +32,7 @@ impl Config {
             scrub_bytes_per_second: self.scrub_bytes_per_second,
             scrub_interval: self.scrub_interval,
             quotas: self.quotas.clone(),
+            oidc_issuers: self.oidc_issuer.clone(),
             ready_after_replacement: self.ready_after_replacement,
             tells_cluster_id: self.cluster_port == 0 || self.gossip_key_file.is_some(),
         }

@@ -83,13 +83,18 @@ impl CatalogGroup {
 
 #[cfg(test)]
 mod tests {
-    use kelda_proto::internal::v1::{CatalogCommand, ReplicaSet, catalog_command as command};
+    use kelda_proto::internal::v1::{
+        CatalogCommand, CatalogState, ReplicaSet, catalog_command as command,
+    };
+    use kelda_proto::v1::Grant;
     use prost::Message as _;
 
     use super::*;
     use crate::{
         consensus::{Command, Groups, ProposeError, encode, machines::Machine as _},
+        machine::catalog::Catalog,
         storage::{Applied, Config, Hooks, Storage},
+        types::access::{Operation, Permission, Resource},
     };
 
     async fn register(catalog: &CatalogGroup, id: u64, version: u64) {
@@ -184,6 +189,34 @@ mod tests {
         assert_eq!(
             changed.state_rows,
             [("gone".into(), None), (name, Some(row))]
+        );
+    }
+
+    #[test]
+    fn a_snapshot_writes_new_grants_and_deletes_the_rows_of_removed_ones() {
+        let permission = Permission::new(Operation::Admin, Resource::Cluster);
+        let grant = |name: &str| Grant {
+            principal: format!("token:{name}"),
+            permission: Some((&permission).into()),
+        };
+        let state = |names: [&str; 2]| CatalogState {
+            grants: names.map(grant).into(),
+            ..Catalog::new().state()
+        };
+        let old = Catalog::restore(state(["gone", "kept"])).expect("valid");
+        let (mut machine, mut changed) = (CatalogMachine::new(old), Applied::default());
+        let snapshot = state(["kept", "new"]).encode_to_vec().into();
+        let installed = machine.install(None, &Default::default(), &snapshot, &mut changed);
+        assert_eq!(
+            installed.expect("installed"),
+            Catalog::new().state().encode_to_vec()
+        );
+        let rows = changed.state_rows.iter();
+        let rows =
+            rows.map(|(key, row)| (Grant::decode(&key[1..]).expect("a grant"), row.is_some()));
+        assert_eq!(
+            Vec::from_iter(rows),
+            [(grant("gone"), false), (grant("new"), true)]
         );
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use kelda_server::types::access::{INTERNAL_TOPICS, Operation, Permission, Resource};
+use kelda_server::types::access::{AUDIT_TOPIC, Operation, Permission, Resource};
 
 use crate::failure::{Exit, Failure};
 
@@ -72,10 +72,10 @@ impl PermissionOptions {
         if self.monitor {
             let seen = [
                 Resource::Cluster,
+                Resource::Topic(AUDIT_TOPIC),
                 Resource::TopicPrefix(""),
                 Resource::ConsumerGroupPrefix(""),
             ];
-            let seen = seen.into_iter().chain(INTERNAL_TOPICS.map(Resource::Topic));
             all.extend(seen.map(|it| Permission::new(Operation::Describe, it)));
         }
         Ok(all)

@@ -75,15 +75,15 @@ impl Caller {
     fn text(&self, meaning_of_mode: &str) -> String {
         let (count, age) = (self.grant_count, human(self.grants_age_ms / 1000 * 1000));
         let mut text = pairs(&[
-            ("Principal", self.principal.clone()),
-            ("Member of", names(&self.groups)),
-            ("Token", names(self.token_id.as_slice())),
+            ("principal", self.principal.clone()),
+            ("member of", names(&self.groups)),
+            ("token", names(self.token_id.as_slice())),
             (
-                "Expires",
+                "expires",
                 self.expire_time_ms.map_or("never".to_owned(), moment),
             ),
-            ("Mode", format!("{}: the node {meaning_of_mode}", self.mode)),
-            ("Grants", format!("{count}, as of {age} ago")),
+            ("mode", format!("{}: the node {meaning_of_mode}", self.mode)),
+            ("grants", format!("{count}, as of {age} ago")),
         ]);
         if !self.grants.is_empty() {
             text = format!("{text}\n{}", grant_table(&self.grants));
