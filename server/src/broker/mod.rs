@@ -6,6 +6,7 @@
 //! Every verb fails with an [`Error`] that names one fact.
 
 mod access;
+mod audit;
 mod blocking;
 mod calls;
 mod catalog;
@@ -160,6 +161,7 @@ pub struct Threads {
 pub struct Broker {
     catalog: CatalogGroup,
     authenticator: Option<Arc<Authenticator>>,
+    audit: Option<Arc<audit::AuditWriter>>,
     lookup: Arc<TopicLookup>,
     readiness: Arc<Readiness>,
     access: Arc<AccessAdmin>,
@@ -261,6 +263,13 @@ impl Broker {
         let _ = tokio::time::timeout(HAND_OVER_TIMEOUT, handing_over).await;
     }
 
+    /// Writes the waiting audit events, while the broker still takes records.
+    pub async fn flush_audit(&self) {
+        if let Some(audit) = &self.audit {
+            audit.flush().await;
+        }
+    }
+
     /// From now on the broker is not ready and takes no calls.
     pub fn stop_taking_calls(&self) {
         self.readiness.stop();
@@ -269,6 +278,9 @@ impl Broker {
 
     /// Stops all groups.
     pub async fn stop(&self) {
+        if let Some(audit) = &self.audit {
+            audit.abandon().await;
+        }
         let directory = self.lookup.directory();
         futures::future::join_all(directory.partitions().map(|partition| partition.stop())).await;
         self.catalog.group().stop().await;

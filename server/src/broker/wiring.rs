@@ -11,6 +11,7 @@ use super::{
     AccessAdmin, Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader,
     Registrar, Resources, Restorer, Threads, TopicAdmin,
     access::follow::follow,
+    audit::AuditWriter,
     blocking::Decompression,
     cluster::{gauges, liveness::NodeHealth, placement},
     directory::{Directory, lookup::TopicLookup},
@@ -133,6 +134,7 @@ impl Broker {
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
+            audit: AuditWriter::new(resources, lookup(), topics(), producer()),
             lookup: lookup(),
             readiness: readiness(),
             access: Arc::new(access),
@@ -192,6 +194,9 @@ impl Broker {
             topics::creating::finish(Arc::clone(&self.topics)),
             background,
         );
+        if let Some(audit) = self.audit.clone() {
+            tasks.spawn_on(audit.run(), background);
+        }
         self.consumer_groups.spawn_tasks(tasks, background);
         #[cfg(feature = "tomorrow")]
         tasks.spawn(super::tomorrow::leave_notes(

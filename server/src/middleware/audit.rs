@@ -1,4 +1,4 @@
-//! The audit events of a node, until `broker/audit` has written them to their topic. A call never waits for that.
+//! The audit events of a node, until `broker/audit.rs` has written them to their topic. A call never waits for that.
 
 use std::{
     collections::HashMap,
@@ -61,6 +61,8 @@ pub enum Outcome {
     Refused,
     /// A call passed only because of `--auth report`.
     WouldRefuse,
+    /// Stands for events that were dropped.
+    Gap,
 }
 
 /// An event with the number of times that it happened.
@@ -90,6 +92,7 @@ pub struct AuditLog {
     calls: Mutex<AuditBatch>,
     refusals: Mutex<Refusals>,
     recorded: Notify,
+    call_recorded: Notify,
     dropped: Arc<AtomicU64>,
 }
 
@@ -106,7 +109,7 @@ impl AuditLog {
         Self {
             calls: Mutex::default(),
             refusals: Mutex::default(),
-            recorded: Notify::new(),
+            recorded: Notify::new(),call_recorded: Notify::new(),
             dropped: metrics.instruments().tally(
                 "kelda.audit.dropped_events",
                 "Number of events that are missing from the audit log, because too many were waiting.",
@@ -124,6 +127,7 @@ impl AuditLog {
             let mut calls = self.calls.locked();
             let has_room = calls.entries.len() < CALLS_MAX;
             calls.push(has_room.then_some(event));
+            self.call_recorded.notify_one();
             has_room
         };
         if !is_kept {
@@ -137,6 +141,11 @@ impl AuditLog {
         self.recorded.notified().await;
     }
 
+    /// The same for administrative calls alone.
+    pub async fn call_recorded(&self) {
+        self.call_recorded.notified().await;
+    }
+
     /// Takes the administrative calls and the refusals.
     pub fn take(&self) -> [AuditBatch; 2] {
         let calls = mem::take(&mut *self.calls.locked());
@@ -146,6 +155,23 @@ impl AuditLog {
 }
 
 impl AuditBatch {
+    /// The entry that stands for the dropped events, if there are any.
+    pub fn gap(&self) -> Option<AuditEntry> {
+        (self.dropped > 0).then(|| AuditEntry {
+            time_ms: clock::now_ms(),
+            count: self.dropped,
+            event: AuditEvent {
+                principal: None,
+                token_id: None,
+                address: None,
+                method: String::new(),
+                outcome: Outcome::Gap,
+                reason: String::new(),
+                detail: String::new(),
+            },
+        })
+    }
+
     fn push(&mut self, event: Option<AuditEvent>) {
         match event {
             Some(event) => self.entries.push(AuditEntry {

@@ -24,6 +24,7 @@ impl Node {
         let others_stay = together.is_none();
         if others_stay {
             self.broker.hand_over().await;
+            self.broker.flush_audit().await;
             self.broker.stop_taking_calls();
         }
         // Once it leads nothing more, so that nobody looks for leaders that it is about to hand over.
@@ -37,6 +38,7 @@ impl Node {
             tracing::warn!("some calls did not finish within --stop-timeout and were cut off");
         }
         if let Some(together) = together {
+            self.broker.flush_audit().await;
             // The last calls of the others need this node as a leader, and for their majorities.
             together.wait().await;
             self.broker.stop_taking_calls();

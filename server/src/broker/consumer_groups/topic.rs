@@ -10,6 +10,7 @@ use tokio::time::{Duration, sleep, timeout};
 use crate::{
     broker::{Error, Proof, TopicAdmin, directory::lookup::TopicLookup, timing::CATCH_UP_TIMEOUT},
     machine::catalog::{Topic, TopicRange},
+    types::access::AUDIT_TOPIC,
 };
 
 /// The name of a consumer group decides its partition, so this never changes.
@@ -78,19 +79,24 @@ impl GroupsTopic {
         is_open().then_some(true).ok_or(Error::NotReady)
     }
 
-    /// Gives the topic and the dead-letter topics more replicas when a cluster grows to three nodes: nobody has chosen to have only
+    /// Gives the topic, dead letters and the audit log more replicas when a cluster grows to three nodes: nobody has chosen to have only
     /// one. An operator may lower the number again, to shrink the cluster. Every node that sees the growth asks for the same change.
     pub(super) async fn replicate(self: Arc<Self>) {
         let mut directory = self.lookup.watch();
         for name in self.lacking_replicas() {
-            tracing::warn!(
-                "consumer groups have only one replica: raise the replication factor of {name}"
-            );
+            let what = if name == AUDIT_TOPIC {
+                "the audit log has"
+            } else {
+                "consumer groups have"
+            };
+            tracing::warn!("{what} only one replica: raise the replication factor of {name}");
         }
-        // The topic counts, too: the cluster may grow while it is created.
+        // The topics count, too: the cluster may grow while one is created.
         let wanted = || {
-            let exists = self.lookup.catalog().topic(GROUPS_TOPIC).is_some();
-            exists.then(|| self.topics.default_replication_factor())
+            [GROUPS_TOPIC, AUDIT_TOPIC].map(|name| {
+                let exists = self.lookup.catalog().topic(name).is_some();
+                exists.then(|| self.topics.default_replication_factor())
+            })
         };
         let mut settled = wanted();
         while directory.changed().await.is_ok() {
@@ -122,7 +128,7 @@ impl GroupsTopic {
         is_done
     }
 
-    /// The topics of consumer groups that have fewer replicas than a new one would get.
+    /// The topics of the broker that have fewer replicas than a new one would get.
     fn lacking_replicas(&self) -> Vec<String> {
         let (catalog, wanted) = (
             self.lookup.catalog(),
@@ -132,7 +138,9 @@ impl GroupsTopic {
             prefix: "",
             after: "",
         });
-        let own = all.filter(|it| !it.has_records() || it.name.ends_with(DEAD_LETTER_SUFFIX));
+        let own = all.filter(|it| {
+            !it.has_records() || it.name == AUDIT_TOPIC || it.name.ends_with(DEAD_LETTER_SUFFIX)
+        });
         own.filter(|it| it.replication_factor.cast_signed() < wanted)
             .map(|it| it.name.clone())
             .collect()
