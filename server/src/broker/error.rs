@@ -130,6 +130,9 @@ pub enum Error {
         epoch: i32,
         current_epoch: i32,
     },
+    /// The session belongs to another principal.
+    #[error("the producer session belongs to another principal: choose another session id")]
+    SessionNotOwned,
     #[error("{}", out_of_order(session, *sequence, *expected_sequence))]
     SequenceOutOfOrder {
         session: String,

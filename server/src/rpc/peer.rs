@@ -155,6 +155,7 @@ impl PeerService for PeerApi {
             appends,
             traceparents,
             tracestates,
+            session_owners,
         } = request.into_inner();
         let root = self.groups.peers().metrics().trace_root();
         for (at, append) in (0..).zip(appends) {
@@ -167,8 +168,9 @@ impl PeerService for PeerApi {
                 // None behind one that was not taken is taken either, or they would change places.
                 (Some(error), _) => Err(Error::clone(error)),
                 (None, Ok(call)) => {
+                    let owner = session_owners.get(&at).copied().unwrap_or(0);
                     trace
-                        .within(producer.begin_produce_here(call, &client))
+                        .within(producer.begin_produce_here(call, owner, &client))
                         .await
                 }
                 (None, Err(error)) => Err(error),

@@ -5,6 +5,7 @@ pub(super) mod backlog;
 pub(super) mod capacity;
 mod fields;
 pub(super) mod forward;
+mod owner;
 pub(super) mod pending;
 mod repeat;
 pub(super) mod restore;
@@ -141,21 +142,27 @@ impl Producer {
         client: &Client,
     ) -> Result<PendingProduce, Error> {
         proof.check_covers(&call.topic)?;
-        self.begin(call, client, Origin::Client).await
+        let owner = call
+            .session
+            .as_ref()
+            .map_or(0, |_| self.session_owner(proof));
+        self.begin(call, owner, client, Origin::Client).await
     }
 
     /// As [`Producer::begin_produce`], only if this node leads the partitions.
     pub async fn begin_produce_here(
         &self,
         call: Produce,
+        session_owner: u64,
         client: &Client,
     ) -> Result<PendingProduce, Error> {
-        self.begin(call, client, Origin::Node).await
+        self.begin(call, session_owner, client, Origin::Node).await
     }
 
     async fn begin(
         &self,
         call: Produce,
+        session_owner: u64,
         client: &Client,
         origin: Origin,
     ) -> Result<PendingProduce, Error> {
@@ -188,6 +195,7 @@ impl Producer {
             id: session.id,
             epoch: session.epoch,
             sequence: session.sequence,
+            owner: session_owner,
         });
         let counts = batches.iter().map(|it| it.batch.summary.record_count);
         let mut span = contexts.send_span(&call.topic, counts);
@@ -463,6 +471,7 @@ fn explain(
                 expected_sequence: last_sequence.saturating_add(1),
             }
         }
+        Rejection::NotOwned => Error::SessionNotOwned,
         Rejection::Malformed => Error::Internal {
             detail: "a proposed batch was malformed".to_owned(),
         },

@@ -31,7 +31,12 @@ impl Producer {
         let has_session = !call.session_id.is_empty();
         let last_sequences = if has_session && call.with_sequences {
             self.reader
-                .last_sequences(topic, &call.session_id, call.session_epoch)
+                .last_sequences(
+                    topic,
+                    &call.session_id,
+                    call.session_epoch,
+                    self.session_owner(proof),
+                )
                 .await?
         } else {
             Vec::new()

@@ -250,6 +250,9 @@ impl Reader {
                 response.offset = reader.resolve(from_position(start)).await?.into();
             }
             Some(Question::Session(session)) => {
+                if log.raft_group.has_other_owner(&session.id, session.owner) {
+                    return Err(Error::SessionNotOwned);
+                }
                 let reached = log.raft_group.session_epoch(&session.id);
                 if let Some(current_epoch) = reached.filter(|reached| *reached > session.epoch) {
                     return Err(Error::ProducerFenced {
@@ -296,10 +299,12 @@ impl Reader {
         topic: &TopicHandle,
         id: &str,
         epoch: i32,
+        owner: u64,
     ) -> Result<Vec<(PartitionNumber, i64)>, Error> {
         let question = Question::Session(read_request::Session {
             id: id.to_owned(),
             epoch,
+            owner,
         });
         let all = (0..)
             .map(PartitionNumber)

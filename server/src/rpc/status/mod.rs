@@ -160,6 +160,7 @@ fn reply(error: &Error) -> Reply {
                 .with("expected_offset", expected)
                 .with("next_offset", next)
         }
+        Error::SessionNotOwned => say(ErrorReason::SessionNotOwned),
         Error::ProducerFenced {
             session,
             epoch,

@@ -191,7 +191,10 @@ impl Forwarder {
         let (spans, began): (Vec<Span>, _) = (batches.iter().map(span).collect(), Instant::now());
         let traceparent = |(at, span): (u64, &Span)| Some((at, span.trace().traceparent()?));
         let tracestate = |(at, span): (u64, &Span)| Some((at, self.raft_groups.tracestate(span)?));
+        let owner = |(at, it): (u64, &Pending)| Some((at, it.session.as_ref()?.owner));
+        let owners = (0..).zip(batches.iter()).filter_map(owner);
         let request = ForwardRequest {
+            session_owners: owners.filter(|(_, owner)| *owner != 0).collect(),
             traceparents: (0..).zip(&spans).filter_map(traceparent).collect(),
             tracestates: (0..).zip(&spans).filter_map(tracestate).collect(),
             appends: batches.iter().map(|it| append(key, it)).collect(),

@@ -1,0 +1,29 @@
+//! The owner of a producer session.
+
+use sha2::{Digest as _, Sha256};
+
+use super::Producer;
+use crate::{
+    broker::{Proof, may},
+    machine::protocol::SECOND,
+    middleware::auth::Mode,
+    types::access::Principal,
+};
+
+impl Producer {
+    /// The caller as `SessionStamp.owner`. Only a node that enforces grants names one: in report mode, a producer goes on with
+    /// its session when it gets credentials.
+    pub(super) fn session_owner(&self, proof: &Proof<may::Produce>) -> u64 {
+        if proof.authorizer().mode() != Mode::Enforce
+            || self.raft_groups.check_protocol(SECOND).is_err()
+        {
+            return 0;
+        }
+        let hash = Sha256::digest(
+            proof
+                .principal()
+                .map_or(Principal::ANONYMOUS, Principal::as_str),
+        );
+        u64::from_be_bytes(*hash.first_chunk().expect("a hash has 32 bytes"))
+    }
+}
