@@ -1,3 +1,5 @@
 //! TLS, credentials, permissions and the audit log, with real nodes.
+mod audit;
 mod jwt;
 mod permissions;
+mod principals;

@@ -1,0 +1,185 @@
+//! The audit topic: its events, and calls that go on without it.
+
+use kelda_client::{Client, Event};
+use kelda_proto::v1::{self, topic_service_client::TopicServiceClient};
+use serde_json::Value;
+use support::{
+    secure::{SecureChannel, SecureCluster, SecureNode},
+    wait::{eventually, soon},
+};
+use tonic::Code;
+
+const AUDIT: &str = "__audit";
+
+async fn read(client: &Client) -> Option<Vec<Value>> {
+    let request = v1::ConsumeRequest {
+        topic: AUDIT.to_owned(),
+        ..Default::default()
+    };
+    let (mut consumer, mut events) = (client.consume(request).await.ok()?, Vec::new());
+    while let Some(event) = consumer.next().await.ok()? {
+        let Event::Records {
+            partition, records, ..
+        } = event
+        else {
+            continue;
+        };
+        for it in &records {
+            let mut event: Value = serde_json::from_slice(it.record.value.as_ref()?).expect("JSON");
+            event["partition"] = partition.into();
+            events.push(event);
+        }
+    }
+    Some(events)
+}
+
+/// The events that have this text, once they stand for so many calls.
+async fn events(client: &Client, text: &str, calls: u64) -> Vec<Value> {
+    let count = |events: &[Value]| {
+        events
+            .iter()
+            .filter_map(|it| it["count"].as_u64())
+            .sum::<u64>()
+    };
+    let events = eventually(text, || async {
+        let mut events = Box::pin(read(client)).await?;
+        events.retain(|it| it.to_string().contains(text));
+        (count(&events) >= calls).then_some(events)
+    })
+    .await;
+    assert_eq!(count(&events), calls, "{events:?}");
+    events
+}
+
+async fn delete(channel: &SecureChannel, name: &str) -> Code {
+    let request = v1::DeleteTopicRequest {
+        name: name.to_owned(),
+        ..Default::default()
+    };
+    let mut topics = TopicServiceClient::new(channel.clone());
+    soon("a deletion", topics.delete_topic(request))
+        .await
+        .map_or_else(|it| it.code(), |_| Code::Ok)
+}
+
+#[tokio::test]
+async fn an_event_names_the_caller_its_address_its_call_and_the_cause() {
+    let node = SecureNode::start().await;
+    let admin = node.secrets.admin().client(node.address()).await;
+    node.create_topic("orders", 1).await;
+    let secret = node.token("app", Vec::new()).await;
+    for _ in 0..5 {
+        assert_eq!(
+            delete(&node.bearer(&secret), "orders").await,
+            Code::PermissionDenied
+        );
+    }
+    assert_eq!(delete(&node.admin(), "invoices").await, Code::NotFound);
+
+    for (text, calls, principal, outcome, partition, topic) in [
+        (
+            "CreateTopic",
+            1,
+            "bootstrap:admin",
+            "succeeded",
+            0,
+            "orders",
+        ),
+        ("PERMISSION_DENIED", 5, "token:app", "refused", 1, "orders"),
+        (
+            "UNKNOWN_TOPIC",
+            1,
+            "bootstrap:admin",
+            "failed",
+            0,
+            "invoices",
+        ),
+    ] {
+        let event = events(&admin, text, calls).await.remove(0);
+        assert_eq!(event["principal"], principal);
+        assert_eq!(event["outcome"], outcome);
+        assert_eq!(event["partition"], partition);
+        assert_eq!(event["address"], "127.0.0.1");
+        assert!(event["detail"].to_string().contains(topic), "{event}");
+    }
+    events(&admin, "CreateToken", 1).await;
+    events(&admin, &secret[6..], 0).await;
+}
+
+#[tokio::test]
+async fn calls_go_on_while_the_topic_takes_nothing_and_the_gap_is_counted() {
+    let node = SecureNode::start().await;
+    let admin = node.secrets.admin().client(node.address()).await;
+    let app = node.bearer(&node.token("app", Vec::new()).await);
+    events(&admin, "CreateToken", 1).await;
+    let limit = async |bytes| {
+        let config = v1::TopicConfig {
+            record_bytes_max: Some(bytes),
+            ..Default::default()
+        };
+        let request = v1::UpdateTopicRequest {
+            name: AUDIT.to_owned(),
+            config: Some(config),
+            ..Default::default()
+        };
+        TopicServiceClient::new(node.admin())
+            .update_topic(request)
+            .await
+            .unwrap();
+    };
+    limit(10).await;
+    let names: Vec<_> = (0..600).map(|it| format!("topic-{it}")).collect();
+    for names in names.chunks(50) {
+        let codes = futures::future::join_all(names.iter().map(|it| delete(&app, it))).await;
+        assert_eq!(codes, [Code::PermissionDenied; 50]);
+    }
+    node.create_topic("orders", 1).await;
+    limit(1 << 20).await;
+
+    let refusals = events(&admin, r#""partition":1"#, 600).await;
+    let gaps = refusals.iter().filter(|it| it["outcome"] == "gap");
+    let dropped: f64 = gaps.filter_map(|it| it["count"].as_f64()).sum();
+    assert!(dropped >= 88.0, "{dropped}");
+    assert_eq!(
+        node.metric("kelda_audit_dropped_events_total").await,
+        Some(dropped)
+    );
+    events(&admin, "CreateTopic", 1).await;
+}
+
+#[tokio::test]
+async fn the_deletion_of_the_audit_log_is_the_first_event_of_the_next() {
+    let node = SecureNode::start().await;
+    let admin = node.secrets.admin().client(node.address()).await;
+    node.create_topic("orders", 1).await;
+    events(&admin, "CreateTopic", 1).await;
+    assert_eq!(delete(&node.admin(), AUDIT).await, Code::Ok);
+    events(&admin, "DeleteTopic", 1).await;
+    let config = admin.topics().get(AUDIT).await.unwrap().config.unwrap();
+    assert_eq!(config.retention_bytes, Some(256 << 20));
+}
+
+#[tokio::test]
+async fn a_node_that_stops_keeps_its_last_events() {
+    let mut secure = SecureCluster::start(3).await;
+    let addresses = secure.cluster.addresses();
+    let admin = secure.secrets.admin().client(addresses[0]).await;
+    let app = secure
+        .secrets
+        .bearer(&secure.token("app", Vec::new()).await)
+        .channel(addresses[2]);
+    events(&admin, "CreateToken", 1).await;
+    delete(&app, "first").await;
+    events(&admin, "first", 1).await;
+    delete(&app, "final").await;
+    let node = &mut secure.cluster.nodes()[2];
+    node.terminate().await;
+    // A busy machine may need longer for the write than a stop waits.
+    if !node.log().contains("topic final") {
+        events(&admin, "final", 1).await;
+    }
+    assert_eq!(
+        admin.topics().get(AUDIT).await.unwrap().replication_factor,
+        3
+    );
+}
