@@ -64,7 +64,7 @@ async fn hello(channel: &SecureChannel) -> Result<(), Status> {
         ..Default::default()
     };
     let request = v1::ProduceStreamRequest {
-        kind: Some(v1::produce_stream_request::Kind::Hello(hello)),
+        message: Some(v1::produce_stream_request::Message::Hello(hello)),
     };
     let mut client = ProduceServiceClient::new(channel.clone());
     let responses = client.produce_stream(tokio_stream::once(request)).await?;

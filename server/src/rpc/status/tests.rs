@@ -64,6 +64,8 @@ fn errors() -> Vec<(Error, &'static str)> {
             "expected_offset is 1, but the next offset is 2: read the records in between, then decide"),
         (Error::ProducerFenced { session: session(), epoch: 1, current_epoch: 2 },
             "session till 7 epoch 1 is fenced by epoch 2: stop this producer"),
+        (Error::SessionNotOwned,
+            "the producer session belongs to another principal: choose another session id"),
         (out_of_order(3),
             "session till 7 sent sequence 5 but 3 is next: send 3 first, or raise the epoch and start at 0"),
         (out_of_order(40),
