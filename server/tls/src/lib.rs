@@ -7,6 +7,7 @@ mod authority;
 mod client_certificate;
 mod info;
 mod invalid;
+pub mod peer;
 pub mod pem;
 mod read_ahead;
 mod server_certificate;
