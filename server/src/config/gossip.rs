@@ -8,14 +8,16 @@ use std::{
     path::Path,
 };
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustix::process::geteuid;
 
 use super::{
-    Config, Error,
+    Config, Error, TlsMode,
     text::{clean, decode},
 };
-use crate::membership::{self, Key};
+use crate::{
+    membership::{self, Key},
+    middleware::Keys,
+};
 
 /// Keys of a file: the one that is used, and those that it replaces or that replace it.
 const KEYS_MAX: usize = 8;
@@ -23,12 +25,21 @@ const KEYS_MAX: usize = 8;
 const KEY_FILE_BYTES_MAX: u64 = 64 << 10;
 
 impl Config {
+    /// Whether other nodes always need the key. Otherwise the id of the cluster may admit them, and must stay secret.
+    pub(crate) fn requires_cluster_key(&self) -> bool {
+        self.cluster_key_path().is_some() && self.peer_tls_mode() != TlsMode::Optional
+    }
+
     /// How this node takes part in gossip, where others reach it at `ip`; reads the file of keys.
     pub(crate) fn gossip(&self, ip: IpAddr) -> Result<membership::Config, Error> {
-        let keys = match &self.gossip_key_file {
-            Some(file) => read_keys(file).map_err(|mistake| {
+        let keys = match &self.cluster_key_path() {
+            Some(file) => read_cluster_keys(file).map_err(|mistake| {
                 let file = file.display();
-                Error(vec![format!("--gossip-key-file {file}: {mistake}")])
+                let flag = match self.gossip_key_file {
+                    Some(_) => "--gossip-key-file",
+                    None => "--secrets:",
+                };
+                Error(vec![format!("{flag} {file}: {mistake}")])
             })?,
             None => Vec::new(),
         };
@@ -48,14 +59,17 @@ impl Config {
             metadata_interval: self.gossip_metadata_interval,
             metadata_refresh: Some(self.gossip_metadata_refresh)
                 .filter(|interval| !interval.is_zero()),
-            keys,
+            keys: Keys::new(&keys, self.peer_tls_mode().into()),
             ..membership::Config::default()
         })
     }
 }
 
-/// What is wrong must be told without telling what the file says.
-fn read_keys(file: &Path) -> Result<Vec<Key>, String> {
+/// Reads a file of cluster keys. The first is the primary.
+///
+/// # Errors
+/// Says what is wrong, without telling what the file says.
+pub fn read_cluster_keys(file: &Path) -> Result<Vec<Key>, String> {
     let mut bytes = Vec::new();
     let open = |file| File::open(file).and_then(|file| Ok((file.metadata()?, file)));
     let (metadata, file) = open(file).map_err(|error| error.to_string())?;
@@ -71,7 +85,7 @@ fn read_keys(file: &Path) -> Result<Vec<Key>, String> {
     let lines = (1..).zip(lines).filter(|(_, line)| !line.is_empty());
     let mut keys = Vec::new();
     for (number, line) in lines {
-        let key = parse_key(line);
+        let key = Key::parse(line);
         keys.push(key.ok_or_else(|| format!("line {number} is not 32 bytes as base64 or hex"))?);
     }
     match keys.len() {
@@ -97,30 +111,18 @@ fn check_readers(metadata: &Metadata) -> Result<(), String> {
     ))
 }
 
-fn parse_key(text: &str) -> Option<Key> {
-    let bytes = if text.len() == 64 {
-        let digits = text.as_bytes().chunks(2).map(|pair| {
-            let pair = std::str::from_utf8(pair).ok()?;
-            let is_hex = pair.bytes().all(|byte| byte.is_ascii_hexdigit());
-            is_hex.then(|| u8::from_str_radix(pair, 16).ok())?
-        });
-        digits.collect::<Option<Vec<u8>>>()?
-    } else {
-        STANDARD.decode(text).ok()?
-    };
-    bytes.try_into().ok().map(Key)
-}
-
 #[cfg(test)]
 mod tests {
     use std::{io::Write as _, os::unix::fs::PermissionsExt as _};
+
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
 
     use super::*;
 
     fn keys(text: impl AsRef<[u8]>) -> Result<Vec<Key>, String> {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         file.write_all(text.as_ref()).expect("written");
-        read_keys(file.path())
+        read_cluster_keys(file.path())
     }
 
     #[test]
@@ -130,7 +132,7 @@ mod tests {
         for (mode, is_safe) in [(0o400, true), (0o600, true), (0o640, false), (0o604, false)] {
             let mode = std::fs::Permissions::from_mode(mode);
             file.as_file().set_permissions(mode).expect("changed");
-            assert_eq!(read_keys(file.path()).is_ok(), is_safe);
+            assert_eq!(read_cluster_keys(file.path()).is_ok(), is_safe);
         }
     }
 
@@ -168,6 +170,6 @@ mod tests {
             let error = keys(&text).expect_err("a mistake");
             assert!(error.contains(part) && !error.contains(&short), "{error}");
         }
-        assert!(read_keys(Path::new("/no/such/file")).is_err());
+        assert!(read_cluster_keys(Path::new("/no/such/file")).is_err());
     }
 }

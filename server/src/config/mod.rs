@@ -40,6 +40,7 @@ pub use self::{
     advertised::{Advertised, InvalidAdvertised},
     environment::unknown_variables,
     flags::Flags,
+    gossip::read_cluster_keys,
     security::{AuthMode, TlsMode},
     sources::Loaded,
 };

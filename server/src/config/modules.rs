@@ -34,7 +34,7 @@ impl Config {
             quotas: self.quotas.clone(),
             oidc_issuers: self.oidc_issuer.clone(),
             ready_after_replacement: self.ready_after_replacement,
-            tells_cluster_id: self.cluster_port == 0 || self.gossip_key_file.is_some(),
+            tells_cluster_id: self.cluster_port == 0 || self.requires_cluster_key(),
         }
     }
 

@@ -1,8 +1,10 @@
 //! How a node takes part in gossip.
 
-use std::{fmt, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use tokio::sync::watch;
+
+use crate::middleware::Keys;
 
 /// Configuration of the gossip of a node. The intervals are tuned for a quiet idle cluster: Raft does not wait for
 /// gossip, which only finds nodes and tells what became of them.
@@ -36,25 +38,14 @@ pub struct Config {
     pub stream_timeout: Duration,
     /// Largest UDP packet sent. Default 1400 bytes, which fits any path.
     pub packet_bytes: usize,
-    /// Keys: the first encrypts, all decrypt. To change the key of a running cluster, restart its nodes in turn three
-    /// times: with the new one last, with the new one first, without the old one. Default none: no encryption.
-    pub keys: Vec<Key>,
+    /// Keys: the first encrypts, all decrypt. They may change while gossip runs. Default none: no encryption.
+    pub keys: Keys,
     /// How often the announcement may change in the eyes of others. Default 5 s.
     pub metadata_interval: Duration,
     /// How often the announcement is made again although it is what it was. Default none: never.
     pub metadata_refresh: Option<Duration>,
     /// Told of a cluster other than this node's that has a node of its name at its address.
     pub others: watch::Sender<Option<String>>,
-}
-
-/// A key for AES-256-GCM. It is never printed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Key(pub [u8; 32]);
-
-impl fmt::Debug for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Key(..)")
-    }
 }
 
 impl Default for Config {
@@ -73,7 +64,7 @@ impl Default for Config {
             suspicion_mult: 1,
             stream_timeout: Duration::from_secs(3),
             packet_bytes: 1400,
-            keys: Vec::new(),
+            keys: Keys::default(),
             metadata_interval: Duration::from_secs(5),
             metadata_refresh: None,
             others: watch::Sender::default(),
@@ -84,11 +75,12 @@ impl Default for Config {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::membership::Key;
 
     #[test]
     fn a_key_is_not_printed() {
         let config = Config {
-            keys: vec![Key([171; 32])],
+            keys: [Key([171; 32])][..].into(),
             ..Config::default()
         };
         let printed = format!("{config:?}");

@@ -14,7 +14,7 @@ use memberlist::{
     Options,
     error::Error as MemberlistError,
     net::{NetTransportOptions, error::NetTransportError},
-    proto::{ChecksumAlgorithm, EncryptionAlgorithm, Label, SecretKey},
+    proto::{ChecksumAlgorithm, Label},
 };
 use tokio::{
     runtime::Handle,
@@ -25,6 +25,7 @@ use tokio::{
 use super::{
     Announcement, Config, Error, Membership, View, conflicts,
     delegate::Delegate,
+    encryption,
     gate::Gate,
     intake::{Intake, Queue},
     peers::{Id, Members, Peers as _},
@@ -166,20 +167,18 @@ impl Gossip {
             board.clone(),
             claim_outlet,
         );
-        let publish = publish::run(
-            members.clone(),
-            Arc::clone(&gate),
-            metrics,
-            publish::Pace {
-                least: config.metadata_interval,
-                refresh: config.metadata_refresh,
-            },
-            wanted.subscribe(),
-        );
+        let pace = publish::Pace {
+            least: config.metadata_interval,
+            refresh: config.metadata_refresh,
+        };
+        let changes = wanted.subscribe();
+        let publish = publish::run(members.clone(), Arc::clone(&gate), metrics, pace, changes);
+        let keys = encryption::follow(config.keys, members.clone(), known.clone());
         let tasks = vec![
             tokio::spawn(intake.run(outlet)).abort_handle(),
             tokio::spawn(seeds.run()).abort_handle(),
             tokio::spawn(conflicts).abort_handle(),
+            tokio::spawn(keys).abort_handle(),
             publisher.spawn(publish).abort_handle(),
         ];
         Ok(Self {
@@ -360,7 +359,8 @@ async fn open(
         own: advertise,
         others: config.others.clone(),
     };
-    let opened = Members::with_delegate(delegate, (transport, traffic), options(config)).await;
+    let transport = (transport, traffic, config.keys.clone());
+    let opened = Members::with_delegate(delegate, transport, options(config)).await;
     opened.map_err(|error: MemberlistError<Transport, Delegate>| match error {
         MemberlistError::Transport(
             NetTransportError::ListenPacket(address, error)
@@ -402,14 +402,5 @@ fn options(config: &Config) -> Options {
         .with_dead_node_reclaim_time(RECLAIM_AFTER)
         // Not CRC-32: of that memberlist compares the half that is always zero, so that nothing is ever found.
         .with_checksum_algo(ChecksumAlgorithm::XxHash64);
-    let mut keys = config.keys.iter().map(|key| SecretKey::Aes256(key.0));
-    let Some(primary) = keys.next() else {
-        return options;
-    };
-    options
-        .with_encryption_algo(EncryptionAlgorithm::NoPadding)
-        .with_primary_key(primary)
-        .with_secret_keys(keys.collect())
-        .with_gossip_verify_incoming(true)
-        .with_gossip_verify_outgoing(true)
+    encryption::configure(options, &config.keys)
 }

@@ -9,6 +9,7 @@ mod announcement;
 mod config;
 mod conflicts;
 mod delegate;
+mod encryption;
 #[cfg(test)]
 pub(crate) mod fake;
 mod gate;
@@ -30,8 +31,9 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 pub use announcement::{ANNOUNCEMENT_BYTES_MAX, Announcement, Error, Founding};
-pub use config::{Config, Key};
+pub use config::Config;
 pub use gossip::{Gossip, StartError};
+pub use kelda_tls::peer::Key;
 pub use thread::Thread;
 pub use view::{Liveness, Node, View};
 

@@ -1,21 +1,23 @@
 //! memberlist's transport, with its UDP packets counted: it has no place to plug a socket in. `tcp.rs` counts connections.
+//! It also decides, message by message, whether `--peer-tls optional` gossips without encryption.
 
-use std::net::SocketAddr;
+use std::{io, net::SocketAddr};
 
 use memberlist::{
     agnostic_lite::RuntimeLite,
     net::NetTransport,
-    proto::Payload,
+    proto::{Payload, ProtoReader as _},
     tokio::{TokioRuntime, TokioSocketAddrResolver},
     transport::{self, PacketSubscriber, StreamSubscriber, packet_stream},
 };
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
+    encryption::{HEADER, drops_plain},
     peers::Id,
     tcp::{Stream, Tcp},
 };
-use crate::telemetry::Traffic;
+use crate::{middleware::Keys, telemetry::Traffic};
 
 type Net = NetTransport<Id, TokioSocketAddrResolver, Tcp, TokioRuntime>;
 type Instant = <TokioRuntime as RuntimeLite>::Instant;
@@ -24,6 +26,7 @@ type Instant = <TokioRuntime as RuntimeLite>::Instant;
 pub(super) struct Transport {
     net: Net,
     traffic: Traffic,
+    keys: Keys,
     packets: PacketSubscriber<SocketAddr, Instant>,
     _counting: AbortOnDropHandle<()>,
 }
@@ -36,16 +39,19 @@ impl transport::Transport for Transport {
     type Resolver = TokioSocketAddrResolver;
     type Connection = Stream;
     type Runtime = TokioRuntime;
-    type Options = (<Net as transport::Transport>::Options, Traffic);
+    type Options = (<Net as transport::Transport>::Options, Traffic, Keys);
 
-    async fn new((options, traffic): Self::Options) -> Result<Self, Self::Error> {
+    async fn new((options, traffic, keys): Self::Options) -> Result<Self, Self::Error> {
         let net = Net::new(options).await?;
         // The queue is that of `net`.
         let (counted, packets) = packet_stream::<Self>(1);
-        let (received, counter) = (net.packet(), traffic.clone());
+        let (received, counter, filter) = (net.packet(), traffic.clone(), keys.clone());
         let counting = tokio::spawn(async move {
             while let Ok(packet) = received.recv().await {
                 counter.received(packet.payload().len());
+                if drops_plain(&filter) && !packet.payload().starts_with(&HEADER) {
+                    continue;
+                }
                 if counted.send(packet).await.is_err() {
                     return;
                 }
@@ -54,9 +60,26 @@ impl transport::Transport for Transport {
         Ok(Self {
             net,
             traffic,
+            keys,
             packets,
             _counting: AbortOnDropHandle::new(counting),
         })
+    }
+
+    /// memberlist calls it before it reads a message from a connection.
+    async fn read(
+        &self,
+        _: &SocketAddr,
+        reader: &mut <Stream as transport::Connection>::Reader,
+    ) -> Result<usize, Self::Error> {
+        if drops_plain(&self.keys) {
+            let mut header = [0; HEADER.len()];
+            reader.peek_exact(&mut header).await?;
+            if header != HEADER {
+                return Err(io::Error::other("the other node has no cluster key").into());
+            }
+        }
+        Ok(0)
     }
 
     async fn send_to(
@@ -112,12 +135,13 @@ impl transport::Transport for Transport {
         self.net.packet_reliable()
     }
 
+    /// memberlist does not encrypt for a transport that claims to be secure, but still decrypts.
     fn packet_secure(&self) -> bool {
-        self.net.packet_secure()
+        self.keys.has_keyless_member()
     }
 
     fn stream_secure(&self) -> bool {
-        self.net.stream_secure()
+        self.keys.has_keyless_member()
     }
 
     async fn shutdown(&self) -> Result<(), Self::Error> {

@@ -37,7 +37,7 @@ pub use browsers::BrowserConfig;
 pub use deadline::{Deadline, DeadlineConfig};
 pub use events::{Event, Unheard, Validate};
 pub use foreign_errors::{from_decoder, too_large, undecodable};
-pub use keys::Keys;
+pub use keys::{KeyedStream, Keys, LoadedKey, PROBE, Plain, PlainGuard};
 pub use methods::{Method, Methods};
 pub use peer_caps::{Cap, Caps, PeerRates};
 pub use peer_identity::{

@@ -1,7 +1,7 @@
 //! Lets only the nodes of this cluster in, and tells the services behind it which one calls.
 //!
 //! Without keys the headers prove nothing: whoever reaches the port can write them. They keep nodes of other clusters, and
-//! ones that were configured wrongly, from doing harm. With keys, see `keys.rs`, they come from a node that has one.
+//! ones that were configured wrongly, from doing harm. With keys, see `keys/`, they come from a node that has one.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tower::Service;
 use tower_layer::Layer;
 
-use super::{Keys, reply::Reply};
+use super::{Keys, LoadedKey, PROBE, reply::Reply};
 use crate::{
     machine::succession::succeeds,
     types::{NodeId, lock::Locked as _},
@@ -127,13 +127,14 @@ impl<S> Layer<S> for PeerIdentityLayer {
 }
 
 impl Shared {
-    fn identify(&self, headers: &HeaderMap) -> Result<Caller, String> {
+    fn identify<Q>(&self, request: &Request<Q>) -> Result<(Caller, Option<LoadedKey>), String> {
+        let headers = request.headers();
         let PeerIdentity {
             cluster_id,
             node,
             known,
-            keys,
             others,
+            ..
         } = &self.identity;
         let text = |name| text(headers, name);
         let cluster = text(CLUSTER_HEADER).unwrap_or_default();
@@ -144,7 +145,7 @@ impl Shared {
             }
             let call = id(FROM_HEADER).zip(id(TO_HEADER));
             let said = call.map(|(from, to)| said(cluster, from, to));
-            let proven = |said: String| keys.check(&said, text(PROOF_HEADER)).is_ok();
+            let proven = |said: String| self.key_of(request, &said).is_ok();
             if !cluster.is_empty() && said.is_some_and(proven) {
                 others.send_replace(Some(cluster.to_owned()));
             }
@@ -163,18 +164,35 @@ impl Shared {
                 if !headers.contains_key(AGE_HEADER) {
                     return Err(format!("node #{from} {FIRST_RELEASE}"));
                 }
-                keys.check(&said(cluster_id, from, *node), text(PROOF_HEADER))?;
-                Ok(Caller(from))
+                let key = self.key_of(request, &said(cluster_id, from, *node))?;
+                Ok((Caller(from), key))
             }
             Some(from) => Err(format!("node #{from} {REMOVED}")),
             None => Err("caller does not name its node".to_owned()),
         }
     }
 
-    /// Who asks to be taken in has no name yet.
-    fn let_in(&self, headers: &HeaderMap) -> Result<(), String> {
-        let proof = text(headers, PROOF_HEADER);
-        Ok(self.identity.keys.check(JOIN, proof)?)
+    /// The key that the caller has shown, in its TLS handshake or otherwise by a proof.
+    fn key_of<Q>(&self, request: &Request<Q>, said: &str) -> Result<Option<LoadedKey>, String> {
+        if let Some(key) = request.extensions().get::<LoadedKey>() {
+            return Ok(Some(key.clone()));
+        }
+        let proof = text(request.headers(), PROOF_HEADER);
+        Ok(self.identity.keys.check(said, proof)?)
+    }
+
+    /// Checks the caller, and notes in the request who it is.
+    fn admit<Q>(&self, request: &mut Request<Q>) -> Result<(), String> {
+        // Who asks to be taken in has no name yet.
+        if request.uri().path() == JOIN_PATH {
+            return self.key_of(request, JOIN).map(drop);
+        }
+        let (caller, key) = self.identify(request)?;
+        request.extensions_mut().insert(caller);
+        if let Some(key) = key {
+            request.extensions_mut().insert(key);
+        }
+        Ok(())
     }
 
     fn log_once(&self, refusal: &str) {
@@ -203,23 +221,14 @@ where
     }
 
     fn call(&mut self, mut request: Request<Q>) -> Self::Future {
-        let headers = request.headers();
-        let caller = if request.uri().path() == JOIN_PATH {
-            self.shared.let_in(headers).map(|()| None)
-        } else {
-            self.shared.identify(headers).map(Some)
-        };
-        match caller {
-            Ok(caller) => {
-                if let Some(caller) = caller {
-                    request.extensions_mut().insert(caller);
-                }
-                IdentifyFuture::Call {
-                    future: self.inner.call(request),
-                }
-            }
+        match self.shared.admit(&mut request) {
+            Ok(()) => IdentifyFuture::Call {
+                future: self.inner.call(request),
+            },
             Err(refusal) => {
-                self.shared.log_once(&refusal);
+                if text(request.headers(), PROOF_HEADER) != Some(PROBE) {
+                    self.shared.log_once(&refusal);
+                }
                 let reply = Reply::new(ErrorReason::NotAMember, refusal);
                 IdentifyFuture::Refused {
                     response: Some(reply.into_response()),
@@ -343,7 +352,7 @@ mod tests {
     #[test]
     fn a_node_of_the_first_release_is_refused_and_named() {
         let without_age = request(PATH, &GOOD[..3]);
-        let refusal = layer().shared.identify(without_age.headers());
+        let refusal = layer().shared.identify(&without_age).map(drop);
         assert_eq!(refusal, Err(format!("node #2 {FIRST_RELEASE}")));
     }
 

@@ -4,13 +4,17 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use kelda_proto::internal::v1::catalog_command::RegisterNode;
 use tokio::{runtime::Handle, sync::watch, time::sleep};
+use tokio_util::task::AbortOnDropHandle;
 
-use super::{StartError, identity::Identity};
+use super::{
+    StartError, cluster_keys,
+    identity::{FOUNDER, Identity},
+};
 use crate::{
     broker::Liveness,
     config::{Config, cluster_address},
     membership::{self, Announcement, Founding, Membership, Thread},
-    middleware::Keys,
+    middleware::{Keys, Plain},
     peers::AddressBook,
     storage::Marker,
     telemetry::Metrics,
@@ -27,6 +31,7 @@ pub(super) struct Gossip(Option<Parts>);
 #[derive(Clone)]
 struct Parts {
     keys: Keys,
+    _reloading: Option<Arc<AbortOnDropHandle<()>>>,
     membership: Arc<Thread>,
     announcement: Announcement,
 }
@@ -67,7 +72,11 @@ impl Gossip {
             others: others.clone(),
             ..config.gossip(ip)?
         };
-        let keys = gossip.keys.iter().map(|key| key.0).collect();
+        let keys = gossip.keys.clone();
+        let reloading = config.cluster_key_path().map(|file| {
+            let reloading = cluster_keys::follow(file, keys.clone(), Arc::clone(metrics));
+            Arc::new(AbortOnDropHandle::new(publisher.spawn(reloading)))
+        });
         let started = Thread::start(
             gossip,
             announcement.clone(),
@@ -76,6 +85,7 @@ impl Gossip {
         );
         Ok(Self(Some(Parts {
             keys,
+            _reloading: reloading,
             membership: Arc::new(started.await?),
             announcement,
         })))
@@ -132,6 +142,12 @@ impl Gossip {
     /// Looks for the nodes of `book`, as it changes: a node that comes back without seeds finds the others by it.
     pub(super) async fn follow(self, me: NodeId, mut book: watch::Receiver<AddressBook>) {
         let Some(parts) = self.0 else { return };
+        let has_nodes = |book: &AddressBook| book.peer_addresses().next().is_some();
+        if me != FOUNDER && !has_nodes(&book.borrow()) {
+            let _joining = parts.keys.expect_plain(Plain::Joining);
+            // If the node stops, the loop below ends too.
+            let _ = book.wait_for(has_nodes).await;
+        }
         loop {
             let now = book.borrow_and_update().clone();
             let others = now.peer_addresses().filter(|(node, _)| *node != me);

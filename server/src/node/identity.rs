@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The node that founds a cluster.
-const FOUNDER: NodeId = NodeId(1);
+pub(super) const FOUNDER: NodeId = NodeId(1);
 /// How long a seed may take to answer.
 const SEED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before the seeds are asked again; it doubles.
@@ -271,10 +271,15 @@ pub(super) async fn ask(
     request: &JoinRequest,
     keys: &Keys,
 ) -> Result<JoinResponse, String> {
-    let mut client = peers::stranger(peer_address, keys)?;
-    match tokio::time::timeout(SEED_TIMEOUT, client.join(request.clone())).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(status)) => Err(status.message().to_owned()),
+    let joining = async {
+        let _plain = peers::negotiate(peer_address, keys).await;
+        let answer = peers::stranger(peer_address, keys)?
+            .join(request.clone())
+            .await;
+        answer.map_err(|status| status.message().to_owned())
+    };
+    match tokio::time::timeout(SEED_TIMEOUT, Box::pin(joining)).await {
+        Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err("does not answer".to_owned()),
     }
 }

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod bootstrap;
+mod cluster_keys;
 mod error;
 mod following;
 mod gossip;

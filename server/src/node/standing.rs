@@ -245,6 +245,7 @@ impl Standing {
 /// The verdict of another node on this one, whose directory is `path`; `None` if it gives none.
 async fn ask(peers: Peers, witness: NodeId, path: String) -> Option<Result<(), Disowned>> {
     let (node, began) = (peers.node(), Instant::now());
+    let _plain = timeout(ANSWER, peers.negotiate(witness)).await.ok()?;
     let disowned = loop {
         let mut client = peers::client(peers.channel(witness).ok()?);
         let answer = timeout(ANSWER, client.introduce(IntroduceRequest {})).await;

@@ -27,11 +27,17 @@ pub struct Credentials {
 
 /// Proves that this node has a key of the cluster, if it has any.
 #[derive(Clone, Debug)]
-pub struct Proof(Option<AsciiMetadataValue>);
+pub struct Proof {
+    keys: Keys,
+    said: Arc<str>,
+}
 
 impl Proof {
     fn new(keys: &Keys, said: &str) -> Self {
-        Self(keys.prove(said).and_then(|proof| proof.parse().ok()))
+        Self {
+            keys: keys.clone(),
+            said: said.into(),
+        }
     }
 
     /// Of a node that asks to be taken in.
@@ -42,8 +48,8 @@ impl Proof {
 
 impl Interceptor for Proof {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(proof) = &self.0 {
-            request.metadata_mut().insert(PROOF_HEADER, proof.clone());
+        if let Some(Ok(proof)) = self.keys.prove(&self.said).map(|it| it.parse()) {
+            request.metadata_mut().insert(PROOF_HEADER, proof);
         }
         Ok(request)
     }
@@ -65,6 +71,10 @@ impl Credentials {
             to: AsciiMetadataValue::from(to.0),
             metrics,
         }
+    }
+
+    pub(super) fn keys(&self) -> &Keys {
+        &self.proof.keys
     }
 
     pub(super) fn traffic(&self) -> Traffic {

@@ -1,26 +1,32 @@
 //! One lane to one node: a stream that is opened when there is something to say, and again after it was lost.
+//!
+//! When the primary key changes, the lane moves to a new connection before it leaves the old one, and so loses no message.
 
 use std::{
-    collections::HashMap,
     ops::ControlFlow,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use kelda_proto::internal::v1::{RaftRequest, RaftResponse, raft_request::Message, raft_response};
+use futures::future::BoxFuture;
+use kelda_proto::internal::v1::{RaftRequest, raft_response};
 use prost::Message as _;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
-    Code, Status, Streaming, metadata::MetadataMap, service::interceptor::InterceptedService,
+    Code, Status,
+    metadata::MetadataMap,
+    service::interceptor::InterceptedService,
+    transport::{self, Channel, Endpoint},
 };
 
 use super::{
-    AddressBook, Asides, Claim, Credentials, Lane, PeerError, Presence, client, connector, endpoint,
+    AddressBook, Asides, Claim, Credentials, Lane, PeerError, Presence, client,
+    connect::HandshakeFailed, connector, endpoint, pending::Pending,
 };
 use crate::{
     middleware::{FIRST_RELEASE, REMOVED},
@@ -29,16 +35,16 @@ use crate::{
 
 /// Messages that may wait for the stream. Most groups have one append and few votes under way, and a produce may write to
 /// 10,000 at once.
-const QUEUE: usize = 16 << 10;
+pub(super) const QUEUE: usize = 16 << 10;
 /// Their bytes. Groups repeat what a slow node does not answer, while the first copy still waits here.
 const QUEUE_BYTES: usize = 256 << 20;
 /// Messages on the stream that HTTP/2 has not taken yet.
 const STREAM_QUEUE: usize = 16;
-/// Answers to wait for, some of which nobody waits for any more.
-const PENDING_MAX: usize = 2 * QUEUE;
 /// Pause after a failed connection; what comes meanwhile is refused at once.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+/// Handshakes that fail in a row before that is logged. One may meet a node that stops.
+const FAILED_HANDSHAKES_LOGGED: u64 = 3;
 
 /// What a node answered, or why it did not.
 pub type Answer = Result<raft_response::Message, PeerError>;
@@ -74,9 +80,7 @@ impl LaneSender {
             book,
             outgoing,
             said: false,
-            presence: None,
-            next_call: 0,
-            pending: HashMap::new(),
+            failed_handshakes: 0,
         };
         runtime.spawn(lane.run());
         let bytes = Arc::new(Semaphore::new(QUEUE_BYTES));
@@ -110,10 +114,47 @@ struct Stream {
     outgoing: mpsc::Receiver<Outgoing>,
     /// Whether it was logged that the node refuses this one.
     said: bool,
-    /// The start of the node that answers on the stream.
-    presence: Option<Presence>,
-    next_call: u64,
-    pending: HashMap<u64, oneshot::Sender<Answer>>,
+    failed_handshakes: u64,
+}
+
+/// A connection to the node.
+struct Connection {
+    channel: Channel,
+    successor: Successor,
+}
+
+/// Waits for the next primary key, and connects with it.
+type Successor = BoxFuture<'static, Connection>;
+
+/// An open stream.
+struct Opened {
+    requests: mpsc::Sender<RaftRequest>,
+    pending: Pending,
+    successor: Successor,
+}
+
+impl Connection {
+    fn open(
+        endpoint: Endpoint,
+        credentials: Credentials,
+    ) -> BoxFuture<'static, Result<Self, transport::Error>> {
+        Box::pin(async move {
+            let rotated = credentials.keys().rotated();
+            let connector = connector(credentials.keys().clone(), credentials.traffic());
+            let channel = endpoint.connect_with_connector(connector).await?;
+            let successor = Box::pin(async move {
+                rotated.await;
+                loop {
+                    match Self::open(endpoint.clone(), credentials.clone()).await {
+                        Ok(connection) => return connection,
+                        // The node may not have the key yet.
+                        Err(_) => sleep(RETRY_MAX).await,
+                    }
+                }
+            });
+            Ok(Self { channel, successor })
+        })
+    }
 }
 
 impl Stream {
@@ -121,9 +162,9 @@ impl Stream {
         let mut retry = RETRY_MIN;
         while let Some(first) = self.outgoing.recv().await {
             match self.connect().await {
-                Ok((requests, responses)) => {
+                Ok(opened) => {
                     retry = RETRY_MIN;
-                    if self.carry(first, requests, responses).await.is_break() {
+                    if self.carry(first, opened).await.is_break() {
                         return;
                     }
                 }
@@ -139,31 +180,51 @@ impl Stream {
         }
     }
 
-    async fn connect(
-        &mut self,
-    ) -> Result<(mpsc::Sender<RaftRequest>, Streaming<RaftResponse>), PeerError> {
+    async fn connect(&mut self) -> Result<Opened, PeerError> {
         self.asides.roll.released().await;
         let to = self.to;
         let unreachable = |detail: String| PeerError::Unreachable { node: to, detail };
         let address = self.book.borrow().peer_address(self.to).map(str::to_owned);
         let address = address.ok_or(PeerError::NoAddress(self.to))?;
         let endpoint = endpoint(&address).map_err(unreachable)?;
-        let connector = connector(self.credentials.traffic());
-        let channel = endpoint.connect_with_connector(connector).await;
-        let channel = channel.map_err(|error| unreachable(error.to_string()))?;
-        let channel = InterceptedService::new(channel, self.credentials.clone());
+        let connection = Connection::open(endpoint, self.credentials.clone()).await;
+        let connection = connection.map_err(|error| {
+            self.log_handshake(&error);
+            unreachable(error.to_string())
+        })?;
+        self.failed_handshakes = 0;
+        self.open(connection).await.map_err(unreachable)
+    }
+
+    async fn open(&mut self, connection: Connection) -> Result<Opened, String> {
+        let channel = InterceptedService::new(connection.channel, self.credentials.clone());
         let (requests, stream) = mpsc::channel(STREAM_QUEUE);
         let opened = client(channel).raft(ReceiverStream::new(stream)).await;
         let opened = opened.map_err(|status| {
             self.log_refusal(&status);
-            unreachable(status.message().to_owned())
+            status.message().to_owned()
         })?;
-        self.meet(opened.metadata()).map_err(unreachable)?;
-        Ok((requests, opened.into_inner()))
+        let presence = self.meet(opened.metadata())?;
+        Ok(Opened {
+            requests,
+            pending: Pending::new(self.to, self.asides.clone(), presence, opened.into_inner()),
+            successor: connection.successor,
+        })
+    }
+
+    fn log_handshake(&mut self, error: &transport::Error) {
+        let Some(error) = HandshakeFailed::within(error) else {
+            return;
+        };
+        self.failed_handshakes += 1;
+        if self.lane == Lane::Pulse && self.failed_handshakes == FAILED_HANDSHAKES_LOGGED {
+            let node_name = self.book.borrow().names().get(self.to);
+            tracing::error!(node = %self.to, %node_name, %error, "another node refuses this one");
+        }
     }
 
     /// Who answers must be the node that is meant, with all that it ever promised.
-    fn meet(&mut self, headers: &MetadataMap) -> Result<(), String> {
+    fn meet(&mut self, headers: &MetadataMap) -> Result<Presence, String> {
         let Some(claim) = Claim::read(headers) else {
             // It would misread the messages, and store entries that it does not understand.
             let node = self.book.borrow().names().get(self.to);
@@ -174,8 +235,7 @@ impl Stream {
             return Err(refusal);
         };
         let met = self.asides.roll.meet(self.to, claim);
-        self.presence = Some(met.map_err(|doubt| doubt.to_string())?);
-        Ok(())
+        met.map_err(|doubt| doubt.to_string())
     }
 
     /// A node that the others refuse can do nothing about it, and its operator can: who would else wonder why it never gets
@@ -201,77 +261,40 @@ impl Stream {
     }
 
     /// Carries messages until the stream is lost, or nobody can send any more.
-    async fn carry(
-        &mut self,
-        first: Outgoing,
-        requests: mpsc::Sender<RaftRequest>,
-        mut responses: Streaming<RaftResponse>,
-    ) -> ControlFlow<()> {
+    async fn carry(&mut self, first: Outgoing, mut opened: Opened) -> ControlFlow<()> {
         let mut next = Some(first);
-        let flow = loop {
-            // Each branch may be dropped: a permit that was not used goes back, and the others only receive.
-            tokio::select! {
-                permit = requests.reserve(), if next.is_some() => match (permit, next.take()) {
-                    (Ok(permit), Some(outgoing)) => {
-                        if let Some(request) = self.number(outgoing) {
-                            self.credentials.count_sent();
-                            permit.send(request);
-                        }
+        loop {
+            // Each branch may be dropped: a permit that was not used goes back, the successor is only borrowed, and the others only
+            // receive.
+            let connection = tokio::select! {
+                permit = opened.requests.reserve(), if next.is_some() => {
+                    let (Ok(permit), Some(outgoing)) = (permit, next.take()) else {
+                        return ControlFlow::Continue(());
+                    };
+                    if let Some(request) = opened.pending.number(outgoing.request, outgoing.answer) {
+                        self.credentials.count_sent();
+                        permit.send(request);
                     }
-                    _ => break ControlFlow::Continue(()),
+                    continue;
+                }
+                outgoing = self.outgoing.recv(), if next.is_none() => {
+                    if outgoing.is_none() {
+                        return ControlFlow::Break(());
+                    }
+                    next = outgoing;
+                    continue;
+                }
+                received = opened.pending.receive() => match received {
+                    Some(()) => continue,
+                    None => return ControlFlow::Continue(()),
                 },
-                outgoing = self.outgoing.recv(), if next.is_none() => match outgoing {
-                    Some(outgoing) => next = Some(outgoing),
-                    None => break ControlFlow::Break(()),
-                },
-                () = Presence::replaced(self.presence.as_ref()) => break ControlFlow::Continue(()),
-                response = responses.message() => match response {
-                    Ok(Some(response)) => self.answer(response),
-                    Ok(None) | Err(_) => break ControlFlow::Continue(()),
-                },
-            }
-        };
-        // Whoever waits learns of it by its dropped sender.
-        self.pending.clear();
-        self.presence = None;
-        flow
-    }
-
-    fn number(
-        &mut self,
-        Outgoing {
-            mut request,
-            answer,
-            ..
-        }: Outgoing,
-    ) -> Option<RaftRequest> {
-        // Its group has sent another, which must not wait behind it.
-        if answer.is_closed() && matches!(request.message, Some(Message::Append(_))) {
-            return None;
-        }
-        if self.pending.len() >= PENDING_MAX {
-            self.pending.retain(|_, answer| !answer.is_closed());
-        }
-        if self.pending.len() >= PENDING_MAX {
-            let _ = answer.send(Err(PeerError::Busy(self.to)));
-            return None;
-        }
-        self.next_call += 1;
-        request.call = self.next_call;
-        self.pending.insert(self.next_call, answer);
-        Some(request)
-    }
-
-    fn answer(&mut self, response: RaftResponse) {
-        if let (Some(presence), Some(aside)) = (&self.presence, &response.aside) {
-            presence.hear(aside.age);
-        }
-        self.asides.hear(self.to, response.aside);
-        if let (Some(answer), Some(message)) =
-            (self.pending.remove(&response.call), response.message)
-        {
-            // Whoever asked may have stopped waiting.
-            let _ = answer.send(Ok(message));
+                connection = &mut opened.successor => connection,
+            };
+            tokio::spawn(opened.pending.drain());
+            let Ok(successor) = self.open(connection).await else {
+                return ControlFlow::Continue(());
+            };
+            opened = successor;
         }
     }
 
@@ -296,7 +319,10 @@ impl Stream {
 
 #[cfg(test)]
 mod tests {
-    use kelda_proto::internal::v1::{ReplicatedEntry, raft_request::AppendRequest};
+    use kelda_proto::internal::v1::{
+        ReplicatedEntry,
+        raft_request::{AppendRequest, Message},
+    };
 
     use super::*;
     use crate::peers::Peers;

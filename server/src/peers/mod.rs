@@ -10,6 +10,7 @@ mod connect;
 mod credentials;
 mod lane;
 mod links;
+mod pending;
 mod roll;
 mod room;
 
@@ -23,6 +24,7 @@ use kelda_proto::{
     internal::v1::{RaftRequest, peer_service_client::PeerServiceClient},
     limits::REQUEST_BYTES_MAX,
 };
+use kelda_tls::peer::Key;
 use tokio::{
     runtime::Handle,
     sync::{oneshot, watch},
@@ -32,6 +34,7 @@ use tonic::{ConnectError, Status, service::interceptor::InterceptedService, tran
 pub use address_book::AddressBook;
 pub use asides::Asides;
 pub use clocks::Clocks;
+pub use connect::negotiate;
 pub use credentials::{Credentials, Proof};
 pub use lane::Answer;
 pub use links::Links;
@@ -40,7 +43,7 @@ pub use roll::{Claim, Doubt, Presence, Roll};
 pub use room::Rooms;
 
 use crate::{
-    middleware::Keys,
+    middleware::{Keys, PlainGuard},
     telemetry::{Metrics, Plane, Traffic},
     types::{NamedNode, NodeId, lock::Locked as _},
 };
@@ -127,6 +130,9 @@ pub struct Peers {
     shared: Arc<Shared>,
 }
 
+/// The address and the primary key that a channel was made for.
+type Route = (String, Option<Key>);
+
 struct Shared {
     cluster_id: String,
     keys: Keys,
@@ -135,7 +141,7 @@ struct Shared {
     metrics: Arc<Metrics>,
     runtime: Handle,
     lanes: Mutex<HashMap<(NodeId, Lane), LaneSender>>,
-    channels: Mutex<HashMap<NodeId, (String, PeerChannel)>>,
+    channels: Mutex<HashMap<NodeId, (Route, PeerChannel)>>,
     asides: Asides,
     #[cfg(feature = "simulation")]
     carrier: Option<Arc<dyn Carrier>>,
@@ -266,16 +272,25 @@ impl Peers {
     /// # Errors
     /// If nobody knows where the node is.
     pub fn channel(&self, to: NodeId) -> Result<PeerChannel, PeerError> {
-        let address = self.address(to)?;
+        // Calls that are under way finish on the old channel.
+        let route = (
+            self.address(to)?,
+            self.shared.keys.primary().map(|it| it.key()),
+        );
         let mut channels = self.shared.channels.locked();
         if let Some((known, channel)) = channels.get(&to)
-            && *known == address
+            && *known == route
         {
             return Ok(channel.clone());
         }
-        let channel = self.lazy(to, &address)?;
-        channels.insert(to, (address, channel.clone()));
+        let channel = self.lazy(to, &route.0)?;
+        channels.insert(to, (route, channel.clone()));
         Ok(channel)
+    }
+
+    /// As [`negotiate`], for a call that comes before the lanes to its node.
+    pub async fn negotiate(&self, to: NodeId) -> Option<PlainGuard> {
+        negotiate(&self.address(to).ok()?, &self.shared.keys).await
     }
 
     /// A message of this node, which was no call of its own, is on its way to another.
@@ -324,8 +339,9 @@ impl Peers {
         let runtime = self.shared.runtime.clone();
         // On the node's runtime, whichever worker calls first: connections outlive calls.
         let endpoint = endpoint.executor(credentials::On(runtime));
+        let traffic = self.metrics().traffic(Plane::Peer);
         Ok(InterceptedService::new(
-            endpoint.connect_with_connector_lazy(connector(self.metrics().traffic(Plane::Peer))),
+            endpoint.connect_with_connector_lazy(connector(self.shared.keys.clone(), traffic)),
             self.credentials(to),
         ))
     }
@@ -386,7 +402,8 @@ pub fn client(channel: PeerChannel) -> PeerClient {
 /// # Errors
 /// If the address makes no sense.
 pub fn stranger(address: &str, keys: &Keys) -> Result<PeerServiceClient<StrangerChannel>, String> {
-    let channel = endpoint(address)?.connect_with_connector_lazy(connector(Traffic::default()));
+    let connector = connector(keys.clone(), Traffic::default());
+    let channel = endpoint(address)?.connect_with_connector_lazy(connector);
     let channel = InterceptedService::new(channel, Proof::to_join(keys));
     Ok(PeerServiceClient::new(channel))
 }

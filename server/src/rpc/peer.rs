@@ -30,7 +30,7 @@ use super::{
 use crate::{
     broker::{Broker, Error, Reader},
     consensus::Groups,
-    middleware::{Caller, Cap, Caps, Client},
+    middleware::{Caller, Cap, Caps, Client, LoadedKey},
     peers::{Claim, Doubt, MESSAGE_BYTES_MAX, Presence},
     types::{NodeId, RaftGroupId},
 };
@@ -354,6 +354,7 @@ impl PeerService for PeerApi {
         let from = caller(&request)?;
         self.groups.peers().roll().released().await;
         let met = self.meet(&request).map_err(|doubt| doubted(&doubt))?;
+        let key = request.extensions().get::<LoadedKey>().cloned();
         let (answers, stream) = mpsc::channel(LANE_ANSWERS);
         let lane = carry_out(
             (from, met),
@@ -367,6 +368,8 @@ impl PeerService for PeerApi {
             // Dropping the lane drops no message half-way: each is a task of its own.
             tokio::select! {
                 () = lane => {}
+                // Without TLS, only the call knows its key, not the connection.
+                () = LoadedKey::retired(key.as_ref()) => {}
                 () = stopping.cancelled() => {}
             }
         });

@@ -22,7 +22,7 @@ fn config(name: &str, keys: &[Key], seeds: &[SocketAddr]) -> Config {
         name: name.to_owned(),
         bind: SocketAddr::from(([127, 0, 0, 1], 0)),
         seeds: seeds.iter().map(ToString::to_string).collect(),
-        keys: keys.to_vec(),
+        keys: keys.into(),
         gossip_interval: Duration::from_millis(50),
         push_pull_interval: Duration::from_millis(500),
         probe_interval: Duration::from_millis(300),

@@ -193,7 +193,7 @@ async fn what_a_node_tells_of_itself_is_sent_only_when_it_changed_and_not_too_of
 async fn a_node_without_the_key_is_not_let_in_and_keys_can_be_changed() {
     let (old, new, wrong) = (Key([1; 32]), Key([2; 32]), Key([3; 32]));
     let keyed = |name, seeds: &[SocketAddr], keys: &[Key]| Config {
-        keys: keys.to_vec(),
+        keys: keys.into(),
         ..config(name, seeds)
     };
     let a = start(keyed("a", &[], &[old, new])).await;

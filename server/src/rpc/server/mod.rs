@@ -23,6 +23,7 @@ use tower::{
 };
 
 use super::{
+    Tls,
     connections::Connections,
     dispatch::{Dispatch, only_grpc},
     http::{self, Pages},
@@ -179,6 +180,7 @@ impl Server {
     ) -> Result<Self, StartError> {
         let methods = Methods::from_descriptors(&reflection::DESCRIPTORS)
             .expect("the descriptors were compiled by our own build");
+        let listener = listener.with_tls(Tls::for_peers(&identity.keys));
         let stack = PeerStack::new(methods, Arc::clone(&metrics), identity, bulk);
         let options = Options {
             workers: workers.min(PEER_WORKERS_MAX),

@@ -13,7 +13,7 @@ use std::{
 };
 
 use http::Request;
-use kelda_tls::{Acceptor, ClientCertificate, Mode, ReadAhead};
+use kelda_tls::{Acceptor, ClientCertificate, Mode, ReadAhead, peer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::timeout,
@@ -21,7 +21,10 @@ use tokio::{
 
 pub(super) use self::{plaintext::LacksTls, turns::Turns};
 use super::{connections::Connection, socket::Socket};
-use crate::telemetry::{Counted, Instruments, clock::now_ms};
+use crate::{
+    middleware::{KeyedStream, Keys, LoadedKey},
+    telemetry::{Counted, Instruments, clock::now_ms},
+};
 
 /// The type of the record that a ClientHello comes in. No request of HTTP begins so.
 const HANDSHAKE_RECORD: u8 = 22;
@@ -48,11 +51,14 @@ pub(super) enum Transport {
     /// In plaintext, to a port for clients that has TLS.
     Plaintext(Tls),
     Certified(Arc<ClientCertificate>),
+    /// From a node that has shown this key.
+    Peer(LoadedKey),
 }
 
 #[derive(Clone, Debug)]
 enum Side {
     Clients(Acceptor),
+    Peers(Keys),
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +79,15 @@ impl Tls {
         }
     }
 
+    /// For the port of other nodes; nothing if they use no TLS.
+    pub(super) fn for_peers(keys: &Keys) -> Option<Self> {
+        (keys.tls() != Mode::Off).then(|| Self {
+            mode: keys.tls(),
+            side: Side::Peers(keys.clone()),
+            counts: Arc::default(),
+        })
+    }
+
     /// Nothing if the connection is to be closed.
     pub(super) async fn open(
         &self,
@@ -83,7 +98,7 @@ impl Tls {
         let mut has_begun = false;
         let opening = async {
             if socket.get_ref().first_byte().await? != HANDSHAKE_RECORD {
-                return self.without_tls(socket);
+                return self.without_tls(socket).await;
             }
             has_begun = true;
             turns
@@ -101,9 +116,17 @@ impl Tls {
         opened.ok()
     }
 
-    fn without_tls(&self, socket: Counted<Socket>) -> io::Result<(Box<dyn Stream>, Transport)> {
-        let transport = match self.side {
+    async fn without_tls(
+        &self,
+        socket: Counted<Socket>,
+    ) -> io::Result<(Box<dyn Stream>, Transport)> {
+        let transport = match &self.side {
             Side::Clients(_) => Transport::Plaintext(self.clone()),
+            Side::Peers(keys) if self.mode == Mode::Optional => {
+                keys.wait_for_plain_member().await;
+                Transport::Unmarked
+            }
+            Side::Peers(_) => return Err(io::ErrorKind::PermissionDenied.into()),
         };
         Ok((Box::new(socket), transport))
     }
@@ -114,6 +137,13 @@ impl Tls {
     ) -> io::Result<(Box<dyn Stream>, Transport)> {
         let socket = ReadAhead::new(socket);
         match &self.side {
+            Side::Peers(keys) => {
+                let accepted = keys.watch().borrow().clone();
+                let (mut stream, key) = peer::accept(socket, accepted).await?;
+                stream.get_mut().1.set_buffer_limit(Some(SEND_BUFFER_BYTES));
+                let stream = KeyedStream::new(stream, Some(key.clone()), None);
+                Ok((Box::new(stream), Transport::Peer(key)))
+            }
             Side::Clients(acceptor) => {
                 let (mut stream, certificate) = acceptor.accept(socket).await?;
                 stream.get_mut().1.set_buffer_limit(Some(SEND_BUFFER_BYTES));
@@ -162,6 +192,9 @@ impl Transport {
                     connection.leave.notify_one();
                 }
                 request.extensions_mut().insert(Arc::clone(certificate));
+            }
+            Self::Peer(key) => {
+                request.extensions_mut().insert(key.clone());
             }
             Self::Unmarked | Self::Plaintext(_) => {}
         }
