@@ -201,7 +201,6 @@ drivers: tools
 	$(call EACH_CLIENT,driver)
 
 conformance-run: tools
-	@tools/install nginx openssl
 	@$(BINARY)
 	@mkdir -p target
 	python3 -B clients/conformance --kelda $(KELDA) --table target/conformance.md
