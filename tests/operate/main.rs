@@ -7,6 +7,7 @@ mod metrics;
 mod peer_caps;
 mod profiles;
 mod quotas;
+mod secrets;
 mod starting;
 mod traces;
 mod volumes;

@@ -1,5 +1,6 @@
 //! TLS, credentials, permissions and the audit log, with real nodes.
 mod audit;
+mod authentication;
 mod jwt;
 mod peers;
 mod permissions;

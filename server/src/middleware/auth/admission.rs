@@ -112,7 +112,7 @@ impl Admission {
                 Err(_) => self.with(Caller::anonymous(authenticator).refused(full)),
             };
         };
-        let is_behind = self.needs_catch_up && !authenticator.source.catch_up().await;
+        let is_behind = self.needs_catch_up && !authenticator.catch_up().await;
         let next = Self::begin(authenticator, self.rule, head);
         let caller = match (&next.caller.credentials, &authenticator.verifier) {
             (Credentials::UnverifiedJwt(jwt), Some(verifier)) => {

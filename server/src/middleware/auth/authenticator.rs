@@ -157,6 +157,16 @@ impl Authenticator {
         self.source.standing(clock::now_ms()) == Standing::Stale
     }
 
+    /// Returns whether all changes that were acknowledged before are in force now.
+    pub(super) async fn catch_up(&self) -> bool {
+        let Some(source) = self.source.get() else {
+            return false;
+        };
+        let is_current = source.catch_up().await;
+        self.refresh();
+        is_current
+    }
+
     pub(super) fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.borrow())
     }

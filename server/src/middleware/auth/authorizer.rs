@@ -149,7 +149,7 @@ async fn reconsider(
     if !lacks_grant || !(call.is_enforced || protects_audit) {
         return call.refuse(denied, protects_audit);
     }
-    let is_current = call.caller.authenticator.source.catch_up().await;
+    let is_current = call.caller.authenticator.catch_up().await;
     match call.acquire(operation, resource) {
         Ok(()) => Ok(()),
         // Clients take a missing grant as final, and another node may know better.

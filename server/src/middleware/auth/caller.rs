@@ -210,7 +210,15 @@ impl Credentials {
                 .is_some_and(|it| it.revoke_time_ms.is_none())
         };
         match self {
-            Self::None if view.access.has_anonymous_grants() => Ok(()),
+            Self::None
+                if view
+                    .access
+                    .grants_of(&Identity::anonymous())
+                    .next()
+                    .is_some() =>
+            {
+                Ok(())
+            }
             Self::None => Err(Denied::Missing),
             Self::Admin(hash) if view.admin_hashes.contains(hash) => Ok(()),
             Self::Token(hash) if is_valid(hash) => Ok(()),

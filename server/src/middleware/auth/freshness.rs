@@ -86,11 +86,4 @@ impl Source {
             Standing::Fresh
         }
     }
-
-    pub(super) async fn catch_up(&self) -> bool {
-        let Some(source) = self.get() else {
-            return false;
-        };
-        source.catch_up().await
-    }
 }
