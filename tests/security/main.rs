@@ -5,3 +5,5 @@ mod jwt;
 mod peers;
 mod permissions;
 mod principals;
+mod settings;
+mod tls;

@@ -32,6 +32,8 @@ const SHOWN_ONCE_USED: [&str; 15] = [
 
 /// How the document marks what a node without others never shows.
 const CLUSTERS_ONLY: &str = "only in clusters |";
+/// The same for a node without TLS and authentication.
+const SECURE_ONLY: &str = "only with security |";
 
 /// Names and types of the metrics on the page.
 fn shown(page: &str) -> BTreeMap<&str, &str> {
@@ -45,7 +47,7 @@ fn shown(page: &str) -> BTreeMap<&str, &str> {
 fn documented(document: &str) -> BTreeMap<&str, &str> {
     let rows = document
         .lines()
-        .filter(|line| !line.ends_with(CLUSTERS_ONLY));
+        .filter(|line| !line.ends_with(CLUSTERS_ONLY) && !line.ends_with(SECURE_ONLY));
     rows.filter_map(|row| {
         let mut cells = row.strip_prefix("| `")?.split(" | ");
         let name = cells.next()?.strip_suffix('`')?;

@@ -303,7 +303,7 @@ fn origins_and_hosts_are_written_as_browsers_write_them() {
         let mistakes = mistakes(&config("http://a", host));
         assert!(mistakes.contains("--allowed-hosts"), "{host}: {mistakes}");
     }
-    let known = config("http://a", "Kelda.example").browsers();
+    let known = config("http://a", "Kelda.example").browsers(None);
     assert!(known.allowed_hosts.contains(&"kelda.example".to_owned()));
     assert!(
         known.allowed_hosts.contains(&"node1".to_owned()),
