@@ -21,14 +21,18 @@ pub(crate) fn is_refusal(error: &Error) -> bool {
     }
 }
 
-/// A broker's message, and the flags that help, which the broker cannot know.
+/// A broker's message, unless the cure is a flag, which the broker cannot know.
 pub(crate) fn with_flags(message: &str, reason: Option<ErrorReason>) -> String {
-    let flags = match reason {
-        Some(ErrorReason::TlsRequired) => "--ca-file with the cluster's ca.crt",
-        Some(ErrorReason::CredentialsMissing) => "--token-file or --cert-file",
+    let advice = match reason {
+        Some(ErrorReason::TlsRequired) => {
+            "the node requires TLS: give --ca-file with the cluster's ca.crt"
+        }
+        Some(ErrorReason::CredentialsMissing) => {
+            "the call has no credentials: give --token-file or --cert-file"
+        }
         _ => return message.to_owned(),
     };
-    format!("{message}; give {flags}, or name a context with --context")
+    format!("{advice}, or name a context with --context")
 }
 
 /// The failure that a refused call of a bare stub stands for.

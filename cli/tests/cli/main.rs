@@ -16,6 +16,7 @@ mod produce;
 mod proxy;
 mod quotas;
 mod readme;
+mod secure;
 mod settings;
 mod skip_damaged;
 mod support;

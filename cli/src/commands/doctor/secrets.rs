@@ -85,7 +85,7 @@ fn administrator(config: &Config) -> Option<Finding> {
         Err(error) => return Some(failed(error.to_string())),
         Ok(text) => text,
     };
-    let hashes = match parse::hashes(&text) {
+    let hashes: Vec<_> = match parse::hashes(&text).into_iter().collect() {
         Ok(hashes) => hashes,
         Err(line) => return Some(failed(format!("line {line} is not a SHA-256 hash"))),
     };

@@ -18,7 +18,7 @@ mod freshness;
 mod layer;
 mod metrics;
 mod pages;
-mod parse;
+pub mod parse;
 mod rules;
 pub mod token;
 

@@ -19,7 +19,7 @@ pub(super) fn secret(header: &[u8]) -> Option<String> {
 }
 
 /// The hash of each line, or the number of a line that has none. Comments, and the file name that `sha256sum` adds, are ignored.
-pub(super) fn hashes(text: &str) -> Vec<Result<[u8; 32], usize>> {
+pub fn hashes(text: &str) -> Vec<Result<[u8; 32], usize>> {
     let text = text.replace("\r\n", "\n");
     let lines = (1..).zip(text.split(['\n', '\r']));
     let hashes = lines.filter_map(|(number, line)| {
