@@ -24,7 +24,7 @@ use kelda_proto::{
     internal::v1::{RaftRequest, peer_service_client::PeerServiceClient},
     limits::REQUEST_BYTES_MAX,
 };
-use kelda_tls::peer::Key;
+use kelda_tls::{Mode, peer::Key};
 use tokio::{
     runtime::Handle,
     sync::{oneshot, watch},
@@ -339,6 +339,8 @@ impl Peers {
         let runtime = self.shared.runtime.clone();
         // On the node's runtime, whichever worker calls first: connections outlive calls.
         let endpoint = endpoint.executor(credentials::On(runtime));
+        // An idle connection to a crashed node without a key must not keep this one open to callers without one.
+        let endpoint = endpoint.keep_alive_while_idle(self.shared.keys.tls() == Mode::Optional);
         let traffic = self.metrics().traffic(Plane::Peer);
         Ok(InterceptedService::new(
             endpoint.connect_with_connector_lazy(connector(self.shared.keys.clone(), traffic)),
