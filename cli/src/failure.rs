@@ -12,7 +12,7 @@ pub(crate) enum Exit {
     Usage = 2,
     /// No broker could be reached, or none answers.
     Unreachable = 3,
-    /// The topic, partition, consumer group, node or backup does not exist.
+    /// The topic, partition, consumer group, node, backup, token or grant does not exist.
     NotFound = 4,
     /// `produce` or `bench`: not every record was acknowledged.
     Unacknowledged = 5,
@@ -29,7 +29,7 @@ Exit codes:
     1  the operation failed
     2  the command line or the configuration is wrong
     3  no broker can be reached, or none answers
-    4  the topic, partition, consumer group, node or backup does not exist
+    4  the topic, partition, consumer group, node, backup, token or grant does not exist
     5  not every record was acknowledged
     6  kelda storage, backup or cluster recover has found damaged or lost data
    74  a node could not write to its disk, and ended

@@ -1,4 +1,5 @@
 //! TLS, credentials, permissions and the audit log, with real nodes.
+mod access;
 mod audit;
 mod authentication;
 mod jwt;

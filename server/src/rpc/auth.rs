@@ -6,7 +6,6 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use http::Extensions;
 use kelda_proto::v1::{self, auth_service_server::AuthService};
 use prost::Message;
 use tonic::{Request, Response, Status};
@@ -14,6 +13,7 @@ use tonic::{Request, Response, Status};
 use super::{
     answers::room_of,
     groups::{Answered, respond},
+    proofs::on_cluster,
     status::status,
 };
 use crate::{
@@ -27,15 +27,12 @@ pub(super) struct Auth {
 }
 
 impl Auth {
-    fn caller(&self, extensions: &Extensions) -> Result<Authorizer, Status> {
-        let caller = Authorizer::of(extensions);
-        let enabled = self.access.check_enabled(&caller);
-        enabled.map(|()| caller).map_err(|error| status(&error))
-    }
-
-    async fn admin(&self, extensions: &Extensions) -> Result<Proof<may::Admin>, Status> {
-        let proof = Proof::<may::Admin>::for_cluster(&self.caller(extensions)?).await;
-        proof.map_err(|error| status(&error))
+    async fn proof<P: may::OnCluster, T>(&self, request: &Request<T>) -> Result<Proof<P>, Status> {
+        let caller = Authorizer::of(request.extensions());
+        self.access
+            .check_enabled(&caller)
+            .map_err(|error| status(&error))?;
+        on_cluster(request).await
     }
 }
 
@@ -47,7 +44,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::CreateTokenRequest>,
     ) -> Answered<v1::CreateTokenResponse> {
-        let proof = self.admin(request.extensions()).await?;
+        let proof = self.proof(&request).await?;
         respond(self.access.create_token(&proof, request.get_ref()).await)
     }
 
@@ -55,7 +52,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::ListTokensRequest>,
     ) -> Answered<v1::ListTokensResponse> {
-        let proof = self.admin(request.extensions()).await?;
+        let proof = self.proof(&request).await?;
         held(&request, self.access.list_tokens(&proof, request.get_ref())).await
     }
 
@@ -63,7 +60,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::RevokeTokensRequest>,
     ) -> Answered<v1::RevokeTokensResponse> {
-        let proof = self.admin(request.extensions()).await?;
+        let proof = self.proof(&request).await?;
         respond(self.access.revoke_tokens(&proof, request.get_ref()).await)
     }
 
@@ -71,7 +68,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::AddGrantsRequest>,
     ) -> Answered<v1::AddGrantsResponse> {
-        let proof = self.admin(request.extensions()).await?;
+        let proof = self.proof(&request).await?;
         let grants = &request.get_ref().grants;
         respond(self.access.add_grants(&proof, grants).await)
     }
@@ -80,7 +77,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::RemoveGrantsRequest>,
     ) -> Answered<v1::RemoveGrantsResponse> {
-        let proof = self.admin(request.extensions()).await?;
+        let proof = self.proof(&request).await?;
         let grants = &request.get_ref().grants;
         respond(self.access.remove_grants(&proof, grants).await)
     }
@@ -89,7 +86,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::ListGrantsRequest>,
     ) -> Answered<v1::ListGrantsResponse> {
-        let proof = self.admin(request.extensions()).await?;
+        let proof = self.proof(&request).await?;
         held(&request, self.access.list_grants(&proof, request.get_ref())).await
     }
 
@@ -110,8 +107,8 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::ExportAccessRequest>,
     ) -> Answered<Self::ExportAccessStream> {
-        let proof = Proof::<may::Backup>::for_cluster(&self.caller(request.extensions())?).await;
-        let pages = self.access.export(&proof.map_err(|error| status(&error))?);
+        let proof = self.proof(&request).await?;
+        let pages = self.access.export(&proof);
         let answer = room_of(&request);
         let responses = stream::iter(pages).then(move |page| {
             let answer = Arc::clone(&answer);
@@ -127,7 +124,7 @@ impl AuthService for Auth {
         &self,
         request: Request<v1::ImportAccessRequest>,
     ) -> Answered<v1::ImportAccessResponse> {
-        let proof = self.admin(request.extensions()).await?;
+        let proof = self.proof(&request).await?;
         let page = request.get_ref().page.as_ref();
         let imported = self.access.import(&proof, page).await;
         respond(imported.map(|()| v1::ImportAccessResponse {}))

@@ -1,0 +1,129 @@
+//! `kelda auth`.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use serde_json::json;
+use support::secure::SecureNode;
+
+use super::Shell;
+
+#[tokio::test]
+async fn a_secret_goes_to_standard_output_or_to_a_private_file_and_nowhere_else() {
+    let node = SecureNode::start().await;
+    let shell = Shell::new(node.address(), &node.secrets);
+    let (out, error) = shell.run(0, "auth token create app --produce orders").await;
+    let secret = out.strip_suffix('\n').unwrap();
+    assert_eq!(secret.strip_prefix("kelda_").unwrap().len(), 64);
+    assert!(error.contains("it has produce on topic orders") && !error.contains(secret));
+    let (_, error) = shell.run(1, &format!("auth token revoke {secret}")).await;
+    assert!(!error.contains(secret), "{error}");
+
+    let file = shell.directory.path().join("app");
+    fs::write(&file, "readable by all").unwrap();
+    let created = shell
+        .json("auth token create app --token-out app --expires-in 1d")
+        .await;
+    assert!(created["secret"].is_null());
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    shell
+        .says(
+            1,
+            "auth token create app --token-out missing/app",
+            "cannot write",
+        )
+        .await;
+    shell
+        .says(1, "auth token create cert:app --token-out app", "principal")
+        .await;
+    assert_eq!(
+        shell.json("auth whoami --token-file app").await["token_id"],
+        created["id"]
+    );
+    shell
+        .says(
+            0,
+            "auth whoami --token-file app",
+            "warning: this token expires",
+        )
+        .await;
+
+    let id = created["id"].as_str().unwrap();
+    assert_eq!(
+        shell.json(&format!("auth token revoke {id}")).await,
+        json!({"ids": [id]})
+    );
+    assert_eq!(
+        shell
+            .json("auth token list --valid")
+            .await
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+    shell
+        .says(0, "auth token revoke app", "revoked 2 tokens")
+        .await;
+    shell
+        .says(4, "auth token revoke ap", "no token of token:ap")
+        .await;
+}
+
+#[tokio::test]
+async fn grants_are_explained_and_a_revoke_without_effect_says_so() {
+    let node = SecureNode::start().await;
+    let shell = Shell::new(node.address(), &node.secrets);
+    for (code, line, expected) in [
+        (
+            1,
+            "check app --consume a.*",
+            "kelda auth grant token:app --consume 'a.*'",
+        ),
+        (0, "grant app --consume a.*,b", "token:app has no token yet"),
+        (
+            0,
+            "check app --describe a.1",
+            "grant of consume on topics a.* for token:app",
+        ),
+        (
+            1,
+            "check app --consume a* --consume b",
+            "1 permission denied",
+        ),
+        (
+            4,
+            "revoke app --consume a.1",
+            "still has consume on topic a.1",
+        ),
+        (
+            0,
+            "revoke app --consume b --group b",
+            "had no grant of consume on consumer group b",
+        ),
+        (
+            0,
+            "grant k8s-group:shop --monitor",
+            "describe on consumer groups *",
+        ),
+        (
+            0,
+            "check k8s:shop/api --describe t --cluster describe",
+            "allowed",
+        ),
+        (1, "check k8s:shop/api --consume t", "denied"),
+        (
+            0,
+            "grant anonymous --consume news",
+            "even without credentials",
+        ),
+        (2, "grant app", "name a permission"),
+        (2, "grant app --produce a*b", "invalid --produce"),
+    ] {
+        shell.says(code, &format!("auth {line}"), expected).await;
+    }
+    let left = json!([{
+        "principal": "token:app", "operation": "consume", "resource_kind": "topic",
+        "name": "a.", "prefix": true,
+    }]);
+    assert_eq!(shell.json("auth grants app").await, left);
+}
