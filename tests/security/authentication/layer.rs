@@ -352,7 +352,6 @@ async fn a_revocation_ends_long_polls_and_late_requests_but_no_write_that_was_al
         );
         assert!(open.respond.is_closed());
     }
-    assert!(!late.allows(TOPIC));
     assert_eq!(
         late.require(TOPIC).await,
         Err(ErrorReason::CredentialsRevoked)
@@ -429,6 +428,8 @@ async fn a_report_refuses_nothing_but_the_auth_service_and_the_audit_topic() {
             vec![format!("1 Refused {}", reason.name()); 2]
         );
     }
+    rig.call("AuthService/WhoAmI", &[]).await.expect("admitted");
+    assert_eq!(rig.events(), ["1 WouldRefuse CREDENTIALS_MISSING"]);
     let mut open = rig.open(FETCH).await;
     rig.revoke();
     rig.replicate().await;

@@ -73,7 +73,7 @@ impl Admission {
             Credentials::UnknownToken => true,
             Credentials::Refused(_) => false,
             // A report must not slow the calls down that it is about.
-            _ if !is_enforced(authenticator, &head.uri) => false,
+            _ if !is_enforced(&caller, &head.uri) => false,
             Credentials::None if verdict.is_err() => true,
             _ => rule == Rule::Filtered || caller.standing(now_ms) != Standing::Fresh,
         };
@@ -116,7 +116,7 @@ impl Admission {
         let next = Self::begin(authenticator, self.rule, head);
         let caller = match (&next.caller.credentials, &authenticator.verifier) {
             (Credentials::UnverifiedJwt(jwt), Some(verifier)) => {
-                if is_suspect && is_enforced(authenticator, &head.uri) {
+                if is_suspect && is_enforced(&next.caller, &head.uri) {
                     sleep(SUSPECT_DELAY).await;
                 }
                 let verified = verifier.verify(jwt, clock::now_ms()).await;
@@ -145,6 +145,7 @@ impl Admission {
             self.client,
             self.rule,
             head.uri.clone(),
+            self.verdict.is_ok(),
         )))
     }
 
@@ -159,6 +160,7 @@ impl Admission {
             self.client,
             self.rule,
             request.uri().clone(),
+            self.verdict.is_ok(),
         ));
         if let Err(denied) = self.verdict {
             call.refuse(limited(&call, denied), false)?;

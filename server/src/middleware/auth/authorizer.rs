@@ -8,12 +8,9 @@ use super::{
     Denied, Mode,
     call::{Call, protects_audit},
 };
-use crate::{
-    telemetry::clock,
-    types::{
-        access::{Identity, Operation, Principal, Resource},
-        lock::Locked as _,
-    },
+use crate::types::{
+    access::{Identity, Operation, Principal, Resource},
+    lock::Locked as _,
 };
 
 /// Checks the permissions of one call. A clone costs one reference.
@@ -70,14 +67,14 @@ impl Authorizer {
         }
     }
 
-    /// Whether [`Authorizer::require`] would pass, for filters. It audits and remembers nothing.
+    /// Whether [`Authorizer::require`] would pass, for filters. It audits and remembers nothing. Credentials that lapse
+    /// during the call do not change it: the call must end with their error, and not with half a list.
     pub fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         match &self.0 {
             Policy::AllowAll => true,
             Policy::DenyAll => false,
             Policy::Check(call) if call.is_enforced || protects_audit(operation, resource) => {
-                call.caller.is_granted(operation, resource)
-                    && call.caller.check(clock::now_ms()).is_ok()
+                call.caller.is_granted(operation, resource) && call.was_authenticated
             }
             Policy::Check(_) => true,
         }

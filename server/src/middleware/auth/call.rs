@@ -12,8 +12,8 @@ use kelda_proto::limits::TOPIC_NAME_BYTES_MAX;
 use tonic::body::Body;
 
 use super::{
-    Authenticator, Denied, Mode,
-    caller::Caller,
+    Denied, Mode,
+    caller::{Caller, Credentials},
     rules::{AUTH_SERVICE, Rule},
 };
 use crate::{
@@ -39,6 +39,8 @@ pub(super) struct Call {
     uri: Uri,
     /// Whether all its refusals count. Otherwise only those for the audit log do.
     pub(super) is_enforced: bool,
+    /// Whether its credentials held when it began.
+    pub(super) was_authenticated: bool,
     /// What an administrative call does.
     pub(super) detail: Mutex<String>,
     /// Only those of a revocable call.
@@ -52,8 +54,12 @@ pub(super) struct Call {
 }
 
 /// Whether all refusals count for calls of this path.
-pub(super) fn is_enforced(authenticator: &Authenticator, uri: &Uri) -> bool {
-    authenticator.mode() == Mode::Enforce || uri.path().starts_with(AUTH_SERVICE)
+pub(super) fn is_enforced(caller: &Caller, uri: &Uri) -> bool {
+    // So a client without credentials can learn that the node only reports.
+    let asks_for_mode =
+        matches!(caller.credentials, Credentials::None) && uri.path().ends_with("/WhoAmI");
+    caller.authenticator.mode() == Mode::Enforce
+        || (uri.path().starts_with(AUTH_SERVICE) && !asks_for_mode)
 }
 
 /// Whether a permission protects the audit log, which `--auth report` does not open.
@@ -74,9 +80,16 @@ fn permission(operation: Operation, resource: Resource<'_>) -> Permission {
 }
 
 impl Call {
-    pub(super) fn new(caller: Arc<Caller>, client: Arc<Client>, rule: Rule, uri: Uri) -> Self {
+    pub(super) fn new(
+        caller: Arc<Caller>,
+        client: Arc<Client>,
+        rule: Rule,
+        uri: Uri,
+        was_authenticated: bool,
+    ) -> Self {
         Self {
-            is_enforced: is_enforced(&caller.authenticator, &uri),
+            is_enforced: is_enforced(&caller, &uri),
+            was_authenticated,
             caller,
             client,
             rule,
