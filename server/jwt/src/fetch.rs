@@ -217,7 +217,8 @@ fn read<T>(
 ) -> Result<T, Error> {
     let path = path.to_owned();
     let text = match std::fs::read(&path) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).replace('\u{feff}', ""),
+        // The content is ASCII, so this drops a byte order mark and undoes UTF-16.
+        Ok(bytes) => String::from_utf8_lossy(&bytes).replace(['\u{feff}', '\u{fffd}', '\0'], ""),
         Err(source) => return Err(Error::File { path, source }),
     };
     parse(text.trim()).ok_or(Error::Content { path, expected })

@@ -138,6 +138,21 @@ async fn keys_outlast_errors_nonsense_and_oversized_answers() {
 }
 
 #[tokio::test]
+async fn the_withdrawal_of_the_last_key_is_noticed_without_a_call() {
+    let issuer = Issuer::start().await;
+    let verifier = start(&config(&[&issuer]));
+    let caller = accepted(&verifier, &issuer.token("ada")).await;
+    // After a failure, the next download comes in seconds instead of a minute.
+    issuer.set_down(true);
+    refusal(&verifier, &of_unknown_key(&issuer, 0)).await;
+    issuer.publish(json!({"keys": []}).to_string());
+    issuer.set_down(false);
+    let mut withdrawals = verifier.withdrawals();
+    soon("the withdrawal", withdrawals.changed()).await.unwrap();
+    assert!(!caller.trust.holds());
+}
+
+#[tokio::test]
 async fn an_issuer_speaks_only_for_itself_and_a_silent_one_holds_no_other_up() {
     let (one, other) = (Issuer::start().await, Issuer::start().await);
     let stranger = Issuer::start().await;
@@ -171,7 +186,8 @@ async fn an_issuer_needs_a_trusted_certificate_and_the_ca_file_is_read_again() {
     let (verifier, token) = (start(&config), issuer.token("ada"));
     assert_eq!(refusal(&verifier, &token).await, Some(Refusal::Unavailable));
     let from_windows = format!("\u{feff}{}", certificate.replace('\n', "\r\n"));
-    fs::write(&file, from_windows).unwrap();
+    let utf16 = from_windows.encode_utf16().flat_map(u16::to_le_bytes);
+    fs::write(&file, Vec::from_iter(utf16)).unwrap();
     accepted(&verifier, &token).await;
 }
 
