@@ -120,6 +120,30 @@ const (
 	ErrTopicRestoring Reason = "TOPIC_RESTORING"
 	// The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request.
 	ErrRecoveryOutdated Reason = "RECOVERY_OUTDATED"
+	// The call has no token and no client certificate.
+	ErrCredentialsMissing Reason = "CREDENTIALS_MISSING"
+	// The credentials are malformed, unknown, not valid yet, or from an issuer that the node does not trust.
+	ErrCredentialsInvalid Reason = "CREDENTIALS_INVALID"
+	// The token or the client certificate has expired. It also ends a stream.
+	ErrCredentialsExpired Reason = "CREDENTIALS_EXPIRED"
+	// The token was revoked. It also ends a stream.
+	ErrCredentialsRevoked Reason = "CREDENTIALS_REVOKED"
+	// The call came without TLS to a node that requires it.
+	ErrTlsRequired Reason = "TLS_REQUIRED"
+	// No grant allows the call; the resource may or may not exist. `resource` ends with * if it is a prefix. It also ends a stream.
+	ErrPermissionDenied Reason = "PERMISSION_DENIED"
+	// The producer session belongs to another principal.
+	ErrSessionNotOwned Reason = "SESSION_NOT_OWNED"
+	// The node cannot judge the caller: it has been cut off from the catalog for too long, or lacks the keys of the JWT's issuer.
+	ErrAuthUnavailable Reason = "AUTH_UNAVAILABLE"
+	// Too many calls from the caller's address had bad credentials.
+	ErrTooManyAuthFailures Reason = "TOO_MANY_AUTH_FAILURES"
+	// The node runs with --auth off, and manages no tokens or grants. `stored` is true if the cluster has ever had any.
+	ErrAuthDisabled Reason = "AUTH_DISABLED"
+	// No token has this id or principal.
+	ErrUnknownToken Reason = "UNKNOWN_TOKEN"
+	// The cluster has as many tokens or grants as it can have.
+	ErrAccessLimitReached Reason = "ACCESS_LIMIT_REACHED"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

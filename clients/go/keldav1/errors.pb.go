@@ -152,6 +152,30 @@ const (
 	ErrorReason_ERROR_REASON_TOPIC_RESTORING ErrorReason = 54
 	// The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request.
 	ErrorReason_ERROR_REASON_RECOVERY_OUTDATED ErrorReason = 55
+	// The call has no token and no client certificate.
+	ErrorReason_ERROR_REASON_CREDENTIALS_MISSING ErrorReason = 56
+	// The credentials are malformed, unknown, not valid yet, or from an issuer that the node does not trust.
+	ErrorReason_ERROR_REASON_CREDENTIALS_INVALID ErrorReason = 57
+	// The token or the client certificate has expired. It also ends a stream.
+	ErrorReason_ERROR_REASON_CREDENTIALS_EXPIRED ErrorReason = 58
+	// The token was revoked. It also ends a stream.
+	ErrorReason_ERROR_REASON_CREDENTIALS_REVOKED ErrorReason = 59
+	// The call came without TLS to a node that requires it.
+	ErrorReason_ERROR_REASON_TLS_REQUIRED ErrorReason = 60
+	// No grant allows the call; the resource may or may not exist. `resource` ends with * if it is a prefix. It also ends a stream.
+	ErrorReason_ERROR_REASON_PERMISSION_DENIED ErrorReason = 61
+	// The producer session belongs to another principal.
+	ErrorReason_ERROR_REASON_SESSION_NOT_OWNED ErrorReason = 62
+	// The node cannot judge the caller: it has been cut off from the catalog for too long, or lacks the keys of the JWT's issuer.
+	ErrorReason_ERROR_REASON_AUTH_UNAVAILABLE ErrorReason = 63
+	// Too many calls from the caller's address had bad credentials.
+	ErrorReason_ERROR_REASON_TOO_MANY_AUTH_FAILURES ErrorReason = 64
+	// The node runs with --auth off, and manages no tokens or grants. `stored` is true if the cluster has ever had any.
+	ErrorReason_ERROR_REASON_AUTH_DISABLED ErrorReason = 65
+	// No token has this id or principal.
+	ErrorReason_ERROR_REASON_UNKNOWN_TOKEN ErrorReason = 66
+	// The cluster has as many tokens or grants as it can have.
+	ErrorReason_ERROR_REASON_ACCESS_LIMIT_REACHED ErrorReason = 67
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -214,6 +238,18 @@ var (
 		53: "ERROR_REASON_NOT_DAMAGED",
 		54: "ERROR_REASON_TOPIC_RESTORING",
 		55: "ERROR_REASON_RECOVERY_OUTDATED",
+		56: "ERROR_REASON_CREDENTIALS_MISSING",
+		57: "ERROR_REASON_CREDENTIALS_INVALID",
+		58: "ERROR_REASON_CREDENTIALS_EXPIRED",
+		59: "ERROR_REASON_CREDENTIALS_REVOKED",
+		60: "ERROR_REASON_TLS_REQUIRED",
+		61: "ERROR_REASON_PERMISSION_DENIED",
+		62: "ERROR_REASON_SESSION_NOT_OWNED",
+		63: "ERROR_REASON_AUTH_UNAVAILABLE",
+		64: "ERROR_REASON_TOO_MANY_AUTH_FAILURES",
+		65: "ERROR_REASON_AUTH_DISABLED",
+		66: "ERROR_REASON_UNKNOWN_TOKEN",
+		67: "ERROR_REASON_ACCESS_LIMIT_REACHED",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -272,6 +308,18 @@ var (
 		"ERROR_REASON_NOT_DAMAGED":              53,
 		"ERROR_REASON_TOPIC_RESTORING":          54,
 		"ERROR_REASON_RECOVERY_OUTDATED":        55,
+		"ERROR_REASON_CREDENTIALS_MISSING":      56,
+		"ERROR_REASON_CREDENTIALS_INVALID":      57,
+		"ERROR_REASON_CREDENTIALS_EXPIRED":      58,
+		"ERROR_REASON_CREDENTIALS_REVOKED":      59,
+		"ERROR_REASON_TLS_REQUIRED":             60,
+		"ERROR_REASON_PERMISSION_DENIED":        61,
+		"ERROR_REASON_SESSION_NOT_OWNED":        62,
+		"ERROR_REASON_AUTH_UNAVAILABLE":         63,
+		"ERROR_REASON_TOO_MANY_AUTH_FAILURES":   64,
+		"ERROR_REASON_AUTH_DISABLED":            65,
+		"ERROR_REASON_UNKNOWN_TOKEN":            66,
+		"ERROR_REASON_ACCESS_LIMIT_REACHED":     67,
 		"ERROR_REASON_INTERNAL":                 42,
 	}
 )
@@ -405,7 +453,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xd02\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xf8<\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -524,7 +572,31 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x1cERROR_REASON_TOPIC_RESTORING\x106\x1ak\xa2\xbb\x18g\n" +
 	"\x13FAILED_PRECONDITION\x1aIwait for the restore, run it again if it has stopped, or delete the topic\"\x05topic\x12o\n" +
 	"\x1eERROR_REASON_RECOVERY_OUTDATED\x107\x1aK\xa2\xbb\x18G\n" +
-	"\x13FAILED_PRECONDITION\x1a\x1elist the lost partitions again\"\x05topic\"\tpartition\x12P\n" +
+	"\x13FAILED_PRECONDITION\x1a\x1elist the lost partitions again\"\x05topic\"\tpartition\x12\x83\x01\n" +
+	" ERROR_REASON_CREDENTIALS_MISSING\x108\x1a]\xa2\xbb\x18Y\n" +
+	"\x0fUNAUTHENTICATED\x1aFsend a token as authorization: Bearer, or present a client certificate\x12k\n" +
+	" ERROR_REASON_CREDENTIALS_INVALID\x109\x1aE\xa2\xbb\x18A\n" +
+	"\x0fUNAUTHENTICATED\x1a.check the token and the cluster that it is for\x12`\n" +
+	" ERROR_REASON_CREDENTIALS_EXPIRED\x10:\x1a:\xa2\xbb\x186\n" +
+	"\x0fUNAUTHENTICATED\x1a#get new credentials, and call again\x12\\\n" +
+	" ERROR_REASON_CREDENTIALS_REVOKED\x10;\x1a6\xa2\xbb\x182\n" +
+	"\x0fUNAUTHENTICATED\x1a\x1fget a new token, and call again\x12t\n" +
+	"\x19ERROR_REASON_TLS_REQUIRED\x10<\x1aU\xa2\xbb\x18Q\n" +
+	"\x13FAILED_PRECONDITION\x1a:connect with TLS; replace a token that was sent without it\x12\xa6\x01\n" +
+	"\x1eERROR_REASON_PERMISSION_DENIED\x10=\x1a\x81\x01\xa2\xbb\x18}\n" +
+	"\x11PERMISSION_DENIED\x1a9ask an administrator for the grant that the message names\"\tprincipal\"\toperation\"\rresource_kind\"\bresource\x12V\n" +
+	"\x1eERROR_REASON_SESSION_NOT_OWNED\x10>\x1a2\xa2\xbb\x18.\n" +
+	"\x11PERMISSION_DENIED\x1a\x19choose another session id\x12^\n" +
+	"\x1dERROR_REASON_AUTH_UNAVAILABLE\x10?\x1a;\xa2\xbb\x187\n" +
+	"\vUNAVAILABLE\x10\x01\x1a&retry, at another node if there is one\x12m\n" +
+	"#ERROR_REASON_TOO_MANY_AUTH_FAILURES\x10@\x1aD\xa2\xbb\x18@\n" +
+	"\x12RESOURCE_EXHAUSTED\x10\x01\x1a(correct the credentials, and retry later\x12`\n" +
+	"\x1aERROR_REASON_AUTH_DISABLED\x10A\x1a@\xa2\xbb\x18<\n" +
+	"\x13FAILED_PRECONDITION\x1a\x1dstart the node with --secrets\"\x06stored\x12@\n" +
+	"\x1aERROR_REASON_UNKNOWN_TOKEN\x10B\x1a \xa2\xbb\x18\x1c\n" +
+	"\tNOT_FOUND\x1a\x0flist the tokens\x12\x88\x01\n" +
+	"!ERROR_REASON_ACCESS_LIMIT_REACHED\x10C\x1aa\xa2\xbb\x18]\n" +
+	"\x13FAILED_PRECONDITION\x1a?revoke tokens, or replace grants by ones for prefixes or groups\"\x05limit\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

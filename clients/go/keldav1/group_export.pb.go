@@ -209,9 +209,11 @@ type ExportedPartition struct {
 	// Oldest first. A later one overrides an earlier one.
 	Endings []*ExportedEnding `protobuf:"bytes,10,rep,name=endings,proto3" json:"endings,omitempty"`
 	// Unsettled records, in ascending order.
-	Records       []*ExportedRecord `protobuf:"bytes,11,rep,name=records,proto3" json:"records,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Records []*ExportedRecord `protobuf:"bytes,11,rep,name=records,proto3" json:"records,omitempty"`
+	// Dead letters from before an earlier restore name their record only below this offset. Absent: there was no such restore.
+	RestoredEndOffset *int64 `protobuf:"varint,12,opt,name=restored_end_offset,json=restoredEndOffset,proto3,oneof" json:"restored_end_offset,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ExportedPartition) Reset() {
@@ -319,6 +321,13 @@ func (x *ExportedPartition) GetRecords() []*ExportedRecord {
 		return x.Records
 	}
 	return nil
+}
+
+func (x *ExportedPartition) GetRestoredEndOffset() int64 {
+	if x != nil && x.RestoredEndOffset != nil {
+		return *x.RestoredEndOffset
+	}
+	return 0
 }
 
 // Records that ended in the same way.
@@ -571,7 +580,7 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"partitions\x12/\n" +
 	"\x14dead_letter_topic_id\x18\r \x01(\x04R\x11deadLetterTopicId\x12:\n" +
 	"\x1adead_letter_create_time_ms\x18\x02 \x01(\x03R\x16deadLetterCreateTimeMs\x121\n" +
-	"\bredriven\x18\x0e \x03(\v2\x15.kelda.v1.OffsetRangeR\bredriven\"\xc7\x03\n" +
+	"\bredriven\x18\x0e \x03(\v2\x15.kelda.v1.OffsetRangeR\bredriven\"\x94\x04\n" +
 	"\x11ExportedPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -584,9 +593,11 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\x0ehistory_offset\x18\t \x01(\x03R\rhistoryOffset\x122\n" +
 	"\aendings\x18\n" +
 	" \x03(\v2\x18.kelda.v1.ExportedEndingR\aendings\x122\n" +
-	"\arecords\x18\v \x03(\v2\x18.kelda.v1.ExportedRecordR\arecordsB\t\n" +
+	"\arecords\x18\v \x03(\v2\x18.kelda.v1.ExportedRecordR\arecords\x123\n" +
+	"\x13restored_end_offset\x18\f \x01(\x03H\x02R\x11restoredEndOffset\x88\x01\x01B\t\n" +
 	"\a_offsetB\x12\n" +
-	"\x10_lost_end_offset\"\x7f\n" +
+	"\x10_lost_end_offsetB\x16\n" +
+	"\x14_restored_end_offset\"\x7f\n" +
 	"\x0eExportedEnding\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +
 	"\n" +

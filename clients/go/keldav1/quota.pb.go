@@ -33,6 +33,8 @@ const (
 	QuotaScope_QUOTA_SCOPE_ADDRESS QuotaScope = 2
 	// The producers and consumers of one topic.
 	QuotaScope_QUOTA_SCOPE_TOPIC QuotaScope = 3
+	// The callers with one principal, see Grant.
+	QuotaScope_QUOTA_SCOPE_PRINCIPAL QuotaScope = 4
 )
 
 // Enum value maps for QuotaScope.
@@ -42,12 +44,14 @@ var (
 		1: "QUOTA_SCOPE_NODE",
 		2: "QUOTA_SCOPE_ADDRESS",
 		3: "QUOTA_SCOPE_TOPIC",
+		4: "QUOTA_SCOPE_PRINCIPAL",
 	}
 	QuotaScope_value = map[string]int32{
 		"QUOTA_SCOPE_UNSPECIFIED": 0,
 		"QUOTA_SCOPE_NODE":        1,
 		"QUOTA_SCOPE_ADDRESS":     2,
 		"QUOTA_SCOPE_TOPIC":       3,
+		"QUOTA_SCOPE_PRINCIPAL":   4,
 	}
 )
 
@@ -145,14 +149,14 @@ func (QuotaKind) EnumDescriptor() ([]byte, []int) {
 
 // A limit on a rate.
 //
-// A quota of an address or a topic is for the cluster: each node allows its own clients an equal share of it, whether the
+// Any quota but that of a node is for the cluster: each node allows its own clients an equal share of it, whether the
 // other nodes use theirs or not. After a pause, a second's worth is allowed at once. A batch is never split: the one that
 // crosses the limit is taken, and the next waits longer. Much smaller batches of producers get up to half of the rate meanwhile.
 //
 // A unary call over a quota fails with QUOTA_EXCEEDED and has no effect. A stream is slowed, and says so in
 // `throttled_ms`. It is not ended. Appends that wait stay unread in the HTTP/2 window of their connection, and 16 MiB of
 // them hold up its other requests: a client SHOULD keep less than that unacknowledged on one connection.
-// Health, reflection and ClusterService are exempt.
+// Health, reflection, ClusterService and AuthService are exempt.
 type Quota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names the rate. MUST be given.
@@ -212,7 +216,7 @@ type QuotaKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The clients that share it. MUST be given.
 	Scope QuotaScope `protobuf:"varint,1,opt,name=scope,proto3,enum=kelda.v1.QuotaScope" json:"scope,omitempty"`
-	// An IP address or a topic. Absent: each address or topic that has no quota of this kind by name. MUST be absent with
+	// An IP address, a topic or a principal. Absent: each one that has no quota of this kind by name. MUST be absent with
 	// QUOTA_SCOPE_NODE.
 	Name *string `protobuf:"bytes,2,opt,name=name,proto3,oneof" json:"name,omitempty"`
 	// The unit that it counts. MUST be given.
@@ -353,13 +357,14 @@ const file_kelda_v1_quota_proto_rawDesc = "" +
 	"\tQuotaInfo\x12%\n" +
 	"\x05quota\x18\x01 \x01(\v2\x0f.kelda.v1.QuotaR\x05quota\x12&\n" +
 	"\x0fnode_per_second\x18\x02 \x01(\x01R\rnodePerSecond\x12-\n" +
-	"\x12from_configuration\x18\x03 \x01(\bR\x11fromConfiguration*o\n" +
+	"\x12from_configuration\x18\x03 \x01(\bR\x11fromConfiguration*\x8a\x01\n" +
 	"\n" +
 	"QuotaScope\x12\x1b\n" +
 	"\x17QUOTA_SCOPE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10QUOTA_SCOPE_NODE\x10\x01\x12\x17\n" +
 	"\x13QUOTA_SCOPE_ADDRESS\x10\x02\x12\x15\n" +
-	"\x11QUOTA_SCOPE_TOPIC\x10\x03*\xaa\x01\n" +
+	"\x11QUOTA_SCOPE_TOPIC\x10\x03\x12\x19\n" +
+	"\x15QUOTA_SCOPE_PRINCIPAL\x10\x04*\xaa\x01\n" +
 	"\tQuotaKind\x12\x1a\n" +
 	"\x16QUOTA_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13QUOTA_KIND_REQUESTS\x10\x01\x12\x19\n" +

@@ -9,6 +9,8 @@
  */
 
 export * from "./gen/google/rpc/status_pb.js";
+export * from "./gen/kelda/v1/auth_pb.js";
+export * from "./gen/kelda/v1/auth_service_pb.js";
 export * from "./gen/kelda/v1/backup_service_pb.js";
 export * from "./gen/kelda/v1/cluster_service_pb.js";
 export * from "./gen/kelda/v1/consume_service_pb.js";

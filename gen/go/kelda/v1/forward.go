@@ -6,6 +6,154 @@ package keldav1
 
 import stubs "github.com/kelda-io/kelda/clients/go/keldav1"
 
+type ResourceKind = stubs.ResourceKind
+
+const ResourceKind_RESOURCE_KIND_UNSPECIFIED = stubs.ResourceKind_RESOURCE_KIND_UNSPECIFIED
+
+const ResourceKind_RESOURCE_KIND_TOPIC = stubs.ResourceKind_RESOURCE_KIND_TOPIC
+
+const ResourceKind_RESOURCE_KIND_CONSUMER_GROUP = stubs.ResourceKind_RESOURCE_KIND_CONSUMER_GROUP
+
+const ResourceKind_RESOURCE_KIND_CLUSTER = stubs.ResourceKind_RESOURCE_KIND_CLUSTER
+
+var ResourceKind_name = stubs.ResourceKind_name
+
+var ResourceKind_value = stubs.ResourceKind_value
+
+type Operation = stubs.Operation
+
+const Operation_OPERATION_UNSPECIFIED = stubs.Operation_OPERATION_UNSPECIFIED
+
+const Operation_OPERATION_DESCRIBE = stubs.Operation_OPERATION_DESCRIBE
+
+const Operation_OPERATION_PRODUCE = stubs.Operation_OPERATION_PRODUCE
+
+const Operation_OPERATION_CONSUME = stubs.Operation_OPERATION_CONSUME
+
+const Operation_OPERATION_CREATE = stubs.Operation_OPERATION_CREATE
+
+const Operation_OPERATION_MANAGE = stubs.Operation_OPERATION_MANAGE
+
+const Operation_OPERATION_AUDIT = stubs.Operation_OPERATION_AUDIT
+
+const Operation_OPERATION_BACKUP = stubs.Operation_OPERATION_BACKUP
+
+const Operation_OPERATION_ADMIN = stubs.Operation_OPERATION_ADMIN
+
+var Operation_name = stubs.Operation_name
+
+var Operation_value = stubs.Operation_value
+
+type AuthMode = stubs.AuthMode
+
+const AuthMode_AUTH_MODE_UNSPECIFIED = stubs.AuthMode_AUTH_MODE_UNSPECIFIED
+
+const AuthMode_AUTH_MODE_OFF = stubs.AuthMode_AUTH_MODE_OFF
+
+const AuthMode_AUTH_MODE_REPORT = stubs.AuthMode_AUTH_MODE_REPORT
+
+const AuthMode_AUTH_MODE_ENFORCE = stubs.AuthMode_AUTH_MODE_ENFORCE
+
+var AuthMode_name = stubs.AuthMode_name
+
+var AuthMode_value = stubs.AuthMode_value
+
+type Grant = stubs.Grant
+
+type Permission = stubs.Permission
+
+type Token = stubs.Token
+
+type HashedToken = stubs.HashedToken
+
+var File_kelda_v1_auth_proto = stubs.File_kelda_v1_auth_proto
+
+type CreateTokenRequest = stubs.CreateTokenRequest
+
+type CreateTokenResponse = stubs.CreateTokenResponse
+
+type ListTokensRequest = stubs.ListTokensRequest
+
+type ListTokensResponse = stubs.ListTokensResponse
+
+type RevokeTokensRequest = stubs.RevokeTokensRequest
+
+type RevokeTokensRequest_Id = stubs.RevokeTokensRequest_Id
+
+type RevokeTokensRequest_Principal = stubs.RevokeTokensRequest_Principal
+
+type RevokeTokensResponse = stubs.RevokeTokensResponse
+
+type AddGrantsRequest = stubs.AddGrantsRequest
+
+type AddGrantsResponse = stubs.AddGrantsResponse
+
+type RemoveGrantsRequest = stubs.RemoveGrantsRequest
+
+type RemoveGrantsResponse = stubs.RemoveGrantsResponse
+
+type ListGrantsRequest = stubs.ListGrantsRequest
+
+type ListGrantsResponse = stubs.ListGrantsResponse
+
+type WhoAmIRequest = stubs.WhoAmIRequest
+
+type WhoAmIResponse = stubs.WhoAmIResponse
+
+type CheckPermissionRequest = stubs.CheckPermissionRequest
+
+type CheckPermissionResponse = stubs.CheckPermissionResponse
+
+type AccessExport = stubs.AccessExport
+
+type ExportAccessRequest = stubs.ExportAccessRequest
+
+type ExportAccessResponse = stubs.ExportAccessResponse
+
+type ImportAccessRequest = stubs.ImportAccessRequest
+
+type ImportAccessResponse = stubs.ImportAccessResponse
+
+var File_kelda_v1_auth_service_proto = stubs.File_kelda_v1_auth_service_proto
+
+const AuthService_CreateToken_FullMethodName = stubs.AuthService_CreateToken_FullMethodName
+
+const AuthService_ListTokens_FullMethodName = stubs.AuthService_ListTokens_FullMethodName
+
+const AuthService_RevokeTokens_FullMethodName = stubs.AuthService_RevokeTokens_FullMethodName
+
+const AuthService_AddGrants_FullMethodName = stubs.AuthService_AddGrants_FullMethodName
+
+const AuthService_RemoveGrants_FullMethodName = stubs.AuthService_RemoveGrants_FullMethodName
+
+const AuthService_ListGrants_FullMethodName = stubs.AuthService_ListGrants_FullMethodName
+
+const AuthService_WhoAmI_FullMethodName = stubs.AuthService_WhoAmI_FullMethodName
+
+const AuthService_CheckPermission_FullMethodName = stubs.AuthService_CheckPermission_FullMethodName
+
+const AuthService_ExportAccess_FullMethodName = stubs.AuthService_ExportAccess_FullMethodName
+
+const AuthService_ImportAccess_FullMethodName = stubs.AuthService_ImportAccess_FullMethodName
+
+type AuthServiceClient = stubs.AuthServiceClient
+
+var NewAuthServiceClient = stubs.NewAuthServiceClient
+
+type AuthService_ExportAccessClient = stubs.AuthService_ExportAccessClient
+
+type AuthServiceServer = stubs.AuthServiceServer
+
+type UnimplementedAuthServiceServer = stubs.UnimplementedAuthServiceServer
+
+type UnsafeAuthServiceServer = stubs.UnsafeAuthServiceServer
+
+var RegisterAuthServiceServer = stubs.RegisterAuthServiceServer
+
+type AuthService_ExportAccessServer = stubs.AuthService_ExportAccessServer
+
+var AuthService_ServiceDesc = stubs.AuthService_ServiceDesc
+
 type ExportGroupRequest = stubs.ExportGroupRequest
 
 type ExportGroupResponse = stubs.ExportGroupResponse
@@ -448,6 +596,30 @@ const ErrorReason_ERROR_REASON_TOPIC_RESTORING = stubs.ErrorReason_ERROR_REASON_
 
 const ErrorReason_ERROR_REASON_RECOVERY_OUTDATED = stubs.ErrorReason_ERROR_REASON_RECOVERY_OUTDATED
 
+const ErrorReason_ERROR_REASON_CREDENTIALS_MISSING = stubs.ErrorReason_ERROR_REASON_CREDENTIALS_MISSING
+
+const ErrorReason_ERROR_REASON_CREDENTIALS_INVALID = stubs.ErrorReason_ERROR_REASON_CREDENTIALS_INVALID
+
+const ErrorReason_ERROR_REASON_CREDENTIALS_EXPIRED = stubs.ErrorReason_ERROR_REASON_CREDENTIALS_EXPIRED
+
+const ErrorReason_ERROR_REASON_CREDENTIALS_REVOKED = stubs.ErrorReason_ERROR_REASON_CREDENTIALS_REVOKED
+
+const ErrorReason_ERROR_REASON_TLS_REQUIRED = stubs.ErrorReason_ERROR_REASON_TLS_REQUIRED
+
+const ErrorReason_ERROR_REASON_PERMISSION_DENIED = stubs.ErrorReason_ERROR_REASON_PERMISSION_DENIED
+
+const ErrorReason_ERROR_REASON_SESSION_NOT_OWNED = stubs.ErrorReason_ERROR_REASON_SESSION_NOT_OWNED
+
+const ErrorReason_ERROR_REASON_AUTH_UNAVAILABLE = stubs.ErrorReason_ERROR_REASON_AUTH_UNAVAILABLE
+
+const ErrorReason_ERROR_REASON_TOO_MANY_AUTH_FAILURES = stubs.ErrorReason_ERROR_REASON_TOO_MANY_AUTH_FAILURES
+
+const ErrorReason_ERROR_REASON_AUTH_DISABLED = stubs.ErrorReason_ERROR_REASON_AUTH_DISABLED
+
+const ErrorReason_ERROR_REASON_UNKNOWN_TOKEN = stubs.ErrorReason_ERROR_REASON_UNKNOWN_TOKEN
+
+const ErrorReason_ERROR_REASON_ACCESS_LIMIT_REACHED = stubs.ErrorReason_ERROR_REASON_ACCESS_LIMIT_REACHED
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -843,6 +1015,8 @@ const QuotaScope_QUOTA_SCOPE_NODE = stubs.QuotaScope_QUOTA_SCOPE_NODE
 const QuotaScope_QUOTA_SCOPE_ADDRESS = stubs.QuotaScope_QUOTA_SCOPE_ADDRESS
 
 const QuotaScope_QUOTA_SCOPE_TOPIC = stubs.QuotaScope_QUOTA_SCOPE_TOPIC
+
+const QuotaScope_QUOTA_SCOPE_PRINCIPAL = stubs.QuotaScope_QUOTA_SCOPE_PRINCIPAL
 
 var QuotaScope_name = stubs.QuotaScope_name
 

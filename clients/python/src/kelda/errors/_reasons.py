@@ -5,11 +5,18 @@ from grpc import StatusCode
 from kelda.errors._base import KeldaError
 
 __all__ = [
+    "AccessLimitReachedError",
+    "AuthDisabledError",
+    "AuthUnavailableError",
     "BacklogFullError",
     "BatchTooLargeError",
     "ChangeUnknownError",
     "ChecksumMismatchError",
     "CorruptDataError",
+    "CredentialsExpiredError",
+    "CredentialsInvalidError",
+    "CredentialsMissingError",
+    "CredentialsRevokedError",
     "DeadlineExceededError",
     "DecompressedTooLargeError",
     "DiskFullError",
@@ -37,6 +44,7 @@ __all__ = [
     "NotScheduledError",
     "OffsetOutOfRangeError",
     "OverloadedError",
+    "PermissionDeniedError",
     "ProducerFencedError",
     "QuorumLostError",
     "QuotaExceededError",
@@ -47,9 +55,12 @@ __all__ = [
     "ReplicasFullError",
     "SequenceOutOfOrderError",
     "SessionEndedError",
+    "SessionNotOwnedError",
     "SlowReaderError",
     "StaleEpochError",
+    "TlsRequiredError",
     "TooFewNodesLeftError",
+    "TooManyAuthFailuresError",
     "TooManyRecordsError",
     "TopicExistsError",
     "TopicReplacedError",
@@ -58,6 +69,7 @@ __all__ = [
     "UnknownGroupError",
     "UnknownNodeError",
     "UnknownPartitionError",
+    "UnknownTokenError",
     "UnknownTopicError",
     "WindowTooLargeError",
 ]
@@ -872,6 +884,172 @@ class RecoveryOutdatedError(KeldaError):
     """
 
     reason = "RECOVERY_OUTDATED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class CredentialsMissingError(KeldaError):
+    """CREDENTIALS_MISSING.
+
+    The call has no token and no client certificate.
+
+    Advice: send a token as authorization: Bearer, or present a client certificate.
+    """
+
+    reason = "CREDENTIALS_MISSING"
+    code = StatusCode.UNAUTHENTICATED
+    retryable = False
+
+
+class CredentialsInvalidError(KeldaError):
+    """CREDENTIALS_INVALID.
+
+    The credentials are malformed, unknown, not valid yet, or from an issuer that the node does not
+    trust.
+
+    Advice: check the token and the cluster that it is for.
+    """
+
+    reason = "CREDENTIALS_INVALID"
+    code = StatusCode.UNAUTHENTICATED
+    retryable = False
+
+
+class CredentialsExpiredError(KeldaError):
+    """CREDENTIALS_EXPIRED.
+
+    The token or the client certificate has expired. It also ends a stream.
+
+    Advice: get new credentials, and call again.
+    """
+
+    reason = "CREDENTIALS_EXPIRED"
+    code = StatusCode.UNAUTHENTICATED
+    retryable = False
+
+
+class CredentialsRevokedError(KeldaError):
+    """CREDENTIALS_REVOKED.
+
+    The token was revoked. It also ends a stream.
+
+    Advice: get a new token, and call again.
+    """
+
+    reason = "CREDENTIALS_REVOKED"
+    code = StatusCode.UNAUTHENTICATED
+    retryable = False
+
+
+class TlsRequiredError(KeldaError):
+    """TLS_REQUIRED.
+
+    The call came without TLS to a node that requires it.
+
+    Advice: connect with TLS; replace a token that was sent without it.
+    """
+
+    reason = "TLS_REQUIRED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class PermissionDeniedError(KeldaError):
+    """PERMISSION_DENIED.
+
+    No grant allows the call; the resource may or may not exist. `resource` ends with * if it is a
+    prefix. It also ends a stream.
+
+    Advice: ask an administrator for the grant that the message names.
+
+    Metadata: `principal`, `operation`, `resource_kind`, `resource`.
+    """
+
+    reason = "PERMISSION_DENIED"
+    code = StatusCode.PERMISSION_DENIED
+    retryable = False
+
+
+class SessionNotOwnedError(KeldaError):
+    """SESSION_NOT_OWNED.
+
+    The producer session belongs to another principal.
+
+    Advice: choose another session id.
+    """
+
+    reason = "SESSION_NOT_OWNED"
+    code = StatusCode.PERMISSION_DENIED
+    retryable = False
+
+
+class AuthUnavailableError(KeldaError):
+    """AUTH_UNAVAILABLE.
+
+    The node cannot judge the caller: it has been cut off from the catalog for too long, or lacks the
+    keys of the JWT's issuer.
+
+    Advice: retry, at another node if there is one.
+    """
+
+    reason = "AUTH_UNAVAILABLE"
+    code = StatusCode.UNAVAILABLE
+    retryable = True
+
+
+class TooManyAuthFailuresError(KeldaError):
+    """TOO_MANY_AUTH_FAILURES.
+
+    Too many calls from the caller's address had bad credentials.
+
+    Advice: correct the credentials, and retry later.
+    """
+
+    reason = "TOO_MANY_AUTH_FAILURES"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
+
+
+class AuthDisabledError(KeldaError):
+    """AUTH_DISABLED.
+
+    The node runs with --auth off, and manages no tokens or grants. `stored` is true if the cluster has
+    ever had any.
+
+    Advice: start the node with --secrets.
+
+    Metadata: `stored`.
+    """
+
+    reason = "AUTH_DISABLED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class UnknownTokenError(KeldaError):
+    """UNKNOWN_TOKEN.
+
+    No token has this id or principal.
+
+    Advice: list the tokens.
+    """
+
+    reason = "UNKNOWN_TOKEN"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class AccessLimitReachedError(KeldaError):
+    """ACCESS_LIMIT_REACHED.
+
+    The cluster has as many tokens or grants as it can have.
+
+    Advice: revoke tokens, or replace grants by ones for prefixes or groups.
+
+    Metadata: `limit`.
+    """
+
+    reason = "ACCESS_LIMIT_REACHED"
     code = StatusCode.FAILED_PRECONDITION
     retryable = False
 

@@ -152,6 +152,30 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The topic is being restored from a backup, and is not open yet."""
     ERROR_REASON_RECOVERY_OUTDATED: _ErrorReason.ValueType  # 55
     """The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request."""
+    ERROR_REASON_CREDENTIALS_MISSING: _ErrorReason.ValueType  # 56
+    """The call has no token and no client certificate."""
+    ERROR_REASON_CREDENTIALS_INVALID: _ErrorReason.ValueType  # 57
+    """The credentials are malformed, unknown, not valid yet, or from an issuer that the node does not trust."""
+    ERROR_REASON_CREDENTIALS_EXPIRED: _ErrorReason.ValueType  # 58
+    """The token or the client certificate has expired. It also ends a stream."""
+    ERROR_REASON_CREDENTIALS_REVOKED: _ErrorReason.ValueType  # 59
+    """The token was revoked. It also ends a stream."""
+    ERROR_REASON_TLS_REQUIRED: _ErrorReason.ValueType  # 60
+    """The call came without TLS to a node that requires it."""
+    ERROR_REASON_PERMISSION_DENIED: _ErrorReason.ValueType  # 61
+    """No grant allows the call; the resource may or may not exist. `resource` ends with * if it is a prefix. It also ends a stream."""
+    ERROR_REASON_SESSION_NOT_OWNED: _ErrorReason.ValueType  # 62
+    """The producer session belongs to another principal."""
+    ERROR_REASON_AUTH_UNAVAILABLE: _ErrorReason.ValueType  # 63
+    """The node cannot judge the caller: it has been cut off from the catalog for too long, or lacks the keys of the JWT's issuer."""
+    ERROR_REASON_TOO_MANY_AUTH_FAILURES: _ErrorReason.ValueType  # 64
+    """Too many calls from the caller's address had bad credentials."""
+    ERROR_REASON_AUTH_DISABLED: _ErrorReason.ValueType  # 65
+    """The node runs with --auth off, and manages no tokens or grants. `stored` is true if the cluster has ever had any."""
+    ERROR_REASON_UNKNOWN_TOKEN: _ErrorReason.ValueType  # 66
+    """No token has this id or principal."""
+    ERROR_REASON_ACCESS_LIMIT_REACHED: _ErrorReason.ValueType  # 67
+    """The cluster has as many tokens or grants as it can have."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -292,6 +316,30 @@ ERROR_REASON_TOPIC_RESTORING: ErrorReason.ValueType  # 54
 """The topic is being restored from a backup, and is not open yet."""
 ERROR_REASON_RECOVERY_OUTDATED: ErrorReason.ValueType  # 55
 """The partition is not recovered, because it has its majority, or its best remaining replica is not the one in the request."""
+ERROR_REASON_CREDENTIALS_MISSING: ErrorReason.ValueType  # 56
+"""The call has no token and no client certificate."""
+ERROR_REASON_CREDENTIALS_INVALID: ErrorReason.ValueType  # 57
+"""The credentials are malformed, unknown, not valid yet, or from an issuer that the node does not trust."""
+ERROR_REASON_CREDENTIALS_EXPIRED: ErrorReason.ValueType  # 58
+"""The token or the client certificate has expired. It also ends a stream."""
+ERROR_REASON_CREDENTIALS_REVOKED: ErrorReason.ValueType  # 59
+"""The token was revoked. It also ends a stream."""
+ERROR_REASON_TLS_REQUIRED: ErrorReason.ValueType  # 60
+"""The call came without TLS to a node that requires it."""
+ERROR_REASON_PERMISSION_DENIED: ErrorReason.ValueType  # 61
+"""No grant allows the call; the resource may or may not exist. `resource` ends with * if it is a prefix. It also ends a stream."""
+ERROR_REASON_SESSION_NOT_OWNED: ErrorReason.ValueType  # 62
+"""The producer session belongs to another principal."""
+ERROR_REASON_AUTH_UNAVAILABLE: ErrorReason.ValueType  # 63
+"""The node cannot judge the caller: it has been cut off from the catalog for too long, or lacks the keys of the JWT's issuer."""
+ERROR_REASON_TOO_MANY_AUTH_FAILURES: ErrorReason.ValueType  # 64
+"""Too many calls from the caller's address had bad credentials."""
+ERROR_REASON_AUTH_DISABLED: ErrorReason.ValueType  # 65
+"""The node runs with --auth off, and manages no tokens or grants. `stored` is true if the cluster has ever had any."""
+ERROR_REASON_UNKNOWN_TOKEN: ErrorReason.ValueType  # 66
+"""No token has this id or principal."""
+ERROR_REASON_ACCESS_LIMIT_REACHED: ErrorReason.ValueType  # 67
+"""The cluster has as many tokens or grants as it can have."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

@@ -127,6 +127,7 @@ class ExportedPartition(_message.Message):
     HISTORY_OFFSET_FIELD_NUMBER: _builtins.int
     ENDINGS_FIELD_NUMBER: _builtins.int
     RECORDS_FIELD_NUMBER: _builtins.int
+    RESTORED_END_OFFSET_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     topic_id: _builtins.int
@@ -145,6 +146,8 @@ class ExportedPartition(_message.Message):
     """LOG: the damaged records before this offset are counted."""
     history_offset: _builtins.int
     """From this offset on, endings has every record that ended otherwise than done."""
+    restored_end_offset: _builtins.int
+    """Dead letters from before an earlier restore name their record only below this offset. Absent: there was no such restore."""
     @_builtins.property
     def endings(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExportedEnding]:
         """Oldest first. A later one overrides an earlier one."""
@@ -167,19 +170,24 @@ class ExportedPartition(_message.Message):
         history_offset: _builtins.int = ...,
         endings: _abc.Iterable[Global___ExportedEnding] | None = ...,
         records: _abc.Iterable[Global___ExportedRecord] | None = ...,
+        restored_end_offset: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "lost_end_offset", b"lost_end_offset", "offset", b"offset"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "lost_end_offset", b"lost_end_offset", "offset", b"offset", "restored_end_offset", b"restored_end_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "damaged_end_offset", b"damaged_end_offset", "endings", b"endings", "history_offset", b"history_offset", "lost_end_offset", b"lost_end_offset", "lost_records", b"lost_records", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "records", b"records", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "damaged_end_offset", b"damaged_end_offset", "endings", b"endings", "history_offset", b"history_offset", "lost_end_offset", b"lost_end_offset", "lost_records", b"lost_records", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "records", b"records", "restored_end_offset", b"restored_end_offset", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__lost_end_offset: _TypeAlias = _typing.Literal["lost_end_offset"]  # noqa: Y015
     _WhichOneofArgType__lost_end_offset: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset"]  # noqa: Y015
     _WhichOneofReturnType__offset: _TypeAlias = _typing.Literal["offset"]  # noqa: Y015
     _WhichOneofArgType__offset: _TypeAlias = _typing.Literal["_offset", b"_offset"]  # noqa: Y015
+    _WhichOneofReturnType__restored_end_offset: _TypeAlias = _typing.Literal["restored_end_offset"]  # noqa: Y015
+    _WhichOneofArgType__restored_end_offset: _TypeAlias = _typing.Literal["_restored_end_offset", b"_restored_end_offset"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__lost_end_offset) -> _WhichOneofReturnType__lost_end_offset | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__offset) -> _WhichOneofReturnType__offset | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__restored_end_offset) -> _WhichOneofReturnType__restored_end_offset | None: ...
 
 Global___ExportedPartition: _TypeAlias = ExportedPartition  # noqa: Y015
 

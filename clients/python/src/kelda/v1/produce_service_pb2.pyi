@@ -61,6 +61,8 @@ class ProducerSession(_message.Message):
     This memory is replicated and survives restarts. A session that appends nothing for 24 hours is forgotten. When there
     are more sessions than Limits allows, in a partition or on its leader's node, those idle longest are forgotten. The next
     append of a forgotten session is refused with SEQUENCE_OUT_OF_ORDER and expected_sequence 0.
+
+    With authentication, a session belongs to the first principal that appends with it. Others get SESSION_NOT_OWNED.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

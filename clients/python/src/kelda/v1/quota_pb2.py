@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14kelda/v1/quota.proto\x12\x08kelda.v1\"<\n\x05Quota\x12\x1f\n\x03key\x18\x01 \x01(\x0b\x32\x12.kelda.v1.QuotaKey\x12\x12\n\nper_second\x18\x02 \x01(\x03\"n\n\x08QuotaKey\x12#\n\x05scope\x18\x01 \x01(\x0e\x32\x14.kelda.v1.QuotaScope\x12\x11\n\x04name\x18\x02 \x01(\tH\x00\x88\x01\x01\x12!\n\x04kind\x18\x03 \x01(\x0e\x32\x13.kelda.v1.QuotaKindB\x07\n\x05_name\"`\n\tQuotaInfo\x12\x1e\n\x05quota\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Quota\x12\x17\n\x0fnode_per_second\x18\x02 \x01(\x01\x12\x1a\n\x12\x66rom_configuration\x18\x03 \x01(\x08*o\n\nQuotaScope\x12\x1b\n\x17QUOTA_SCOPE_UNSPECIFIED\x10\x00\x12\x14\n\x10QUOTA_SCOPE_NODE\x10\x01\x12\x17\n\x13QUOTA_SCOPE_ADDRESS\x10\x02\x12\x15\n\x11QUOTA_SCOPE_TOPIC\x10\x03*\xaa\x01\n\tQuotaKind\x12\x1a\n\x16QUOTA_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13QUOTA_KIND_REQUESTS\x10\x01\x12\x19\n\x15QUOTA_KIND_RECORDS_IN\x10\x02\x12\x17\n\x13QUOTA_KIND_BYTES_IN\x10\x03\x12\x1a\n\x16QUOTA_KIND_RECORDS_OUT\x10\x04\x12\x18\n\x14QUOTA_KIND_BYTES_OUT\x10\x05\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14kelda/v1/quota.proto\x12\x08kelda.v1\"<\n\x05Quota\x12\x1f\n\x03key\x18\x01 \x01(\x0b\x32\x12.kelda.v1.QuotaKey\x12\x12\n\nper_second\x18\x02 \x01(\x03\"n\n\x08QuotaKey\x12#\n\x05scope\x18\x01 \x01(\x0e\x32\x14.kelda.v1.QuotaScope\x12\x11\n\x04name\x18\x02 \x01(\tH\x00\x88\x01\x01\x12!\n\x04kind\x18\x03 \x01(\x0e\x32\x13.kelda.v1.QuotaKindB\x07\n\x05_name\"`\n\tQuotaInfo\x12\x1e\n\x05quota\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Quota\x12\x17\n\x0fnode_per_second\x18\x02 \x01(\x01\x12\x1a\n\x12\x66rom_configuration\x18\x03 \x01(\x08*\x8a\x01\n\nQuotaScope\x12\x1b\n\x17QUOTA_SCOPE_UNSPECIFIED\x10\x00\x12\x14\n\x10QUOTA_SCOPE_NODE\x10\x01\x12\x17\n\x13QUOTA_SCOPE_ADDRESS\x10\x02\x12\x15\n\x11QUOTA_SCOPE_TOPIC\x10\x03\x12\x19\n\x15QUOTA_SCOPE_PRINCIPAL\x10\x04*\xaa\x01\n\tQuotaKind\x12\x1a\n\x16QUOTA_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13QUOTA_KIND_REQUESTS\x10\x01\x12\x19\n\x15QUOTA_KIND_RECORDS_IN\x10\x02\x12\x17\n\x13QUOTA_KIND_BYTES_IN\x10\x03\x12\x1a\n\x16QUOTA_KIND_RECORDS_OUT\x10\x04\x12\x18\n\x14QUOTA_KIND_BYTES_OUT\x10\x05\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,10 +32,10 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.quota_pb2', _globa
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_QUOTASCOPE']._serialized_start=306
-  _globals['_QUOTASCOPE']._serialized_end=417
-  _globals['_QUOTAKIND']._serialized_start=420
-  _globals['_QUOTAKIND']._serialized_end=590
+  _globals['_QUOTASCOPE']._serialized_start=307
+  _globals['_QUOTASCOPE']._serialized_end=445
+  _globals['_QUOTAKIND']._serialized_start=448
+  _globals['_QUOTAKIND']._serialized_end=618
   _globals['_QUOTA']._serialized_start=34
   _globals['_QUOTA']._serialized_end=94
   _globals['_QUOTAKEY']._serialized_start=96

@@ -31,6 +31,8 @@ class _QuotaScopeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_QuotaScope
     """The clients at one IPv4 address, or in one IPv6 network of 64 bits."""
     QUOTA_SCOPE_TOPIC: _QuotaScope.ValueType  # 3
     """The producers and consumers of one topic."""
+    QUOTA_SCOPE_PRINCIPAL: _QuotaScope.ValueType  # 4
+    """The callers with one principal, see Grant."""
 
 class QuotaScope(_QuotaScope, metaclass=_QuotaScopeEnumTypeWrapper):
     """The clients that share a quota."""
@@ -43,6 +45,8 @@ QUOTA_SCOPE_ADDRESS: QuotaScope.ValueType  # 2
 """The clients at one IPv4 address, or in one IPv6 network of 64 bits."""
 QUOTA_SCOPE_TOPIC: QuotaScope.ValueType  # 3
 """The producers and consumers of one topic."""
+QUOTA_SCOPE_PRINCIPAL: QuotaScope.ValueType  # 4
+"""The callers with one principal, see Grant."""
 Global___QuotaScope: _TypeAlias = QuotaScope  # noqa: Y015
 
 class _QuotaKind:
@@ -85,14 +89,14 @@ Global___QuotaKind: _TypeAlias = QuotaKind  # noqa: Y015
 class Quota(_message.Message):
     """A limit on a rate.
 
-    A quota of an address or a topic is for the cluster: each node allows its own clients an equal share of it, whether the
+    Any quota but that of a node is for the cluster: each node allows its own clients an equal share of it, whether the
     other nodes use theirs or not. After a pause, a second's worth is allowed at once. A batch is never split: the one that
     crosses the limit is taken, and the next waits longer. Much smaller batches of producers get up to half of the rate meanwhile.
 
     A unary call over a quota fails with QUOTA_EXCEEDED and has no effect. A stream is slowed, and says so in
     `throttled_ms`. It is not ended. Appends that wait stay unread in the HTTP/2 window of their connection, and 16 MiB of
     them hold up its other requests: a client SHOULD keep less than that unacknowledged on one connection.
-    Health, reflection and ClusterService are exempt.
+    Health, reflection, ClusterService and AuthService are exempt.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -131,7 +135,7 @@ class QuotaKey(_message.Message):
     scope: Global___QuotaScope.ValueType
     """The clients that share it. MUST be given."""
     name: _builtins.str
-    """An IP address or a topic. Absent: each address or topic that has no quota of this kind by name. MUST be absent with
+    """An IP address, a topic or a principal. Absent: each one that has no quota of this kind by name. MUST be absent with
     QUOTA_SCOPE_NODE.
     """
     kind: Global___QuotaKind.ValueType

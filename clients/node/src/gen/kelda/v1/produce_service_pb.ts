@@ -25,6 +25,8 @@ export const file_kelda_v1_produce_service: GenFile = /*@__PURE__*/
  * are more sessions than Limits allows, in a partition or on its leader's node, those idle longest are forgotten. The next
  * append of a forgotten session is refused with SEQUENCE_OUT_OF_ORDER and expected_sequence 0.
  *
+ * With authentication, a session belongs to the first principal that appends with it. Others get SESSION_NOT_OWNED.
+ *
  * @generated from message kelda.v1.ProducerSession
  */
 export type ProducerSession = Message<"kelda.v1.ProducerSession"> & {

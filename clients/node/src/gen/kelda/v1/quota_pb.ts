@@ -10,19 +10,19 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/quota.proto.
  */
 export const file_kelda_v1_quota: GenFile = /*@__PURE__*/
-  fileDesc("ChRrZWxkYS92MS9xdW90YS5wcm90bxIIa2VsZGEudjEiPAoFUXVvdGESHwoDa2V5GAEgASgLMhIua2VsZGEudjEuUXVvdGFLZXkSEgoKcGVyX3NlY29uZBgCIAEoAyJuCghRdW90YUtleRIjCgVzY29wZRgBIAEoDjIULmtlbGRhLnYxLlF1b3RhU2NvcGUSEQoEbmFtZRgCIAEoCUgAiAEBEiEKBGtpbmQYAyABKA4yEy5rZWxkYS52MS5RdW90YUtpbmRCBwoFX25hbWUiYAoJUXVvdGFJbmZvEh4KBXF1b3RhGAEgASgLMg8ua2VsZGEudjEuUXVvdGESFwoPbm9kZV9wZXJfc2Vjb25kGAIgASgBEhoKEmZyb21fY29uZmlndXJhdGlvbhgDIAEoCCpvCgpRdW90YVNjb3BlEhsKF1FVT1RBX1NDT1BFX1VOU1BFQ0lGSUVEEAASFAoQUVVPVEFfU0NPUEVfTk9ERRABEhcKE1FVT1RBX1NDT1BFX0FERFJFU1MQAhIVChFRVU9UQV9TQ09QRV9UT1BJQxADKqoBCglRdW90YUtpbmQSGgoWUVVPVEFfS0lORF9VTlNQRUNJRklFRBAAEhcKE1FVT1RBX0tJTkRfUkVRVUVTVFMQARIZChVRVU9UQV9LSU5EX1JFQ09SRFNfSU4QAhIXChNRVU9UQV9LSU5EX0JZVEVTX0lOEAMSGgoWUVVPVEFfS0lORF9SRUNPUkRTX09VVBAEEhgKFFFVT1RBX0tJTkRfQllURVNfT1VUEAVCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw");
+  fileDesc("ChRrZWxkYS92MS9xdW90YS5wcm90bxIIa2VsZGEudjEiPAoFUXVvdGESHwoDa2V5GAEgASgLMhIua2VsZGEudjEuUXVvdGFLZXkSEgoKcGVyX3NlY29uZBgCIAEoAyJuCghRdW90YUtleRIjCgVzY29wZRgBIAEoDjIULmtlbGRhLnYxLlF1b3RhU2NvcGUSEQoEbmFtZRgCIAEoCUgAiAEBEiEKBGtpbmQYAyABKA4yEy5rZWxkYS52MS5RdW90YUtpbmRCBwoFX25hbWUiYAoJUXVvdGFJbmZvEh4KBXF1b3RhGAEgASgLMg8ua2VsZGEudjEuUXVvdGESFwoPbm9kZV9wZXJfc2Vjb25kGAIgASgBEhoKEmZyb21fY29uZmlndXJhdGlvbhgDIAEoCCqKAQoKUXVvdGFTY29wZRIbChdRVU9UQV9TQ09QRV9VTlNQRUNJRklFRBAAEhQKEFFVT1RBX1NDT1BFX05PREUQARIXChNRVU9UQV9TQ09QRV9BRERSRVNTEAISFQoRUVVPVEFfU0NPUEVfVE9QSUMQAxIZChVRVU9UQV9TQ09QRV9QUklOQ0lQQUwQBCqqAQoJUXVvdGFLaW5kEhoKFlFVT1RBX0tJTkRfVU5TUEVDSUZJRUQQABIXChNRVU9UQV9LSU5EX1JFUVVFU1RTEAESGQoVUVVPVEFfS0lORF9SRUNPUkRTX0lOEAISFwoTUVVPVEFfS0lORF9CWVRFU19JThADEhoKFlFVT1RBX0tJTkRfUkVDT1JEU19PVVQQBBIYChRRVU9UQV9LSU5EX0JZVEVTX09VVBAFQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM");
 
 /**
  * A limit on a rate.
  *
- * A quota of an address or a topic is for the cluster: each node allows its own clients an equal share of it, whether the
+ * Any quota but that of a node is for the cluster: each node allows its own clients an equal share of it, whether the
  * other nodes use theirs or not. After a pause, a second's worth is allowed at once. A batch is never split: the one that
  * crosses the limit is taken, and the next waits longer. Much smaller batches of producers get up to half of the rate meanwhile.
  *
  * A unary call over a quota fails with QUOTA_EXCEEDED and has no effect. A stream is slowed, and says so in
  * `throttled_ms`. It is not ended. Appends that wait stay unread in the HTTP/2 window of their connection, and 16 MiB of
  * them hold up its other requests: a client SHOULD keep less than that unacknowledged on one connection.
- * Health, reflection and ClusterService are exempt.
+ * Health, reflection, ClusterService and AuthService are exempt.
  *
  * @generated from message kelda.v1.Quota
  */
@@ -63,7 +63,7 @@ export type QuotaKey = Message<"kelda.v1.QuotaKey"> & {
   scope: QuotaScope;
 
   /**
-   * An IP address or a topic. Absent: each address or topic that has no quota of this kind by name. MUST be absent with
+   * An IP address, a topic or a principal. Absent: each one that has no quota of this kind by name. MUST be absent with
    * QUOTA_SCOPE_NODE.
    *
    * @generated from field: optional string name = 2;
@@ -153,6 +153,13 @@ export enum QuotaScope {
    * @generated from enum value: QUOTA_SCOPE_TOPIC = 3;
    */
   TOPIC = 3,
+
+  /**
+   * The callers with one principal, see Grant.
+   *
+   * @generated from enum value: QUOTA_SCOPE_PRINCIPAL = 4;
+   */
+  PRINCIPAL = 4,
 }
 
 /**
