@@ -9,7 +9,6 @@ import (
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/trace"
-	"google.golang.org/grpc/credentials"
 
 	"github.com/kelda-io/kelda/clients/go/internal/defaults"
 )
@@ -22,7 +21,7 @@ const (
 // Client holds the connections to a cluster. It is safe for concurrent use; a program needs only one.
 type Client struct {
 	nodes     *nodes
-	transport credentials.TransportCredentials
+	transport *transportSource
 	tokens    *tokenSource
 	timeout   time.Duration
 	logger    *slog.Logger
@@ -58,8 +57,8 @@ func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
 	if len(addresses) == 0 || config.timeout <= 0 {
 		return nil, invalid("give at least one address, and a timeout above 0")
 	}
-	transport, err := config.credentials()
-	if err != nil {
+	transport := &transportSource{base: config.tls.Clone(), caFile: config.caFile, certFile: config.certFile, keyFile: config.keyFile}
+	if _, err := transport.get(0); err != nil {
 		return nil, invalid("cannot set TLS up: %v", err).because(err)
 	}
 	if config.tracerProvider == nil {
@@ -67,7 +66,7 @@ func NewClient(addresses []string, options ...ClientOption) (*Client, error) {
 	}
 	c := &Client{
 		transport: transport,
-		tokens:    &tokenSource{path: config.tokenFile, token: config.token},
+		tokens:    &tokenSource{path: config.tokenFile, token: &config.token},
 		timeout:   config.timeout,
 		logger:    config.logger,
 		warnings:  &warnings{},

@@ -34,20 +34,26 @@ const (
 // connection is one of those to a node. The client's mutex guards it.
 type connection struct {
 	*grpc.ClientConn
-	node   *node
-	lane   lane
-	routes int
+	node      *node
+	lane      lane
+	routes    int
+	transport *transport
 	// A retired connection takes no more routes, and closes after its last.
 	isRetired bool
 }
 
 // acquire returns a connection with room for one more route, which the caller must release. It does not wait.
 func (c *Client) acquire(n *node, l lane) (*connection, *Error) {
+	transport, _ := c.transport.get(fileAgeMax)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.life.Err() != nil {
 		return nil, contextError(c.life)
 	}
+	for _, conn := range n.connections {
+		conn.isRetired = conn.isRetired || conn.transport != transport
+	}
+	c.closeRetired(n)
 	full := 0
 	for _, conn := range n.connections {
 		if conn.lane != l || conn.isRetired {
@@ -62,11 +68,11 @@ func (c *Client) acquire(n *node, l lane) (*connection, *Error) {
 	if full == connectionsMax {
 		return nil, newError(codes.ResourceExhausted, "the client has %d calls and streams to %s", full*routesMax, n.address)
 	}
-	dialed, err := dial(n.address, c.transport)
+	dialed, err := dial(n.address, transport.credentials)
 	if err != nil {
 		return nil, invalid("write the address %q as host:port", n.address).because(err)
 	}
-	conn := &connection{ClientConn: dialed, node: n, lane: l, routes: 1}
+	conn := &connection{ClientConn: dialed, node: n, lane: l, routes: 1, transport: transport}
 	n.connections = append(n.connections, conn)
 	return conn, nil
 }

@@ -2,15 +2,10 @@ package kelda
 
 import (
 	"crypto/tls"
-	"crypto/x509"
-	"fmt"
 	"log/slog"
-	"os"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 )
 
 // ClientOption configures a [Client].
@@ -34,12 +29,15 @@ func WithTLS(config *tls.Config) ClientOption {
 	return func(c *clientConfig) { c.tls = config }
 }
 
-// WithCAFile turns TLS on, and trusts only the certificates in a PEM file.
+// WithCAFile turns TLS on, and trusts only the certificates in a PEM file. The file may be renewed, as with
+// [WithClientCertificate].
 func WithCAFile(path string) ClientOption {
 	return func(c *clientConfig) { c.caFile = &path }
 }
 
-// WithClientCertificate turns TLS on, and presents the certificate and key of two PEM files.
+// WithClientCertificate turns TLS on, and presents the certificate and key of two PEM files. The client reads them again
+// when its copy is 2 seconds old, and at once if the certificate is refused. If they have changed, later calls and streams get
+// new connections. While a file is broken, or the key does not fit the certificate, the last pair stays.
 func WithClientCertificate(certFile, keyFile string) ClientOption {
 	return func(c *clientConfig) { c.certFile, c.keyFile = &certFile, &keyFile }
 }
@@ -81,31 +79,4 @@ func apply[Config any, Option ~func(*Config)](config *Config, options []Option) 
 		option(config)
 	}
 	return nil
-}
-
-func (c *clientConfig) credentials() (credentials.TransportCredentials, error) {
-	config := &tls.Config{}
-	if c.tls != nil {
-		config = c.tls.Clone()
-	} else if c.caFile == nil && c.certFile == nil {
-		return insecure.NewCredentials(), nil
-	}
-	if c.caFile != nil {
-		pem, err := os.ReadFile(*c.caFile)
-		if err != nil {
-			return nil, err
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("%s has no PEM certificate", *c.caFile)
-		}
-	}
-	if c.certFile != nil {
-		certificate, err := tls.LoadX509KeyPair(*c.certFile, *c.keyFile)
-		if err != nil {
-			return nil, err
-		}
-		config.Certificates = []tls.Certificate{certificate}
-	}
-	return credentials.NewTLS(config), nil
 }

@@ -98,7 +98,7 @@ func (r *route) doubt() (stop func()) {
 	}
 }
 
-// explain says why the call or stream has ended with err, and draws the consequences for node and token.
+// explain says why the call or stream has ended with err, and draws the consequences for node and credentials.
 func (r *route) explain(err error) *Error {
 	failure, isOwn := err.(*Error)
 	switch {
@@ -114,7 +114,7 @@ func (r *route) explain(err error) *Error {
 			<-r.ctx.Done()
 			failure = contextError(r.ctx)
 		} else if failure.Code == codes.Unauthenticated {
-			failure.Retryable = r.client.tokens.hasReplaced(r.token)
+			failure.Retryable = r.client.tokens.hasReplaced(r.token) || r.client.transport.hasReplaced(r.conn.transport)
 		}
 	}
 	if failure.cause == errSilence {

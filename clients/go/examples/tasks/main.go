@@ -175,11 +175,11 @@ func handleErrors(ctx context.Context, client *kelda.Client) error {
 	return nil
 }
 
-// tlsAndToken is not called: it needs a proxy such as nginx before the broker, which has no TLS and no tokens yet.
+// tlsAndToken is not called: it needs a broker that runs with --secrets.
 func tlsAndToken() error {
 	// task: tls-and-token
-	client, err := kelda.NewClient([]string{"kelda.example.com:443"},
-		kelda.WithCAFile("ca.pem"),   // or WithTLS(nil) for the roots of the system
+	client, err := kelda.NewClient([]string{"kelda.example.com:8080"},
+		kelda.WithCAFile("ca.crt"),   // or WithTLS(nil) for the roots of the system
 		kelda.WithTokenFile("token"), // read again when it is renewed
 	)
 	if err != nil {

@@ -1,0 +1,97 @@
+package kelda
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+// transportSource makes the credentials of connections, and new ones when the files of TLS change.
+type transportSource struct {
+	base                      *tls.Config
+	caFile, certFile, keyFile *string
+
+	mu      sync.Mutex
+	current *transport
+	readAt  time.Time
+}
+
+// transport is one version of the credentials of connections.
+type transport struct {
+	credentials credentials.TransportCredentials
+	files       pemFiles
+}
+
+type pemFiles struct{ roots, chain, key string }
+
+// get returns the credentials as of at most ageMax ago. If the files cannot be used, as during their renewal, it returns the
+// last credentials with the error.
+func (s *transportSource) get(ageMax time.Duration) (*transport, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.readAt) < ageMax {
+		return s.current, nil
+	}
+	s.readAt = time.Now()
+	files, err := s.read()
+	if err != nil || s.current != nil && s.current.files == files {
+		return s.current, err
+	}
+	parsed, err := s.parse(files)
+	if err == nil {
+		s.current = &transport{credentials: parsed, files: files}
+	}
+	return s.current, err
+}
+
+// hasReplaced reports whether the files have other credentials now than the refused ones.
+func (s *transportSource) hasReplaced(refused *transport) bool {
+	current, _ := s.get(0)
+	return current != refused
+}
+
+func (s *transportSource) read() (pemFiles, error) {
+	var texts [3]string
+	for i, path := range []*string{s.caFile, s.certFile, s.keyFile} {
+		if path == nil {
+			continue
+		}
+		content, err := os.ReadFile(*path)
+		if err != nil {
+			return pemFiles{}, err
+		}
+		texts[i] = trim(decodeText(content))
+	}
+	return pemFiles{roots: texts[0], chain: texts[1], key: texts[2]}, nil
+}
+
+func (s *transportSource) parse(files pemFiles) (credentials.TransportCredentials, error) {
+	config := &tls.Config{}
+	if s.base != nil {
+		config = s.base.Clone()
+	} else if s.caFile == nil && s.certFile == nil {
+		return insecure.NewCredentials(), nil
+	}
+	if s.caFile != nil {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM([]byte(files.roots)) {
+			return nil, fmt.Errorf("%s has no PEM certificate", *s.caFile)
+		}
+	}
+	if s.certFile != nil {
+		certificate, err := tls.X509KeyPair([]byte(files.chain), []byte(files.key))
+		if err != nil {
+			return nil, err
+		}
+		config.Certificates = []tls.Certificate{certificate}
+		// A resumed session would keep the certificate from before a renewal.
+		config.ClientSessionCache = nil
+	}
+	return credentials.NewTLS(config), nil
+}
