@@ -86,8 +86,8 @@ async def handle_errors(client: kelda.Client, topic: str) -> None:
 
 async def connect_securely() -> None:
     # task: tls-and-token
-    tls = kelda.Tls(ca_file="ca.pem")
-    async with kelda.Client("kelda.example.com:443", tls=tls, token_file="token") as client:
+    tls = kelda.Tls(ca_file="ca.crt")
+    async with kelda.Client("kelda.example.com:8080", tls=tls, token_file="token") as client:
         print(await client.admin.list_topics())
     # end task
 

@@ -26,7 +26,7 @@ async def test_a_failed_write_does_not_hide_why_the_stream_has_ended(monkeypatch
         async with kelda.Client(broker.address) as client:
             node = await client._transport.nodes.pick(math.inf)
             call = node.produce.ProduceStream()
-            stream = Stream(node, call, ())
+            stream = Stream(node, call, 0)
             # Until a poll takes this message, no read sees the status.
             await stream._reading
             stream.send(ProduceStreamRequest())

@@ -12,7 +12,7 @@ from kelda._member.member import Member
 from kelda._member.program import Program
 from kelda._member.session import Session
 from kelda._member.work import EXTENSION_LIMIT, Settings
-from kelda._net.credentials import File, Tls, Token
+from kelda._net.credentials import Credentials, File, Tls
 from kelda._net.nodes import CLIENT_VERSION
 from kelda._net.process import PROCESS
 from kelda._net.transport import Transport
@@ -47,8 +47,8 @@ class Client:
         servers: Addresses of nodes as `host:port`, in a list or with commas or line breaks between. The
             client uses the first that answers at once, and then spreads calls and streams over all that can
             serve.
-        tls: Turns TLS on. The broker has no TLS and no tokens yet: put a proxy such as nginx before it.
-        token: A bearer token for every call.
+        tls: Turns TLS on.
+        token: A token of the cluster, or a JWT, for every call.
         token_file: A file with that token. The client reads it again after a second, and after
             UNAUTHENTICATED. If the token has changed, the client repeats the call.
         timeout: Seconds for all attempts of one call. A reader tries so long to open a stream, and a member
@@ -78,7 +78,7 @@ class Client:
             is_valid = re.fullmatch(r"(\[[^]\s]+\]|[^:/\s]+):[0-9]+", address) is not None
             require(is_valid, f"the address {address!r} must look like host:8080 or [::1]:8080")
         require(timeout > 0, "timeout must be above 0")
-        self._transport = Transport(addresses, tls, Token(token, token_file), timeout)
+        self._transport = Transport(addresses, Credentials(tls, token, token_file), timeout)
         self._open: dict[Resource, None] = {}
         self._closing: asyncio.Task[None] | None = None
         self._is_reported = False

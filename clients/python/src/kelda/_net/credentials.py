@@ -8,16 +8,22 @@ from time import monotonic
 import grpc
 
 from kelda._text import decode, trim
-from kelda.errors._base import require
+from kelda.errors._base import InvalidArgumentError, require
 
 File = str | os.PathLike[str]
+Metadata = tuple[tuple[str, str], ...]
 
-_TOKEN_AGE_MAX = 1.0
+_FILE_AGE_MAX = 1.0
 
 
 @dataclass(frozen=True, kw_only=True)
 class Tls:
-    """Turns TLS on. The files are PEM, and the client reads them once."""
+    """Turns TLS on. The files are PEM.
+
+    The client reads them again after a second, and after UNAUTHENTICATED. If they have changed, later calls
+    and streams get new connections. While a file is broken, or the key does not fit the certificate, the last
+    contents stay.
+    """
 
     ca_file: File | None = None
     """Certificates to trust. None: those of the system, or gRPC's own where Python finds no such file."""
@@ -27,38 +33,79 @@ class Tls:
     """The key of that certificate."""
 
 
-def channel_credentials(tls: Tls) -> grpc.ChannelCredentials:
-    """Reads the files."""
-    require((tls.cert_file is None) == (tls.key_file is None), "give both cert_file and key_file, or neither")
-    files = (tls.ca_file or ssl.get_default_verify_paths().cafile, tls.key_file, tls.cert_file)
-    roots, key, chain = (Path(file).read_bytes() if file else None for file in files)
-    # gRPC would trust its own roots instead.
-    require(tls.ca_file is None or bool(tls.ca_file and roots), "ca_file is empty")
-    return grpc.ssl_channel_credentials(roots, key, chain)
+class Credentials:
+    """The token and the files of TLS, which may be renewed while the client runs."""
 
-
-Metadata = tuple[tuple[str, str], ...]
-
-
-class Token:
-    """The bearer token, if there is one."""
-
-    def __init__(self, text: str | None, file: File | None) -> None:
-        require(text is None or file is None, "give token or token_file, not both")
-        self._file = None if file is None else Path(file)
-        if self._file is not None:
-            text = decode(self._file.read_bytes())
-        self._metadata = () if text is None else _bearer(text)
+    def __init__(self, tls: Tls | None, token: str | None, token_file: File | None) -> None:
+        require(token is None or token_file is None, "give token or token_file, not both")
+        self.metadata = () if token is None else _bearer(token)
+        self.channel: grpc.ChannelCredentials | None = None
+        self._tls = tls
+        self._token_file = token_file
+        self._pems: list[bytes | None] = []
+        self._version = 0
         self._read_at = monotonic()
+        self._read_token()
+        self._read_tls()
 
-    def metadata(self, *, fresh: bool = False) -> Metadata:
-        """Returns the metadata for a call."""
-        if self._file is not None and (fresh or monotonic() >= self._read_at + _TOKEN_AGE_MAX):
+    def refresh(self, *, at_once: bool = False) -> int:
+        """Reads the files if that is due. Returns a number that grows with each change."""
+        if at_once or monotonic() >= self._read_at + _FILE_AGE_MAX:
             self._read_at = monotonic()
-            # A file that is being replaced may be missing or empty for a moment.
-            with suppress(OSError, ValueError):
-                self._metadata = _bearer(decode(self._file.read_bytes()))
-        return self._metadata
+            for read in (self._read_token, self._read_tls):
+                # A file that is being replaced may be missing or empty for a moment.
+                with suppress(OSError, ValueError):
+                    read()
+        return self._version
+
+    def _read_token(self) -> None:
+        if self._token_file is None:
+            return
+        metadata = _bearer(decode(Path(self._token_file).read_bytes()))
+        if metadata != self.metadata:
+            self.metadata = metadata
+            self._version += 1
+
+    def _read_tls(self) -> None:
+        if self._tls is None or (pems := _read_pems(self._tls)) == self._pems:
+            return
+        roots, key, chain = pems
+        _check(self._tls, roots)
+        # The check has read the pair by itself, and may have seen a later one.
+        if self._pems and _read_pems(self._tls) != pems:
+            return
+        roots = roots or _read_pem(ssl.get_default_verify_paths().cafile)
+        self.channel, self._pems = grpc.ssl_channel_credentials(roots, key, chain), pems
+        self._version += 1
+
+
+def _read_pems(tls: Tls) -> list[bytes | None]:
+    require((tls.cert_file is None) == (tls.key_file is None), "give both cert_file and key_file, or neither")
+    return [_read_pem(file) for file in (tls.ca_file, tls.key_file, tls.cert_file)]
+
+
+def _read_pem(file: File | None) -> bytes | None:
+    # Only the comments in such a file have other letters.
+    return trim(decode(Path(file).read_bytes())).encode("ascii", "ignore") if file else None
+
+
+def _check(tls: Tls, roots: bytes | None) -> None:
+    """Parses the files. gRPC does that only when it connects, and reports a node that is down."""
+    # gRPC would trust its own roots instead.
+    require(tls.ca_file is None or bool(roots), "ca_file is empty")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    try:
+        if roots:
+            context.load_verify_locations(cadata=roots.decode())
+    except ssl.SSLError as cause:
+        raise InvalidArgumentError(f"{tls.ca_file} has no certificate in PEM") from cause
+    try:
+        if tls.cert_file:
+            # Without a password, OpenSSL would ask the terminal for one.
+            context.load_cert_chain(tls.cert_file, tls.key_file, password="")
+    except ssl.SSLError as cause:
+        message = f"{tls.cert_file} and {tls.key_file} are not a certificate and its key in PEM"
+        raise InvalidArgumentError(message) from cause
 
 
 def _bearer(text: str) -> Metadata:

@@ -1,8 +1,10 @@
 import asyncio
 import math
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from time import monotonic
+from typing import TypeVar
+from weakref import WeakSet
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -10,7 +12,7 @@ from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
 from kelda import errors
-from kelda._net.credentials import Metadata, Token
+from kelda._net.credentials import Credentials, Metadata
 from kelda._version import __version__
 from kelda.errors import KeldaError
 from kelda.v1.cluster_service_pb2 import GetStatusRequest
@@ -19,6 +21,8 @@ from kelda.v1.consume_service_pb2_grpc import ConsumeServiceStub
 from kelda.v1.group_service_pb2_grpc import GroupServiceStub
 from kelda.v1.produce_service_pb2_grpc import ProduceServiceStub
 from kelda.v1.topic_service_pb2_grpc import TopicServiceStub
+
+AnyCall = TypeVar("AnyCall", bound=grpc.aio.Call)
 
 CLIENT_VERSION = f"kelda-python/{__version__}"
 
@@ -55,33 +59,62 @@ _BLAME = (
     errors.NoLeaderError,
     errors.NoCatalogLeaderError,
     errors.ChangeUnknownError,
+    errors.AuthUnavailableError,
 )
 
 
 class Node:
     """The channel to one address, and what the client knows of its health."""
 
-    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None, token: Token) -> None:
+    def __init__(self, address: str, credentials: Credentials) -> None:
         self.address = address
-        self.token = token
-        if credentials is None:
-            self.channel = grpc.aio.insecure_channel(address, _OPTIONS)
-        else:
-            self.channel = grpc.aio.secure_channel(address, credentials, _OPTIONS)
-        self.cluster = ClusterServiceStub(self.channel)
-        self.consume = ConsumeServiceStub(self.channel)
-        self.groups = GroupServiceStub(self.channel)
-        self.produce = ProduceServiceStub(self.channel)
-        self.topics = TopicServiceStub(self.channel)
+        self._credentials = credentials
+        # The present channel, and those from before a renewal of the files of TLS.
+        self._calls: dict[grpc.aio.Channel, WeakSet[grpc.aio.Call]] = {}
+        self._connect()
         self.is_ready = False
         self.probe_error: KeldaError | None = None
         self.probed_at = -math.inf
         self.probe: asyncio.Task[None] | None = None
 
-    def failed(self, cause: grpc.aio.AioRpcError, sent: Metadata) -> KeldaError:
-        """Returns the error of a call that carried the metadata `sent`, and learns from it."""
+    def _connect(self) -> None:
+        self._secured_by = self._credentials.channel
+        if self._secured_by is None:
+            self.channel = grpc.aio.insecure_channel(self.address, _OPTIONS)
+        else:
+            self.channel = grpc.aio.secure_channel(self.address, self._secured_by, _OPTIONS)
+        self._calls[self.channel] = WeakSet()
+        self.cluster = ClusterServiceStub(self.channel)
+        self.consume = ConsumeServiceStub(self.channel)
+        self.groups = GroupServiceStub(self.channel)
+        self.produce = ProduceServiceStub(self.channel)
+        self.topics = TopicServiceStub(self.channel)
+
+    def start(self, start: Callable[[Metadata], AnyCall]) -> tuple[AnyCall, int]:
+        """Starts a call with the present credentials. Returns it with their version."""
+        version = self._credentials.refresh()
+        if self._secured_by is not self._credentials.channel:
+            self._connect()
+        call = start(self._credentials.metadata)
+        self._calls[self.channel].add(call)
+        return call, version
+
+    async def close_retired(self) -> None:
+        """Closes the earlier channels whose last call has ended."""
+        for channel, calls in list(self._calls.items()):
+            if channel is not self.channel and all(call.done() for call in calls):
+                self._calls.pop(channel, None)
+                await channel.close()
+
+    async def close(self) -> None:
+        """Ends all calls."""
+        for channel in list(self._calls):
+            await channel.close()
+
+    def failed(self, cause: grpc.aio.AioRpcError, version: int) -> KeldaError:
+        """Returns the error of a call that had this version of the credentials, and learns from it."""
         error = KeldaError.from_status(self._status(cause))
-        if error.code == StatusCode.UNAUTHENTICATED and self.token.metadata(fresh=True) != sent:
+        if error.code == StatusCode.UNAUTHENTICATED and self._credentials.refresh(at_once=True) != version:
             error.retryable = True
         self.blame(error)
         return error
@@ -99,18 +132,20 @@ class Node:
         return self.probe
 
     async def _probe(self) -> None:
-        metadata = self.token.metadata()
+        request = GetStatusRequest()
+        call, version = self.start(
+            lambda metadata: self.cluster.GetStatus(request, timeout=_PROBE_TIMEOUT, metadata=metadata)
+        )
         try:
-            status = await self.cluster.GetStatus(
-                GetStatusRequest(), timeout=_PROBE_TIMEOUT, metadata=metadata
-            )
+            status = await call
             # gRPC returns None for an answer that it cannot decode.
             self.is_ready, self.probe_error = status is not None and status.ready, None
         except grpc.aio.AioRpcError as cause:
-            error = self.failed(cause, metadata)
+            error = self.failed(cause, version)
             # Any other error is an answer, such as that of a proxy that forbids this method.
             self.is_ready = not isinstance(error, _BLAME)
-            self.probe_error = None if self.is_ready else error
+            is_answer = self.is_ready or isinstance(error, errors.AuthUnavailableError)
+            self.probe_error = None if is_answer else error
         self.probed_at = monotonic()
 
     def _status(self, cause: grpc.aio.AioRpcError) -> Status:
@@ -138,6 +173,8 @@ class Nodes:
         With `sure`, the node has answered just now, so a call that cannot be repeated is not spent on a dead
         one.
         """
+        for node in self._nodes:
+            await node.close_retired()
         if len(self._nodes) == 1:
             (only,) = self._nodes
             if not sure or only.channel.get_state() == grpc.ChannelConnectivity.READY:
@@ -165,7 +202,7 @@ class Nodes:
             probe.cancel()
         await asyncio.gather(*probes, return_exceptions=True)
         for node in self._nodes:
-            await node.channel.close()
+            await node.close()
 
     def _next(self, nodes: Sequence[Node]) -> Node:
         self._turn += 1

@@ -6,7 +6,6 @@ from typing import Generic, TypeVar, cast
 import grpc
 from google.protobuf.message import Message
 
-from kelda._net.credentials import Metadata
 from kelda._net.nodes import Node
 from kelda._net.status_guard import guard_status
 from kelda._net.wakeup import Wakeup
@@ -20,10 +19,10 @@ Call = grpc.aio.UnaryStreamCall[Request, Response] | grpc.aio.StreamStreamCall[R
 class Stream(Generic[Request, Response]):
     """A stream that its owner polls. It reads one message ahead, and wakes the owner when that has come."""
 
-    def __init__(self, node: Node, call: Call[Request, Response], metadata: Metadata) -> None:
+    def __init__(self, node: Node, call: Call[Request, Response], credentials_version: int) -> None:
         self.node = node
         self._call = call
-        self._metadata = metadata
+        self._credentials_version = credentials_version
         self._wakeup = Wakeup()
         # The owners bound it by their windows.
         self._outgoing: asyncio.Queue[Request | None] = asyncio.Queue()
@@ -94,7 +93,7 @@ class Stream(Generic[Request, Response]):
         try:
             message = await self._call.read()
         except grpc.aio.AioRpcError as cause:
-            return self.node.failed(cause, self._metadata)
+            return self.node.failed(cause, self._credentials_version)
         if isinstance(message, Message):
             return cast(Response, message)
         return UnavailableError(f"{self.node.address} ended the stream")

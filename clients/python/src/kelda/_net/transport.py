@@ -7,7 +7,7 @@ import grpc
 
 from kelda import errors
 from kelda._net.backoff import Backoff
-from kelda._net.credentials import Metadata, Tls, Token, channel_credentials
+from kelda._net.credentials import Credentials, Metadata
 from kelda._net.nodes import Node, Nodes
 from kelda._net.process import PROCESS
 from kelda._net.stream import Call, Request, Response, Stream
@@ -21,18 +21,17 @@ DOUBT_INTERVAL = 0.5
 _OPEN_TIMEOUT = 10.0
 # A deadline that is too far ahead overflows in gRPC, and fails each attempt at once.
 _TIMEOUT_MAX = 366 * 24 * 3600
-_WITHOUT_EFFECT = (errors.NotReadyError, errors.NoCatalogLeaderError)
+_WITHOUT_EFFECT = (errors.NotReadyError, errors.NoCatalogLeaderError, errors.AuthUnavailableError)
 _UNKNOWN_OUTCOME = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
 
 class Transport:
     """Makes calls and opens streams on the nodes of a cluster."""
 
-    def __init__(self, addresses: Sequence[str], tls: Tls | None, token: Token, timeout: float) -> None:
+    def __init__(self, addresses: Sequence[str], credentials: Credentials, timeout: float) -> None:
         self.addresses = addresses
         self.timeout = min(timeout, _TIMEOUT_MAX)
-        self._credentials = None if tls is None else channel_credentials(tls)
-        self._token = token
+        self._credentials = credentials
         self._nodes: Nodes | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
@@ -46,7 +45,7 @@ class Transport:
         if self._nodes is None:
             self._loop = asyncio.get_running_loop()
             with PROCESS.connecting(id(self)):
-                self._nodes = Nodes([Node(it, self._credentials, self._token) for it in self.addresses])
+                self._nodes = Nodes([Node(it, self._credentials) for it in self.addresses])
         return self._nodes
 
     def check(self) -> None:
@@ -99,8 +98,8 @@ class Transport:
         """Makes a unary call."""
 
         async def attempt(node: Node, deadline: float) -> Response:
-            metadata = self._token.metadata()
-            call = method(node)(request, timeout=max(deadline - monotonic(), 0.001), metadata=metadata)
+            left = max(deadline - monotonic(), 0.001)
+            call, version = node.start(lambda it: method(node)(request, timeout=left, metadata=it))
             answer = asyncio.ensure_future(call)
             try:
                 while not answer.done():
@@ -113,7 +112,7 @@ class Transport:
                     raise protocol_error("an answer cannot be decoded")
                 return response
             except grpc.aio.AioRpcError as cause:
-                raise node.failed(cause, metadata) from None
+                raise node.failed(cause, version) from None
             finally:
                 call.cancel()
                 answer.cancel()
@@ -129,8 +128,7 @@ class Transport:
     ) -> tuple[Stream[Request, Response], Response]:
         """Makes one attempt to open a stream. Returns it with its first message."""
         deadline = min(deadline, monotonic() + _OPEN_TIMEOUT)
-        metadata = self._token.metadata()
-        stream = Stream(node, start(metadata), metadata)
+        stream = Stream(node, *node.start(start))
         try:
             if hello is not None:
                 stream.send(hello)
