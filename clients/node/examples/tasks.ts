@@ -106,8 +106,8 @@ async function errors() {
 export function connectSecurely() {
   // task: tls-and-token
   const client = new Client({
-    servers: ["kelda-1.example.com:443", "kelda-2.example.com:443"],
-    tls: { caFile: "ca.pem" }, // `true` trusts Node's roots.
+    servers: ["kelda-1.example.com:8080", "kelda-2.example.com:8080"],
+    tls: { caFile: "ca.crt" }, // `true` trusts Node's roots.
     tokenFile: "/run/secrets/kelda-token",
   });
   // end task

@@ -1,5 +1,3 @@
-import { readFileSync } from "node:fs";
-import { createSecureContext, type SecureContext } from "node:tls";
 import { Admin } from "./admin/admin.js";
 import { loadCodecs, unpack } from "./batch/codec.js";
 import { BOOLEAN, check, checked, either, OBJECT, type Rules, TEXT } from "./check/options.js";
@@ -10,24 +8,15 @@ import type { MemberOptions } from "./member/options.js";
 import { addresses, Channel, CONNECTION_RULES, type ConnectionOptions } from "./net/channel.js";
 import { Connection } from "./net/connection.js";
 import { Scope } from "./net/scope.js";
+import { type TlsOptions, tlsFiles } from "./net/tls-files.js";
 import { tokenFile } from "./net/token-file.js";
 import { type ProducerOptions, producerSettings } from "./producer/options.js";
 import { Producer } from "./producer/producer.js";
 import { Reader, type ReaderOptions } from "./reader/reader.js";
 
-/** The files of TLS, in PEM. The client reads them when it is made. */
-export interface TlsOptions {
-  /** The certificates to trust instead of Node's roots. */
-  caFile?: string | undefined;
-  /** The client's own certificate. */
-  certFile?: string | undefined;
-  /** Its private key. */
-  keyFile?: string | undefined;
-}
-
 /** How to reach a cluster. The addresses have the form `host:port`. */
 export interface ClientOptions extends ConnectionOptions {
-  /** Turns TLS on. The broker has none yet, so this needs a proxy before it. */
+  /** Turns TLS on. With `true`, the client trusts the roots of Node. */
   tls?: boolean | TlsOptions | undefined;
   /** A file with the token. It is read again after two seconds, and after UNAUTHENTICATED. */
   tokenFile?: string | undefined;
@@ -36,6 +25,7 @@ export interface ClientOptions extends ConnectionOptions {
 }
 
 const PATH = either(TEXT, ["a file URL", (it) => it instanceof URL]);
+const TLS_RULES: Rules<TlsOptions> = { caFile: PATH, certFile: PATH, keyFile: PATH };
 const RULES: Rules<ClientOptions> = {
   ...CONNECTION_RULES,
   tls: either(BOOLEAN, OBJECT),
@@ -60,7 +50,7 @@ export class Client implements AsyncDisposable {
    * Makes a client. It connects at the first call.
    *
    * @throws KeldaError INVALID_ARGUMENT for a malformed option. Node's error if a file of TLS cannot
-   * be read, or the certificate and the key are malformed.
+   * be read or is malformed.
    */
   constructor(options: ClientOptions) {
     const settings = checked("the options of a client", options, RULES);
@@ -68,7 +58,8 @@ export class Client implements AsyncDisposable {
       throw invalid("give either token or tokenFile");
     }
     const token = settings.tokenFile === undefined ? settings.token : tokenFile(settings.tokenFile);
-    const tls = settings.tls ? secureContext(settings.tls === true ? {} : settings.tls) : undefined;
+    const files = settings.tls === true ? {} : settings.tls;
+    const tls = files ? tlsFiles(checked("tls", files, TLS_RULES)) : undefined;
     this.#connections = addresses(settings.servers).map((address) => new Connection(address, tls));
     const nodes = this.#connections.map(({ node }) => node);
     this.#channel = new Channel(nodes, { ...settings, token });
@@ -148,14 +139,4 @@ export class Client implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
-}
-
-function secureContext(options: TlsOptions): SecureContext {
-  const rules = { caFile: PATH, certFile: PATH, keyFile: PATH };
-  const { caFile, certFile, keyFile } = checked("tls", options, rules);
-  if ((certFile === undefined) !== (keyFile === undefined)) {
-    throw invalid("give both certFile and keyFile, or neither");
-  }
-  const read = (path: string | undefined) => (path === undefined ? undefined : readFileSync(path));
-  return createSecureContext({ ca: read(caFile), cert: read(certFile), key: read(keyFile) });
 }

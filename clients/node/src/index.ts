@@ -11,7 +11,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export { type Compression, packBatch, unpackBatch } from "./batch/codec.js";
-export { Client, type ClientOptions, type TlsOptions } from "./client.js";
+export { Client, type ClientOptions } from "./client.js";
 export { RejectError } from "./errors.js";
 export type { Logger } from "./log.js";
 export {
@@ -33,6 +33,7 @@ export type {
   OwnedPartition,
   RunOptions,
 } from "./member/options.js";
+export type { TlsOptions } from "./net/tls-files.js";
 export type { Delivery } from "./producer/batch.js";
 export type { ProducerOptions, SendOptions } from "./producer/options.js";
 export type { Producer } from "./producer/producer.js";

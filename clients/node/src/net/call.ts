@@ -30,6 +30,10 @@ export interface Stream<T> {
 /** One attempt of a call or a stream, on one node. Aborting its scope cancels it. */
 export class Call {
   readonly #controller = new AbortController();
+  // Private also at run time, so that `console.log` shows no token.
+  readonly #token: string | TokenSource | undefined;
+  readonly #headers: RequestHeaders;
+  readonly #tls: object | undefined;
   #silence: ReturnType<typeof setTimeout> | undefined;
   #doubt: ReturnType<typeof setInterval> | undefined;
 
@@ -37,9 +41,12 @@ export class Call {
     readonly scope: Scope,
     private readonly nodes: Nodes,
     readonly node: Node,
-    private readonly token: string | TokenSource | undefined,
-    private readonly headers: RequestHeaders,
+    token: string | TokenSource | undefined,
+    headers: RequestHeaders,
   ) {
+    this.#token = token;
+    this.#headers = headers;
+    this.#tls = node.tls?.(false);
     scope.onAbort(() => {
       this.#heard();
       this.#controller.abort();
@@ -56,7 +63,7 @@ export class Call {
     const timeoutMs = toldMs < 1e8 ? toldMs : undefined;
     this.doubt();
     const { signal } = this.#controller;
-    const answer = this.node.transport.unary(method, signal, timeoutMs, this.headers, request);
+    const answer = this.node.transport.unary(method, signal, timeoutMs, this.#headers, request);
     const { message } = await this.#hear(answer);
     this.scope.abort();
     return message;
@@ -67,7 +74,7 @@ export class Call {
     requests: AsyncIterable<MessageInitShape<I>>,
   ): Promise<Stream<MessageShape<O>>> {
     const { signal } = this.#controller;
-    const answer = this.node.transport.stream(method, signal, undefined, this.headers, requests);
+    const answer = this.node.transport.stream(method, signal, undefined, this.#headers, requests);
     const iterator = answer.then(({ message }) => message[Symbol.asyncIterator]());
     const read = async () => {
       const result = await (await iterator).next();
@@ -101,7 +108,7 @@ export class Call {
   doubt(): void {
     if (this.scope.aborted || this.#doubt) return;
     const doubt = setInterval(async () => {
-      if ((await this.nodes.isOutdone(this.node, this.headers)) && this.#doubt === doubt) {
+      if ((await this.nodes.isOutdone(this.node, this.#headers)) && this.#doubt === doubt) {
         this.fail(new KeldaError("UNAVAILABLE", `${this.node.address} has stopped serving`));
       }
     }, DOUBT_MS);
@@ -125,8 +132,9 @@ export class Call {
       try {
         if (error.code !== "UNAUTHENTICATED") throw error;
         // The source may hang, so the scope and its limits last until it has answered.
-        const renewed = await this.scope.race(authorization(this.token, true));
-        if (renewed.authorization === this.headers.authorization) throw error;
+        const renewed = await this.scope.race(authorization(this.#token, true));
+        const isSameTls = this.node.tls?.(true) === this.#tls;
+        if (isSameTls && renewed.authorization === this.#headers.authorization) throw error;
         throw new KeldaError(error.code, error.message, { ...error, retryable: true });
       } finally {
         this.fail(error);

@@ -32,7 +32,7 @@ export interface ConnectionOptions {
    * between.
    */
   servers: string | readonly string[];
-  /** A bearer token for a proxy before the broker. */
+  /** A token of the cluster, or a JWT. */
   token?: string | TokenSource | undefined;
   /**
    * Milliseconds for all attempts of a call. A reader gives up after so long without a stream, and

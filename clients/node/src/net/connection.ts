@@ -3,6 +3,7 @@ import type { SecureContext } from "node:tls";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { invalid } from "../errors.js";
 import { Node } from "./nodes.js";
+import type { TlsSource } from "./tls-files.js";
 
 const MIB = 1 << 20;
 const MESSAGE_BYTES_MAX = 17 * MIB;
@@ -19,6 +20,8 @@ const PING_TICKS = 2;
 const DEAD_TICKS = 9;
 
 interface SessionState {
+  /** Once the files of TLS have another one, the session closes after its last stream. */
+  context: SecureContext | undefined;
   streams: number;
   /** Those of them that keep the process alive. */
   holders: number;
@@ -31,14 +34,15 @@ interface SessionState {
 export class Connection {
   readonly authority: string;
   readonly node: Node;
-  readonly #tls: SecureContext | undefined;
+  readonly #tls: TlsSource | undefined;
   /** After a GOAWAY, a session keeps its streams and gets no new ones. */
   readonly #sessions = new Map<http2.ClientHttp2Session, SessionState>();
+  #context: SecureContext | undefined;
   #isClosed = false;
   /** That of the call for which Connect is about to ask for a stream. It aborts when the call ends. */
   #signal: AbortSignal | undefined;
 
-  constructor(address: string, tls: SecureContext | undefined) {
+  constructor(address: string, tls: TlsSource | undefined) {
     const url = `${tls ? "https" : "http"}://${address}`;
     if (!/^[^/]+:\d+$/.test(address) || !URL.canParse(url)) {
       throw invalid(`${JSON.stringify(address)} is no address of the form host:port`);
@@ -58,7 +62,7 @@ export class Connection {
         },
       ],
     });
-    this.node = new Node(address, transport);
+    this.node = new Node(address, transport, tls);
   }
 
   /** Opens a stream for Connect. */
@@ -106,7 +110,11 @@ export class Connection {
 
   /** Returns the session with the fewest streams, or a new one if all are full. */
   #choose(): http2.ClientHttp2Session {
-    const usable = [...this.#sessions].filter(([it]) => !it.closed && !it.destroyed);
+    this.#context = this.#tls?.(false);
+    this.#closeRetired();
+    const usable = [...this.#sessions].filter(
+      ([it, { context }]) => !it.closed && !it.destroyed && context === this.#context,
+    );
     const [best] = usable.sort(([, a], [, b]) => a.streams - b.streams);
     if (!best) return this.#open();
     const [session, { streams }] = best;
@@ -121,11 +129,24 @@ export class Connection {
     if (!path.endsWith("/ProduceStream")) state.holders += change;
     if (state.holders > 0) session.ref();
     else session.unref();
+    this.#closeRetired();
+  }
+
+  #closeRetired(): void {
+    for (const [session, { context, streams }] of this.#sessions) {
+      if (context !== this.#context && streams === 0) session.close();
+    }
   }
 
   #open(): http2.ClientHttp2Session {
-    const state = { streams: 0, holders: 0, silentTicks: 0, socket: new AbortController() };
-    const socketOptions = { secureContext: this.#tls, signal: state.socket.signal };
+    const state = {
+      context: this.#context,
+      streams: 0,
+      holders: 0,
+      silentTicks: 0,
+      socket: new AbortController(),
+    };
+    const socketOptions = { secureContext: state.context, signal: state.socket.signal };
     const session = http2.connect(this.authority, {
       ...socketOptions,
       maxSessionMemory: SESSION_MEMORY_MAX,

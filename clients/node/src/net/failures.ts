@@ -2,7 +2,13 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { codeName, invalid, KeldaError, readDetails } from "../errors.js";
 
 /** A node that is cut off knows of no leader while the others have one. */
-const NODE_REASONS = ["NOT_READY", "NO_LEADER", "NO_CATALOG_LEADER", "CHANGE_UNKNOWN"];
+const NODE_REASONS = [
+  "NOT_READY",
+  "NO_LEADER",
+  "NO_CATALOG_LEADER",
+  "CHANGE_UNKNOWN",
+  "AUTH_UNAVAILABLE",
+];
 const STREAM_END = "the broker ended the stream";
 
 /** Translates an error of the transport. */
@@ -45,5 +51,5 @@ export function hadNoEffect({ code, reason, cause }: KeldaError): boolean {
   const pushback = cause instanceof ConnectError && cause.metadata.get("grpc-retry-pushback-ms");
   if (pushback === "-1") return false;
   if (code === "RESOURCE_EXHAUSTED" || code === "UNAUTHENTICATED") return true;
-  return reason === "NOT_READY" || reason === "NO_CATALOG_LEADER";
+  return reason === "NOT_READY" || reason === "NO_CATALOG_LEADER" || reason === "AUTH_UNAVAILABLE";
 }

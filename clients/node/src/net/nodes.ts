@@ -22,6 +22,8 @@ export class Node {
   constructor(
     readonly address: string,
     readonly transport: Transport,
+    /** Returns another object once the files of TLS have changed. */
+    readonly tls?: (refused: boolean) => object,
   ) {}
 
   /** Asks for the status. Callers share a probe that is under way. */

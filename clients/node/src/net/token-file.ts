@@ -1,7 +1,7 @@
 import { readFile } from "node:fs/promises";
 import type { TokenSource } from "./token.js";
 
-const REREAD_MS = 2000;
+export const REREAD_MS = 2000;
 
 /** Supplies the token in a file, which another program renews. */
 export function tokenFile(path: string): TokenSource {
@@ -21,7 +21,7 @@ export function tokenFile(path: string): TokenSource {
 }
 
 /** UTF-16 if the byte order mark says so, as Windows PowerShell writes it, otherwise UTF-8. */
-function decode(bytes: Buffer): string {
+export function decode(bytes: Buffer): string {
   const mark = bytes.toString("hex", 0, 2);
   if (mark === "feff") return bytes.swap16().toString("utf16le");
   return bytes.toString(mark === "fffe" ? "utf16le" : "utf8");
