@@ -137,8 +137,8 @@ public final class Tasks {
 
   static Client connectSecurely() {
     // task: tls-and-token
-    return Client.builder("kelda.example.com:443")
-        .tls(Path.of("ca.pem"))
+    return Client.builder("kelda.example.com:8080")
+        .tls(Path.of("ca.crt"))
         .tokenFile(Path.of("token"))
         .build();
     // end task

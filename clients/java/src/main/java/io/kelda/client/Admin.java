@@ -369,8 +369,7 @@ public final class Admin {
     }
     // Its shares may have been written in part, whatever the broker says.
     boolean isProduce = request instanceof ProduceRequest;
-    Predicate<KeldaException> isSafe =
-        isProduce ? error -> error.code() == Status.Code.UNAUTHENTICATED : Admin::hadNoEffect;
+    Predicate<KeldaException> isSafe = isProduce ? Admin::wasNotAuthenticated : Admin::hadNoEffect;
     return call(method, request, isSafe);
   }
 
@@ -390,9 +389,12 @@ public final class Admin {
   private static boolean hadNoEffect(KeldaException error) {
     return switch (error.reason()) {
       case ERROR_REASON_NOT_READY, ERROR_REASON_NO_CATALOG_LEADER -> true;
-      default ->
-          error.code() == Status.Code.RESOURCE_EXHAUSTED
-              || error.code() == Status.Code.UNAUTHENTICATED;
+      default -> error.code() == Status.Code.RESOURCE_EXHAUSTED || wasNotAuthenticated(error);
     };
+  }
+
+  private static boolean wasNotAuthenticated(KeldaException error) {
+    return error.code() == Status.Code.UNAUTHENTICATED
+        || error.reason() == ErrorReason.ERROR_REASON_AUTH_UNAVAILABLE;
   }
 }

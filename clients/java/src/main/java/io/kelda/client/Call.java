@@ -1,6 +1,7 @@
 package io.kelda.client;
 
 import io.grpc.CallOptions;
+import io.grpc.ChannelCredentials;
 import io.grpc.ClientCall;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -40,6 +41,7 @@ final class Call<Q, R> implements AutoCloseable {
   private Node node;
   private ClientCall<Q, R> call;
   private String bearer;
+  private ChannelCredentials credentials;
 
   private long heardAt;
   private long silenceMax = Clock.NEVER;
@@ -175,7 +177,7 @@ final class Call<Q, R> implements AutoCloseable {
   /** Whether another attempt may end otherwise than this one. */
   boolean mayRepeat(KeldaException error) {
     if (error.code() == Status.Code.UNAUTHENTICATED) {
-      return nodes.token().hasReplaced(bearer);
+      return nodes.token().hasReplaced(bearer) || nodes.tls().hasReplaced(credentials);
     }
     return error.isRetryable();
   }
@@ -215,6 +217,7 @@ final class Call<Q, R> implements AutoCloseable {
     }
     node = chosen.node();
     bearer = nodes.token().current();
+    credentials = nodes.tls().current();
     call = node.start(method, options, bearer, first, new Listener());
     call.request(PREFETCH);
     heard(Clock.now());

@@ -1,8 +1,5 @@
 package io.kelda.client;
 
-import io.grpc.ChannelCredentials;
-import io.grpc.InsecureChannelCredentials;
-import io.grpc.TlsChannelCredentials;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.file.Path;
@@ -172,7 +169,8 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Turns TLS on, and trusts only the given authorities.
+     * Turns TLS on, and trusts only the given authorities. The file may be renewed, as with {@link
+     * #clientCertificate}.
      *
      * @param caFile their certificates as PEM
      * @return this builder
@@ -183,7 +181,10 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Turns TLS on, and shows a client certificate.
+     * Turns TLS on, and shows a client certificate. The client reads the files again when they are
+     * a second old, and after UNAUTHENTICATED. If they have changed, later calls and streams get
+     * new connections. While a file is broken, or the key does not fit the certificate, the last
+     * pair stays.
      *
      * @param certificateFile the chain as PEM
      * @param keyFile its key as PEM, in PKCS #8 without a password
@@ -222,29 +223,16 @@ public final class Client implements AutoCloseable {
     /**
      * {@return the client}
      *
-     * @throws UncheckedIOException if a file cannot be read
+     * @throws UncheckedIOException if a file cannot be read or is malformed
      */
     public Client build() {
       try {
         Token bearer = tokenFile == null ? token : Token.ofFile(tokenFile);
-        return new Client(new Nodes(servers, credentials(), bearer, timeout));
+        var tls = new Tls(usesTls, caFile, certificateFile, keyFile);
+        return new Client(new Nodes(servers, tls, bearer, timeout));
       } catch (IOException e) {
         throw new UncheckedIOException(e);
       }
-    }
-
-    private ChannelCredentials credentials() throws IOException {
-      if (!usesTls) {
-        return InsecureChannelCredentials.create();
-      }
-      var tls = TlsChannelCredentials.newBuilder();
-      if (caFile != null) {
-        tls.trustManager(caFile.toFile());
-      }
-      if (certificateFile != null) {
-        tls.keyManager(certificateFile.toFile(), keyFile.toFile());
-      }
-      return tls.build();
     }
   }
 }

@@ -1,7 +1,6 @@
 package io.kelda.client;
 
 import io.grpc.CallOptions;
-import io.grpc.ChannelCredentials;
 import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
 import io.grpc.Context;
@@ -18,8 +17,6 @@ import java.util.concurrent.atomic.AtomicReference;
 
 /** The connection to one address, and the probe that asks whether its node can serve. */
 final class Node {
-  private static final int MESSAGE_BYTES_MAX = 17 << 20;
-  private static final long KEEPALIVE_S = 10;
   private static final long PROBE_MS = 3_000;
   private static final long SHUN_MS = 5_000;
   private static final Metadata.Key<String> AUTHORIZATION =
@@ -37,25 +34,15 @@ final class Node {
   record Health(Node node, State state, KeldaException error) {}
 
   private final String address;
-  private final ManagedChannel channel;
+  private final Connection connection;
   private final Token token;
   private final AtomicReference<CompletableFuture<Health>> probe = new AtomicReference<>();
   private volatile long shunnedUntil;
 
-  Node(String address, ChannelCredentials credentials, Token token) {
+  Node(String address, Tls tls, Token token) {
     this.address = address;
     this.token = token;
-    this.channel =
-        Channels.builder(address, credentials)
-            .userAgent(Client.VERSION)
-            .maxInboundMessageSize(MESSAGE_BYTES_MAX)
-            .keepAliveTime(KEEPALIVE_S, TimeUnit.SECONDS)
-            .keepAliveTimeout(KEEPALIVE_S, TimeUnit.SECONDS)
-            .disableRetry()
-            .disableServiceConfigLookUp()
-            // Listeners only hand messages over.
-            .directExecutor()
-            .build();
+    this.connection = new Connection(address, tls);
   }
 
   /** Starts a call and sends its first message. */
@@ -72,7 +59,7 @@ final class Node {
     // In a gRPC server, the call would otherwise end with the request that happens to start it.
     Context outer = Context.ROOT.attach();
     try {
-      ClientCall<Q, R> call = channel.newCall(method, options);
+      ClientCall<Q, R> call = connection.channel().newCall(method, options);
       call.start(listener, headers);
       call.sendMessage(first);
       if (method.getType().clientSendsOneMessage()) {
@@ -91,6 +78,7 @@ final class Node {
     if (running != null) {
       return running;
     }
+    ManagedChannel channel = connection.channel();
     if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
       // The pauses of gRPC grow to minutes, and our callers have their own.
       channel.enterIdle();
@@ -108,7 +96,7 @@ final class Node {
   }
 
   boolean isConnected() {
-    return channel.getState(false) == ConnectivityState.READY;
+    return connection.channel().getState(false) == ConnectivityState.READY;
   }
 
   boolean isShunned() {
@@ -123,12 +111,12 @@ final class Node {
   /** Gives later calls a new connection, since this one may be dead without having closed. */
   KeldaException fellSilent() {
     shun();
-    channel.enterIdle();
+    connection.channel().enterIdle();
     return KeldaException.timeout(address + " did not answer in time");
   }
 
   void close() {
-    channel.shutdownNow();
+    connection.close();
   }
 
   private final class Answer extends ClientCall.Listener<GetStatusResponse> {

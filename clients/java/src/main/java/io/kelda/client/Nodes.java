@@ -1,6 +1,5 @@
 package io.kelda.client;
 
-import io.grpc.ChannelCredentials;
 import io.kelda.client.Node.Health;
 import io.kelda.client.Node.State;
 import java.util.ArrayList;
@@ -19,15 +18,21 @@ final class Nodes {
       CompletableFuture.delayedExecutor(100, TimeUnit.MILLISECONDS, Runnable::run);
 
   private final List<Node> nodes;
+  private final Tls tls;
   private final Token token;
   private final long timeout;
   private final AtomicInteger turn = new AtomicInteger();
   private volatile boolean isClosed;
 
-  Nodes(List<String> addresses, ChannelCredentials credentials, Token token, long timeout) {
-    this.nodes = addresses.stream().map(it -> new Node(it, credentials, token)).toList();
+  Nodes(List<String> addresses, Tls tls, Token token, long timeout) {
+    this.nodes = addresses.stream().map(it -> new Node(it, tls, token)).toList();
+    this.tls = tls;
     this.token = token;
     this.timeout = timeout;
+  }
+
+  Tls tls() {
+    return tls;
   }
 
   Token token() {

@@ -64,6 +64,7 @@ class ClientTest {
         var client = Client.builder(broker.address()).build()) {
       var topic = async(() -> client.admin().createTopic("t", 1));
       broker.accept().fail(status(Status.Code.UNAVAILABLE, "NOT_READY"));
+      broker.accept().fail(status(Status.Code.UNAVAILABLE, "AUTH_UNAVAILABLE"));
       broker.accept().fail(status(Status.Code.UNAVAILABLE, "CHANGE_UNKNOWN"));
       assertEquals(ErrorReason.ERROR_REASON_CHANGE_UNKNOWN, failure(topic).reason());
     }
@@ -105,6 +106,15 @@ class ClientTest {
       reader.close();
       assertNull(record.join());
     }
+  }
+
+  @Test
+  void malformedFilesOfTlsAreRefusedAtOnce(@TempDir Path folder) throws Exception {
+    Path file = Files.writeString(folder.resolve("wrong.pem"), "text");
+    assertThrows(UncheckedIOException.class, Client.builder("127.0.0.1:1").tls(file)::build);
+    assertThrows(
+        UncheckedIOException.class,
+        Client.builder("127.0.0.1:1").clientCertificate(file, file)::build);
   }
 
   @Test

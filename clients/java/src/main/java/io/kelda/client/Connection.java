@@ -1,0 +1,71 @@
+package io.kelda.client;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.ManagedChannel;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
+
+/** The channel to one address. A new one takes over when the files of TLS change. */
+final class Connection {
+  private static final int MESSAGE_BYTES_MAX = 17 << 20;
+  private static final long KEEPALIVE_S = 10;
+
+  /** Another thread may just have taken the old channel for a call. */
+  private static final Executor AFTER_GRACE =
+      CompletableFuture.delayedExecutor(5, TimeUnit.SECONDS, Runnable::run);
+
+  private final String address;
+  private final Tls tls;
+
+  /** The last is in use. The others close after their last stream. */
+  private final List<ManagedChannel> channels = new ArrayList<>();
+
+  private ChannelCredentials credentials;
+  private boolean isClosed;
+
+  Connection(String address, Tls tls) {
+    this.address = address;
+    this.tls = tls;
+    open(tls.current());
+  }
+
+  synchronized ManagedChannel channel() {
+    ManagedChannel last = channels.get(channels.size() - 1);
+    ChannelCredentials latest = tls.current();
+    if (isClosed || latest == credentials) {
+      return last;
+    }
+    ManagedChannel next = open(latest);
+    AFTER_GRACE.execute(last::shutdown);
+    channels.removeIf(ManagedChannel::isTerminated);
+    return next;
+  }
+
+  void close() {
+    synchronized (this) {
+      isClosed = true;
+    }
+    // Without the lock, because listeners may run here. The list changes no more.
+    channels.forEach(ManagedChannel::shutdownNow);
+  }
+
+  private ManagedChannel open(ChannelCredentials latest) {
+    credentials = latest;
+    ManagedChannel channel =
+        Channels.builder(address, latest)
+            .userAgent(Client.VERSION)
+            .maxInboundMessageSize(MESSAGE_BYTES_MAX)
+            .keepAliveTime(KEEPALIVE_S, TimeUnit.SECONDS)
+            .keepAliveTimeout(KEEPALIVE_S, TimeUnit.SECONDS)
+            .disableRetry()
+            .disableServiceConfigLookUp()
+            // Listeners only hand messages over.
+            .directExecutor()
+            .build();
+    channels.add(channel);
+    return channel;
+  }
+}
