@@ -70,6 +70,8 @@ mod topics;
 mod trace;
 mod transport;
 mod value;
+#[cfg(feature = "tls")]
+mod verifier;
 
 pub use auth::Auth;
 pub use backups::Backups;

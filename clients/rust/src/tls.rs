@@ -114,7 +114,7 @@ impl Contents {
 
     #[cfg(feature = "tls")]
     fn secure(&self, tls: &Tls, endpoint: Endpoint) -> Result<Endpoint, Error> {
-        use tonic::transport::{self, Certificate, ClientTlsConfig};
+        use tonic::transport::{self, ClientTlsConfig};
 
         // rustls takes an IPv6 address without the brackets that a URI has.
         let host = endpoint
@@ -127,14 +127,19 @@ impl Contents {
         if let Some(timeout) = endpoint.get_connect_timeout() {
             config = config.timeout(timeout);
         }
-        config = match &self.roots {
-            Some(roots) => config.ca_certificate(Certificate::from_pem(roots)),
-            None => config.with_native_roots(),
-        };
         if let (Some(chain), Some(key)) = (&self.chain, &self.key) {
             config = config.identity(transport::Identity::from_pem(chain, key));
         }
-        let secured = endpoint.tls_config(config);
+        let secured = match &self.roots {
+            Some(roots) => {
+                let verifier = crate::verifier::ServerVerifier::new(roots);
+                let verifier = verifier.ok_or_else(|| Error::Credentials {
+                    detail: "the CA file has a malformed certificate".to_owned(),
+                })?;
+                endpoint.tls_config_with_verifier(config, std::sync::Arc::new(verifier))
+            }
+            None => endpoint.tls_config(config.with_native_roots()),
+        };
         secured.map_err(|error| Error::Credentials {
             detail: crate::error::root_cause(&error),
         })
@@ -148,7 +153,7 @@ impl Contents {
     }
 }
 
-/// Requires a block with this label: tonic would take a CA file without one, and then trust nobody.
+/// Requires a block with this label, so that the error names a file that was mixed up.
 fn read_pem(path: &Path, label: &str) -> Result<String, Error> {
     let bytes = std::fs::read(path).map_err(|error| Error::unreadable(path, &error))?;
     let pem = text::trim(&text::decode(&bytes)).to_owned();
