@@ -23,6 +23,7 @@ CLIENTS = Path(__file__).resolve().parents[1]
 # More scenarios at once only wait for the processor.
 SIDE_BY_SIDE = 5
 WAITING_SIDE_BY_SIDE = 3
+SECURE_SIDE_BY_SIDE = 2
 
 
 def parse_arguments():
@@ -93,6 +94,7 @@ async def play_all(run, names):
     """Returns the languages that failed in each scenario."""
     turns = {None: asyncio.Semaphore(SIDE_BY_SIDE), "calm": asyncio.Semaphore(SIDE_BY_SIDE), "doomed": asyncio.Lock()}
     turns["waits"] = asyncio.Semaphore(WAITING_SIDE_BY_SIDE)
+    turns["secure"] = asyncio.Semaphore(SECURE_SIDE_BY_SIDE)
     failures = {}
     await all_of(*(play(run, name, turns, failures) for name in sorted(names, key=lambda it: not SCENARIOS[it].slow)))
     return failures

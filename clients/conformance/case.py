@@ -8,6 +8,7 @@ from checks import PATIENCE_MS, cancel
 from cluster import Cluster
 from driver import Driver
 from proxy import Proxy
+from secure import SecureCluster
 
 
 class Shared:
@@ -37,7 +38,8 @@ class Run(Shared):
         return self.directory / f"{name}-{next(self.numbers)}"
 
     async def cluster(self, name):
-        return await self.once(name, lambda: Cluster(self.kelda, self.path(name)).start())
+        kind = SecureCluster if name == "secure" else Cluster
+        return await self.once(name, lambda: kind(self.kelda, self.path(name)).start())
 
     async def start_driver(self, language, owner):
         driver = await Driver(self.path(language)).start(self.drivers[language])

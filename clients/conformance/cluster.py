@@ -15,16 +15,17 @@ NAMES = ["node1", "node2", "node3"]
 
 
 class Cluster:
-    def __init__(self, kelda, directory):
+    def __init__(self, kelda, directory) -> None:
         self.kelda, self.directory = kelda, directory
         self.processes, self.ports, self.gossip_ports = {}, [], []
         self.frozen = set()
+        self.node_options, self.client_options = [], []
 
     @property
     def addresses(self):
         return [f"127.0.0.1:{port}" for port in self.ports]
 
-    async def start(self):
+    async def start(self) -> "Cluster":
         # Another program may take a port before its node does.
         for attempts_left in (2, 1, 0):
             self.directory.mkdir()
@@ -46,7 +47,7 @@ class Cluster:
                 f"--port={self.ports[node]}", f"--cluster-port={self.gossip_ports[node]}", "--bootstrap-expect=3",
                 f"--seeds={seeds}", "--free-floor-bytes=1MiB", "--retention-interval=2s", "--look-while-asleep",
                 # Only a change of the cluster then moves leaders.
-                "--rebalance-interval=1h",
+                "--rebalance-interval=1h", *self.node_options,
                 cwd=self.directory, stdout=log, stderr=log,
             )  # fmt: skip
 
@@ -69,7 +70,8 @@ class Cluster:
         async def healthy():
             require(all(it.returncode is None for it in self.processes.values()), f"a node has ended:\n{self.logs()}")
             for address in self.addresses:
-                if (await machine.run(self.kelda, "cluster", "health", f"--server={address}", "--timeout=2s"))[0]:
+                options = f"--server={address}", "--timeout=2s", *self.client_options
+                if (await machine.run(self.kelda, "cluster", "health", *options))[0]:
                     return False
             return len(await self.json("cluster", "nodes")) == len(NODES)
 
@@ -78,12 +80,12 @@ class Cluster:
     def logs(self):
         return "\n".join(f"{path.name}:\n{machine.tail(path, 8)}" for path in sorted(self.directory.glob("*.log")))
 
-    async def run(self, *arguments, stdin=b"", node=None):
+    async def run(self, *arguments, stdin=b"", node=None) -> bytes:
         nodes = sorted(set(self.processes) - self.frozen) if node is None else [node]
         options = "--server=" + ",".join(self.addresses[it] for it in nodes), f"--timeout={PATIENCE_SECONDS - 10}s"
         # An election on a busy machine can fail a command. Most are safe to repeat.
         for _ in range(1 if {"produce", "delete"} & set(arguments[:2]) else 3):
-            code, output, errors = await machine.run(self.kelda, *arguments, *options, stdin=stdin)
+            code, output, errors = await machine.run(self.kelda, *arguments, *options, *self.client_options, stdin=stdin)
             if code == 0:
                 return output
             await asyncio.sleep(1)

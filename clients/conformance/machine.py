@@ -12,18 +12,18 @@ from checks import soon
 
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("KELDA_", "OTEL_"))}
 # Loopback needs no proxy, whatever the environment says.
-ENVIRONMENT.update(no_proxy="localhost,127.0.0.1", no_grpc_proxy="localhost,127.0.0.1")
+ENVIRONMENT.update(no_proxy="localhost,127.0.0.1,127.0.0.2", no_grpc_proxy="localhost,127.0.0.1,127.0.0.2")
 
-_running = {}
+_running = set()
 _ports_taken = set()
 
 
-async def spawn(*command, last_signal=signal.SIGKILL, **options):
-    """Starts a process that `end` or `end_all` ends with `last_signal`. It also gets that signal if the runner is killed."""
+async def spawn(*command, **options):
+    """Starts a process that `end` or `end_all` kills. It also dies if the runner is killed."""
     options.setdefault("stdin", DEVNULL)
-    command = "setpriv", f"--pdeathsig={last_signal.name}", *command
+    command = "setpriv", "--pdeathsig=SIGKILL", *command
     process = await asyncio.create_subprocess_exec(*map(str, command), env=ENVIRONMENT, **options)
-    _running[process] = last_signal
+    _running.add(process)
     return process
 
 
@@ -35,16 +35,16 @@ def send_signal(process, number):
 
 
 async def end(process):
-    send_signal(process, _running.get(process, signal.SIGKILL))
+    send_signal(process, signal.SIGKILL)
     # Process.wait would also wait for pipes that nobody reads any more.
     while process.returncode is None:
         await asyncio.sleep(0.01)
-    _running.pop(process, None)
+    _running.discard(process)
 
 
 def signal_all():
-    for process, last_signal in _running.items():
-        send_signal(process, last_signal)
+    for process in _running:
+        send_signal(process, signal.SIGKILL)
 
 
 async def end_all():

@@ -18,7 +18,7 @@ SCENARIOS = {}
 def scenario(cluster: Optional[str] = "calm", slow: bool = False, waits: bool = False) -> Callable[[Play], Play]:
     """Scenarios share the `calm` cluster, and take turns with the `doomed` one, whose nodes they may kill. Slow ones start first.
 
-    One that mostly `waits` takes no turn from those that work.
+    The `secure` cluster has TLS, tokens and grants. A scenario that mostly `waits` takes no turn from those that work.
     """
 
     def register(play):

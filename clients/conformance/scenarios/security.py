@@ -1,150 +1,197 @@
-"""TLS and tokens, through nginx."""
+"""TLS, client certificates, tokens and grants."""
 
-from checks import PATIENCE_MS, all_of, is_error, require, same, until
-from gateway import Gateway, make_authority
-from member import Member
+import time
+from collections.abc import Awaitable, Callable
+
+from caller import ENDLESS_MS, Files, Streams, first_error, grants, nothing_opens
+from case import Case
+from checks import Failure, all_of, is_error, require, same, until
+from member import Member, hold
 from records import numbered, record, values
+from secure import Impostor, make_secrets
 
 from .registry import scenario
 
+DENIED = {"code": "PERMISSION_DENIED", "reason": "PERMISSION_DENIED", "retryable": False}
+REVOKED = {"code": "UNAUTHENTICATED", "reason": "CREDENTIALS_REVOKED", "retryable": False}
+# A client reads its files again within this time.
+REREAD_SECONDS = 3
+# A broker ends a stream within this time.
+ENDING_SECONDS = 5
 
-def tokens(case, *kinds, right="write"):
-    """Each language has its own token of each kind, whose owner has the same name."""
-    return {f"{kind}-{language}": f"{kind}-{language}:{right}" for kind in kinds for language in case.run.drivers}
-
-
-async def gateway(case, known, authority="trusted", host="localhost", mutual=False):
-    """One nginx for all languages."""
-
-    async def start():
-        signer = await case.run.once(("authority", authority), lambda: make_authority(case.run.path(authority)))
-        nginx = Gateway(case.run.path("nginx"), signer)
-        case.party.cleanup.push_async_callback(nginx.close)
-        return await nginx.start(case.cluster, known, host, mutual)
-
-    return await case.party.once((authority, host), start)
+Issue = Callable[[int], Awaitable[dict[str, str]]]
 
 
-class TokenFile:
-    def __init__(self, case, kind):
-        self.path, self.language = case.run.path("token"), case.language
-        self.write(kind)
-
-    def write(self, kind):
-        draft = self.path.with_suffix(".new")
-        draft.write_text(f"{kind}-{self.language}\n")
-        draft.replace(self.path)
+async def check_log(case: Case, streams: Streams) -> None:
+    same("records in the log", values(await case.cluster.consume(streams.topic)), numbered(0, streams.count))
 
 
-def credentials(nginx, token):
-    return {"ca_file": str(nginx.authority), "token_file": str(token.path)}
+async def outlive(case: Case, principal: str, issue: Issue, renewed: dict[str, str]) -> tuple[Streams, Files]:
+    """Opens streams with credentials that `issue` makes for some seconds, and carries records past their expiry."""
+    # On a busy machine, they may expire before the streams are open.
+    for seconds in (8, 30, 90):
+        topic, driver = await case.topic(suffix=f"-{seconds}"), await case.driver(None)
+        await all_of(case.cluster.run("auth", "grant", principal, *grants(topic)), driver.call("defaults"))
+        # A certificate has whole seconds.
+        earliest = time.monotonic() + seconds - 1
+        files = Files(case, **await issue(seconds))
+        latest = time.monotonic() + seconds
+        try:
+            await driver.call("connect", servers=case.cluster.addresses, timeout_ms=ENDLESS_MS, **files.options)
+            streams = await Streams(driver, topic).open()
+            files.write(**renewed)
+        except Failure:
+            if time.monotonic() < earliest:
+                raise
+        if time.monotonic() < earliest:
+            await streams.carry_records_until(latest + ENDING_SECONDS)
+            await check_log(case, streams)
+            return streams, files
+        await driver.close()
+    raise Failure("the streams did not open before the credentials expired")
 
 
-async def connect(case, nginx, token, **options):
-    return await case.driver([nginx.address], **credentials(nginx, token), **options)
-
-
-class Streams:
-    """A producer, a reader and a member of one topic."""
-
-    async def open(self, driver, topic):
-        self.driver, self.count = driver, 0
-        self.producer = await driver.open("producer", topic)
-        self.reader, self.member = await driver.open("reader", topic, follow=True), Member(driver, topic, "log")
-        return self
-
-    async def carry_records(self):
-        texts, self.count = numbered(self.count, self.count + 3), self.count + 3
-        await self.driver.deliver(self.producer, [record(text) for text in texts])
-        same("records of the reader", values((await self.driver.read(self.reader, 3))["records"]), texts)
-        await self.member.until_jobs(self.count)
-        same("records of the member", self.member.values, numbered(0, self.count))
-
-    async def close(self):
-        await all_of(self.member.close(), *(self.driver.call("close", name=name) for name in (self.producer, self.reader)))
-
-
-async def refuse_impostors(case, topic, known, options):
-    """These would serve a client that does not check the CA, or the name."""
-    impostors = [await gateway(case, known, authority="unknown"), await gateway(case, known, host="elsewhere.example")]
-    proxy = await case.proxy([it.port for it in impostors])
-    servers = [f"localhost:{port}" for port in proxy.ports]
+async def refuse_impostors(case: Case, impostors: list[Impostor]) -> None:
+    servers, files = [await it.start(case.cleanup) for it in impostors], Files(case, token_file="secret")
     # A new driver on a busy machine may need more time than this to try both.
     for timeout_ms in (3000, 12_000, 48_000):
-        driver = await case.driver(None)
-        # A client may connect at once, or with its first call.
-        error = await driver.error("connect", servers=servers, timeout_ms=timeout_ms, **options)
-        error = error or await driver.error("get_topic", topic=topic)
-        require(error, "the client trusts a certificate of an unknown CA, or of another name")
-        if len(tried := {link.target for link in proxy.links if link.requests}) == len(impostors):
+        error = await first_error(await case.driver(None), "any", servers, timeout_ms, **files.options)
+        if all(it.is_tried for it in impostors):
             break
-    require(len(tried) == len(impostors), f"the client has not tried both impostors: {error}")
-    lines = [line for it in impostors for line in (it.directory / "access.log").read_text().splitlines()]
-    same("calls that gave an impostor the token", [line for line in lines if f" good-{case.language}:" in line], [])
+    require(all(it.is_tried for it in impostors), f"the client has not tried both impostors: {error}")
+    same("bytes that reached an unknown CA and a wrong name", [it.received for it in impostors], [b"", b""])
 
 
-@scenario()
-async def tls(case):
-    """The two scenarios below show TLS without a client certificate."""
-    known, token, topic = tokens(case, "good"), TokenFile(case, "good"), await case.topic()
-    nginx = await gateway(case, known, mutual=True)
-    streams = await Streams().open(await connect(case, nginx, token, **nginx.certificate), topic)
-    await streams.carry_records()
+@scenario(cluster="secure")
+async def tls(case: Case) -> None:
+    foreign = await case.party.once("foreign", lambda: make_secrets(case.run.kelda, case.run.path("foreign")))
+    await refuse_impostors(case, [Impostor(foreign, "127.0.0.1"), Impostor(case.cluster.secrets, "127.0.0.2")])
+
+    plain = await case.driver(case.cluster.addresses, ENDLESS_MS)
+    await nothing_opens(plain, "any", reason="TLS_REQUIRED", retryable=False)
+
+    files, proxy = Files(case, ca_file=(foreign / "ca.crt").read_text()), await case.proxy()
+
+    async def renew_ca() -> None:
+        await until("the client connects with the wrong CA", lambda: any(link.requests for link in proxy.links))
+        files.write(ca_file=case.cluster.ca_file.read_text())
+
+    error, _ = await all_of(
+        first_error(await case.driver(None), "any", proxy.addresses, ENDLESS_MS, **files.options), renew_ca()
+    )
+    is_error(
+        "a client without credentials", error, code="UNAUTHENTICATED", reason="CREDENTIALS_MISSING", retryable=False
+    )
+
+
+@scenario(cluster="secure", slow=True)
+async def certificate_renewal(case: Case) -> None:
+    async def issue(seconds: int, name: str = case.name) -> dict[str, str]:
+        return dict(await case.cluster.certificate(name, case.run.path("certificate"), f"--valid-for={seconds}s"))
+
+    streams, files = await outlive(case, f"cert:{case.name}", issue, await issue(3600))
+    driver, topic, stranger = streams.driver, streams.topic, await issue(3600, "stranger")
+
+    # Half of a renewal: the last pair stays.
+    files.write(cert_file=stranger["cert_file"])
+    await streams.carry_records_until(time.monotonic() + REREAD_SECONDS)
+    await driver.call("get_topic", topic=topic)
     await streams.close()
-    same("records in the log", values(await case.cluster.consume(topic)), numbered(0, 3))
 
-    driver, options = await case.driver(None), credentials(nginx, token)
-    error = await driver.error("connect", servers=[nginx.address], timeout_ms=PATIENCE_MS, **options)
-    error = error or await driver.error("get_topic", topic=topic)
-    is_error("a client without a certificate", error, code="UNAUTHENTICATED", retryable=False)
-    require("client certificate is missing" in error["message"], f"the error does not tell why nginx has refused: {error}")
-    await refuse_impostors(case, topic, known, options)
+    # No error makes the client read the files now: the certificate that it has is still good.
+    producer = await driver.open("producer", topic)
+    await driver.deliver(producer, [record("before")])
+    files.write(**stranger)
+    error = await until("the client reads the files again", lambda: driver.error("get_topic", topic=topic))
+    same("the principal of a new call", (error.get("metadata") or {}).get("principal"), "cert:stranger")
+    # A stream keeps its connection, and so its principal.
+    await driver.deliver(producer, [record("after")])
 
 
-@scenario(slow=True)
-async def token_expiry_and_renewal(case):
-    token, topic = TokenFile(case, "old"), await case.topic()
-    nginx = await gateway(case, tokens(case, "old", "new"))
-    driver = await connect(case, nginx, token)
-    streams = await Streams().open(driver, topic)
-    await streams.carry_records()
+@scenario(cluster="secure", slow=True)
+async def token_expiry_and_renewal(case: Case) -> None:
+    async def issue(seconds: int) -> dict[str, str]:
+        return {"token_file": await case.cluster.token(case.name, f"--expires-in={seconds}s")}
 
-    # The reload ends all streams, and only the new token opens them again.
-    token.write("new")
-    await case.together(lambda: nginx.reload(tokens(case, "new")))
-    await streams.carry_records()
+    expired, new = await issue(1), await issue(3600)
+    streams, files = await outlive(case, case.name, issue, new)
+    driver, topic = streams.driver, streams.topic
     await streams.close()
-    same("records in the log", values(await case.cluster.consume(topic)), numbered(0, 6))
-    for method in ("ProduceStream", "Consume", "Subscribe"):
-        for owner in (f"{kind}-{case.language}:write" for kind in ("old", "new")):
-            await until(f"nginx has logged a {method} of {owner}", lambda owner=owner, method=method: nginx.calls(owner, method))
 
     # No error makes the client read the file now: the token that it has is still good.
-    token.write("old")
+    files.write(**expired)
     error = await until("the client reads the token file again", lambda: driver.error("get_topic", topic=topic))
-    is_error("a call with an expired token", error, code="UNAUTHENTICATED", retryable=False)
+    is_error(
+        "a call with an expired token", error, code="UNAUTHENTICATED", reason="CREDENTIALS_EXPIRED", retryable=False
+    )
     # The client has just read the expired token, so only UNAUTHENTICATED makes it look again.
-    token.write("new")
+    files.write(**new)
     await driver.call("get_topic", topic=topic)
-    token.write("old")
+    files.write(token_file="kelda_" + "0" * 64)
     await until("the client reads the token file again", lambda: driver.error("get_topic", topic=topic))
-    token.write("new")
-    same("records of a stream that opens just after the renewal", values(await driver.records(topic)), numbered(0, 6))
+    await nothing_opens(driver, topic, reason="CREDENTIALS_INVALID", retryable=False)
+    files.write(**new)
+    same(
+        "records of a stream that opens just after the renewal",
+        values(await driver.records(topic)),
+        numbered(0, streams.count),
+    )
 
 
-@scenario()
-async def permission_denied(case):
-    topic, owner = await case.topic(), f"guest-{case.language}:read"
-    nginx = await gateway(case, tokens(case, "guest", right="read"))
-    driver = await connect(case, nginx, TokenFile(case, "guest"))
-    await case.cluster.produce(topic, ["public"])
-    denied = {"code": "PERMISSION_DENIED", "retryable": False}
-    is_error("delete_topic", await driver.error("delete_topic", topic=topic), **denied)
-    is_error("a member", await Member(driver, topic, "log").request.error(), **denied)
-    error = await driver.error("producer", name="producer", topic=topic)
-    error = error or (await (await driver.send("producer", [record("forbidden")])).ok())["results"][0].get("error")
-    is_error("a producer", error, **denied)
-    same("records of a reader, which is allowed", values(await driver.records(topic)), ["public"])
-    for method in ("DeleteTopic", "Subscribe", "ProduceStream"):
-        attempts = await until(f"nginx has logged {method}", lambda method=method: nginx.calls(owner, method))
-        same(f"attempts of {method}", attempts, ["denied"])
+@scenario(cluster="secure")
+async def token_revocation(case: Case) -> None:
+    topic = await case.topic()
+    old, new = [await case.cluster.token(case.name, *grants(topic)) for _ in range(2)]
+    files = Files(case, token_file=old)
+    driver = await case.driver(case.cluster.addresses, ENDLESS_MS, **files.options)
+    streams = await Streams(driver, topic).open()
+
+    # These handlers run while their streams end, and must not run again.
+    for member in streams.members:
+        member.decide = hold
+    streams.count += 1
+    await driver.deliver(streams.producer, [record(numbered(0, streams.count)[-1])])
+    await all_of(driver.read(streams.reader, 1), *(member.until_jobs(streams.count) for member in streams.members))
+    files.write(token_file=new)
+    await case.cluster.revoke(old)
+    for member in streams.members:
+        member.release()
+    await streams.carry_records_until(time.monotonic() + ENDING_SECONDS)
+    await check_log(case, streams)
+
+    await case.cluster.revoke(new)
+    await streams.reading_ends(**REVOKED)
+    await streams.producing_ends(**REVOKED)
+    shown = driver.log.read_text(errors="replace") + str([member.request.message for member in streams.members])
+    require(old not in shown and new not in shown, "the log or an error has a token")
+
+
+@scenario(cluster="secure")
+async def permission_denied(case: Case) -> None:
+    inbox, outbox = await all_of(case.topic(suffix="-in"), case.topic(suffix="-out"))
+    files = Files(case, token_file=await case.cluster.token(case.name, f"--consume={inbox}", f"--produce={outbox}"))
+    driver = await case.driver(case.cluster.addresses, ENDLESS_MS, **files.options)
+    producer = await driver.open("producer", outbox)
+    await case.cluster.produce(inbox, ["public"])
+    is_error("delete_topic", await driver.error("delete_topic", topic=inbox), **DENIED)
+    is_error(
+        "a member without a grant on its consumer group", await Member(driver, inbox, "log").request.error(), **DENIED
+    )
+    await nothing_opens(driver, f"{case.name}-other", **DENIED)
+    same("records of a reader that may only consume", values(await driver.records(inbox)), ["public"])
+    await driver.deliver(producer, [record("allowed")])
+    same("records of a producer that may only produce", values(await case.cluster.consume(outbox)), ["allowed"])
+
+
+@scenario(cluster="secure")
+async def removed_grant(case: Case) -> None:
+    topic, other = await all_of(case.topic(), case.topic(suffix="-other"))
+    files = Files(case, token_file=await case.cluster.token(case.name, *grants(topic), f"--produce={other}"))
+    driver = await case.driver(case.cluster.addresses, ENDLESS_MS, **files.options)
+    streams, bystander = await Streams(driver, topic).open(), await driver.open("producer", other)
+    await case.cluster.run("auth", "revoke", case.name, f"--consume={topic}")
+    await streams.reading_ends(**DENIED)
+    await driver.deliver(streams.producer, [record("allowed")])
+    await case.cluster.run("auth", "revoke", case.name, f"--produce={topic}")
+    await streams.producing_ends(**DENIED)
+    await driver.deliver(bystander, [record("allowed")])
