@@ -69,7 +69,7 @@ test: tools ## Runs every Rust test that needs no root, a short simulation and t
 # `clients` needs that lock, and the last steps use what `drivers` has built.
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
 	@BUILT=yes tools/steps 'install-all build-all | latest-release' \
-		'root-tests cookbook h2spec python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test fuzz-build' \
+		'root-tests cookbook h2spec tls python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test fuzz-build' \
 		'generate-check clients collector browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
@@ -215,6 +215,11 @@ cookbook: tools ## Runs the grpcurl commands of docs/cookbook.md word for word, 
 	@tools/install grpcurl jq
 	@$(BINARY)
 	tools/with-broker $(KELDA) timeout 300 tests/cookbook.sh
+
+tls: tools ## Runs curl, grpcurl and testssl.sh against a node with TLS.
+	@tools/install curl grpcurl jq testssl
+	@$(BINARY)
+	timeout 300 tests/tls.sh $(KELDA)
 
 h2spec: tools ## Runs h2spec, which knows what HTTP/2 demands, against the port for clients.
 	@tools/install h2spec
