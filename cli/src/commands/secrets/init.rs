@@ -54,6 +54,13 @@ impl Init {
             .map(contexts::name)
             .transpose()
             .map_err(Failure::usage)?;
+        if let Some(name) = &name
+            && Contexts::load()?.contexts.contains_key(name)
+        {
+            return Err(Failure::failed(format!(
+                "context {name} exists: delete it, or choose another name"
+            )));
+        }
         let hosts = host::names(&[], &self.host);
         let end = self.write(&hosts)?;
         let declines = self.no_context || (options.is_typed("context") && name.is_none());

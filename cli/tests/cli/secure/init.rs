@@ -87,7 +87,7 @@ fn a_second_directory_may_adopt_a_key_and_leaves_the_first_context_alone() {
     assert!(said.contains("orders --context s-2\n"), "{said}");
     assert_eq!(site.read("a/s/cluster.key"), site.read("b/s/cluster.key"));
     site.ok("init c --context named");
-    site.ok("context show named");
+    site.fails("init d --context named", 1, "context named exists");
     assert!(
         site.ok("init d --no-context")
             .contains("--ca-file d/ca.crt")
