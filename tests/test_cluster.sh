@@ -8,6 +8,8 @@ kelda=$(realpath "${1:-target/release/kelda}")
 [[ -x $kelda ]] || { echo "no $kelda: run cargo build --release -p kelda-cli, or name another kelda binary" >&2; exit 2; }
 work=$(mktemp -d)
 cd "$work"
+# The developer may have a context for these ports.
+export KELDA_CONTEXT=none
 declare -A nodes=()
 steps=0
 
