@@ -33,6 +33,7 @@ impl ServerVerifier {
         roots.add_parsable_certificates(trusted.iter().cloned());
         // The one that tonic takes for the connection.
         let provider = CryptoProvider::get_default().cloned();
+        #[allow(deprecated, reason = "tonic uses ring too")]
         let provider = provider.unwrap_or_else(|| Arc::new(ring::default_provider()));
         let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
         Some(ServerVerifier {
