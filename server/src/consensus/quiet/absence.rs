@@ -150,6 +150,7 @@ mod tests {
             absences: 1,
             caught_up: 1,
             removal: 0,
+            left: None,
         });
         signs.hear(NodeId(2));
         for _ in 0..3 {
