@@ -47,6 +47,7 @@ pub fn provider() -> Arc<CryptoProvider> {
         CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
         CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     ];
+    #[allow(deprecated, reason = "post-quantum key exchange needs aws-lc")]
     let mut provider = rustls::crypto::ring::default_provider();
     provider
         .cipher_suites

@@ -9,7 +9,7 @@ use std::fmt::Debug;
 use clap::{Command, Parser};
 
 use super::*;
-use crate::{broker, membership, middleware, storage};
+use crate::{broker, membership, middleware};
 
 #[derive(Parser)]
 struct Line {

@@ -113,6 +113,10 @@ impl Tls {
             let from = connection.client.site().map(tracing::field::display);
             tracing::debug!(%error, from, "a TLS handshake failed");
         }
+        // A node that has shown the key must not make room for strangers, even before its first request.
+        if let Ok((_, Transport::Peer(_))) = &opened {
+            connection.used();
+        }
         opened.ok()
     }
 
