@@ -32,6 +32,10 @@ pub(crate) async fn mode(client: &Client) -> Result<AuthMode, Error> {
     match client.auth().who_am_i().await {
         Ok(caller) => Ok(caller.mode()),
         Err(error) if is_off(&error) => Ok(AuthMode::Off),
+        // Only in this mode does a node refuse credentials here, and accept them for other calls.
+        Err(error) if is_refusal(&error) && client.cluster().quotas().await.is_ok() => {
+            Ok(AuthMode::Report)
+        }
         Err(error) => Err(Error::cannot("check the credentials")(error)),
     }
 }

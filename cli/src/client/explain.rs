@@ -68,6 +68,7 @@ fn exit(error: &Error) -> Exit {
                     ErrorReason::UnknownTopic
                     | ErrorReason::UnknownPartition
                     | ErrorReason::UnknownGroup
+                    | ErrorReason::UnknownToken
                     | ErrorReason::UnknownNode,
                 ),
             ..

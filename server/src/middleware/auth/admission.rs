@@ -75,7 +75,10 @@ impl Admission {
             // A report must not slow the calls down that it is about.
             _ if !is_enforced(&caller, &head.uri) => false,
             Credentials::None if verdict.is_err() => true,
-            _ => rule == Rule::Filtered || caller.standing(now_ms) != Standing::Fresh,
+            _ => {
+                matches!(rule, Rule::Filtered | Rule::AuditedRead)
+                    || caller.standing(now_ms) != Standing::Fresh
+            }
         };
         Self {
             caller,

@@ -11,7 +11,7 @@ pub(super) enum Rule {
     Filtered,
     /// Runs to its end once it is allowed, because clients take a refusal to mean that nothing was written.
     Write,
-    /// As `Revocable`, and goes into the audit log.
+    /// As `Filtered`, and goes into the audit log.
     AuditedRead,
     /// As `Write`, and goes into the audit log.
     AuditedWrite,
