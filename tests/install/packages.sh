@@ -8,8 +8,6 @@ kelda=$(realpath "${1:?name the kelda binary}")
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 source tests/install/support.sh
 
-# The developer's context would take the place of the default address.
-export KELDA_CONTEXT=none
 isolated=(unshare --net --mount --pid --ipc --kill-child)
 [[ -f /etc/debian_version ]] || skip "it needs Debian or one of its derivatives"
 "${isolated[@]}" true 2>/dev/null || skip "it needs root and the right to create namespaces"
