@@ -123,7 +123,7 @@ impl ConsumerGroupCaller {
 
     /// Carries messages out, in one commit. After an error, they may have taken effect or not.
     pub async fn submit(&self, messages: Vec<Submitted>) -> Result<Vec<Outcome>, Error> {
-        self.require_named(submitted_topics(&messages)).await?;
+        self.require_submitted(submitted_topics(&messages)).await?;
         let started = Instant::now();
         let count = |is: fn(&Message) -> bool| messages.iter().filter(|it| is(&it.message)).count();
         let commits = count(|it| matches!(it, Message::Commit(_)));

@@ -31,6 +31,22 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
         Ok(())
     }
 
+    /// The same for commits and settles. A stream remembers what it has required, and a member could make up names without end.
+    pub(super) async fn require_submitted(
+        &self,
+        mut topics: BTreeSet<&String>,
+    ) -> Result<(), Error> {
+        if self.member.is_some() {
+            topics.retain(|it| {
+                !self
+                    .proof
+                    .authorizer()
+                    .allows(Operation::Consume, Resource::Topic(it))
+            });
+        }
+        self.require_named(topics).await
+    }
+
     /// Requires that the caller may consume topics that the coordinator has chosen for it.
     pub(super) async fn require_offered(&self, topics: BTreeSet<&String>) -> Result<(), Error> {
         for topic in topics {

@@ -6,7 +6,6 @@ mod visibility;
 
 use std::{marker::PhantomData, sync::Arc};
 
-use kelda_proto::limits::TOPIC_NAME_BYTES_MAX;
 use may::{OnCluster, OnName};
 
 use super::Error;
@@ -65,12 +64,7 @@ impl<P: OnCluster> Proof<P> {
 impl<P: OnName> Proof<P> {
     /// Checks the permission on a name, which need not exist or be valid.
     pub async fn for_name(authorizer: &Authorizer, name: &str) -> Result<Self, Error> {
-        // A refusal repeats the name, which may have megabytes. Cut here, it is still too long to be valid.
-        let too_long = name.char_indices().nth(TOPIC_NAME_BYTES_MAX + 1);
-        let checked = too_long.map_or(name, |(end, _)| &name[..end]);
-        authorizer
-            .require(P::OPERATION, P::resource(checked))
-            .await?;
+        authorizer.require(P::OPERATION, P::resource(name)).await?;
         Ok(Self::new(authorizer.clone(), name))
     }
 
