@@ -125,7 +125,7 @@ impl Inbox {
     }
 
     /// Checks that all nodes know a version of the protocol.
-    pub(crate) fn check_protocol(&self, protocol: u32) -> Result<(), Rejection> {
+    pub(super) fn check_protocol(&self, protocol: u32) -> Result<(), Rejection> {
         // The cluster never goes back, so the catalog, which has a lock, is asked only about a later version.
         if protocol <= self.protocol.load(Ordering::Relaxed) {
             return Ok(());

@@ -77,7 +77,7 @@ impl Instruments {
     }
 
     /// A counter without labels, which is a plain atomic.
-    pub(super) fn tally(&self, name: &'static str, help: &'static str) -> Arc<AtomicU64> {
+    pub(crate) fn tally(&self, name: &'static str, help: &'static str) -> Arc<AtomicU64> {
         let tally = Arc::<AtomicU64>::default();
         let read = Arc::clone(&tally);
         self.observe_counters(name, help, move |series| {

@@ -14,9 +14,7 @@ impl Producer {
     /// The caller as `SessionStamp.owner`. Only a node that enforces grants names one: in report mode, a producer goes on with
     /// its session when it gets credentials.
     pub(super) fn session_owner(&self, proof: &Proof<may::Produce>) -> u64 {
-        if proof.authorizer().mode() != Mode::Enforce
-            || self.raft_groups.check_protocol(SECOND).is_err()
-        {
+        if proof.authorizer().mode() != Mode::Enforce || self.lookup.catalog().protocol() < SECOND {
             return 0;
         }
         let hash = Sha256::digest(
