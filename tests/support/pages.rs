@@ -3,8 +3,7 @@
 use std::net::SocketAddr;
 
 use tokio::{
-    AsyncRead, AsyncWrite,
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
 };
 
