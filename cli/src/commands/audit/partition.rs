@@ -95,7 +95,7 @@ impl<'a> Partition<'a> {
                             "{AUDIT_TOPIC} has a record that is no audit event: {error}"
                         ))
                     })?);
-                    self.start = Some(StartPosition::at(it.offset + 1));
+                    self.start = Some(StartPosition::at(it.offset.cast_signed() + 1));
                 }
             }
             Event::Gap { .. } => {
