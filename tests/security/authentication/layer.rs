@@ -363,7 +363,18 @@ async fn a_revocation_ends_long_polls_and_late_requests_but_no_write_that_was_al
 async fn an_administrative_call_has_one_event_however_it_ends() {
     const DELETE: &str = "TopicService/DeleteTopic";
     let rig = Rig::new(Mode::Enforce);
-    let cancelled = rig.open(DELETE).await;
+    rig.grant("token:app");
+    let allowed = async || {
+        let open = rig.open(DELETE).await;
+        open.require(TOPIC).await.expect("granted");
+        open
+    };
+    for _ in 0..3 {
+        drop(rig.open(DELETE).await);
+    }
+    assert_eq!(rig.events(), ["3 Refused "], "they were never allowed");
+
+    let cancelled = allowed().await;
     cancelled
         .authorizer
         .audit_detail(|| "topic orders".to_owned());
@@ -380,13 +391,13 @@ async fn an_administrative_call_has_one_event_however_it_ends() {
 
     let error = |reason| Reply::new(reason, "no").into_response();
     rig.open(PRODUCE).await.finish(Response::default()).await;
-    rig.open(DELETE).await.finish(Response::default()).await;
-    rig.open(DELETE)
+    allowed().await.finish(Response::default()).await;
+    allowed()
         .await
         .finish(error(ErrorReason::UnknownTopic))
         .await;
     let refused = rig.open(DELETE).await;
-    let denied = refused.require(TOPIC).await.expect_err("no grant");
+    let denied = refused.require("other").await.expect_err("no grant");
     refused.finish(error(denied)).await;
     assert_eq!(
         rig.events(),

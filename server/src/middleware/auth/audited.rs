@@ -1,6 +1,9 @@
 //! Puts an administrative call into the audit log when it ends, in whatever way.
 
-use std::{mem, sync::Arc};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use http::{HeaderMap, StatusCode};
 use tonic::{Code, Status};
@@ -57,10 +60,19 @@ impl Guard for Audited {
 
 impl Drop for Audited {
     fn drop(&mut self) {
+        let has_succeeded = self.outcome == Outcome::Succeeded;
         // A refusal has its own event.
-        if self.outcome == Outcome::Succeeded || !self.call.was_refused() {
+        if !has_succeeded && self.call.was_refused() {
+            return;
+        }
+        if has_succeeded || self.call.was_allowed.load(Relaxed) {
             let detail = mem::take(&mut *self.call.detail.locked());
             self.call.audit(self.outcome, &self.reason, detail);
+        } else {
+            // Callers without grants can cause these, so they must not push real changes out of the log.
+            let detail = "the call ended before its permissions were checked";
+            self.call
+                .audit(Outcome::Refused, &self.reason, detail.to_owned());
         }
     }
 }

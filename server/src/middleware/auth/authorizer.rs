@@ -1,6 +1,10 @@
 //! What a handler asks about its caller.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use http::Extensions;
 
@@ -60,11 +64,12 @@ impl Authorizer {
             Policy::DenyAll => return Err(Denied::Missing),
             Policy::Check(call) => call,
         };
-        match call.acquire(operation, resource) {
-            Ok(()) => Ok(()),
+        if let Err(denied) = call.acquire(operation, resource) {
             // Boxed, so that it does not make every call larger.
-            Err(denied) => Box::pin(reconsider(call, denied, operation, resource)).await,
+            Box::pin(reconsider(call, denied, operation, resource)).await?;
         }
+        call.was_allowed.store(true, Relaxed);
+        Ok(())
     }
 
     /// Whether [`Authorizer::require`] would pass, for filters. It audits and remembers nothing. Credentials that lapse

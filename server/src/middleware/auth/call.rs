@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashSet,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
     task::{Context, Poll},
 };
 
@@ -41,6 +41,8 @@ pub(super) struct Call {
     pub(super) is_enforced: bool,
     /// Whether its credentials held when it began.
     pub(super) was_authenticated: bool,
+    /// Whether it has passed a check of a permission.
+    pub(super) was_allowed: AtomicBool,
     /// What an administrative call does.
     pub(super) detail: Mutex<String>,
     /// Only those of a revocable call.
@@ -94,6 +96,7 @@ impl Call {
             client,
             rule,
             uri,
+            was_allowed: AtomicBool::new(false),
             detail: Mutex::default(),
             permissions: Mutex::default(),
             refusals: Mutex::default(),
