@@ -75,7 +75,7 @@ impl Visibility {
         match &mut error {
             Error::BacklogFull { group, .. } => _ = group.take_if(|it| !self.has_group(it)),
             Error::QuorumLost { topic, .. } if !self.has_topic(topic) => {
-                HIDDEN_NAME.clone_into(topic)
+                HIDDEN_NAME.clone_into(topic);
             }
             Error::InPart(failure) => **failure = self.redact(Error::clone(failure)),
             Error::Remote(status) if ErrorReason::of(status) == ErrorReason::BacklogFull => {
