@@ -53,7 +53,7 @@ async fn run(name: &str, options: Options, count: watch::Sender<u64>) {
         while read.is_empty() {
             let event = consumer.next().await.expect("read").expect("it has no end");
             if let Event::Records { records, .. } = event {
-                let values = records.into_iter().filter_map(|it| it.record?.value);
+                let values = records.into_iter().filter_map(|it| it.record.value);
                 read.extend(values.filter(|it| it.starts_with(name.as_bytes())));
             }
         }
