@@ -55,7 +55,7 @@ with_curl() {
     says 'HTTP/2 401$' "${curl[@]}" "$url/metrics"
     says 'HTTP/2 200$' "${curl[@]}" -H @header "$url/metrics"
     says 'HTTP/1.1 200$' "${curl[@]}" -H @header --http1.1 --tls-max 1.2 "$url/metrics"
-    says 'HTTP/2 200$' "${curl[@]}" --cert own/app.crt --key own/app.key "$url/cluster/status"
+    says 'cert:app lacks.* 403$' "${curl[@]}" --cert own/app.crt --key own/app.key "$url/cluster/status"
     says 'unknown ca' "${curl[@]}" --http1.1 --cert other/app.crt --key other/app.key "$url/cluster/status"
     says '\(60\)' "${curl[@]}" --cacert other/ca.crt "$url/health"
 }
