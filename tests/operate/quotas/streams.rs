@@ -101,7 +101,7 @@ async fn of_streams_that_send_together_one_passes_and_the_others_wait_without_ro
 async fn an_append_that_has_waited_keeps_others_waiting_until_its_records_are_counted() {
     let node = node().await;
     set(&node.channel, "topic:records-in", 10).await;
-    let throttle = Throttle::new(node.node.broker().quotas(), &Default::default());
+    let throttle = Throttle::new(node.node.broker().quotas(), &Default::default(), None);
     let admits = |has_waited| throttle.admit_append(TOPIC, 10_000, has_waited).is_ok();
     assert!((0..100).all(|_| admits(false)), "the quota is not reached");
     let started = Instant::now();
