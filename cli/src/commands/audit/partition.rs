@@ -99,7 +99,7 @@ impl<'a> Partition<'a> {
                 }
             }
             Event::Gap { .. } => {
-                write_stderr("note: retention deleted events before they were read")
+                write_stderr("note: retention deleted events before they were read");
             }
             Event::Heartbeat { .. } | Event::PartitionsAdded { .. } | Event::End { .. } => {}
         }
