@@ -83,11 +83,35 @@ fn promised(reason: &str) -> (String, BTreeSet<String>) {
     (code, keys.map(str::to_owned).collect())
 }
 
+/// Only a node with TLS or authentication has these, and no old reason has their codes.
+const ABOUT_ACCESS: [New; 7] = [
+    New::CredentialsMissing,
+    New::CredentialsInvalid,
+    New::CredentialsExpired,
+    New::CredentialsRevoked,
+    New::TlsRequired,
+    New::PermissionDenied,
+    New::SessionNotOwned,
+];
+
+#[test]
+fn a_refusal_of_access_keeps_its_code_and_its_reason() {
+    for reason in ABOUT_ACCESS {
+        let sent = error(reason, |_| {});
+        for got in [in_headers(CREATE, &sent), in_trailers(&sent)] {
+            assert_eq!(got.code(), sent.code());
+            assert_eq!(got.get_details_error_info().unwrap().reason, reason.name());
+        }
+    }
+    let sent = error(New::SessionNotOwned, |_| {});
+    assert_eq!(in_ack(&sent).code, i32::from(sent.code()));
+}
+
 #[test]
 fn every_reason_becomes_an_old_one_with_the_code_and_the_keys_that_it_promised() {
     let mut seen = BTreeSet::new();
     let reasons = (1..).map_while(|number| New::try_from(number).ok());
-    for reason in reasons.filter(|it| *it != New::Unimplemented) {
+    for reason in reasons.filter(|it| *it != New::Unimplemented && !ABOUT_ACCESS.contains(it)) {
         let sent = error(reason, |_| {});
         for got in [in_headers(CREATE, &sent), in_trailers(&sent)] {
             let info = got.get_details_error_info().unwrap();
