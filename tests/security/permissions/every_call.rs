@@ -372,3 +372,38 @@ async fn everything_is_served_with_its_grants_and_refused_without_any_one_of_the
         }
     }
 }
+
+#[tokio::test]
+async fn every_administrative_call_tells_the_audit_log_what_was_asked() {
+    let node = SecureNode::start().await;
+    let admin = Visitor::new(node.secrets.admin(), node.address());
+    let mut rows = rows();
+    rows.retain(|row| {
+        let is_administrative = ["manage", "create", "backup"]
+            .iter()
+            .any(|it| row.needs.starts_with(it));
+        let has_fields = row.request.as_ref().is_some_and(|it| !it.is_empty());
+        is_administrative && has_fields && !row.path.ends_with("/PreviewTrim")
+    });
+    for row in &rows {
+        admin.visit(row).await;
+    }
+    for row in &rows {
+        let event = eventually(&row.path, || async {
+            let request = message!(FetchRequest, topic: "__audit");
+            let fetched: v1::FetchResponse =
+                call(&admin.channel, "Consume/Fetch", request).await.ok()?;
+            let values = fetched
+                .records
+                .into_iter()
+                .filter_map(|it| it.record?.value);
+            let mut events = values.map(|it| serde_json::from_slice::<Value>(&it).unwrap());
+            events.find(|it| it["method"] == row.path[1..])
+        })
+        .await;
+        assert!(
+            event["detail"].as_str().is_some_and(|it| it.contains('=')),
+            "{event}"
+        );
+    }
+}
