@@ -3,7 +3,11 @@
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use serde_json::json;
-use support::secure::SecureNode;
+use support::{
+    issuer::{AUDIENCE, Issuer},
+    secure::SecureNode,
+    wait::eventually,
+};
 
 use super::Shell;
 
@@ -126,4 +130,31 @@ async fn grants_are_explained_and_a_revoke_without_effect_says_so() {
         "name": "a.", "prefix": true,
     }]);
     assert_eq!(shell.json("auth grants app").await, left);
+}
+
+#[tokio::test]
+async fn the_audit_log_has_each_change_with_the_full_name_of_its_principal() {
+    let issuer = Issuer::start().await;
+    let node = SecureNode::start_with(|config| {
+        config.oidc_issuer = vec![issuer.url()];
+        config.oidc_audience = Some(AUDIENCE.to_owned());
+    })
+    .await;
+    let shell = Shell::new(node.address(), &node.secrets);
+    shell.ok("auth grant oidc:ann --admin").await;
+    shell.fill().await;
+    let log = eventually("the last change is audited", || async {
+        Some(shell.ok("audit").await).filter(|it| it.contains("revoke tokens of token:old"))
+    })
+    .await;
+    for change in [
+        &format!(
+            "add grant: admin on the cluster for oidc:{}#ann",
+            issuer.url()
+        ),
+        "in token-group:team; grant admin on the cluster, produce on topic orders",
+        "remove grant: admin on the cluster for token:app",
+    ] {
+        assert!(log.contains(change), "{change}: {log}");
+    }
 }

@@ -190,7 +190,7 @@ impl AccessAdmin {
             }
             // Everything else was validated here.
             ChangeError::Rejected(Rejection::Malformed(_)) => {
-                Error::invalid("page.tokens", "two different tokens have the same id")
+                Error::invalid("page.tokens", "has a token with the id of another")
             }
             error => error.into(),
         })?;
@@ -227,8 +227,7 @@ fn parse_each<'a, M, T>(
     if messages.len() > ACCESS_PAGE_ITEMS_MAX {
         return Err(Error::invalid(field, "must have at most 1000 elements"));
     }
-    let parse =
-        |(at, it)| parse(it).map_err(|rule| Error::invalid(format!("{field}[{at}]"), rule.0));
+    let parse = |(at, it)| parse(it).map_err(|rule| invalid(&format!("{field}[{at}]"))(rule));
     messages.iter().enumerate().map(parse).collect()
 }
 

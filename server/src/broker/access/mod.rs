@@ -59,7 +59,7 @@ impl AccessAdmin {
 }
 
 fn invalid(field: &str) -> impl Fn(Invalid) -> Error {
-    move |rule| Error::invalid(field, rule.0)
+    move |rule| Error::invalid(field, format!("is not valid: {rule}"))
 }
 
 /// Names a limit of `machine::access`. The catalog's leader sends only its number.
