@@ -175,7 +175,7 @@ async fn a_node_that_stops_keeps_its_last_events() {
     let node = &mut secure.cluster.nodes()[2];
     node.terminate().await;
     // A busy machine may need longer for the write than a stop waits.
-    if !node.log().contains("topic final") {
+    if !node.log().contains("--manage final") {
         events(&admin, "final", 1).await;
     }
     assert_eq!(

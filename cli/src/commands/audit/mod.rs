@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use kelda_client::Client;
-use kelda_proto::v1::{AuthMode, ErrorReason, StartPosition};
+use kelda_proto::v1::{AuthMode, ConsumeRequest, ErrorReason, StartPosition};
 use kelda_server::{
     telemetry::clock,
     types::access::{AUDIT_TOPIC, Principal},
@@ -53,6 +53,9 @@ pub(crate) struct Audit {
 }
 
 fn since(typed: &str) -> Result<i64, String> {
+    if typed.trim().parse::<u16>().is_ok() {
+        return Err("give the age with its unit, such as 7d or 12h".to_owned());
+    }
     let Ok(age) = duration(typed) else {
         return moment(typed).map_err(|cause| format!("{cause}; or give an age such as 7d"));
     };
@@ -99,8 +102,14 @@ impl Audit {
 
     /// The first event creates the topic.
     async fn has_topic(&self, client: &Client) -> Result<bool, Failure> {
+        // Not a description: a refusal must name the grant for reading.
+        let request = ConsumeRequest {
+            topic: AUDIT_TOPIC.to_owned(),
+            start: Some(StartPosition::latest()),
+            ..Default::default()
+        };
         loop {
-            match client.topics().get(AUDIT_TOPIC).await {
+            match async { client.consume(request.clone()).await?.next().await }.await {
                 Err(error) if error.reason() == Some(ErrorReason::UnknownTopic) => {}
                 found => return Ok(found.map(|_| true)?),
             }

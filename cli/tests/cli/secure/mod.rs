@@ -1,5 +1,6 @@
 //! `kelda init`, `secrets` and `context`, and all commands against a secure broker.
 
+mod audit;
 mod connections;
 mod contexts;
 mod doctor;

@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use crate::{
     middleware::reply::Reply,
-    types::access::{Permission, Principal},
+    types::access::{AUDIT_TOPIC, Operation, Permission, Principal, Resource},
 };
 
 /// When an address with too many failures should try again.
@@ -35,7 +35,7 @@ pub enum Denied {
     #[error("the token was revoked: get a new one")]
     Revoked,
     /// The principal lacks the permission.
-    #[error("{0} lacks a permission: ask an administrator to run `{command}`", command = Permission::command_for(.1, .0))]
+    #[error("{0} lacks a permission: {advice}", advice = advice(.0, .1))]
     Permission(Principal, Box<Permission>),
     /// The node cannot tell, for this reason.
     #[error(
@@ -47,6 +47,18 @@ pub enum Denied {
         "too many calls from this address had invalid credentials: correct them, and try again later"
     )]
     TooManyFailures,
+}
+
+fn advice(principal: &Principal, permission: &Permission) -> String {
+    match (permission.operation, permission.resource()) {
+        (Operation::Produce | Operation::Create, Resource::Topic(AUDIT_TOPIC)) => {
+            "only the broker writes the audit log".to_owned()
+        }
+        _ => format!(
+            "ask an administrator to run `{}`",
+            permission.command_for(principal)
+        ),
+    }
 }
 
 impl Denied {
