@@ -21,17 +21,20 @@ use tracing::{info, warn};
 use crate::{
     KeySet, Refusal, Rules, Verified,
     fetch::{Error, Source},
-    rules::{UNKNOWN_KEY, WRONG_SIGNATURE},
+    rules::{UNKNOWN_KEY, WRONG_SIGNATURE, claimed_issue_time_ms},
 };
 
 /// How long a withdrawn key may still work.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// Strangers can ask for downloads: after a burst, there is one in this time. It is also the pause after a failure.
-const DOWNLOAD_INTERVAL_MIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Strangers can ask for downloads: after a burst, there is one in this time.
+const DOWNLOAD_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const DOWNLOAD_BURST: u32 = 4;
 /// How long, and how many, calls wait for a download.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 const WAITING_MAX: usize = 1_024;
+/// Claims count whole seconds, and clocks differ.
+const ISSUE_TIME_ERROR: Duration = Duration::from_secs(2);
 /// In the data directory; storage knows the name.
 const SAVED_KEYS_DIR: &str = "jwks";
 
@@ -48,6 +51,8 @@ struct State {
     keys: Arc<KeySet>,
     downloads_begun: u64,
     downloads_ended: u64,
+    /// When the last download that has ended began.
+    checked_at: Option<Instant>,
     /// Whether the last download failed.
     has_failed: bool,
     /// Whether the rate limit holds the next download back.
@@ -80,7 +85,9 @@ impl Issuer {
         if !matches!(verdict, Err(UNKNOWN_KEY | WRONG_SIGNATURE)) {
             return verdict;
         }
-        match self.current_keys(&before).await {
+        // Clients take a refusal as final, so strangers who use up the rate must not cause one for a new key.
+        let may_be_new = matches!(verdict, Err(UNKNOWN_KEY)) && before.predates(token, now_ms);
+        match self.current_keys(&before, may_be_new).await {
             Some(keys) if !Arc::ptr_eq(&keys, &before.keys) => {
                 verdict = self.rules.check(token, &keys, now_ms);
             }
@@ -90,8 +97,8 @@ impl Issuer {
         verdict
     }
 
-    /// Keys that are as fresh as the rate limit allows. None if the issuer does not answer.
-    async fn current_keys(&self, before: &State) -> Option<Arc<KeySet>> {
+    /// Fresh keys, or the last ones while the rate limit holds and the token's key cannot be new. None if the issuer does not answer.
+    async fn current_keys(&self, before: &State, may_be_new: bool) -> Option<Arc<KeySet>> {
         self.wanted.notify_one();
         if self.state.receiver_count() >= WAITING_MAX {
             return None;
@@ -100,7 +107,7 @@ impl Issuer {
         let settled = states.wait_for(|state| {
             // A download that was under way may have missed the key.
             state.downloads_ended > before.downloads_begun
-                || state.is_throttled
+                || (state.is_throttled && (state.has_failed || !may_be_new))
                 || !Arc::ptr_eq(&state.keys, &before.keys)
         });
         let state = timeout(WAIT_MAX, settled).await.ok()?.ok()?;
@@ -114,7 +121,8 @@ impl Issuer {
         // When the downloads so far would be over at the permitted rate.
         let mut paid_until = Instant::now();
         loop {
-            paid_until = paid_until.max(Instant::now()) + DOWNLOAD_INTERVAL_MIN;
+            let began = Instant::now();
+            paid_until = paid_until.max(began) + DOWNLOAD_INTERVAL_MIN;
             self.state.send_modify(|it| it.downloads_begun += 1);
             let problem = self.refresh(&mut saved, &withdrawals).await.err();
             let problem = problem.map(|it| it.to_string());
@@ -129,13 +137,14 @@ impl Issuer {
             let pause = owed.saturating_sub(DOWNLOAD_INTERVAL_MIN * (DOWNLOAD_BURST - 1));
             self.state.send_modify(|state| {
                 state.downloads_ended += 1;
+                state.checked_at = Some(began);
                 state.has_failed = problem.is_some();
                 state.is_throttled = !pause.is_zero();
             });
             sleep(pause).await;
             self.state.send_modify(|it| it.is_throttled = false);
             let interval = match problem {
-                Some(_) => DOWNLOAD_INTERVAL_MIN,
+                Some(_) => RETRY_INTERVAL,
                 None => REFRESH_INTERVAL,
             };
             last_problem = problem;
@@ -183,6 +192,16 @@ impl Issuer {
             let _ = fs::remove_file(path).await;
         }
         written
+    }
+}
+
+impl State {
+    /// Whether the token may have been issued after the last download.
+    fn predates(&self, token: &str, now_ms: i64) -> bool {
+        let age_ms = now_ms.saturating_sub(claimed_issue_time_ms(token).unwrap_or(0));
+        let age = Duration::from_millis(age_ms.try_into().unwrap_or(0));
+        self.checked_at
+            .is_none_or(|it| age < it.elapsed() + ISSUE_TIME_ERROR)
     }
 }
 

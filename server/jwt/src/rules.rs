@@ -80,6 +80,12 @@ pub fn claimed_issuer(token: &str) -> Result<String, Refusal> {
     claims.iss.ok_or(missing("iss"))
 }
 
+/// When a token claims to have been issued, unverified.
+pub(crate) fn claimed_issue_time_ms(token: &str) -> Option<i64> {
+    let claims: Value = dangerous::insecure_decode_claims(token).ok()?;
+    time_ms(claims.get("iat").unwrap_or(&claims["nbf"]))
+}
+
 impl Rules {
     /// Checks the signature and all claims.
     pub fn check(&self, token: &str, keys: &KeySet, now_ms: i64) -> Result<Verified, Refusal> {

@@ -48,7 +48,9 @@ async fn invalid(verifier: &Verifier, token: &str) {
 
 fn of_unknown_key(issuer: &Issuer, id: usize) -> String {
     let header = json!({"alg": "ES256", "kid": id.to_string()});
-    issuer.sign_with_header(&header, &issuer.claims("eve"))
+    let mut claims = issuer.claims("eve");
+    claims["iat"] = json!(now_s() - 600);
+    issuer.sign_with_header(&header, &claims)
 }
 
 /// An issuer with HTTPS, and its certificate, which calls itself a CA like those of `openssl req -x509`.
@@ -113,8 +115,10 @@ async fn unknown_key_ids_cause_few_downloads_and_do_not_hold_a_new_key_back() {
         let tokens = [0, 100, 200].map(|id| of_unknown_key(&issuer, id + round));
         join_all(tokens.iter().map(|it| invalid(&verifier, it))).await;
     }
-    assert!(issuer.fetches() as u64 <= 4 + started.elapsed().as_secs() / 5);
+    assert!(issuer.fetches() as u64 <= 4 + started.elapsed().as_secs() / 2);
     issuer.rotate();
+    let first = refusal(&verifier, &issuer.token("ada")).await;
+    assert!(!matches!(first, Some(Refusal::Invalid(_))), "{first:?}");
     accepted(&verifier, &issuer.token("ada")).await;
 }
 
