@@ -46,7 +46,7 @@ pub(super) async fn servers(options: &ClientOptions) -> (Vec<Contact>, Vec<Findi
         match outcome {
             Ok(contact) => contacts.push(contact),
             Err(failure) if failure.exit() == Exit::Unreachable => {
-                findings.push(SERVER.failed(failure.to_string(), FIX))
+                findings.push(SERVER.failed(failure.to_string(), FIX));
             }
             Err(failure) => findings.push(SERVER.failed(failure.to_string(), FIX_REFUSED)),
         }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use kelda_client::Token;
 use kelda_server::config::{
-    AuthMode, Config, TlsMode,
+    Config, TlsMode,
     secrets::{ADMIN_TOKEN, CA},
 };
 
@@ -67,20 +67,15 @@ pub(super) async fn find(config: &Config, options: &ClientOptions) -> (OwnNode, 
 
 /// The user's flags, and the node's own files where those say nothing.
 fn security(config: &Config, options: &ClientOptions, address: &str) -> Security {
-    let has_tls = config.tls_mode() != TlsMode::Off;
-    if !has_tls && config.auth_mode() == AuthMode::Off {
-        return Security::default();
-    }
     // Credentials for the nodes of --server may be those of another cluster.
     let is_for_it =
-        !options.names_a_cluster() || options.target.servers.iter().any(|it| it == address);
+        !options.names_a_cluster() || options.options().servers.iter().any(|it| it == address);
     let mut security = if is_for_it {
         options.target.security.clone()
     } else {
         Security::default()
     };
-    if !has_tls {
-        security.tls = None;
+    if config.tls_mode() == TlsMode::Off {
         return security;
     }
     let tls = security.tls.get_or_insert_default();

@@ -68,6 +68,12 @@ fn a_running_node_is_examined_with_and_without_credentials() {
         broker.address.rsplit_once(':').unwrap().1
     );
     assert!(finds(&site, &own, "ok", "node1 is running"));
+    assert!(finds(
+        &site,
+        &own.replace("--secrets", "--context"),
+        "ok",
+        "node1 is running"
+    ));
     site.age_certificate(90);
     eventually("the warning", || {
         finds(&site, "--context s", "WARNING", "presents expires soon")
