@@ -60,6 +60,12 @@ impl Content {
 
 /// The text of a small file, however an editor has saved it.
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
+    if path.to_string_lossy().contains("-----BEGIN") {
+        // Any other error would repeat it, and it may be a key.
+        return Err(Failure::usage(
+            "a flag or variable for a file has PEM text: save that in a file, and give its name",
+        ));
+    }
     secrets::read(path)
         .map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))
 }

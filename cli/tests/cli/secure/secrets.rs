@@ -53,6 +53,8 @@ fn a_client_certificate_takes_the_place_of_the_administrators_token() {
     );
     site.fails("secrets client-cert s ../app", 2, "slash");
     assert_eq!(site.mode("out/app.key"), 0o600);
+    let pasted = "topic list --cert-file out/app.crt --key-file=-----BEGIN-secret";
+    assert!(!site.fails(pasted, 2, "has PEM text").contains("secret"));
     let admin = site.read("s/operator/admin.token");
     let caller = site.ok(&format!(
         "KELDA_TOKEN={admin} auth whoami --cert-file out/app.crt --key-file out/app.key"
