@@ -42,6 +42,7 @@ async fn run(name: &str, options: Options, count: watch::Sender<u64>) {
     let producer = producer.expect("a producer");
     let request = v1::ConsumeRequest {
         topic: TOPIC.to_owned(),
+        follow: true,
         ..Default::default()
     };
     let mut consumer = client.consume(request).await.expect("a consumer");
