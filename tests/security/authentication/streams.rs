@@ -227,25 +227,23 @@ async fn a_client_that_reads_nothing_appends_nothing_more_and_hears_why_between_
     let node = node().await;
     let app = node.bearer(&node.token("app", permissions()).await);
     let (values, receiver) = mpsc::channel(1);
-    let acks = producer(app.clone(), ReceiverStream::new(receiver)).await;
+    let mut acks = producer(app.clone(), ReceiverStream::new(receiver)).await;
+    values.send("allowed").await.expect("sent");
+    soon("its ack", acks.message()).await.expect("allowed");
     // Together they fill the window of the connection, so that nothing is sent on any of its streams.
     let readers = futures::future::join_all([(); 4].map(|()| consume(app.clone()))).await;
     let (admin, large) = (node.admin(), "x".repeat(900_000));
-    for offset in 0..6 {
+    for offset in 1..7 {
         assert_eq!(produce(admin.clone(), &large).await, Ok(offset));
     }
-    values.send("allowed").await.expect("sent");
-    let shows =
-        async |series: &str, value: f64| (node.metric(series).await == Some(value)).then_some(());
-    eventually("it is appended", || {
-        shows("kelda_produce_records_total", 7.0)
-    })
-    .await;
     revoke(admin.clone(), "app").await.expect("revoked");
     // The client may have noticed the end already.
     let _ = values.send("too late").await;
     let ended = r#"kelda_auth_refusals_total{enforced="true",reason="CREDENTIALS_REVOKED"}"#;
-    eventually("the unread streams are ended", || shows(ended, 5.0)).await;
+    eventually("the unread streams are ended", async || {
+        node.metric(ended).await.filter(|it| *it == 5.0)
+    })
+    .await;
     let reasons = futures::future::join_all(readers.into_iter().map(end)).await;
     assert_eq!(reasons, [ErrorReason::CredentialsRevoked; 4]);
     assert_eq!(end(acks).await, ErrorReason::CredentialsRevoked);
