@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::pki_types::ServerName;
 use time::OffsetDateTime;
@@ -83,7 +83,7 @@ pub enum IssueError {
 impl Authority {
     /// Makes a CA that signs for servers and clients, and for no further CAs.
     pub fn generate(validity: Validity) -> Result<Self, IssueError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         // OpenSSL finds a CA by its name, so the old and the new one in a bundle must differ.
         let bytes = key.public_key_raw().iter().rev().take(4);
         let suffix = bytes.fold(0, |sum, byte| (sum << 8) | u32::from(*byte));
@@ -162,7 +162,7 @@ impl Authority {
         validity.apply(&mut params)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         Ok(Issued {
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
             key: key.serialize_pem(),

@@ -194,6 +194,9 @@ fn issued_certificates_pass_the_strict_rules_of_python_and_apple() {
             &format!("verify -x509_strict -CAfile bundle.crt -purpose {purpose}"),
         );
     }
+    for file in ["ca.crt", "tls.crt", "app.crt"] {
+        assert!(openssl(&secrets, &format!("x509 -text -in {file}")).contains("P-256"));
+    }
     let server = secrets.config().check_certificates().unwrap().remove(0);
     assert!(server.expire_time_ms - server.start_time_ms <= 825 * DAY_MS);
     assert!(
