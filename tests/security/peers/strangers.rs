@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use futures::future::join_all;
 use kelda_proto::internal::v1::JoinRequest;
 use kelda_server::{
     config::secrets::CLUSTER_KEY,
@@ -168,14 +169,14 @@ async fn nodes_with_another_key_or_none_do_not_join_and_hear_of_nobody() {
     assert!(!cluster[0].log().contains("stranger"));
 }
 
-/// Which of a record, its topic, the name of a node and the id of the cluster can be read between two nodes that found a cluster.
+/// Which of a record, its topic, the name of a node and the id of the cluster can be read between nodes that found a cluster.
 async fn readable(peer_tls: &str) -> [bool; 4] {
     let (mut cluster, secrets) = (Cluster::empty(), Secrets::generate());
-    let ports = [Ports::cluster(), Ports::cluster()];
-    let taps = [Tap::start(&ports[0]).await, Tap::start(&ports[1]).await];
-    for at in 0..2 {
+    let ports = [(); 3].map(|()| Ports::cluster());
+    let taps = join_all(ports.iter().map(Tap::start)).await;
+    for at in 0..3 {
         let advertised = format!("--advertise-cluster-address={}", taps[at].address());
-        let flags = [peer_tls, "--bootstrap-expect=2", &advertised]
+        let flags = [peer_tls, "--bootstrap-expect=3", &advertised]
             .into_iter()
             .chain(QUICK);
         cluster.add(Options {
@@ -190,7 +191,7 @@ async fn readable(peer_tls: &str) -> [bool; 4] {
     }
     let mut nodes = SecureCluster { cluster, secrets };
     nodes.ready().await;
-    nodes.create_topic(TOPIC, 1, 2).await;
+    nodes.create_topic(TOPIC, 1, 3).await;
     Load::start(
         "card number",
         nodes.secrets.admin().options(&nodes.cluster.addresses()),
