@@ -27,6 +27,9 @@ const ADDRESS_REFUSALS_MAX: usize = 256;
 /// Bytes of a text in the event of an administrative call, and of a refusal.
 const CALL_TEXT_MAX: usize = 4096;
 const REFUSAL_TEXT_MAX: usize = 512;
+/// Events that the detail of a successful call may fill: enough for the largest change of grants.
+const PARTS_MAX: usize = 256;
+const ELLIPSIS: &str = "…";
 
 /// A refusal or an administrative call. No field may hold a secret or a record.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -118,7 +121,27 @@ impl AuditLog {
     }
 
     /// Queues an event, or counts it as dropped.
-    pub fn record(&self, event: AuditEvent) {
+    pub fn record(&self, mut event: AuditEvent) {
+        if event.outcome == Outcome::Succeeded && event.detail.len() > CALL_TEXT_MAX {
+            let detail = mem::take(&mut event.detail);
+            let mut rest = detail.as_str();
+            for _ in 1..PARTS_MAX {
+                let part = head(rest, CALL_TEXT_MAX - ELLIPSIS.len());
+                if part == rest {
+                    break;
+                }
+                self.queue(AuditEvent {
+                    detail: format!("{part}{ELLIPSIS}"),
+                    ..event.clone()
+                });
+                rest = &rest[part.len()..];
+            }
+            rest.clone_into(&mut event.detail);
+        }
+        self.queue(event);
+    }
+
+    fn queue(&self, event: AuditEvent) {
         let is_kept = if matches!(event.outcome, Outcome::Refused | Outcome::WouldRefuse) {
             let event = event.shortened(REFUSAL_TEXT_MAX);
             self.refusals.locked().push(event)
@@ -207,12 +230,16 @@ impl AuditEvent {
     fn shortened(mut self, bytes_max: usize) -> Self {
         for text in [&mut self.method, &mut self.detail] {
             if text.len() > bytes_max {
-                let end = (0..=bytes_max).rfind(|at| text.is_char_boundary(*at));
-                *text = format!("{}…", &text[..end.unwrap_or(0)]);
+                *text = format!("{}{ELLIPSIS}", head(text, bytes_max));
             }
         }
         self
     }
+}
+
+fn head(text: &str, bytes_max: usize) -> &str {
+    let end = (0..=bytes_max).rfind(|at| text.is_char_boundary(*at));
+    &text[..end.unwrap_or(0)]
 }
 
 #[cfg(test)]
@@ -270,6 +297,22 @@ mod tests {
         let sizes = log.take().map(|it| (it.entries.len(), it.dropped));
         assert_eq!(sizes, [(8192, 1808), (1024, 8976)]);
         assert_eq!(log.dropped.load(Relaxed), 1808 + 8976);
+    }
+
+    #[test]
+    fn the_long_detail_of_a_success_goes_on_in_further_events() {
+        let (log, detail) = (log(), "€".repeat(3000) + "admin");
+        log.record(event(Outcome::Succeeded, 1, &detail));
+        let [calls, _] = log.take();
+        let parts: Vec<_> = calls
+            .entries
+            .into_iter()
+            .map(|it| it.event.detail)
+            .collect();
+        assert_eq!(
+            (parts.len(), parts.concat().replace(ELLIPSIS, "")),
+            (3, detail)
+        );
     }
 
     #[test]
