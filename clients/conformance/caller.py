@@ -71,7 +71,7 @@ class Streams:
     async def carry_records_until(self, moment: float) -> None:
         while time.monotonic() < moment:
             await self.carry_records()
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(0.25)
         await self.carry_records()
 
     async def reading_ends(self, **expected: Any) -> None:

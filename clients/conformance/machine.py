@@ -13,6 +13,8 @@ from checks import soon
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("KELDA_", "OTEL_"))}
 # Loopback needs no proxy, whatever the environment says.
 ENVIRONMENT.update(no_proxy="localhost,127.0.0.1,127.0.0.2", no_grpc_proxy="localhost,127.0.0.1,127.0.0.2")
+# The user's own context must not lend its credentials.
+ENVIRONMENT.update(KELDA_CONTEXT="none")
 
 _running = set()
 _ports_taken = set()

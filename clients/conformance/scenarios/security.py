@@ -1,11 +1,12 @@
 """TLS, client certificates, tokens and grants."""
 
+import asyncio
 import time
 from collections.abc import Awaitable, Callable
 
 from caller import ENDLESS_MS, Files, Streams, first_error, grants, nothing_opens
 from case import Case
-from checks import Failure, all_of, is_error, require, same, until
+from checks import Failure, all_of, cancel, is_error, require, same, until
 from member import Member, hold
 from records import numbered, record, values
 from secure import Impostor, make_secrets
@@ -15,7 +16,7 @@ from .registry import scenario
 DENIED = {"code": "PERMISSION_DENIED", "reason": "PERMISSION_DENIED", "retryable": False}
 REVOKED = {"code": "UNAUTHENTICATED", "reason": "CREDENTIALS_REVOKED", "retryable": False}
 # A client reads its files again within this time.
-REREAD_SECONDS = 3
+REREAD_SECONDS = 2.1
 # A broker ends a stream within this time.
 ENDING_SECONDS = 5
 
@@ -28,26 +29,28 @@ async def check_log(case: Case, streams: Streams) -> None:
 
 async def outlive(case: Case, principal: str, issue: Issue, renewed: dict[str, str]) -> tuple[Streams, Files]:
     """Opens streams with credentials that `issue` makes for some seconds, and carries records past their expiry."""
+    files = Files(case, **renewed)
+    driver = await case.driver(case.cluster.addresses, ENDLESS_MS, **files.options)
     # On a busy machine, they may expire before the streams are open.
-    for seconds in (8, 30, 90):
-        topic, driver = await case.topic(suffix=f"-{seconds}"), await case.driver(None)
-        await all_of(case.cluster.run("auth", "grant", principal, *grants(topic)), driver.call("defaults"))
+    for seconds in (10, 25, 75):
+        topic = await case.topic(suffix=f"-{seconds}")
+        await case.cluster.run("auth", "grant", principal, *grants(topic))
+        # The first call of a driver can take many seconds.
+        await driver.records(topic)
         # A certificate has whole seconds.
         earliest = time.monotonic() + seconds - 1
-        files = Files(case, **await issue(seconds))
+        files.write(**await issue(seconds))
         latest = time.monotonic() + seconds
-        try:
-            await driver.call("connect", servers=case.cluster.addresses, timeout_ms=ENDLESS_MS, **files.options)
-            streams = await Streams(driver, topic).open()
-            files.write(**renewed)
-        except Failure:
-            if time.monotonic() < earliest:
-                raise
-        if time.monotonic() < earliest:
+        await asyncio.sleep(REREAD_SECONDS)
+        opening = asyncio.ensure_future(Streams(driver, topic).open())
+        await asyncio.wait([opening], timeout=earliest - time.monotonic())
+        files.write(**renewed)
+        if opening.done() and time.monotonic() < earliest:
+            streams = opening.result()
             await streams.carry_records_until(latest + ENDING_SECONDS)
             await check_log(case, streams)
             return streams, files
-        await driver.close()
+        await cancel([opening])
     raise Failure("the streams did not open before the credentials expired")
 
 
