@@ -42,20 +42,24 @@ impl Content {
         let directory = place.parent().ok_or(io::ErrorKind::IsADirectory)?;
         create_directory(directory)?;
         let mut file = NamedTempFile::new_in(directory)?;
-        let mut mode = if self.is_secret { 0o600 } else { 0o644 };
-        if let Ok(old) = fs::metadata(&place) {
-            // Root renews the files of a node that runs as another user.
-            fchown(&file, Some(old.uid()), Some(old.gid()))?;
-            if old.mode() & 0o077 == 0o040 {
-                mode = 0o640;
-            }
-        }
+        let mode = if self.is_secret { 0o600 } else { 0o644 };
+        inherit_access(file.as_file(), &place, mode)?;
         file.write_all(self.text.as_bytes())?;
-        file.as_file()
-            .set_permissions(Permissions::from_mode(mode))?;
         file.as_file().sync_all()?;
         Ok((file, place))
     }
+}
+
+/// Gives `file` this mode. If it replaces one at `place`, it gets that one's owner, and mode 640 if that had it.
+pub(crate) fn inherit_access(file: &File, place: &Path, mut mode: u32) -> io::Result<()> {
+    if let Ok(old) = fs::metadata(place) {
+        // Root renews the files of a program that runs as another user.
+        fchown(file, Some(old.uid()), Some(old.gid()))?;
+        if old.mode() & 0o077 == 0o040 {
+            mode = 0o640;
+        }
+    }
+    file.set_permissions(Permissions::from_mode(mode))
 }
 
 /// The text of a small file, however an editor has saved it.

@@ -1,9 +1,7 @@
 //! `kelda auth token create`.
 
 use std::{
-    fs::Permissions,
     io::{self, Write as _},
-    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -21,6 +19,7 @@ use super::{
 use crate::{
     client::ClientOptions,
     failure::Failure,
+    files,
     output::{Output, OutputOption, write_stderr},
     parse::duration::duration,
 };
@@ -113,9 +112,8 @@ impl SecretFile {
         // A symbolic link stays, and its target is replaced.
         let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
         let directory = path.parent().unwrap_or(&path).canonicalize()?;
-        let temporary = tempfile::Builder::new()
-            .permissions(Permissions::from_mode(0o600))
-            .tempfile_in(directory)?;
+        let temporary = NamedTempFile::new_in(directory)?;
+        files::inherit_access(temporary.as_file(), &path, 0o600)?;
         Ok(Self { path, temporary })
     }
 

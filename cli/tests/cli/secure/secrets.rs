@@ -1,5 +1,10 @@
 //! `kelda secrets`.
 
+use std::{
+    fs::{Permissions, set_permissions},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
+};
+
 use kelda_server::config::read_cluster_keys;
 
 use super::Site;
@@ -96,6 +101,20 @@ fn the_key_rotates_in_three_steps_and_in_no_other_order() {
     site.fails("secrets rotate-key adopted", 1, "name the step");
     site.ok("secrets rotate-key s");
     assert_eq!(keys(), [new]);
+}
+
+#[test]
+fn an_application_can_still_read_its_renewed_token() {
+    let (site, _broker) = Site::secure("");
+    let file = site.path("app.token");
+    site.write("app.token", "old");
+    set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
+    // Only root can give a file away.
+    let _ = chown(&file, Some(1234), Some(1234));
+    let owner = || file.metadata().map(|it| (it.uid(), it.gid())).unwrap();
+    let before = owner();
+    site.ok("auth token create app --token-out app.token");
+    assert_eq!((owner(), site.mode("app.token")), (before, 0o640));
 }
 
 #[test]
