@@ -146,10 +146,10 @@ impl Principal {
             !name.contains([':', '*', ' ', ',']),
             "the name of a token's principal or group cannot contain ':', '*', ',' or spaces",
         )?;
-        // Names are stored, listed and audited in the clear.
-        let is_secret = |it: &str| it.len() == 64 && it.bytes().all(|it| it.is_ascii_hexdigit());
+        // Names are stored, listed and audited in the clear. A pasted secret may have lost or gained characters.
+        let is_secret = |it: &str| it.bytes().take_while(u8::is_ascii_hexdigit).count() >= 48;
         ensure(
-            !name.strip_prefix("kelda_").is_some_and(is_secret),
+            !name.split("kelda_").skip(1).any(is_secret),
             "this is the secret of a token, not a name",
         )?;
         Self::new(source, name)

@@ -39,6 +39,9 @@ fn a_name_that_could_match_nobody_or_somebody_else_is_refused() {
         "bootstrap:b",
         &long,
         &secret,
+        &secret[..69],
+        &format!("{secret}."),
+        &format!("KELDA_TOKEN={secret}"),
     ] {
         assert!(
             Principal::parse_with_issuers(typed, &issuers).is_err(),
