@@ -1,5 +1,6 @@
 """clients/conformance tests the renewal of credentials against real brokers."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,7 @@ from broker import Broker, status
 
 import kelda
 from kelda import errors
+from kelda._net.credentials import Credentials
 
 
 async def test_a_change_is_repeated_when_a_node_cannot_authenticate(
@@ -30,3 +32,15 @@ def test_malformed_files_of_tls_are_refused_at_once(tmp_path: Path) -> None:
         with pytest.raises(errors.InvalidArgumentError, match=r"wrong\.pem") as caught:
             kelda.Client(tls=tls)
         assert "hush" not in str(caught.value)
+
+
+def test_a_key_in_a_pipe_is_read_once(tmp_path: Path) -> None:
+    (certificate := tmp_path / "app.crt").write_text("certificate")
+    source, sink = os.pipe()
+    os.write(sink, b"key")
+    os.close(sink)
+    with os.fdopen(source):
+        credentials = Credentials(kelda.Tls(cert_file=certificate, key_file=f"/dev/fd/{source}"), None, None)
+        channel = credentials.channel
+        credentials.refresh(at_once=True)
+    assert credentials.channel is channel

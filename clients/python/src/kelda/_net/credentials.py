@@ -22,7 +22,7 @@ class Tls:
 
     The client reads them again after a second, and after UNAUTHENTICATED. If they have changed, later calls
     and streams get new connections. While a file is broken, or the key does not fit the certificate, the last
-    contents stay.
+    contents stay. If one of them is a pipe, the client reads them only once.
     """
 
     ca_file: File | None = None
@@ -67,7 +67,9 @@ class Credentials:
             self._version += 1
 
     def _read_tls(self) -> None:
-        if self._tls is None or (pems := _read_pems(self._tls)) == self._pems:
+        if self._tls is None or (self._pems and _has_pipe(self._tls)):
+            return
+        if (pems := _read_pems(self._tls)) == self._pems:
             return
         roots, key, chain = pems
         _check(self._tls, roots)
@@ -77,6 +79,11 @@ class Credentials:
         roots = roots or _read_pem(ssl.get_default_verify_paths().cafile)
         self.channel, self._pems = grpc.ssl_channel_credentials(roots, key, chain), pems
         self._version += 1
+
+
+def _has_pipe(tls: Tls) -> bool:
+    """Whether a second read would find nothing, or wait for ever."""
+    return any(Path(file).is_fifo() for file in (tls.ca_file, tls.key_file, tls.cert_file) if file)
 
 
 def _read_pems(tls: Tls) -> list[bytes | None]:
@@ -100,7 +107,7 @@ def _check(tls: Tls, roots: bytes | None) -> None:
     except ssl.SSLError as cause:
         raise InvalidArgumentError(f"{tls.ca_file} has no certificate in PEM") from cause
     try:
-        if tls.cert_file:
+        if tls.cert_file and not _has_pipe(tls):
             # Without a password, OpenSSL would ask the terminal for one.
             context.load_cert_chain(tls.cert_file, tls.key_file, password="")
     except ssl.SSLError as cause:
