@@ -70,6 +70,12 @@ fn parse(text: &str) -> Result<String, Failure> {
     if token.is_empty() || !token.bytes().all(|it| it.is_ascii_graphic()) {
         return Err(Failure::usage("expected one token, and nothing else"));
     }
+    // cluster.key lies near the administrator's token, and must not leave this machine by a slip.
+    if token.len() == 64 && token.bytes().all(|it| it.is_ascii_hexdigit()) {
+        return Err(Failure::usage(
+            "this looks like a cluster key or a hash: a token begins with kelda_",
+        ));
+    }
     Ok(token.to_owned())
 }
 
@@ -81,6 +87,13 @@ fn looks_like_token(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_key_is_not_sent_as_a_token() {
+        let digits = "ab".repeat(32);
+        assert!(parse(&digits).is_err());
+        assert!(parse(&format!("kelda_{digits}")).is_ok());
+    }
 
     #[test]
     fn only_loopback_gets_a_token_without_tls() {
