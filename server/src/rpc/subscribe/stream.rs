@@ -36,7 +36,7 @@ use crate::{
 /// About the time that a node takes to restart.
 const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a member that has lost its right keeps its partitions and leases, to resume with new credentials.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Stream {
     context: Context,
