@@ -39,6 +39,9 @@ func (s *transportSource) get(ageMax time.Duration) (*transport, error) {
 		return s.current, nil
 	}
 	s.readAt = time.Now()
+	if s.current != nil && (isPipe(s.caFile) || isPipe(s.certFile) || isPipe(s.keyFile)) {
+		return s.current, nil
+	}
 	files, err := s.read()
 	if err != nil || s.current != nil && s.current.files == files {
 		return s.current, err
@@ -54,6 +57,15 @@ func (s *transportSource) get(ageMax time.Duration) (*transport, error) {
 func (s *transportSource) hasReplaced(refused *transport) bool {
 	current, _ := s.get(0)
 	return current != refused
+}
+
+// isPipe reports whether a second read could find nothing, or wait for ever.
+func isPipe(path *string) bool {
+	if path == nil {
+		return false
+	}
+	info, err := os.Stat(*path)
+	return err == nil && !info.Mode().IsRegular()
 }
 
 func (s *transportSource) read() (pemFiles, error) {

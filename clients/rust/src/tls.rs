@@ -72,7 +72,8 @@ impl TlsFiles {
         if current.read_at.elapsed() >= age {
             current.read_at = Instant::now();
             // It blocks, but the files are small and local. A failure may be a replacement that is half done.
-            if let Ok(contents) = Contents::read(&self.tls)
+            if self.are_regular()
+                && let Ok(contents) = Contents::read(&self.tls)
                 && contents != current.contents
                 && contents.is_usable(&self.tls)
             {
@@ -86,6 +87,16 @@ impl TlsFiles {
     pub(crate) fn secure(&self, endpoint: Endpoint) -> Result<Endpoint, Error> {
         let contents = self.current().contents.clone();
         contents.secure(&self.tls, endpoint)
+    }
+
+    /// A second read of a pipe would find nothing, or wait for ever.
+    fn are_regular(&self) -> bool {
+        let identity = self
+            .tls
+            .identity
+            .iter()
+            .flat_map(|it| [&it.certificate_file, &it.key_file]);
+        identity.chain(&self.tls.ca_file).all(|it| it.is_file())
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {

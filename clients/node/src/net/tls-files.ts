@@ -1,5 +1,5 @@
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { invalid } from "../errors.js";
 import { decode, REREAD_MS } from "./token-file.js";
@@ -30,6 +30,8 @@ export function tlsFiles({ caFile, certFile, keyFile }: TlsOptions): TlsSource {
   const read = () => [caFile, certFile, keyFile].map(readPem);
   let contents = read();
   let context = parse(contents);
+  // A second read of a pipe would find nothing, or wait for ever.
+  if ([caFile, certFile, keyFile].some((it) => it && !statSync(it).isFile())) return () => context;
   let readAt = performance.now();
   return (refused) => {
     if (!refused && performance.now() - readAt < REREAD_MS) return context;

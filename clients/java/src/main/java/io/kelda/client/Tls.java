@@ -59,6 +59,9 @@ final class Tls {
 
   private void refresh() {
     readAt = Clock.now();
+    if (isPipe(caFile) || isPipe(certificateFile) || isPipe(keyFile)) {
+      return;
+    }
     try {
       Contents fresh = readAll();
       if (!fresh.equals(contents)) {
@@ -69,6 +72,11 @@ final class Tls {
       // Their writer may be replacing them just now.
       LOG.warn("the last files of TLS stay in use: {}", e.toString());
     }
+  }
+
+  /** Whether a second read could find nothing, or wait for ever. */
+  private static boolean isPipe(Path file) {
+    return file != null && Files.exists(file) && !Files.isRegularFile(file);
   }
 
   private Contents readAll() throws IOException {
