@@ -16,7 +16,7 @@ from secure import replace
 ENDLESS_MS = 10 * PATIENCE_MS
 MODES = ("log", "queue")
 # A broker keeps the session of a member for a little longer than this after its credentials have ended.
-RENEWAL_SECONDS = 2.5
+RENEWAL_SECONDS = 8
 
 
 def grants(topic: str) -> list[str]:
