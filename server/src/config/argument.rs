@@ -15,7 +15,7 @@ use super::{network, number, path, text};
 /// Names of values that are no plain numbers, whatever their type: their parsers read units.
 const MEASURES: [&str; 6] = ["DURATION", "POSITION", "RATE", "SECONDS", "SIZE", "TIME"];
 /// Names of values that are names or addresses, which never begin or end with a space.
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 18] = [
     "ADDRESSES",
     "GROUP",
     "HOST:PORT",
@@ -25,10 +25,13 @@ const NAMES: [&str; 15] = [
     "LOCATION",
     "NAME",
     "NODE",
+    "OPERATION",
     "PREFIX",
     "PRINCIPAL",
+    "PRINCIPAL_GROUP",
     "SUBJECT",
     "SUBJECT:KIND=RATE",
+    "TEXT",
     "TOPIC",
     "URL",
 ];
