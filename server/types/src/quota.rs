@@ -188,7 +188,9 @@ impl FromStr for Subject {
         };
         Self::new(scope, parts.next()).map_err(|_| match scope {
             QuotaScope::Principal => "expected one principal, as kelda auth whoami shows it",
-            _ => "expected node, address[/IP], topic[/NAME] or principal[/NAME]",
+            _ => {
+                "expected node, address, address/IP, topic, topic/NAME, principal or principal/NAME"
+            }
         })
     }
 }

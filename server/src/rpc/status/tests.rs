@@ -224,7 +224,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 56);
+    assert_eq!(reasons.len(), 57);
 }
 
 #[test]
