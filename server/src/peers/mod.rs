@@ -267,6 +267,11 @@ impl Peers {
         self.lane(to, lane).send(request)
     }
 
+    /// The cluster keys.
+    pub fn keys(&self) -> &Keys {
+        &self.shared.keys
+    }
+
     /// A channel for single calls to a node. It connects with the first call, and again after it was lost.
     ///
     /// # Errors

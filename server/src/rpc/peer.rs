@@ -355,6 +355,7 @@ impl PeerService for PeerApi {
         self.groups.peers().roll().released().await;
         let met = self.meet(&request).map_err(|doubt| doubted(&doubt))?;
         let key = request.extensions().get::<LoadedKey>().cloned();
+        let keys = self.groups.peers().keys().clone();
         let (answers, stream) = mpsc::channel(LANE_ANSWERS);
         let lane = carry_out(
             (from, met),
@@ -370,6 +371,7 @@ impl PeerService for PeerApi {
                 () = lane => {}
                 // Without TLS, only the call knows its key, not the connection.
                 () = LoadedKey::retired(key.as_ref()) => {}
+                () = keys.closed_to_keyless(), if key.is_none() => {}
                 () = stopping.cancelled() => {}
             }
         });

@@ -61,6 +61,26 @@ impl Keys {
         let _ = timeout(CALL_BACK_WAIT, reasons.wait_for(|it| !it.is_empty())).await;
     }
 
+    /// Waits until `--peer-tls optional` has stopped admitting callers without a key; in other modes, for ever.
+    pub async fn closed_to_keyless(&self) {
+        if self.tls != Mode::Optional {
+            return std::future::pending().await;
+        }
+        let admits = |reasons: &Vec<Plain>| reasons.iter().any(|it| *it != Plain::WithKey);
+        let mut reasons = self.watch_plain();
+        loop {
+            // It does not fail, since `self` has a sender.
+            let _ = reasons.wait_for(|it| !admits(it)).await;
+            // This node may only be connecting to the member again.
+            if timeout(CALL_BACK_WAIT, reasons.wait_for(admits))
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+
     pub(super) fn expects(&self, reason: Plain) -> bool {
         self.tls == Mode::Optional && self.plain.borrow().contains(&reason)
     }
@@ -73,5 +93,24 @@ impl Drop for PlainGuard {
                 reasons.swap_remove(at);
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_tls::peer::Key;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_without_a_key_end_when_the_last_member_has_one() {
+        for tls in [Mode::Off, Mode::Optional] {
+            let keys = Keys::new(&[Key([1; 32])], tls);
+            let closed = || timeout(CALL_BACK_WAIT * 2, keys.closed_to_keyless());
+            let member = keys.expect_plain(Plain::WithoutKey);
+            assert!(closed().await.is_err());
+            drop(member);
+            assert_eq!(closed().await.is_ok(), tls == Mode::Optional);
+        }
     }
 }
