@@ -107,6 +107,17 @@ async fn an_event_names_the_caller_its_address_its_call_and_the_cause() {
 }
 
 #[tokio::test]
+async fn a_token_that_is_sent_as_a_name_is_not_recorded() {
+    let node = SecureNode::start().await;
+    let admin = node.secrets.admin().client(node.address()).await;
+    let secret = node.token("app", Vec::new()).await;
+    delete(&node.bearer(&secret), &secret).await;
+    delete(&node.admin(), &secret).await;
+    events(&admin, "DeleteTopic", 2).await;
+    events(&admin, &secret[6..], 0).await;
+}
+
+#[tokio::test]
 async fn calls_go_on_while_the_topic_takes_nothing_and_the_gap_is_counted() {
     let node = SecureNode::start().await;
     let admin = node.secrets.admin().client(node.address()).await;

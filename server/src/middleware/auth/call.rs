@@ -15,6 +15,7 @@ use super::{
     Denied, Mode,
     caller::{Caller, Credentials},
     rules::{AUTH_SERVICE, Rule},
+    token,
 };
 use crate::{
     middleware::{
@@ -173,7 +174,7 @@ impl Call {
             method: method.to_owned(),
             outcome,
             reason: reason.to_owned(),
-            detail,
+            detail: token::masked(detail),
         });
     }
 

@@ -20,6 +20,24 @@ pub fn hash(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
+/// Hides the secrets in a text: each is also a valid name of a topic, so a caller may send one by mistake.
+pub(super) fn masked(mut text: String) -> String {
+    let starts: Vec<_> = text
+        .rmatch_indices(PREFIX)
+        .map(|(at, _)| at + PREFIX.len())
+        .collect();
+    for start in starts {
+        let digits = text[start..]
+            .bytes()
+            .take_while(u8::is_ascii_hexdigit)
+            .count();
+        if digits >= 64 {
+            text.replace_range(start..start + digits, "(hidden)");
+        }
+    }
+    text
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
