@@ -159,6 +159,37 @@ async fn calls_go_on_while_the_topic_takes_nothing_and_the_gap_is_counted() {
 }
 
 #[tokio::test]
+async fn a_low_limit_on_batches_does_not_stop_the_log() {
+    let node = SecureNode::start().await;
+    let admin = node.secrets.admin().client(node.address()).await;
+    node.token("first", Vec::new()).await;
+    events(&admin, "CreateToken", 1).await;
+    let config = v1::TopicConfig {
+        record_bytes_max: Some(8 << 10),
+        batch_bytes_max: Some(16 << 10),
+        ..Default::default()
+    };
+    let request = v1::UpdateTopicRequest {
+        name: AUDIT.to_owned(),
+        config: Some(config),
+        ..Default::default()
+    };
+    TopicServiceClient::new(node.admin())
+        .update_topic(request)
+        .await
+        .unwrap();
+    let permissions = (0..400).map(|it| v1::Permission {
+        operation: v1::Operation::Produce.into(),
+        resource_kind: v1::ResourceKind::Topic.into(),
+        name: format!("{it:0200}"),
+        prefix: false,
+    });
+    node.token("wide", permissions.collect()).await;
+    node.create_topic("orders", 1).await;
+    events(&admin, "CreateTopic", 1).await;
+}
+
+#[tokio::test]
 async fn the_deletion_of_the_audit_log_is_the_first_event_of_the_next() {
     let node = SecureNode::start().await;
     let admin = node.secrets.admin().client(node.address()).await;

@@ -153,8 +153,15 @@ impl AuditWriter {
                 .producer
                 .begin_produce(&proof, call, &client)
                 .boxed()
-                .await?;
-            pending.wait().await?;
+                .await;
+            // An administrator has lowered the topic's limit, so no repeat would pass.
+            if matches!(pending, Err(Error::BatchTooLarge { .. })) && records.len() > 1 {
+                let (partition, half) = (*partition, records.len() / 2);
+                let rest = unwritten.appends[0].1.split_off(half);
+                unwritten.appends.insert(1, (partition, rest));
+                continue;
+            }
+            pending?.wait().await?;
             unwritten.appends.pop_front();
             unwritten.epoch += 1;
         }
