@@ -64,7 +64,7 @@ impl<'a> Partition<'a> {
                 None => self.client.consume(self.request(follow)).await?,
             };
             match self.consumer.insert(consumer).next().await? {
-                Some(event) => self.accept(event)?,
+                Some(event) => self.accept(event),
                 None => self.has_ended = true,
             }
         }
@@ -84,17 +84,20 @@ impl<'a> Partition<'a> {
         }
     }
 
-    fn accept(&mut self, event: Event) -> Result<(), Failure> {
+    fn accept(&mut self, event: Event) {
         match event {
             Event::Records { records, .. } => {
                 for it in &records {
                     let entry =
                         serde_json::from_slice(it.record.value.as_deref().unwrap_or_default());
-                    self.entries.push_back(entry.map_err(|error| {
-                        Failure::failed(format!(
-                            "{AUDIT_TOPIC} has a record that is no audit event: {error}"
-                        ))
-                    })?);
+                    match entry {
+                        Ok(entry) => self.entries.push_back(entry),
+                        // Anybody could write to the topic while authentication was off.
+                        Err(_) => write_stderr(&format!(
+                            "note: skipped offset {} of partition {}: it is no audit event",
+                            it.offset, self.number
+                        )),
+                    }
                     self.start = Some(StartPosition::at(it.offset.cast_signed() + 1));
                 }
             }
@@ -103,6 +106,5 @@ impl<'a> Partition<'a> {
             }
             Event::Heartbeat { .. } | Event::PartitionsAdded { .. } | Event::End { .. } => {}
         }
-        Ok(())
     }
 }
