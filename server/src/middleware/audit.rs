@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::{
     telemetry::{Metrics, clock},
-    types::lock::Locked as _,
+    types::{lock::Locked as _, quota::site},
 };
 
 /// Administrative calls that wait.
@@ -112,7 +112,8 @@ impl AuditLog {
         Self {
             calls: Mutex::default(),
             refusals: Mutex::default(),
-            recorded: Notify::new(),call_recorded: Notify::new(),
+            recorded: Notify::new(),
+            call_recorded: Notify::new(),
             dropped: metrics.instruments().tally(
                 "kelda.audit.dropped_events",
                 "Number of events that are missing from the audit log, because too many were waiting.",
@@ -215,10 +216,11 @@ impl Refusals {
             entries[at].count += 1;
             return true;
         }
-        let of_address = self.by_address.get(&event.address).copied().unwrap_or(0);
+        let address = event.address.map(site);
+        let of_address = self.by_address.get(&address).copied().unwrap_or(0);
         let has_room = entries.len() < REFUSALS_MAX && of_address < ADDRESS_REFUSALS_MAX;
         if has_room {
-            self.by_address.insert(event.address, of_address + 1);
+            self.by_address.insert(address, of_address + 1);
             self.index.insert(event.clone(), entries.len());
         }
         self.batch.push(has_room.then_some(event));
@@ -285,6 +287,18 @@ mod tests {
         let [calls, refusals] = log.take();
         assert_eq!((calls.entries.len(), calls.dropped), (1, 0));
         assert_eq!(refusals.entries[ADDRESS_REFUSALS_MAX].event.detail, "other");
+    }
+
+    #[test]
+    fn an_ipv6_network_counts_as_one_address() {
+        let log = log();
+        for host in 0..2000_u16 {
+            log.record(AuditEvent {
+                address: Some([0x2001, 0xdb8, 0, 0, 0, 0, 0, host].into()),
+                ..event(Outcome::Refused, 1, &"a")
+            });
+        }
+        assert_eq!(log.take()[1].entries.len(), ADDRESS_REFUSALS_MAX);
     }
 
     #[test]
