@@ -4,9 +4,10 @@ use kelda_proto::{
     payload,
     v1::{
         self, ErrorReason, cluster_service_client::ClusterServiceClient,
-        produce_service_client::ProduceServiceClient,
+        consume_service_client::ConsumeServiceClient, produce_service_client::ProduceServiceClient,
     },
 };
+use kelda_server::config::AuthMode;
 use support::{
     secure::{SecureChannel, SecureCluster, SecureNode},
     wait::eventually,
@@ -158,4 +159,45 @@ async fn a_quota_follows_its_principal_to_each_token_and_spares_the_others() {
     for _ in 0..5 {
         produce(&other, 1000, None).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_quota_of_a_principal_limits_its_reads() {
+    let node = SecureNode::start().await;
+    node.create_topic("orders", 1).await;
+    produce(&node.admin(), 10, None).await.unwrap();
+    let key = v1::QuotaKey {
+        scope: v1::QuotaScope::Principal.into(),
+        name: None,
+        kind: v1::QuotaKind::RecordsOut.into(),
+    };
+    let quota = Some(v1::Quota {
+        key: Some(key),
+        per_second: 1,
+    });
+    ClusterServiceClient::new(node.admin())
+        .set_quota(v1::SetQuotaRequest { quota })
+        .await
+        .unwrap();
+    let fetch = || async {
+        ConsumeServiceClient::new(node.admin())
+            .fetch(support::orders::fetch(0))
+            .await
+            .err()
+    };
+    let refused = eventually("a refusal", fetch).await;
+    assert!(
+        refused
+            .message()
+            .contains("principal/bootstrap:admin:records-out")
+    );
+}
+
+#[tokio::test]
+async fn in_report_mode_a_producer_keeps_its_session_when_it_gets_a_token() {
+    let node = SecureNode::start_with(|config| config.auth = Some(AuthMode::Report)).await;
+    node.create_topic("orders", 1).await;
+    produce(&node.anonymous(), 1, Some((0, 0))).await.unwrap();
+    let app = node.bearer(&node.token("app", may_produce()).await);
+    assert!(produce(&app, 1, Some((0, 0))).await.unwrap().partitions[0].duplicate);
 }

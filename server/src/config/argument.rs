@@ -15,7 +15,7 @@ use super::{network, number, path, text};
 /// Names of values that are no plain numbers, whatever their type: their parsers read units.
 const MEASURES: [&str; 6] = ["DURATION", "POSITION", "RATE", "SECONDS", "SIZE", "TIME"];
 /// Names of values that are names or addresses, which never begin or end with a space.
-const NAMES: [&str; 18] = [
+const NAMES: [&str; 17] = [
     "ADDRESSES",
     "GROUP",
     "HOST:PORT",
@@ -25,7 +25,6 @@ const NAMES: [&str; 18] = [
     "LOCATION",
     "NAME",
     "NODE",
-    "OPERATION",
     "PREFIX",
     "PRINCIPAL",
     "PRINCIPAL_GROUP",
