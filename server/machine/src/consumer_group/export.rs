@@ -160,7 +160,10 @@ fn header(name: &str, settings: &GroupSettings) -> GroupExport {
 }
 
 fn partition(topic: &str, stored: StoredPosition, catalog: &Catalog) -> ExportedPartition {
-    let restore = catalog.topic(topic).and_then(|it| it.restore);
+    // `cluster recover` exports with its new catalog, where the topic has another id.
+    let same = catalog.topic(topic).filter(|it| it.id.0 == stored.topic_id);
+    let was_restored =
+        stored.restored_end_offset > 0 || same.is_some_and(|it| it.restore.is_some());
     ExportedPartition {
         topic: topic.to_owned(),
         topic_id: stored.topic_id,
@@ -171,7 +174,7 @@ fn partition(topic: &str, stored: StoredPosition, catalog: &Catalog) -> Exported
         lost_end_offset: stored.lost_end_offset,
         damaged_end_offset: stored.damaged_end_offset,
         history_offset: stored.history_offset,
-        restored_end_offset: restore.map(|_| stored.restored_end_offset),
+        restored_end_offset: was_restored.then_some(stored.restored_end_offset),
         endings: Vec::new(),
         records: Vec::new(),
     }
