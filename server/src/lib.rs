@@ -3,7 +3,10 @@
 //! `telemetry`, `machine` -> `types`. Start reading at `node`.
 
 // Lower modules have items that only the upper ones use.
-#![cfg_attr(not(feature = "node"), allow(dead_code, unused_imports))]
+#![cfg_attr(
+    not(feature = "node"),
+    allow(dead_code, unreachable_pub, unused_imports)
+)]
 
 #[cfg(feature = "node")]
 pub mod broker;
