@@ -81,6 +81,21 @@ fn off_loopback_every_gap_needs_insecure() {
 }
 
 #[test]
+fn a_secret_in_place_of_its_file_is_not_repeated() {
+    let secret = "5e".repeat(32);
+    for setting in [
+        "tls-key-file=-----BEGIN",
+        "gossip-key-file=",
+        "admin-hash-file=kelda_",
+    ] {
+        let settings = format!("secrets=s cluster-port=7946 {setting}{secret}");
+        let error = load(&settings).expect_err(setting);
+        assert!(error.contains("give its path"), "{error}");
+        assert!(!error.contains(&secret), "{error}");
+    }
+}
+
+#[test]
 fn a_setting_without_effect_is_an_error() {
     for (settings, expected) in [
         ("tls=required", "needs a certificate"),

@@ -1,8 +1,12 @@
 //! What the settings of TLS and authentication come to, and which mixes of them are refused.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::ValueEnum;
+use kelda_tls::peer::Key;
 
 use super::{
     Config,
@@ -141,6 +145,7 @@ impl Config {
     }
 
     pub(super) fn check_security(&self, require: &mut impl FnMut(bool, &str)) {
+        self.check_paths(require);
         self.check_exposure(require);
         self.check_tls(require);
         self.check_issuers(require);
@@ -154,6 +159,23 @@ impl Config {
             self.auth_stale_timeout.is_zero() || self.auth_stale_timeout >= STALE_TIMEOUT_MIN,
             "--auth-stale-timeout must be at least 5s, or 0 for no limit",
         );
+    }
+
+    /// Any later error would repeat the path.
+    fn check_paths(&self, require: &mut impl FnMut(bool, &str)) {
+        for (flag, path) in [
+            ("--secrets", &self.secrets),
+            ("--tls-cert-file", &self.tls_cert_file),
+            ("--tls-key-file", &self.tls_key_file),
+            ("--tls-client-ca-file", &self.tls_client_ca_file),
+            ("--admin-hash-file", &self.admin_hash_file),
+            ("--gossip-key-file", &self.gossip_key_file),
+        ] {
+            require(
+                !path.as_deref().is_some_and(is_pasted_secret),
+                &format!("{flag} seems to have the content of a file: give its path instead"),
+            );
+        }
     }
 
     fn check_exposure(&self, require: &mut impl FnMut(bool, &str)) {
@@ -267,6 +289,13 @@ impl Config {
             );
         }
     }
+}
+
+/// Whether it is PEM, a cluster key or a token, and names no file.
+fn is_pasted_secret(path: &Path) -> bool {
+    let text = path.to_string_lossy();
+    let is_key = |word: &str| Key::parse(word.trim_start_matches("kelda_")).is_some();
+    (text.contains("-----BEGIN") || text.split_whitespace().any(is_key)) && !path.exists()
 }
 
 /// The texts whose conditions hold.
