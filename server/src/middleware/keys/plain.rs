@@ -1,7 +1,7 @@
 //! When `--peer-tls optional` admits callers without a key: only while this node is connected to a member that has none.
 //!
 //! The node learns that from its own calls, never from a caller. So a cluster that had a key stays closed while it moves to TLS, and
-//! one that had none closes when its last node gets the key.
+//! one that had none closes when its last node gets the key. The exception is a new node, see [`Plain::Joining`].
 
 use std::time::Duration;
 
