@@ -179,8 +179,29 @@ struct Seen {
     /// Nodes that cannot serve.
     unready: BTreeSet<NodeId>,
     /// `None`: all. A new grant shows as a new topic, and a removed one as a removed topic.
-    visible_topics: Option<BTreeSet<TopicId>>,
+    visible_topics: Option<TopicSet>,
     hides_counts: bool,
+}
+
+/// A bit for each id, in words of 64: every stream has its own set, and may see 50,000 topics.
+#[derive(Clone, Default, PartialEq)]
+struct TopicSet(BTreeMap<u64, u64>);
+
+impl TopicSet {
+    fn contains(&self, TopicId(id): TopicId) -> bool {
+        let word = self.0.get(&(id / 64));
+        word.is_some_and(|word| *word & (1_u64 << (id % 64)) != 0)
+    }
+}
+
+impl FromIterator<TopicId> for TopicSet {
+    fn from_iter<I: IntoIterator<Item = TopicId>>(ids: I) -> Self {
+        let mut set = Self::default();
+        for TopicId(id) in ids {
+            *set.0.entry(id / 64).or_default() |= 1_u64 << (id % 64);
+        }
+        set
+    }
 }
 
 impl Seen {
@@ -219,7 +240,7 @@ impl Seen {
     fn is_visible(&self, topic: &Topic) -> bool {
         self.visible_topics
             .as_ref()
-            .is_none_or(|it| it.contains(&topic.id))
+            .is_none_or(|it| it.contains(topic.id))
     }
 
     fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
@@ -389,6 +410,14 @@ mod tests {
         };
         let deleted = after(&led, Command::DeleteTopic(delete));
         assert_eq!(sent(&deleted, &led), (0, vec![], 1));
+    }
+
+    #[test]
+    fn a_stream_remembers_its_topics_in_a_bit_each() {
+        let set: TopicSet = (0..6400).step_by(3).map(TopicId).collect();
+        assert_eq!(set.0.len(), 100);
+        let found = (0..7000).filter(|id| set.contains(TopicId(*id)));
+        assert!(found.eq((0..6400_u64).step_by(3)));
     }
 
     #[test]
