@@ -1,4 +1,5 @@
 //! TLS, credentials, permissions and the audit log, with real nodes.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 mod access;
 mod audit;
 mod authentication;

@@ -55,7 +55,7 @@ async fn a_restore_brings_rights_back_only_to_a_new_cluster_or_when_asked() {
 #[tokio::test]
 async fn a_backup_without_credentials_goes_on_in_report_mode_and_says_what_it_lacks() {
     let node = SecureNode::start_with(|it| {
-        (it.auth, it.tls) = (Some(AuthMode::Report), Some(TlsMode::Optional))
+        (it.auth, it.tls) = (Some(AuthMode::Report), Some(TlsMode::Optional));
     })
     .await;
     let mut shell = Shell::new(node.address(), &node.secrets);

@@ -205,10 +205,10 @@ fn every_list_of_a_request_is_bounded_before_it_is_decoded() {
             passes::<v1::RemoveGrantsRequest>(|it| it.grants = grants()),
             passes::<v1::CheckPermissionRequest>(|it| it.groups = groups()),
             passes::<v1::ImportAccessRequest>(|it| {
-                it.page.get_or_insert_default().grants = grants()
+                it.page.get_or_insert_default().grants = grants();
             }),
             passes::<v1::ImportAccessRequest>(|it| {
-                it.page.get_or_insert_default().tokens = vec![token]
+                it.page.get_or_insert_default().tokens = vec![token];
             }),
         ];
         assert_eq!(passed, [fits; 7]);

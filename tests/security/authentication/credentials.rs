@@ -65,7 +65,7 @@ async fn pages_ask_for_credentials_and_take_a_token_as_bearer_or_password() {
 #[tokio::test]
 async fn a_browser_may_send_a_token_and_a_stranger_is_refused_before_its_body() {
     let node = SecureNode::start_with(|it| {
-        it.allowed_origins = vec!["https://console.example".to_owned()]
+        it.allowed_origins = vec!["https://console.example".to_owned()];
     })
     .await;
     let ask = async |method: &str, headers: &str| {

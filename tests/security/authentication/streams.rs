@@ -157,7 +157,7 @@ async fn a_replaced_client_ca_ends_calls() {
         .channel(node.address());
     let replace = async {
         node.secrets
-            .write(secrets::CLIENT_CA, Secrets::generate().ca())
+            .write(secrets::CLIENT_CA, Secrets::generate().ca());
     };
     assert_ended(app, replace, ErrorReason::CredentialsInvalid).await;
 }

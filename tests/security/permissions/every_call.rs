@@ -323,7 +323,7 @@ fn near_misses(need: &str) -> Vec<String> {
         .collect();
     match need.strip_suffix('*') {
         _ if resource == "cluster" => {
-            near.extend(["manage topic *", "manage group *"].map(String::from))
+            near.extend(["manage topic *", "manage group *"].map(String::from));
         }
         Some(name) => near.extend([name.to_owned(), format!("{name}e*")]),
         None => near.push(format!("{need}e*")),

@@ -155,18 +155,13 @@ async fn a_watch_follows_the_grants() {
     soon("its removal", until(|it| it.removed_topics == ["invoices"])).await;
 }
 
+const SEES_ORDERS: &str = "describe cluster, consume topic orders, describe group orders";
+
 #[tokio::test]
-async fn metrics_quotas_and_refusals_name_nothing_hidden() {
+async fn metrics_name_nothing_hidden() {
     let node = start().await;
-    let secret = token(
-        &node,
-        "describe cluster, consume topic orders, describe group orders",
-    )
-    .await;
-    let (app, legacy) = (
-        node.bearer(&secret),
-        node.node.server().legacy_address().unwrap(),
-    );
+    let secret = token(&node, SEES_ORDERS).await;
+    let legacy = node.node.server().legacy_address().unwrap();
     let labels = |name: &str| [format!("topic=\"{name}\""), format!("group=\"{name}\"")];
     eventually("all have series", || async {
         let page = node.get("/metrics").await.text();
@@ -193,7 +188,14 @@ async fn metrics_quotas_and_refusals_name_nothing_hidden() {
             "{page}"
         );
     }
+}
 
+#[tokio::test]
+async fn quotas_and_refusals_name_nothing_hidden() {
+    let node = start().await;
+    let secret = token(&node, SEES_ORDERS).await;
+    let app = node.bearer(&secret);
+    let legacy = node.node.server().legacy_address().unwrap();
     for (scope, name) in [
         (QuotaScope::Topic, "orders"),
         (QuotaScope::Topic, "secret"),

@@ -89,7 +89,7 @@ async fn without_tls_both_ports_answer_only_health_checks() {
 #[tokio::test]
 async fn optional_tls_serves_both_and_counts_who_has_not_changed_over() {
     let node = SecureNode::start_with(|it| {
-        (it.tls, it.auth) = (Some(TlsMode::Optional), Some(AuthMode::Off))
+        (it.tls, it.auth) = (Some(TlsMode::Optional), Some(AuthMode::Off));
     })
     .await;
     for path in ["/cluster/status", "/health/live"] {
