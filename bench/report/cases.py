@@ -251,6 +251,14 @@ CLIENTS = (
         grids=(r"^(?P<row>.+, (?:quotas not reached|\d+ % traced))(?:, )?(?P<column>\w*) \[",),
         options=IDLE,
     ),
+    Case(
+        "security",
+        "Tokens, grants and TLS, in turns with the same build without them. The producer has 1,000 grants.",
+        "clients and node share two cores, and both code the `authorization` header for each call, since h2 never "
+        "indexes it: that is half of the loss. Neither a shorter token nor a caller that needs no grant is faster.",
+        also="idle",
+        options=IDLE,
+    ),
 )
 
 FAULTS = (
