@@ -68,8 +68,8 @@ test: tools ## Runs every Rust test that needs no root, a short simulation and t
 # `lint` and `doc` lock target/debug: they begin when `root-tests` has begun, and BUILT keeps the other tests from waiting for them.
 # `clients` needs that lock, and the last steps use what `drivers` has built.
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
-	@BUILT=yes tools/steps 'install-all build-all | latest-release' \
-		'root-tests cookbook h2spec tls python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test fuzz-build' \
+	@BUILT=yes tools/steps 'install-all build-all | latest-release fuzz-build' \
+		'root-tests cookbook h2spec tls python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test' \
 		'generate-check clients collector browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
