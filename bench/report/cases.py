@@ -254,8 +254,8 @@ CLIENTS = (
     Case(
         "security",
         "Tokens, grants and TLS, in turns with the same build without them. The producer has 1,000 grants.",
-        "clients and node share two cores, and both code the `authorization` header for each call, since h2 never "
-        "indexes it: that is half of the loss. Neither a shorter token nor a caller that needs no grant is faster.",
+        "clients and node share two cores, and each call carries the whole `authorization` header, since h2 never "
+        "indexes it. That is roughly half of the loss; the lookup of grants is too small to measure.",
         also="idle",
         options=IDLE,
     ),
