@@ -1,0 +1,1 @@
+//! Translates the Connect protocol to gRPC for the Kelda broker.

@@ -1,0 +1,1 @@
+//! Translates plain HTTP routes to gRPC for the Kelda broker.
