@@ -96,7 +96,11 @@ async def play_all(run, names):
     turns["waits"] = asyncio.Semaphore(WAITING_SIDE_BY_SIDE)
     turns["secure"] = asyncio.Semaphore(SECURE_SIDE_BY_SIDE)
     failures = {}
-    await all_of(*(play(run, name, turns, failures) for name in sorted(names, key=lambda it: not SCENARIOS[it].slow)))
+    together = sorted((it for it in names if not SCENARIOS[it].alone), key=lambda it: not SCENARIOS[it].slow)
+    await all_of(*(play(run, name, turns, failures) for name in together))
+    for name in names:
+        if SCENARIOS[name].alone:
+            await play(run, name, turns, failures)
     return failures
 
 

@@ -99,7 +99,7 @@ async def stop_costs_no_attempt(case: Case) -> None:
     await heir.close()
 
 
-@scenario(waits=True)
+@scenario(alone=True)
 async def adaptive_prefetch(case: Case) -> None:
     (driver, proxy), cluster, topic = await case.observed_driver(), case.cluster, await case.topic(replicas=1)
     await cluster.produce(topic, ["fast"] * 10)

@@ -10,19 +10,23 @@ class Scenario(NamedTuple):
     cluster: Optional[str]
     slow: bool
     waits: bool
+    alone: bool
 
 
 SCENARIOS = {}
 
 
-def scenario(cluster: Optional[str] = "calm", slow: bool = False, waits: bool = False) -> Callable[[Play], Play]:
+def scenario(
+    cluster: Optional[str] = "calm", slow: bool = False, waits: bool = False, alone: bool = False
+) -> Callable[[Play], Play]:
     """Scenarios share the `calm` cluster, and take turns with the `doomed` one, whose nodes they may kill. Slow ones start first.
 
     The `secure` cluster has TLS, tokens and grants. A scenario that mostly `waits` takes no turn from those that work.
+    One that needs quick answers of the runner plays `alone`, after the others.
     """
 
     def register(play):
-        SCENARIOS[play.__name__.replace("_", "-")] = Scenario(play, cluster, slow, waits)
+        SCENARIOS[play.__name__.replace("_", "-")] = Scenario(play, cluster, slow, waits, alone)
         return play
 
     return register
