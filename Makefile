@@ -5,6 +5,7 @@ SHELL := bash
 MAKEFLAGS += --no-print-directory
 export PATH := $(CURDIR)/.tools/bin:$(PATH)
 export CARGO_TERM_COLOR ?= auto
+export RUSTC_WRAPPER ?= $(CURDIR)/tools/rustc-wrapper
 
 # Arguments of `make run`, such as `make run ARGS="--port 9090"`.
 ARGS ?=
