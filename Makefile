@@ -91,9 +91,10 @@ build: tools
 	$(BUILD)
 
 # The build of the next version takes the name of the binary, and the last build gives it back. Optimising it would take longer
-# than its tests.
+# than its tests. The example gives the dependencies the features that they have in the build of the tests.
 build-all: tools
-	cargo test --workspace --locked --no-run --quiet --test cli --features kelda-cli/tomorrow --config profile.dev.package.kelda-server.opt-level=0
+	cargo build --workspace --locked --quiet --bin kelda --example fixture --features kelda-cli/tomorrow \
+		$(foreach crate,proto legacy machine storage server,--config profile.dev.package.kelda-$(crate).opt-level=0)
 	cp target/debug/kelda target/debug/kelda-tomorrow
 	cargo test --workspace --locked --no-run --quiet
 
