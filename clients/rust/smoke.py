@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import tomllib
 import urllib.request
 from contextlib import contextmanager
 from pathlib import Path
@@ -23,6 +24,8 @@ WORK = tempfile.TemporaryDirectory()
 PROJECT = Path(WORK.name)
 RELEASES = {folder.parts[-3]: folder for folder in ROOT.glob("tests/releases/*/clients/rust")}
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
+OVERRIDES = tomllib.loads((ROOT / "Cargo.toml").read_text())["profile"]["dev"]["package"]
+UNOPTIMISED = {name for name, profile in OVERRIDES.items() if profile.get("opt-level") == 0}
 # Seconds that a program may take.
 PATIENCE = 120
 
@@ -43,6 +46,7 @@ lto = "off"
 kelda-proto.opt-level = 0
 kelda-client.opt-level = 0
 smoke.opt-level = 0
+{overrides}
 
 [dependencies]
 {dependencies}
@@ -80,9 +84,12 @@ def compiled_dependencies():
         if is_crate and message["package_id"].startswith("registry+"):
             name, version = message["package_id"].split("#")[1].split("@")
             # Macros, and the crates of build scripts, are not optimised.
-            table = "build_dependencies" if message["profile"]["opt_level"] == "0" else "dependencies"
+            is_for_build = message["profile"]["opt_level"] == "0" and name not in UNOPTIMISED
+            table = "build_dependencies" if is_for_build else "dependencies"
             lines[table].append((name, version, json.dumps(message["features"])))
-    return {table: "\n".join(map(manifest_line, sorted(crates))) for table, crates in lines.items()}
+    tables = {table: "\n".join(map(manifest_line, sorted(crates))) for table, crates in lines.items()}
+    unoptimised = UNOPTIMISED.intersection(name for name, _, _ in lines["dependencies"])
+    return {**tables, "overrides": "\n".join(f"{name}.opt-level = 0" for name in sorted(unoptimised))}
 
 
 def manifest_line(crate):
