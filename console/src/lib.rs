@@ -1,1 +1,54 @@
-//! The files of the web console of Kelda.
+//! The files of the web console of Kelda, as they stand in `web/`.
+//!
+//! Only the binary depends on this crate, and hands the files to its nodes, so a change of the console does not
+//! recompile the server. `docs/console.md` describes the modules.
+
+/// The name below `web/` and the content of each file.
+pub static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs"));
+
+#[cfg(test)]
+mod tests {
+    use super::FILES;
+
+    #[test]
+    fn the_files_take_at_most_300_kb() {
+        let bytes: usize = FILES.iter().map(|(_, content)| content.len()).sum();
+        assert!(bytes <= 300_000, "{bytes} bytes");
+    }
+
+    #[test]
+    fn the_page_names_only_embedded_files_by_relative_addresses() {
+        let find = |name: &str| FILES.iter().find(|it| it.0 == name);
+        let page = String::from_utf8_lossy(find("index.html").expect("the page").1);
+        let starts = page
+            .split("href=\"")
+            .skip(1)
+            .chain(page.split("src=\"").skip(1));
+        let addresses = Vec::from_iter(starts.filter_map(|it| it.split('"').next()));
+        assert!(addresses.contains(&"console/app.js"), "{addresses:?}");
+        for address in addresses {
+            let file = address.strip_prefix("console/").and_then(find);
+            assert!(file.is_some(), "{address}");
+        }
+    }
+
+    /// Not every browser enforces Trusted Types.
+    #[test]
+    fn no_file_turns_text_into_markup() {
+        for (name, content) in FILES {
+            let text = String::from_utf8_lossy(content);
+            for sink in [
+                "innerHTML",
+                "outerHTML",
+                "insertAdjacentHTML",
+                "setHTML",
+                "createContextualFragment",
+                "DOMParser",
+                "document.write",
+                "srcdoc",
+            ] {
+                assert!(!text.contains(sink), "{name} uses {sink}");
+            }
+        }
+    }
+}

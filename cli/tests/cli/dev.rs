@@ -27,7 +27,13 @@ fn refused(arguments: &[&str], code: i32) -> String {
 fn dev_says_that_it_is_ready_and_what_to_try() {
     let broker = Broker::ephemeral();
     assert!(broker.greeting.starts_with("ready"), "{}", broker.greeting);
-    for command in ["kelda produce", "kelda consume", "grpcurl"] {
+    let console = format!("console         http://{}/\n", broker.address);
+    for command in [
+        "kelda produce",
+        "kelda consume",
+        "grpcurl",
+        console.as_str(),
+    ] {
         assert!(
             broker.greeting.contains(command),
             "{command}: {}",

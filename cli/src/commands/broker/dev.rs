@@ -166,6 +166,7 @@ fn greeting(addresses: &[SocketAddr], cluster: &str, config: &Config, access: &A
         "\
 ready
   gRPC, gRPC-Web  {all}
+  console         {scheme}://{first}/
   HTTP            {scheme}://{first}/health  /cluster/status  /metrics
   data            {data}
   cluster         {cluster}

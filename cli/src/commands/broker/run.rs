@@ -122,7 +122,12 @@ async fn start(configs: Vec<Config>) -> Result<Vec<Node>, StartError> {
     let heap = Heap(allocator::bytes);
     let mut starting = JoinSet::new();
     for (place, config) in (0..).zip(configs) {
-        starting.spawn(async move { (place, Node::start_with(config, heap).await) });
+        starting.spawn(async move {
+            (
+                place,
+                Node::start_with_console(config, heap, kelda_console::FILES).await,
+            )
+        });
     }
     let mut started: Vec<(usize, Node)> = Vec::new();
     let mut failed = None;

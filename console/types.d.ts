@@ -1,0 +1,103 @@
+// The types that the JSDoc of web/ names. tests/console/check.sh generates `v1` and `Methods` from
+// the protos.
+
+type Child = Node | string | number | bigint | boolean | null | undefined | Child[];
+type Word = string | number | bigint | false | null | undefined | Word[];
+type Optional<T> = T | false | "" | null | undefined;
+/** ProtoJSON writes a 64-bit integer as a string. */
+type Numeric = string | number | bigint;
+type Tone = "ok" | "warn" | "bad" | "info" | "muted";
+type Query = Record<string, Numeric | undefined>;
+type Values = Record<string, string>;
+
+type Attributes = {
+  [Name in keyof HTMLElementEventMap as `on${Name}`]?: (
+    event: HTMLElementEventMap[Name],
+  ) => unknown;
+} & Record<string, unknown>;
+
+type ElementOf<Selector> = Selector extends `${infer Tag}.${string}`
+  ? ElementOf<Tag>
+  : Selector extends keyof HTMLElementTagNameMap
+    ? HTMLElementTagNameMap[Selector]
+    : HTMLElement;
+
+interface ConnectError {
+  code: string;
+  message?: string;
+  details?: { type: string; debug?: { reason?: string; metadata?: Values } }[];
+}
+
+interface View {
+  /** The segments of the address after the section. */
+  path: string[];
+  query: URLSearchParams;
+  /** Aborts when the user leaves. */
+  signal: AbortSignal;
+  /** Changes the address without opening the view anew. An empty value removes a parameter. */
+  setQuery(changes: Query): void;
+}
+
+interface Column<Row> {
+  /** Empty for a column of buttons. */
+  title: Child;
+  cell(row: Row): Child;
+  numeric?: boolean;
+  /** Left out on narrow screens. */
+  wide?: boolean;
+  sort?(row: Row): Numeric;
+}
+
+interface TableOptions<Row> {
+  label: string;
+  columns: Column<Row>[];
+  empty?: Child | (() => Child);
+  pageSize?: number;
+  /** Called when the user asks for other rows. */
+  onPage?(): void;
+}
+
+interface Table<Row> {
+  element: HTMLElement;
+  /** The page token to send to the node. */
+  readonly token: string;
+  set(rows: Row[], nextPageToken?: string): void;
+  visible(): Row[];
+  /** Goes back to the first page. */
+  reset(): void;
+}
+
+interface Field {
+  name: string;
+  label: string;
+  type?: "text" | "password" | "number" | "textarea" | "select" | "checkbox" | "datetime-local";
+  value?: string;
+  /** Pairs of value and text. */
+  options?: (readonly string[])[];
+  hint?: Child;
+  placeholder?: string;
+  required?: boolean;
+  rows?: number;
+  /** Takes half of a line. */
+  half?: boolean;
+  /** Whether the field is shown. */
+  when?(values: Values): unknown;
+}
+
+interface FormOptions {
+  title: string;
+  wide?: boolean;
+  intro?: Child;
+  fields?: Optional<Field>[];
+  submit: string;
+  /** For a destructive action: the name that the user must type. */
+  confirm?: string;
+  /** Called after each input and each preview. It may throw for incomplete values. */
+  command(values: Values): string;
+  preview?(values: Values, signal: AbortSignal): Promise<Child>;
+  /** A string that it returns becomes a toast. The signal aborts when the dialog closes. */
+  run(
+    values: Values,
+    task: { signal: AbortSignal; progress(state: Child): void },
+  ): Promise<unknown>;
+}

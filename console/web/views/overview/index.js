@@ -1,0 +1,146 @@
+// The overview: health, totals, charts and nodes.
+
+import {
+  big,
+  call,
+  card,
+  chart,
+  codeBlock,
+  fill,
+  follow,
+  format,
+  h,
+  kelda,
+  link,
+  may,
+  page,
+  patch,
+  poll,
+  session,
+  stats,
+} from "../../kit.js";
+import { firstSteps } from "../start/index.js";
+import { watchNodes } from "./nodes.js";
+import { rates } from "./rates.js";
+
+/** @param {View} view */
+export default function overview(view) {
+  const nodes = watchNodes(view.signal);
+  const figures = may("describe", "cluster")
+    ? liveFigures(view.signal, nodes.setFigures)
+    : undefined;
+  const welcome = h("div.stack");
+  // Once, so that the steps stay while the user follows them.
+  const listing = follow(view.signal, async (signal) => {
+    const { topics = [] } = await call("TopicService/ListTopics", { pageSize: 24 }, { signal });
+    const names = topics
+      .map((it) => it.name ?? "")
+      .filter((it) => it !== "__audit" && it !== "__groups");
+    if (!names.length && may("create", "topic", "demo")) fill(welcome, firstSteps(view));
+    else if (!figures) fill(welcome, ownTopics(names));
+  });
+  return page(
+    { title: "Overview" },
+    nodes.status,
+    figures?.status,
+    listing.status,
+    nodes.banner,
+    welcome,
+    figures?.elements,
+    nodes.element,
+  );
+}
+
+/** @param {AbortSignal} signal @param {(figures: v1.GetClusterStatsResponseJson) => void} report */
+function liveFigures(signal, report) {
+  const series = ["In", "Out"];
+  const charts = [
+    { title: "Records", series, format: format.rate },
+    { title: "Throughput", series, format: format.byteRate },
+    { title: "Produce latency", series: ["p50", "p99"], format: format.duration },
+    { title: "Consumer lag", series: ["Records"], format: format.compact },
+  ].map((it) => chart({ ...it, key: `overview/${it.title}` }));
+  const [records, bytes, latency, lag] = charts;
+  const summary = h("div");
+  /** @type {v1.NodeStatsJson[]} */
+  let before = [];
+  const { status } = poll(signal, async (signal) => {
+    const figures = await call("StatsService/GetClusterStats", {}, { signal });
+    const { perSecond, latencyMs } = rates(before, figures.nodes ?? []);
+    if (before.length) {
+      records.add([perSecond("producedRecords"), perSecond("consumedRecords")]);
+      bytes.add([perSecond("producedBytes"), perSecond("consumedBytes")]);
+      latency.add([latencyMs(0.5), latencyMs(0.99)]);
+    }
+    before = figures.nodes ?? [];
+    lag.add([figures.groupsIncomplete ? undefined : Number(figures.lagRecords ?? 0)]);
+    patch(summary, totals(figures));
+    report(figures);
+  });
+  return {
+    status,
+    elements: [
+      summary,
+      h(
+        "div.pairs",
+        charts.map((it) => it.element),
+      ),
+    ],
+  };
+}
+
+/** @param {v1.GetClusterStatsResponseJson} figures */
+function totals(figures) {
+  const { nodes = [], groupsIncomplete } = figures;
+  const used = nodes.reduce((sum, it) => sum + big(it.storage?.usedBytes), 0n);
+  /** @param {Numeric | undefined} value @param {string} section */
+  const total = (value, section) =>
+    link(`${groupsIncomplete ? "≥ " : ""}${format.count(value)}`, [section]);
+  return stats([
+    {
+      label: "Topics",
+      value: link(format.count(figures.topicCount), ["topics"]),
+      hint: format.plural(figures.partitionCount, "partition"),
+    },
+    {
+      label: "Stored",
+      value: format.bytes(used),
+      hint: `on ${format.plural(nodes.length, "node")}`,
+    },
+    {
+      label: "Lag",
+      value: total(figures.lagRecords, "groups"),
+      hint: `in ${format.plural(figures.groupCount, "consumer group")}`,
+    },
+    {
+      label: "Dead letters",
+      value: total(figures.deadLetters, "dead-letters"),
+      hint: "to redrive or purge",
+      tone: figures.deadLetters ? "warn" : undefined,
+    },
+  ]);
+}
+
+/** For a user who may not see the figures of the cluster. @param {string[]} names */
+function ownTopics(names) {
+  const tiles = names.map((name) =>
+    h(
+      "div.tile.row",
+      h("span.grow.truncate", link(name, ["topics", name])),
+      may("consume", "topic", name) && link("Records", ["records", name]),
+    ),
+  );
+  return [
+    card(
+      { title: "Your topics", actions: link("All topics", ["topics"]) },
+      tiles.length ? h("div.grid", tiles) : h("p.muted", "Your grants cover no topic that exists."),
+    ),
+    card(
+      {
+        title: "Charts need one more grant",
+        hint: "The health above covers only your topics. An administrator can run:",
+      },
+      codeBlock(kelda("auth", "grant", session.me.principal, "--monitor")),
+    ),
+  ];
+}
