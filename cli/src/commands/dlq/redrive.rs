@@ -22,6 +22,9 @@ pub(crate) struct Redrive {
     /// Offset of one dead letter, from `kelda dlq list` [default: all]
     #[arg(value_parser = clap::value_parser!(i64).range(0..i64::MAX))]
     offset: Option<i64>,
+    /// Only dead letters below this offset of the dead-letter topic
+    #[arg(long, value_name = "OFFSET", conflicts_with = "offset")]
+    before: Option<i64>,
     #[command(flatten)]
     filter: Filter,
     /// Produce them to this topic [default: each to the partition that it came from]
@@ -44,7 +47,7 @@ impl Redrive {
             topic: self.to.clone().unwrap_or_default(),
             records_per_second: self.rate,
             start_offset: self.offset.unwrap_or(0),
-            end_offset: self.offset.map(|offset| offset + 1),
+            end_offset: self.offset.map(|offset| offset + 1).or(self.before),
             topic_id: self.expected.topic_id,
         };
         let sum = groups.redrive_dead_letters(request).await?;

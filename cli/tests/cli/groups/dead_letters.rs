@@ -94,6 +94,13 @@ fn one_dead_letter_is_redriven_and_the_others_outlast_their_consumer_group() {
     assert_eq!(ok(&broker, "consume -g g"), "b\n");
     let described = ok(&broker, "group describe g");
     assert_shows(&described, "100 (never) total acked: 1");
+    for count in [1, 0] {
+        assert_eq!(
+            asked(&broker, "dlq purge g --offset 2"),
+            json!({ "purged_count": count })
+        );
+    }
+    assert_eq!(asked(&broker, "dlq list g")[0]["offset"], 0);
     assert_shows(&notes(&broker, "group delete g"), "g.dlq remains");
 }
 
@@ -123,4 +130,17 @@ fn a_retry_goes_to_its_own_queue_alone() {
     );
     assert_eq!(ok(&broker, "consume -g g"), "1\n3\n");
     assert_eq!(ok(&broker, "consume -g other"), "");
+}
+
+#[test]
+fn a_retry_and_a_redrive_stop_before_an_offset() {
+    let broker = with_jobs("a\nb\nc\nd\n");
+    let consume = "consume jobs -g g --mode queue --attempts-max 1 --exec false";
+    ok(&broker, consume);
+    letters(&broker, 4);
+    assert_eq!(asked(&broker, "dlq retry g --before 1")["retried_count"], 1);
+    let redriven = asked(&broker, "dlq redrive g --before 3");
+    assert_eq!(redriven["redriven_count"], 2);
+    assert_eq!(asked(&broker, "dlq list g")[0]["offset"], 3);
+    fails(&broker, "dlq retry g 3 --before 4", 2);
 }
