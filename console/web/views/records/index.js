@@ -1,0 +1,162 @@
+// #/records/TOPIC shows records. With only `partition` and `offset`, the address opens that record.
+
+import {
+  button,
+  call,
+  codeBlock,
+  copy,
+  dialog,
+  fill,
+  follow,
+  format,
+  h,
+  href,
+  kelda,
+  loading,
+  may,
+  page,
+} from "../../kit.js";
+import { jsonLine } from "../../values/bytes.js";
+import { brief, recordViewer } from "../../values/viewer.js";
+import { topicTabs } from "../topics/detail.js";
+import { flag, operand, parsePartitions } from "../topics/input.js";
+import { topicList } from "../topics/list.js";
+import { choice, explorer } from "./explorer.js";
+import { matcher, SCOPES } from "./match.js";
+import { produceRecord } from "./produce.js";
+import { wholeRecord } from "./read.js";
+
+/**
+ * @typedef {import("./read.js").Row} Row
+ * @typedef {import("./read.js").Source} Source
+ */
+
+/** @param {View} view */
+export default function (view) {
+  const [name] = view.path;
+  if (!name)
+    return page(
+      { title: "Records", subtitle: "Choose a topic to read, search or follow." },
+      topicList(view, "records"),
+    );
+  const [body, actions] = [h("div.stack"), h("div.row")];
+  const { status } = follow(view.signal, async (signal) => {
+    const { topic = {} } = await call("TopicService/GetTopic", { name }, { signal });
+    const whole = { topic: name, topicId: topic.id, partitions: [] };
+    const { element, refresh } = topicExplorer(view, whole);
+    const produce = async () => (await produceRecord(topic)) && refresh();
+    fill(body, element);
+    fill(
+      actions,
+      may("produce", "topic", name) &&
+        name !== "__audit" &&
+        button("Produce", produce, { kind: "primary", icon: "send" }),
+    );
+    const { from, partition, offset } = Object.fromEntries(view.query);
+    if (!from && [partition, offset].every((it) => /^\d+$/.test(it))) {
+      openRecord(whole, { partition: Number(partition), offset: BigInt(offset) });
+    }
+  });
+  const subtitle = "Reading here leases and commits nothing.";
+  return page(
+    { title: name, subtitle, actions, crumbs: [["Records", href(["records"])]] },
+    topicTabs(name, "records"),
+    status,
+    body,
+  );
+}
+
+/** @param {View} view @param {Source} whole */
+function topicExplorer(view, whole) {
+  const { topic } = whole;
+  const get = (name = "") => view.query.get(name) ?? "";
+  const partitions = () => parsePartitions(get("partition"));
+  return explorer(view, {
+    label: "Records",
+    modes: ["Newest", "Oldest", "Offset", "Time", "Live"],
+    filters: [
+      choice("in", "Search in", SCOPES),
+      h("input", {
+        name: "partition",
+        "aria-label": "Partition",
+        placeholder: "All partitions",
+        inputmode: "numeric",
+        size: 11,
+      }),
+    ],
+    columns: [
+      { title: "Partition", numeric: true, wide: true, cell: (it) => it.partition },
+      { title: "Offset", numeric: true, cell: (it) => opener(whole, it, String(it.offset)) },
+      { title: "Time", wide: true, cell: (it) => format.time(it.record.timestampMs) },
+      {
+        title: "Key",
+        cell: (it) => h("div.mono.truncate.record-key", brief(it.record.key, "none", 60)),
+      },
+      {
+        title: "Value",
+        cell: (it) => h("div.mono.truncate.record-line", brief(it.record.value, "tombstone")),
+      },
+      { title: "Size", numeric: true, wide: true, cell: (it) => format.bytes(it.size) },
+    ],
+    source: () => ({ ...whole, partitions: partitions(), match: matcher(get("q"), get("in")) }),
+    command: ({ word, isLive }) =>
+      kelda(
+        "consume",
+        flag("partition", partitions().join()),
+        flag("from", word),
+        isLive && "--follow",
+        operand(topic),
+      ),
+    line: (record, row) => jsonLine(record, { topic, ...row }),
+  });
+}
+
+/** The button that opens a row. @param {Source} source @param {Row} row @param {string} text */
+export function opener(source, row, text) {
+  const title = `Open offset ${row.offset} of partition ${row.partition}`;
+  return h(
+    "button.record-opener",
+    { type: "button", title, onclick: () => openRecord(source, row) },
+    text,
+  );
+}
+
+/** @param {Source} source @param {Parameters<typeof wholeRecord>[1]} row */
+function openRecord(source, row) {
+  const { topic } = source;
+  const { partition, offset } = row;
+  const closed = new AbortController();
+  const body = h("div.stack", loading());
+  const address = new URL(href(["records", topic], { partition, offset }), location.href).href;
+  const { status } = follow(closed.signal, async (signal) => {
+    const record = await wholeRecord(source, row, signal).finally(() => fill(body));
+    fill(
+      body,
+      recordViewer(record, `${topic}-${partition}-${offset}`),
+      codeBlock(
+        kelda(
+          "consume",
+          "--partition",
+          partition,
+          "--from",
+          offset,
+          "--max",
+          1,
+          "-o",
+          "json",
+          operand(topic),
+        ),
+      ),
+      h(
+        "div.row",
+        button("Copy record", () => copy(jsonLine(record, { topic, ...row })), {
+          icon: "copy",
+          small: true,
+        }),
+        button("Copy link", () => copy(address), { icon: "copy", small: true }),
+      ),
+    );
+  });
+  dialog({ title: `Partition ${partition}, offset ${offset}`, wide: true }, status, body).onclose =
+    () => closed.abort();
+}

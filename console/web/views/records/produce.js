@@ -1,0 +1,82 @@
+// The dialog that appends one record.
+
+import { call, formDialog, kelda, parseDuration, quote } from "../../kit.js";
+import { hex, jsonLine } from "../../values/bytes.js";
+import { exactDuration, flag, operand, parsePartitions } from "../topics/input.js";
+import { draft } from "./draft.js";
+
+const COMMAND_LENGTH_MAX = 8000;
+
+/** @type {Field[]} */
+const FIELDS = [
+  { name: "key", label: "Key", placeholder: "none", half: true },
+  {
+    name: "encoding",
+    label: "Encoding",
+    type: "select",
+    half: true,
+    options: ["text", "JSON", "hex", "base64", "tombstone"].map((it) => [it, it]),
+  },
+  { name: "value", label: "Value", type: "textarea", when: (it) => it.encoding !== "tombstone" },
+  {
+    name: "headers",
+    label: "Headers",
+    type: "textarea",
+    rows: 2,
+    placeholder: "name=value, one a line",
+  },
+  { name: "partition", label: "Partition", placeholder: "by key", half: true },
+  { name: "delay", label: "Delay for queues", placeholder: "none, or such as 10m", half: true },
+];
+
+/** @param {v1.TopicJson} topic */
+export function produceRecord({ name = "", id: topicId }) {
+  let attempt = { content: "", idempotencyKey: "" };
+  return formDialog({
+    title: `Produce to ${name}`,
+    fields: FIELDS,
+    submit: "Produce",
+    command: (values) => command(name, values),
+    async run(values) {
+      // A second try after a lost answer has the same key, and so stores nothing twice.
+      const content = JSON.stringify(values);
+      if (content !== attempt.content) attempt = { content, idempotencyKey: randomKey() };
+      const record = draft(values);
+      if (values.delay.trim())
+        record.deliverAtMs = String(BigInt(Date.now()) + parseDuration(values.delay));
+      const [partition] = parsePartitions(values.partition);
+      const request = {
+        topic: name,
+        topicId,
+        partition,
+        idempotencyKey: attempt.idempotencyKey,
+        recordSet: { records: [record] },
+      };
+      const [ack] = (await call("ProduceService/Produce", request)).partitions ?? [];
+      return `Stored at offset ${ack.baseOffset} of partition ${ack.partition ?? 0}`;
+    },
+  });
+}
+
+// A page over plain HTTP has no crypto.randomUUID.
+const randomKey = () => hex(crypto.getRandomValues(new Uint8Array(16))).replaceAll(" ", "");
+
+/** @param {string} topic @param {Values} values */
+function command(topic, values) {
+  const record = draft(values);
+  const isLine =
+    ["text", "JSON"].includes(values.encoding) &&
+    !record.headers &&
+    !/\p{Cc}/u.test(values.key + values.value);
+  const line = isLine ? values.value : jsonLine(record);
+  if (line.length > COMMAND_LENGTH_MAX)
+    throw new Error("For a record this long, use kelda produce --file.");
+  const produce = kelda(
+    "produce",
+    isLine ? flag("key", values.key) : ["-i", "json"],
+    flag("partition", parsePartitions(values.partition).join()),
+    flag("delay", values.delay.trim() && exactDuration(parseDuration(values.delay))),
+    operand(topic),
+  );
+  return `printf '%s\\n' ${quote(line)} | ${produce}`;
+}

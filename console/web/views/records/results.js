@@ -1,0 +1,214 @@
+// A table of records that is filled page by page, or live. The audit log uses it too.
+
+import {
+  badge,
+  button,
+  empty,
+  follow,
+  format,
+  h,
+  loading,
+  notice,
+  patch,
+  table,
+} from "../../kit.js";
+import { Merge, total } from "./merge.js";
+import { findRanges, readWindows } from "./read.js";
+import { TAIL_ROWS, Tail } from "./tail.js";
+
+/**
+ * @typedef {import("./read.js").Row} Row
+ * @typedef {import("./read.js").Range} Range
+ * @typedef {import("./read.js").Gap} Gap
+ * @typedef {{source: import("./read.js").Source, label: string, columns: Column<Row>[], signal: AbortSignal}} Options
+ */
+
+/** A search asks before it reads more records than this. */
+const SEARCHED_MAX = 1_000_000n;
+const PAINT_MS = 250;
+const GAPS_SHOWN = 5;
+
+/** The search for one page. It goes on where it was after an error, or after the tab was hidden. */
+class Page {
+  /** @type {Gap[]} */
+  gaps = [];
+  searched = 0n;
+  isDone = false;
+
+  /** @param {Options["source"]} source @param {Range[]} ranges @param {boolean} backward */
+  constructor(source, ranges, backward) {
+    this.source = source;
+    this.ranges = ranges;
+    /** @type {Merge<Row>} */
+    this.merge = new Merge(ranges, { backward, searches: Boolean(source.match) });
+  }
+
+  /** @param {AbortSignal} signal @param {() => void} progressed */
+  async load(signal, progressed) {
+    const options = { backward: this.merge.options.backward, gaps: this.gaps, signal };
+    while (!this.isDone && this.searched < SEARCHED_MAX) {
+      const wanted = this.merge.wanted();
+      if (!wanted.length) break;
+      this.merge.add(await readWindows(this.source, wanted, options));
+      this.searched += total(wanted);
+      progressed();
+    }
+    this.isDone = true;
+  }
+}
+
+/** @param {Options} options @param {v1.StartPositionJson} [start] Absent: backward from the end. */
+export function pagedResults({ source, label, columns, signal }, start) {
+  /** @type {Page | undefined} */
+  let page;
+  /** @type {Range[][]} */
+  const earlier = [];
+  const nothing = source.match
+    ? empty("No match", "Try a shorter text, or another part of the topic.")
+    : empty("Nothing here", "There are no records at this position.");
+  const list = table({
+    label,
+    columns,
+    empty: () => (page?.isDone ? nothing.cloneNode(true) : loading()),
+  });
+  const [bar, notes] = [h("div.toolbar.result-bar"), h("div")];
+  const live = follow(signal, async (signal) => {
+    page ??= new Page(source, await findRanges(source, start ?? {}, signal), !start);
+    const current = page;
+    paint(current);
+    // Matches show as they are found. Other pages would only flicker.
+    await current.load(signal, () => source.match && paint(current));
+    paint(current);
+  });
+
+  /** @param {Range[]} [ranges] */
+  function turn(ranges) {
+    if (ranges) page = new Page(source, ranges, !start);
+    live.refresh();
+  }
+
+  /** @param {Page} current */
+  function paint(current) {
+    const { merge, isDone, searched, ranges } = current;
+    const rest = merge.rest();
+    const found = source.match
+      ? `${format.plural(merge.rows.length, "match", "matches")} · searched ${format.count(searched)} of ${format.plural(total(ranges), "record")}`
+      : isDone &&
+        `${format.plural(merge.rows.length, "record")}, ${start ? "oldest" : "newest"} first`;
+    const onward = () => {
+      if (isDone) earlier.push(ranges);
+      current.isDone = true;
+      turn(isDone ? rest : undefined);
+    };
+    patch(
+      bar,
+      h(
+        "span.grow.muted",
+        { role: "status" },
+        isDone ? `Page ${earlier.length + 1} · ` : "Reading… ",
+        found,
+      ),
+      button("Previous", () => turn(earlier.pop()), { small: true, disabled: !earlier.length }),
+      button(!isDone ? "Stop" : source.match ? "Search further" : "Next", onward, {
+        small: true,
+        disabled: isDone && !rest.length,
+      }),
+    );
+    patch(notes, gapNotice(current.gaps));
+    if (isDone || source.match) list.set(merge.rows);
+  }
+
+  return {
+    element: h("div.results", bar, live.status, notes, list.element),
+    rows: () => list.visible(),
+  };
+}
+
+/** @param {Options} options */
+export function liveResults({ source, label, columns, signal }) {
+  /** @type {Tail | undefined} */
+  let tail;
+  let isPaused = false;
+  let timer = 0;
+  const list = table({
+    label,
+    columns,
+    pageSize: TAIL_ROWS,
+    empty: () => empty("Waiting for records", "New ones appear here as they come."),
+  });
+  const [bar, notes] = [h("div.toolbar.result-bar"), h("div")];
+  const live = follow(signal, async (signal, alive) => {
+    if (isPaused) return;
+    tail ??= await startTail(source, signal);
+    await tail.run(signal, () => {
+      alive();
+      if (!timer) timer = setTimeout(paint, PAINT_MS);
+    });
+  });
+
+  function toggle() {
+    isPaused = !isPaused;
+    live.refresh();
+    paint();
+  }
+
+  function paint() {
+    timer = 0;
+    if (!tail) return;
+    const { read, skipped, gaps, rows } = tail;
+    patch(
+      bar,
+      isPaused ? badge("paused") : badge("following", "ok"),
+      h(
+        "span.grow.muted",
+        `${format.count(read)} ${source.match ? "searched" : "read"}`,
+        skipped > 0n && h("b", ` · ${format.count(skipped)} skipped to keep up`),
+        rows.length === TAIL_ROWS && ` · the last ${TAIL_ROWS} are shown`,
+      ),
+      button(isPaused ? "Resume" : "Pause", toggle, {
+        small: true,
+        icon: isPaused ? "play" : "pause",
+      }),
+    );
+    patch(notes, gapNotice(gaps));
+    if (!isPaused) list.set(rows);
+  }
+
+  // Rows must not move away under a click, a selection or the keyboard's focus.
+  list.element.addEventListener("focusin", () => isPaused || toggle());
+  return {
+    element: h("div.results", bar, live.status, notes, list.element),
+    rows: () => list.visible(),
+  };
+}
+
+/** Begins with the newest page, unless finding it takes a search. @param {Options["source"]} source @param {AbortSignal} signal */
+async function startTail(source, signal) {
+  const past = new Page(source, await findRanges(source, {}, signal), true);
+  if (!source.match) await past.load(signal, () => {});
+  return Object.assign(new Tail(source, past.ranges), { rows: past.merge.rows, gaps: past.gaps });
+}
+
+/** @param {Gap[]} gaps */
+function gapNotice(gaps) {
+  const lines = gaps
+    .slice(0, GAPS_SHOWN)
+    .map(({ partition, from, to, damaged }) =>
+      h(
+        "p",
+        `Partition ${partition}: offsets ${from} to ${to - 1n} `,
+        damaged
+          ? "are damaged or lost. Restore them from a backup."
+          : "were deleted by retention or a trim.",
+      ),
+    );
+  return (
+    gaps.length > 0 &&
+    notice(
+      "warn",
+      "Some records are missing",
+      lines,
+      gaps.length > GAPS_SHOWN && `Further gaps: ${gaps.length - GAPS_SHOWN}`,
+    )
+  );
+}

@@ -1,0 +1,117 @@
+// The dialogs that create, alter and delete a topic.
+
+import { call, formDialog, kelda, navigate } from "../../kit.js";
+import { operand } from "./input.js";
+import { changes, keepsLess, SETTINGS, valuesOf } from "./settings.js";
+
+/** These calls wait until every new partition has a leader. */
+const PATIENT = { timeoutMs: 120_000 };
+
+export async function createTopic() {
+  let name = "";
+  const isDone = await formDialog({
+    title: "Create topic",
+    fields: [
+      {
+        name: "name",
+        label: "Name",
+        required: true,
+        hint: "Letters, digits, dots, underscores and hyphens.",
+      },
+      ...fields({}),
+    ],
+    submit: "Create",
+    command: (values) =>
+      kelda("topic", "create", changes({}, values).flags, operand(values.name.trim() || "NAME")),
+    async run(values) {
+      name = values.name.trim();
+      await call("TopicService/CreateTopic", { name, ...changes({}, values).request }, PATIENT);
+      return `Created topic ${name}`;
+    },
+  });
+  if (isDone) navigate(["topics", name]);
+}
+
+/** @param {v1.TopicJson} shown */
+export async function alterTopic({ name = "", id: topicId }) {
+  const { topic = {} } = await call("TopicService/GetTopic", { name, topicId });
+  const before = valuesOf(topic);
+  /** @param {Values} values */
+  const changed = (values) => {
+    const change = changes(before, values);
+    if (!change.flags.length) throw new Error("Change a setting first.");
+    return change;
+  };
+  /** @param {Values} values */
+  const isDestructive = (values) => {
+    try {
+      return keepsLess(before, values);
+    } catch {
+      return false;
+    }
+  };
+  return formDialog({
+    title: `Alter ${name}`,
+    intro:
+      "An empty limit returns to its default. With more partitions, keys may move to other ones.",
+    fields: [
+      ...fields(before),
+      {
+        name: "confirm",
+        label: `Type ${name} to confirm`,
+        hint: "With this change, the topic may delete records at once.",
+        when: isDestructive,
+      },
+    ],
+    submit: "Save",
+    command: (values) => kelda("topic", "alter", changed(values).flags, operand(name)),
+    async run(values) {
+      const { request, updateMask } = changed(values);
+      if (isDestructive(values) && values.confirm.trim() !== name)
+        throw new Error("Type the name of the topic first.");
+      await call("TopicService/UpdateTopic", { name, topicId, updateMask, ...request }, PATIENT);
+      return `Altered topic ${name}`;
+    },
+  });
+}
+
+/** @param {v1.TopicJson} topic */
+export async function deleteTopic({ name = "", id: topicId }) {
+  const isDone = await formDialog({
+    title: `Delete ${name}`,
+    intro: "This deletes the topic with all its records and quotas. It cannot be undone.",
+    submit: "Delete",
+    confirm: name,
+    command: () => kelda("topic", "delete", operand(name)),
+    async run() {
+      await call("TopicService/DeleteTopic", { name, topicId });
+      return `Deleted topic ${name}`;
+    },
+  });
+  if (isDone) navigate(["topics"]);
+}
+
+/** @param {Values} values @returns {Field[]} */
+function fields(values) {
+  const replicas = ["1", "3", "5"].map((it) => [it, it]);
+  if (!values.replicas) replicas.unshift(["", "3, or 1 with fewer nodes"]);
+  /** @type {Field[]} */
+  const all = [
+    { name: "partitions", label: "Partitions", placeholder: "1" },
+    { name: "replicas", label: "Replicas", type: "select", options: replicas },
+    ...SETTINGS.map(({ name, label, preset, endless }) => ({
+      name,
+      label,
+      placeholder: preset,
+      hint: endless && `Such as ${name === "retentionMs" ? "12h" : "10GiB"}, or ${endless}.`,
+    })),
+    {
+      name: "keep",
+      label: "Keep until settled",
+      type: "checkbox",
+      half: false,
+      hint: "Keep each record until all consumer groups have passed it, and no longer.",
+    },
+  ];
+  return all.map((it) => ({ half: true, value: values[it.name], ...it }));
+}

@@ -1,0 +1,239 @@
+// One topic: its figures, settings, consumer groups and partitions.
+
+import {
+  badge,
+  button,
+  call,
+  card,
+  chart,
+  facts,
+  format,
+  h,
+  href,
+  link,
+  may,
+  notice,
+  page,
+  patch,
+  poll,
+  stats,
+  table,
+  tabs,
+} from "../../kit.js";
+import { alterTopic, deleteTopic } from "./actions.js";
+import { known, marks, retention, sum } from "./list.js";
+import { measure } from "./rates.js";
+import { trimTopic } from "./trim.js";
+
+/** GetTopic and ListNodes cost more the more partitions there are, so an idle topic asks rarely. */
+const IDLE_MS = 15_000;
+const NODES_MS = 60_000;
+
+/** @type {Record<string, Tone>} */
+const TONES = { "in sync": "ok", behind: "warn", closed: "bad", damaged: "bad", silent: "bad" };
+
+/** @param {string} name @param {string} current */
+export function topicTabs(name, current) {
+  return tabs(
+    Object.entries({ topics: "Details", records: "Records" }).map(([section, label]) => ({
+      label,
+      href: href([section, name]),
+      current: section === current,
+    })),
+  );
+}
+
+/** @param {View} view @param {string} name */
+export function topicDetail(view, name) {
+  /** @type {v1.TopicJson} */
+  let topic = {};
+  /** @type {import("./rates.js").Measured | undefined} */
+  let measured;
+  /** @type {Map<string | undefined, string | undefined>} */
+  let nodes = new Map();
+  const [subtitle, actions, figures, cards] = [h("div.row"), h("div.row"), h("div"), h("div.grid")];
+  const records = chart({
+    title: "Records",
+    series: ["In"],
+    format: format.rate,
+    key: `topic/records/${name}`,
+  });
+  const bytes = chart({
+    title: "Bytes",
+    series: ["In"],
+    format: format.byteRate,
+    key: `topic/bytes/${name}`,
+  });
+  const partitions = table({
+    label: "Partitions",
+    columns: partitionColumns(name, (id) => nodes.get(id) ?? `#${id}`),
+  });
+  const body = h(
+    "div.stack",
+    { hidden: true },
+    figures,
+    h("div.grid", records.element, bytes.element),
+    cards,
+    card({ title: "Partitions", flush: true }, partitions.element),
+  );
+  let describedAt = -Infinity;
+
+  const live = poll(view.signal, async (signal) => {
+    const at = performance.now();
+    const answer = await call("StatsService/GetTopicStats", { topics: [name] }, { signal });
+    const [before, now] = [measured, answer.topics?.[0]];
+    measured = now && measure(before, now, at);
+    if (at - describedAt > IDLE_MS || signature(before) !== signature(now)) {
+      describedAt = -Infinity;
+      topic =
+        (await call("TopicService/GetTopic", { name, topicId: topic.id }, { signal })).topic ?? {};
+      describedAt = at;
+    }
+    records.add([measured?.recordRate]);
+    bytes.add([measured?.byteRate]);
+    patch(
+      subtitle,
+      `${format.plural(topic.partitionCount, "partition")} · ${format.plural(topic.replicationFactor, "replica")} each`,
+      marks(topic, now),
+    );
+    patch(actions, may("manage", "topic", name) && buttons(topic, refresh));
+    patch(figures, figuresOf(topic, measured));
+    patch(cards, settingsCard(topic), groupsCard(answer));
+    partitions.set(topic.partitions ?? []);
+    body.hidden = false;
+  });
+  poll(
+    view.signal,
+    async (signal) => {
+      const answer = await call("ClusterService/ListNodes", {}, { signal });
+      nodes = new Map(answer.nodes?.map((it) => [it.id, it.name]));
+      partitions.set(topic.partitions ?? []);
+    },
+    { everyMs: NODES_MS },
+  );
+
+  function refresh() {
+    describedAt = -Infinity;
+    live.refresh();
+  }
+
+  return page(
+    { title: name, subtitle, actions, crumbs: [["Topics", href(["topics"])]] },
+    topicTabs(name, "topics"),
+    live.status,
+    body,
+  );
+}
+
+/** @param {v1.TopicStatsJson} it */
+const signature = (it = {}) =>
+  [it.topicId, it.records, it.producedRecords, it.missingPartitionCount].join();
+
+/** @param {v1.TopicJson} topic @param {() => void} refresh */
+const buttons = (topic, refresh) => [
+  button("Alter", () => alterTopic(topic).then(refresh), { icon: "edit" }),
+  button("Trim", () => trimTopic(topic).then(refresh)),
+  button("Delete", () => deleteTopic(topic), { kind: "danger", icon: "trash" }),
+];
+
+/** @param {v1.PartitionInfoJson} partition */
+const isWell = ({ leaderId, replicas = [] }) =>
+  Boolean(leaderId) && replicas.every((it) => it.state === "REPLICA_STATE_IN_SYNC");
+
+/** @param {v1.TopicJson} topic @param {import("./rates.js").Measured} [now] */
+function figuresOf({ partitions = [] }, now) {
+  const well = partitions.filter(isWell).length;
+  return stats([
+    { label: "Records", value: sum(now, format.count(now?.records)) },
+    { label: "Size", value: sum(now, format.bytes(now?.sizeBytes)) },
+    { label: "Records in", value: known(now?.recordRate, format.rate) },
+    {
+      label: "Partitions in sync",
+      value: `${format.count(well)} of ${format.count(partitions.length)}`,
+      tone: well < partitions.length ? "warn" : undefined,
+    },
+  ]);
+}
+
+/** @param {v1.TopicJson} topic */
+function settingsCard({ id, createTime, config = {} }) {
+  return card(
+    { title: "Settings" },
+    facts([
+      ["Retention", retention(config)],
+      ["Largest record", format.bytes(config.recordBytesMax)],
+      ["Largest batch", format.bytes(config.batchBytesMax)],
+      createTime && ["Created", format.time(Date.parse(createTime))],
+      ["Topic id", id],
+    ]),
+  );
+}
+
+/** @param {v1.GetTopicStatsResponseJson} answer */
+function groupsCard({ topics = [], groupsIncomplete }) {
+  const { groups = [], groupCount = 0 } = topics[0] ?? {};
+  const lines = groups.map(({ group = "", lagRecords }) =>
+    h(
+      "div.row",
+      h("span.grow.wrap", link(group, ["groups", group])),
+      h("span.muted", "lag"),
+      h("b", known(lagRecords, format.count)),
+    ),
+  );
+  const hint =
+    groupCount > groups.length &&
+    `The ${groups.length} of ${format.count(groupCount)} that lag most`;
+  return card(
+    { title: "Consumer groups", hint },
+    lines,
+    groupsIncomplete
+      ? notice("warn", "Some may be missing: a coordinator has not answered")
+      : !groupCount && h("p.muted", "No consumer group reads this topic."),
+  );
+}
+
+/** @param {string} topic @param {(id?: string) => string} nameOf @returns {Column<v1.PartitionInfoJson>[]} */
+function partitionColumns(topic, nameOf) {
+  /** @param {v1.ReplicaJson} replica */
+  const replicaBadge = ({ nodeId, state, behindBytes }) => {
+    const word = format.label(state, "REPLICA_STATE_") || "unknown";
+    const lack = word === "behind" && behindBytes && ` by ${format.bytes(behindBytes)}`;
+    return badge(`${nameOf(nodeId)} ${word}${lack || ""}`, TONES[word]);
+  };
+  return [
+    {
+      title: "Partition",
+      cell: ({ partition = 0 }) => link(partition, ["records", topic], { partition }),
+      sort: (it) => it.partition ?? 0,
+    },
+    {
+      title: "Leader",
+      cell: (it) => (it.leaderId ? nameOf(it.leaderId) : badge("no leader", "bad")),
+      sort: (it) => nameOf(it.leaderId),
+    },
+    {
+      title: "Replicas",
+      cell: (it) => h("div.row", it.replicas?.map(replicaBadge)),
+      sort: (it) => Number(isWell(it)),
+    },
+    {
+      title: "Start offset",
+      numeric: true,
+      wide: true,
+      cell: (it) => known(it.logStartOffset, format.count),
+    },
+    {
+      title: "End offset",
+      numeric: true,
+      wide: true,
+      cell: (it) => known(it.endOffset, format.count),
+    },
+    {
+      title: "Size",
+      numeric: true,
+      wide: true,
+      cell: (it) => known(it.sizeBytes, format.bytes),
+      sort: (it) => Number(it.sizeBytes ?? 0),
+    },
+  ];
+}

@@ -1,0 +1,116 @@
+// The dialog that deletes a topic's oldest records: exactly those that its preview has counted.
+
+import { big, call, format, formDialog, h, kelda, notice } from "../../kit.js";
+import { flag, operand, parsePartitions, parseTime, parseWhole } from "./input.js";
+
+const LOSSES_SHOWN = 10;
+
+/** @param {v1.TopicJson} topic */
+export function trimTopic({ name = "", id: topicId }) {
+  const target = { topic: name, topicId };
+  /** @type {v1.DeleteRecordsRequestJson} */
+  let previewed = target;
+  return formDialog({
+    title: `Trim ${name}`,
+    intro: "This deletes the oldest records. It cannot be undone.",
+    fields: [
+      {
+        name: "before",
+        label: "Records to delete",
+        type: "select",
+        half: true,
+        options: [
+          ["time", "Before a time"],
+          ["offset", "Before an offset"],
+          ["latest", "All"],
+        ],
+      },
+      { name: "partition", label: "Partition", placeholder: "all", half: true },
+      {
+        name: "time",
+        label: "Time",
+        type: "datetime-local",
+        value: format.time(Date.now() - 864e5),
+        when: (it) => it.before === "time",
+      },
+      { name: "offset", label: "Offset", value: "0", when: (it) => it.before === "offset" },
+    ],
+    submit: "Trim",
+    confirm: name,
+    command: (values) =>
+      kelda(
+        "topic",
+        "trim",
+        flag("before", cutOf(values).word),
+        flag("partition", parsePartitions(values.partition).join()),
+        flag("topic-id", topicId),
+        operand(name),
+      ),
+    async preview(values, signal) {
+      const { partitions, summary } = await plan(target, values, signal);
+      signal.throwIfAborted();
+      previewed = { ...target, partitions };
+      return [h("strong", summary), await losses(previewed, signal)];
+    },
+    async run() {
+      await call("TopicService/DeleteRecords", previewed, { timeoutMs: 60_000 });
+      return `Trimmed topic ${name}`;
+    },
+  });
+}
+
+/** @param {Values} values @returns {{word: string, offset?: bigint, position?: v1.StartPositionJson}} */
+function cutOf(values) {
+  if (values.before === "time") {
+    const time = parseTime(values.time);
+    return { word: `@${time.toISOString()}`, position: { timestampMs: String(time.getTime()) } };
+  }
+  const offset = values.before === "offset" ? parseWhole(values.offset, "offset") : undefined;
+  return { word: String(offset ?? "latest"), offset, position: { boundary: "BOUNDARY_LATEST" } };
+}
+
+/** @param {v1.ListOffsetsRequestJson} target @param {Values} values @param {AbortSignal} signal */
+async function plan(target, values, signal) {
+  const { position, offset } = cutOf(values);
+  const request = { ...target, position, partitions: parsePartitions(values.partition) };
+  const { offsets = [] } = await call("TopicService/ListOffsets", request, { signal });
+  let [deleted, held] = [0n, 0n];
+  const partitions = offsets.map(({ partition = 0, ...found }) => {
+    const [start, cut, end] = [found.logStartOffset, offset ?? found.offset, found.endOffset].map(
+      big,
+    );
+    if (cut > end)
+      throw new Error(`Partition ${partition} ends at offset ${end}. Give a lower offset.`);
+    if (cut > start) deleted += cut - start;
+    held += end - start;
+    return { partition, beforeOffset: String(cut) };
+  });
+  const summary = `Deletes ${format.count(deleted)} of ${format.plural(held, "record")} in ${format.plural(offsets.length, "partition")}.`;
+  return { partitions, summary };
+}
+
+/** @param {v1.PreviewTrimRequestJson} request @param {AbortSignal} signal */
+async function losses(request, signal) {
+  try {
+    const { losses = [] } = await call("GroupService/PreviewTrim", request, { signal });
+    if (!losses.length) return notice("ok", "No consumer group loses a record");
+    const lines = losses
+      .slice(0, LOSSES_SHOWN)
+      .map(({ group, records, waitingRecords }) =>
+        h(
+          "p",
+          `${group} loses ${format.plural(records, "unprocessed record")}`,
+          waitingRecords && `, ${format.count(waitingRecords)} of them scheduled or delayed`,
+        ),
+      );
+    return notice(
+      "warn",
+      `This affects ${format.plural(losses.length, "consumer group")}`,
+      lines,
+      losses.length > lines.length && "…",
+    );
+  } catch (error) {
+    // A trim is the way out of a full disk, where coordinators may not answer.
+    return notice("warn", "The losses of consumer groups are not known", h("p", String(error)));
+  }
+}
