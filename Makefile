@@ -70,8 +70,8 @@ test: tools ## Runs every Rust test that needs no root, a short simulation and t
 # `clients` needs that lock, and the last steps use what `drivers` has built.
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
 	@BUILT=yes tools/steps 'install-all build-all | latest-release fuzz-build' \
-		'root-tests cookbook h2spec tls python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test' \
-		'generate-check clients collector browser conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
+		'root-tests cookbook http h2spec tls python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test' \
+		'generate-check clients collector connect browser console conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
 	@[[ -n '$(T)' ]] || { echo "name a test, or a part of its name: make one T=acknowledged_records" >&2; exit 2; }
@@ -218,6 +218,31 @@ cookbook: tools ## Runs the grpcurl commands of docs/cookbook.md word for word, 
 	@$(BINARY)
 	tools/with-broker $(KELDA) timeout 300 tests/cookbook.sh
 
+http: tools ## Runs the curl commands of docs/http.md word for word, and checks their output.
+	@tools/install curl jq
+	@$(BINARY)
+	tools/with-broker $(KELDA) timeout 300 tests/http.sh
+
+connect: tools ## Calls every method with connect-es and connect-go, some with buf curl, and validates the OpenAPI document.
+	@tools/install buf clients curl jq
+	@$(BINARY)
+	tests/connect/run.sh $(KELDA)
+
+connect-conformance: tools ## Runs Connect's conformance suite against the layer that translates it; needs an idle machine.
+	@tools/install buf clients
+	cargo build --workspace --locked --quiet --example proxy
+	tests/connect/conformance.sh target/debug/examples/proxy
+
+console-tools: tools
+	@tools/install buf chromium curl nginx
+	npm ci --prefer-offline --ignore-scripts --prefix tests/console
+
+console: console-tools ## Checks the types of the console, and lets Chromium drive every view against three secured nodes.
+	@$(BINARY)
+	tests/console/check.sh
+	node --test tests/console/unit/*.js
+	KELDA=$(KELDA) timeout 900 node --test-reporter=spec tests/console/suite.js
+
 tls: tools ## Runs curl, grpcurl and testssl.sh against a node with TLS.
 	@tools/install curl grpcurl jq testssl
 	@$(BINARY)
@@ -323,6 +348,11 @@ fuzz-build: tools
 bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ and docs/benchmarks.md (BENCH=name for one of them).
 	$(RELEASE)
 	target/release/kelda-bench $(BENCH)
+	python3 -B bench/report
+
+bench-console: console-tools ## Measures the console in Chromium, and writes bench/results/ and docs/benchmarks.md.
+	$(RELEASE)
+	KELDA=target/release/kelda node bench/console/main.js
 	python3 -B bench/report
 
 chaos: tools ## Injects faults into clusters under load, some forty minutes of them, and writes bench/results/ (CHAOS="--scale 0.1" for less).
