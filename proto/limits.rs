@@ -31,6 +31,12 @@ pub const SESSION_ID_BYTES_MAX: usize = 64;
 pub const SESSION_RECENT_MAX: usize = 32;
 /// Sessions that a partition remembers.
 pub const PARTITION_SESSIONS_MAX: usize = 10_000;
+/// Longest idempotency key.
+pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
+/// An idempotency key is remembered for at least this time.
+pub const IDEMPOTENCY_WINDOW_MS: i64 = 120_000;
+/// Idempotency keys that a partition remembers.
+pub const PARTITION_IDEMPOTENCY_KEYS_MAX: u32 = 300_000;
 /// Window of a produce stream without a session.
 pub const STREAM_WINDOW: usize = 256;
 /// Longest name of a consumer group.

@@ -2,10 +2,15 @@
 
 use std::time::Duration;
 
+use kelda_proto::{
+    payload,
+    v1::{ProduceRequest, produce_service_client::ProduceServiceClient},
+};
 use support::{
-    cluster::{Build, Cluster},
+    cluster::{Build, Cluster, channel},
     faults::Stage,
     group_faults::{Kind, Plan, run},
+    record,
     releases::LATEST,
     wait::eventually,
 };
@@ -32,6 +37,29 @@ async fn consumer_groups_lose_and_repeat_nothing_while_this_build_replaces_the_l
     let outcome = Box::pin(run(Kind::Upgrade, plan)).await;
     let outcome = outcome.expect("it needs no root");
     assert!(outcome.found.is_empty(), "{:#?}", outcome.found);
+}
+
+#[ignore = "needs the latest release: make rolling"]
+#[tokio::test]
+async fn idempotency_keys_are_refused_until_this_build_has_replaced_the_latest_release() {
+    let mut cluster = Cluster::start_as(Build::Release(LATEST), 2).await;
+    cluster.create_topic("orders", 1, 1).await;
+    let request = ProduceRequest {
+        topic: "orders".to_owned(),
+        payload: payload::records(vec![record("order")]),
+        idempotency_key: "key".to_owned(),
+        ..Default::default()
+    };
+    for (at, expected) in [(0, Err(tonic::Code::Unimplemented)), (1, Ok(Some(0)))] {
+        restart(&mut cluster, at, Build::This).await;
+        eventually("the node answers as its cluster allows", async || {
+            let mut service = ProduceServiceClient::new(channel(cluster[at].address()));
+            let produced = service.produce(request.clone()).await;
+            let offset = produced.map(|it| it.get_ref().partitions[0].base_offset);
+            (offset.map_err(|it| it.code()) == expected).then_some(())
+        })
+        .await;
+    }
 }
 
 async fn restart(cluster: &mut Cluster, at: usize, build: Build) {

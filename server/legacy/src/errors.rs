@@ -172,6 +172,7 @@ fn stand_in(reason: New, code: Code, metadata: &mut Metadata) -> Old {
             let unknown = keys.map(|key| (key.to_owned(), UNKNOWN.to_string()));
             (Old::DiskFull, unknown.into())
         }
+        (_, Code::InvalidArgument) => (Old::InvalidField, Metadata::new()),
         (_, Code::ResourceExhausted) => (Old::Overloaded, one("limit", reason.name())),
         (New::TopicRestoring, _) | (_, Code::Unavailable) => (Old::NotReady, Metadata::new()),
         (_, Code::Unauthenticated | Code::PermissionDenied) => (Old::Unspecified, Metadata::new()),

@@ -59,6 +59,9 @@ impl<'a> PartitionCopy<'a> {
                 let header = BatchHeader {
                     // After a hole, its session would refuse it.
                     session: None,
+                    // The new log has other times, by which an expired key could refuse it.
+                    idempotency: None,
+                    idempotency_keys_max: None,
                     expected_offset: Some(batch.base_offset.cast_signed()),
                     ..batch.header
                 };

@@ -5,14 +5,18 @@
 //!
 //! 1. its offset row;
 //! 2. the partition's machine, if it has applied every entry since a saved state;
-//! 3. the end of the batch before it, if it has no session that could have refused it;
+//! 3. the end of the batch before it, if it has no session or idempotency key that could have refused it;
 //! 4. the same end, if all batches up to the next offset row exactly fill the offsets in between.
 
 use std::collections::VecDeque;
 
-use kelda_machine::{partition::Partition, times};
+use kelda_machine::{
+    partition::{Partition, idempotency::ROW_PREFIX},
+    times,
+};
 use kelda_proto::internal::v1::{
-    BatchHeader, PartitionCommand, PartitionSnapshot, PartitionState, SessionState,
+    BatchHeader, IdempotencyState, PartitionCommand, PartitionSnapshot, PartitionState,
+    SessionState,
     partition_command::{Append, Command},
 };
 use kelda_storage::salvage::{FoundEntry, Log};
@@ -91,7 +95,14 @@ impl Walk {
                 Some(SessionState::decode(row.clone()).ok().map(|it| (id, it)))
             });
             let sessions: Option<Vec<_>> = sessions.collect();
-            self.machine = sessions.and_then(|it| Partition::restore(applied.machine, it).ok());
+            let rows = log.state.state_rows.iter();
+            let keys: Option<Vec<_>> = rows
+                .filter(|(key, _)| key.starts_with(ROW_PREFIX))
+                .map(|(_, row)| IdempotencyState::decode(row.clone()).ok())
+                .collect();
+            self.machine = sessions
+                .and_then(|it| Partition::restore(applied.machine, it).ok())
+                .and_then(|it| it.with_idempotency_keys(keys?).ok());
         }
     }
 
@@ -184,6 +195,8 @@ impl Walk {
                     self.append_time_ms = row.append_time_ms;
                     row.base_offset.0..row.end_offset().0
                 }
+                // The claim of an idempotency key.
+                None if count == 0 => continue,
                 None if self.machine.is_some() || self.end + count > limit => continue,
                 None if self.follows(log, at, &header)? => self.end..self.end + count,
                 None => continue,
@@ -221,7 +234,8 @@ impl Walk {
         {
             return Ok(false);
         }
-        if self.is_anchored && header.session.is_some() && at >= self.counted_until {
+        let may_be_repeat = header.session.is_some() || header.idempotency.is_some();
+        if self.is_anchored && may_be_repeat && at >= self.counted_until {
             match self.next_anchor(log)? {
                 Some((until, offset)) if count(log, at, until)? == Some(offset - self.end) => {
                     self.counted_until = until;

@@ -133,6 +133,22 @@ pub enum Error {
     /// The session belongs to another principal.
     #[error("the producer session belongs to another principal: choose another session id")]
     SessionNotOwned,
+    #[error(
+        "the idempotency key was used for other records or another partition: repeat the first request unchanged, or choose a new key"
+    )]
+    IdempotencyKeyReused,
+    #[error(
+        "partition {partition} of topic {topic} has reached its limit of {limit} idempotency keys: try again when some have expired, send more records with each key, or use a producer session"
+    )]
+    TooManyIdempotencyKeys {
+        topic: String,
+        partition: PartitionNumber,
+        limit: u32,
+    },
+    #[error(
+        "the idempotency key was first used when the topic had {partition_count} partitions, and this node knows another number: try again"
+    )]
+    OtherPartitionCount { partition_count: u32 },
     #[error("{}", out_of_order(session, *sequence, *expected_sequence))]
     SequenceOutOfOrder {
         session: String,
@@ -443,6 +459,8 @@ impl Error {
                 | Self::DiskFull { .. }
                 | Self::ReplicasFull { .. }
                 | Self::BacklogFull { .. }
+                | Self::TooManyIdempotencyKeys { .. }
+                | Self::OtherPartitionCount { .. }
                 | Self::DeadlineExceeded
                 | Self::ReplicaBehind { .. }
                 | Self::Group {

@@ -62,7 +62,6 @@ mod tests {
         consensus::{
             Command, Groups, Member, Membership, Reply, StoredMembership,
             machines::{PartitionMachine, RetentionPoint},
-            session_memory::SessionShare,
             state_machine::StateMachine,
         },
         machine::{catalog::Catalog, partition::Partition},
@@ -134,7 +133,7 @@ mod tests {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
         let store = storage.group(RaftGroupId(1));
         let (partition, point) = (Partition::new(), RetentionPoint::default());
-        let machine = PartitionMachine::new(partition, point, SessionShare::of(Arc::default()));
+        let machine = PartitionMachine::new(partition, point, Default::default());
         let machine = Box::new(machine);
         let before = AppliedState::default();
         let observer = crate::consensus::observer::Observer::new(Peers::alone());

@@ -20,6 +20,8 @@ pub(super) struct Home {
     pub(super) changes: watch::Sender<()>,
     pub(super) in_flight: InFlight,
     pub(super) sessions: Arc<SessionMemory>,
+    /// A budget of its own, so that idempotency keys never push sessions out.
+    pub(super) keys: Arc<SessionMemory>,
     /// Permits for groups that this node founds.
     pub(super) founding: Arc<Semaphore>,
 }

@@ -1,7 +1,7 @@
 //! Memory for the producer sessions of all partitions that this node has.
 //!
 //! What a partition remembers is decided by its log, on every replica alike. So where this node has too many sessions, the
-//! entries that it proposes say how many the partition may keep.
+//! entries that it proposes say how many the partition may keep. Idempotency keys have a second budget of this kind.
 
 use std::sync::{
     Arc,
@@ -85,6 +85,13 @@ impl SessionShare {
         let (all, all_max) = (self.memory.bytes(), self.memory.bytes_max);
         let equal = all_max / self.memory.partitions.load(Relaxed).max(1);
         (all > all_max && self.bytes.load(Relaxed) > equal).then_some(equal)
+    }
+}
+
+#[cfg(test)]
+impl Default for SessionShare {
+    fn default() -> Self {
+        Self::of(Arc::default())
     }
 }
 

@@ -19,7 +19,6 @@ use super::{
     encode::{self, AppliedState},
     log_store::LogStore,
     machines::{CatalogMachine, Machine, PartitionMachine, RetentionPoint},
-    session_memory::SessionShare,
     state_machine::StateMachine,
 };
 use crate::{
@@ -82,7 +81,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             Kind::Partition => Box::new(PartitionMachine::new(
                 Partition::new(),
                 RetentionPoint::default(),
-                SessionShare::of(Arc::default()),
+                Default::default(),
             )),
             Kind::Catalog => Box::new(CatalogMachine::new(Catalog::default())),
         };

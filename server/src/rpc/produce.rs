@@ -6,7 +6,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use kelda_legacy::old_form;
 use kelda_proto::{
     codec::GuardedCodec,
-    v1::{ProduceRequest, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse},
+    v1::{Acks, ProduceRequest, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse},
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, body::Body};
@@ -88,18 +88,36 @@ async fn produce(
     let proof = Proof::for_name(&context.authorizer, &request.get_ref().topic).await;
     let proof = proof.map_err(|error| status(&error))?;
     let received = request.extensions_mut().remove::<Arc<Received>>();
+    // Callers over plain HTTP take 2xx for stored.
+    if request.get_ref().acks() == Acks::None
+        && request
+            .extensions()
+            .get::<kelda_connect::Translated>()
+            .is_some()
+    {
+        request.get_mut().set_acks(Acks::Quorum);
+    }
+    let key = produce_messages::idempotency_key(&request).map_err(|error| status(&error))?;
     let call = produce_messages::request(request.into_inner()).map_err(|error| status(&error))?;
     let admitted = context
         .throttle
         .admit(&call.topic, Cost::Produce(&call.content));
     admitted.map_err(|error| status(&error))?;
+    let failed = |error| status(&proof.visibility().redact(error));
+    if let Some(key) = key {
+        // It keeps the request for a second attempt, so `received` stays until the end.
+        let producing = context
+            .producer
+            .produce_once(&proof, call, &key, &context.client);
+        let produced = producing.await.map_err(failed)?;
+        return Ok(Response::new(produce_messages::produced(produced)));
+    }
     let pending = context
         .producer
         .begin_produce(&proof, call, &context.client)
         .await;
     // From here on the broker's own limit bounds the records.
     drop(received);
-    let failed = |error| status(&proof.visibility().redact(error));
     let produced = pending.map_err(failed)?.wait().await.map_err(failed)?;
     Ok(Response::new(produce_messages::produced(produced)))
 }

@@ -56,6 +56,26 @@ pub(super) fn request(request: v1::ProduceRequest) -> Result<Produce, Error> {
     Ok(call)
 }
 
+/// The key in the field or in the header, which must agree. An empty header is a key, and is refused later: its sender expects
+/// that repeats are harmless.
+pub(super) fn idempotency_key(
+    request: &tonic::Request<v1::ProduceRequest>,
+) -> Result<Option<Vec<u8>>, Error> {
+    let field = Some(request.get_ref().idempotency_key.as_bytes()).filter(|it| !it.is_empty());
+    let headers = request.metadata().get_all("idempotency-key");
+    let headers = headers.iter().map(|value| match value.as_bytes() {
+        // The IETF's draft puts the key in quotes, and most senders do not.
+        [b'"', key @ .., b'"'] | key => key,
+    });
+    let mut keys = field.into_iter().chain(headers);
+    let first = keys.next();
+    if keys.any(|key| Some(key) != first) {
+        let rule = "differs between the field and the headers idempotency-key: give it once";
+        return Err(Error::invalid("idempotency_key", rule));
+    }
+    Ok(first.map(<[u8]>::to_vec))
+}
+
 pub(super) fn open_stream(hello: ProduceHello) -> Result<OpenStream, Error> {
     let mut checks = Checks::default();
     let call = OpenStream {

@@ -2,6 +2,7 @@
 
 mod commands;
 mod image;
+mod keys;
 mod proof;
 mod ruins;
 mod site;

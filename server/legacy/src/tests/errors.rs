@@ -84,7 +84,7 @@ fn promised(reason: &str) -> (String, BTreeSet<String>) {
 }
 
 /// Only a node with TLS or authentication has these, and no old reason has their codes.
-const ABOUT_ACCESS: [New; 7] = [
+const ABOUT_ACCESS: [New; 8] = [
     New::CredentialsMissing,
     New::CredentialsInvalid,
     New::CredentialsExpired,
@@ -92,6 +92,7 @@ const ABOUT_ACCESS: [New; 7] = [
     New::TlsRequired,
     New::PermissionDenied,
     New::SessionNotOwned,
+    New::OriginNotAllowed,
 ];
 
 #[test]

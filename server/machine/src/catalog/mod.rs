@@ -1,6 +1,7 @@
 //! The catalog machine: which nodes, topics and partitions there are. Ids are counted up and never given twice.
 
 mod description;
+mod growth;
 mod nodes;
 mod quotas;
 mod raising;
@@ -15,8 +16,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+pub use growth::home;
 use kelda_proto::internal::v1::{
-    CatalogCommand, MachineKind, PartitionRecovery, catalog_command::Command,
+    CatalogCommand, MachineKind, PartitionRecovery, TopicGrowth, catalog_command::Command,
 };
 use kelda_proto::v1::{TopicConfig, TopicRestore};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, quota};
@@ -111,6 +113,8 @@ pub struct Topic {
     pub machine: i32,
     /// Only if it comes from a backup.
     pub restore: Option<TopicRestore>,
+    /// The last times that it got more partitions, oldest first.
+    pub growths: Vec<TopicGrowth>,
 }
 
 /// A partition of a topic.
@@ -395,9 +399,9 @@ impl Catalog {
             Some(Command::BeginRestore(begin)) => self.begin_restore(begin, command.time_ms),
             Some(Command::AdvanceRestore(advance)) => self.advance_restore(advance),
             Some(Command::OpenTopic(open)) => self.open(open),
-            Some(Command::UpdateTopic(update)) => self.update(update),
+            Some(Command::UpdateTopic(update)) => self.update(update, command.time_ms),
             Some(Command::DeleteTopic(delete)) => self.delete(delete),
-            Some(Command::AddPartitions(add)) => self.add_partitions(add),
+            Some(Command::AddPartitions(add)) => self.add_partitions(add, command.time_ms),
             Some(Command::ResetPartition(reset)) => self.reset_partition(RaftGroupId(reset.group)),
             Some(Command::RecoverPartition(it)) => self.recover_partition(it, command.time_ms),
             Some(Command::MoveReplicas(moves)) => self.move_replicas(moves),

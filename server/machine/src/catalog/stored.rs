@@ -137,6 +137,7 @@ impl Catalog {
             unopened: stored.unopened,
             machine: stored.machine,
             restore: stored.restore,
+            growths: stored.growths,
             partitions,
         };
         let is_new = !self.topics.contains_key(&name);
@@ -229,6 +230,7 @@ impl Topic {
             unopened: self.unopened,
             machine: self.machine,
             restore: self.restore,
+            growths: self.growths.clone(),
         }
     }
 }

@@ -52,6 +52,7 @@ impl Catalog {
             unopened,
             machine: create.machine,
             restore: None,
+            growths: Vec::new(),
         };
         let name: Arc<str> = create.name.as_str().into();
         self.grow(&name, &mut topic, &create.partitions);
@@ -70,7 +71,11 @@ impl Catalog {
         Ok(Change::TopicOpened)
     }
 
-    pub(super) fn update(&mut self, update: &UpdateTopic) -> Result<Change, Rejection> {
+    pub(super) fn update(
+        &mut self,
+        update: &UpdateTopic,
+        time_ms: i64,
+    ) -> Result<Change, Rejection> {
         let (name, topic) = self.find(&update.name, update.topic_id)?;
         let new = update.config.unwrap_or_default();
         let config = topic_config::merge(&topic.config, &new, &update.update_mask)
@@ -89,6 +94,7 @@ impl Catalog {
         topic.config = config;
         topic.replication_factor = replication_factor;
         if grows {
+            self.note_growth(&mut topic, time_ms);
             self.grow(&name, &mut topic, &update.partitions);
         }
         self.put_topic(name, topic);
@@ -113,11 +119,16 @@ impl Catalog {
         Ok(Change::TopicDeleted { groups })
     }
 
-    pub(super) fn add_partitions(&mut self, add: &AddPartitions) -> Result<Change, Rejection> {
+    pub(super) fn add_partitions(
+        &mut self,
+        add: &AddPartitions,
+        time_ms: i64,
+    ) -> Result<Change, Rejection> {
         let (name, topic) = self.find(&add.name, add.topic_id)?;
         self.check_growth(topic, add.partition_count_before, &add.partitions)?;
         let name = Arc::clone(name);
         let mut topic = topic.as_ref().clone();
+        self.note_growth(&mut topic, time_ms);
         self.grow(&name, &mut topic, &add.partitions);
         self.put_topic(name, topic);
         Ok(Change::PartitionsAdded)

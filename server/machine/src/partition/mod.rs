@@ -9,6 +9,9 @@
 //! A snapshot holds the whole state: whoever starts from one and applies the commands behind it ends in the same
 //! state, with the same outcomes, as whoever applied all of them. Retention rests on that.
 
+pub mod idempotency;
+mod outcome;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -20,6 +23,8 @@ use kelda_proto::internal::v1::{
 };
 use kelda_types::{COUNTER_MAX, LogIndex, Offset, OffsetRow, Since};
 
+use self::idempotency::Keys;
+pub use self::outcome::{Outcome, Rejection};
 use super::sessions::Sessions;
 use super::{Invalid, ensure, times};
 
@@ -32,6 +37,7 @@ pub struct Partition {
     /// No number in it is negative, `log_start_offset <= next_offset`, and neither offsets nor bytes exceed [`COUNTER_MAX`].
     state: PartitionState,
     sessions: Sessions,
+    keys: Keys,
 }
 
 /// What a command changed.
@@ -43,67 +49,10 @@ pub struct Effects {
     pub rows: Vec<OffsetRow>,
     /// Sessions that changed, by id, each at most once; `None` was forgotten.
     pub sessions: Vec<(String, Option<SessionState>)>,
+    /// Rows of idempotency keys, to be written in this order.
+    pub key_rows: Vec<idempotency::Row>,
     /// Whether the log's start is another one than before.
     pub log_start_moved: bool,
-}
-
-/// What became of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// It was appended.
-    Appended {
-        /// Offset of its first record.
-        base_offset: Offset,
-        /// When it was appended.
-        append_time_ms: i64,
-    },
-    /// It had been appended before, and nothing was now.
-    Duplicate {
-        /// Offset that its first record got then.
-        base_offset: Offset,
-        /// Number of records that were appended then.
-        record_count: u32,
-        /// When it was appended.
-        append_time_ms: i64,
-    },
-    /// It was not appended and changed nothing.
-    Rejected(Rejection),
-}
-
-/// Why a batch was not appended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Rejection {
-    /// The batch expected another offset.
-    #[error("the next offset is {next_offset}: read the records in between, then decide")]
-    UnexpectedOffset {
-        /// Offset that the next record gets.
-        next_offset: Offset,
-    },
-    /// The session was taken over.
-    #[error("a producer with epoch {current_epoch} took over this session: stop this producer")]
-    Fenced {
-        /// Epoch of the session now.
-        current_epoch: i32,
-    },
-    /// The session belongs to another principal.
-    #[error("the session belongs to another principal: choose another id")]
-    NotOwned,
-    /// An append of the session is missing before this one.
-    #[error("the session's next sequence is {expected_sequence}: send the missing appends first")]
-    SequenceOutOfOrder {
-        /// Sequence that the session must send next; 0 of a session that is not known, or no longer.
-        expected_sequence: i64,
-    },
-    /// A repeat older than the appends remembered: it is known to be appended, but no longer where.
-    #[error("the append is in the log, but too old for its offset to be known")]
-    DuplicateForgotten {
-        /// Newest sequence of the session.
-        last_sequence: i64,
-    },
-    /// The command is not one that a broker proposes: no records, a negative sequence, an empty session id, parts
-    /// that do not match the batches, or more than the offsets or byte counts can number.
-    #[error("the batch is malformed")]
-    Malformed,
 }
 
 impl Partition {
@@ -129,7 +78,9 @@ impl Partition {
             "counter of a partition out of range",
         )?;
         ensure(
-            state.append_time_ms >= 0 && state.max_timestamp_ms >= 0,
+            state.append_time_ms >= 0
+                && state.max_timestamp_ms >= 0
+                && state.idempotency_clock_ms >= 0,
             "negative time in a partition",
         )?;
         let falls = state.falls.iter().map(|fall| fall.offset);
@@ -142,7 +93,11 @@ impl Partition {
             "falls of a clock are not in order",
         )?;
         let sessions = Sessions::restore(&state, sessions)?;
-        Ok(Self { state, sessions })
+        Ok(Self {
+            state,
+            sessions,
+            keys: Keys::default(),
+        })
     }
 
     /// Takes over a snapshot; see [`Partition::restore`].
@@ -150,7 +105,8 @@ impl Partition {
     /// # Errors
     /// If the snapshot contradicts itself.
     pub fn from_snapshot(snapshot: PartitionSnapshot) -> Result<Self, Invalid> {
-        Self::restore(snapshot.state.unwrap_or_default(), snapshot.sessions)
+        Self::restore(snapshot.state.unwrap_or_default(), snapshot.sessions)?
+            .with_idempotency_keys(snapshot.idempotency_keys)
     }
 
     /// Returns the whole state.
@@ -159,10 +115,11 @@ impl Partition {
         PartitionSnapshot {
             state: Some(self.state.clone()),
             sessions: self.sessions.iter().map(session).collect(),
+            idempotency_keys: self.keys.stored(),
         }
     }
 
-    /// Returns the state without the sessions.
+    /// Returns the state without the sessions and the idempotency keys.
     pub fn state(&self) -> PartitionState {
         self.state.clone()
     }
@@ -285,17 +242,20 @@ impl Partition {
         }
         let active_ms = self.state.active_ms;
         let mut changed: BTreeSet<Arc<str>> = self.sessions.expire(active_ms).into_iter().collect();
+        let clock_ms = self.state.idempotency_clock_ms;
+        self.keys
+            .expire(clock_ms, append.batches.len(), &mut effects.key_rows);
         for (part, (batch, bytes)) in (0..).zip(append.batches.iter().zip(part_bytes)) {
+            if let Some(outcome) = self.check_key(batch, &mut effects.key_rows) {
+                effects.outcomes.push(outcome);
+                continue;
+            }
             let outcome = match self.accept(batch, *bytes) {
                 Err(rejection) => Outcome::Rejected(rejection),
-                Ok(Some(first)) => Outcome::Duplicate {
-                    base_offset: offset(first.base_offset),
-                    record_count: first.record_count,
-                    append_time_ms: first.append_time_ms,
-                },
+                Ok(Some(first)) => Outcome::duplicate(first),
                 Ok(None) => {
                     let row = self.row(index, part, batch.record_count);
-                    changed.extend(self.remember(batch, &row));
+                    changed.extend(self.remember(batch, &row, &mut effects.key_rows));
                     effects.rows.push(row);
                     Outcome::Appended {
                         base_offset: row.base_offset,
@@ -340,6 +300,11 @@ impl Partition {
         }
         let step = now_ms.saturating_sub(newest).clamp(0, ACTIVE_STEP_MAX_MS);
         state.active_ms = state.active_ms.saturating_add(step);
+        // Otherwise it stays unset, for nodes that do not know it.
+        if !self.keys.is_empty() {
+            let step = step.min(idempotency::STEP_MAX_MS);
+            state.idempotency_clock_ms = state.idempotency_clock_ms.saturating_add(step);
+        }
         state.append_time_ms = now_ms;
     }
 
@@ -406,15 +371,24 @@ impl Partition {
         }
     }
 
-    /// Remembers an accepted batch in its session. Returns the ids of the sessions that changed.
-    fn remember(&mut self, batch: &BatchHeader, row: &OffsetRow) -> Vec<Arc<str>> {
-        let Some(stamp) = &batch.session else {
-            return Vec::new();
-        };
+    /// Remembers an accepted batch under its idempotency key and in its session. Returns the ids of the sessions that changed.
+    fn remember(
+        &mut self,
+        batch: &BatchHeader,
+        row: &OffsetRow,
+        key_rows: &mut Vec<idempotency::Row>,
+    ) -> Vec<Arc<str>> {
         let append = RecentAppend {
             base_offset: row.base_offset.0.cast_signed(),
             record_count: row.record_count,
             append_time_ms: row.append_time_ms,
+        };
+        if let Some(stamp) = &batch.idempotency {
+            let clock_ms = self.state.idempotency_clock_ms;
+            self.keys.remember(stamp, clock_ms, Some(append), key_rows);
+        }
+        let Some(stamp) = &batch.session else {
+            return Vec::new();
         };
         let forgotten = self.sessions.remember(stamp, append, self.state.active_ms);
         let id: Arc<str> = stamp.id.as_str().into();

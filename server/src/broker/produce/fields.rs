@@ -1,6 +1,6 @@
 //! What a produce must not say, whatever its topic: all of it at once. Fields are named as in `kelda.v1.ProduceRequest`.
 
-use kelda_proto::limits::SESSION_ID_BYTES_MAX;
+use kelda_proto::limits::{IDEMPOTENCY_KEY_BYTES_MAX, SESSION_ID_BYTES_MAX};
 
 use crate::broker::{Acks, OpenStream, Produce, Violation};
 
@@ -51,6 +51,20 @@ impl Produce {
         }
         let is_offset = self.expected_offset.is_none_or(|offset| offset >= 0);
         rules.require(is_offset, "expected_offset", "must not be negative");
+        rules.0
+    }
+
+    /// The fields at fault, if it has this idempotency key.
+    pub(super) fn violations_with_key(&self, key: &[u8]) -> Vec<Violation> {
+        let mut rules = Rules(self.violations());
+        if !(1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) {
+            let rule = format!("must have 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes");
+            rules.0.push(Violation::new("idempotency_key", rule));
+        }
+        let rule = "must be ACKS_QUORUM with an idempotency key";
+        rules.require(self.acks == Acks::Quorum, "acks", rule);
+        let rule = "must not be given with an idempotency key";
+        rules.require(self.session.is_none(), "session", rule);
         rules.0
     }
 }

@@ -4,7 +4,10 @@ pub(super) mod accumulator;
 pub(super) mod backlog;
 pub(super) mod capacity;
 mod fields;
+mod fingerprint;
 pub(super) mod forward;
+mod idempotency;
+mod outcome;
 mod owner;
 pub(super) mod pending;
 mod repeat;
@@ -19,29 +22,29 @@ use std::{sync::Arc, time::Instant};
 use backlog::BacklogGate;
 use capacity::Capacity;
 use forward::Forwarder;
-use kelda_proto::internal::v1::SessionStamp;
-use pending::{Failure, Origin, Pending, ResponseReceiver};
-use tokio::{sync::oneshot, task::coop::consume_budget};
+use kelda_proto::internal::v1::IdempotencyStamp;
+use outcome::{Conditions, PendingBatch};
+use pending::{Origin, Pending};
+use tokio::task::coop::consume_budget;
 use traced::Contexts;
-use validate::PartitionBatch;
+use validate::{PartitionBatch, Spread};
 use wide::Pacer;
 
 use crate::{
     broker::{
-        Acks, Error, PartitionProduced, Produce, Produced, Proof, Reader, Violation,
+        Acks, Content, Error, PartitionProduced, Produce, Produced, Proof, Reader, Violation,
         blocking::Decompression,
         directory::{
             NotOpen, TopicHandle,
             lookup::{TopicLookup, undemanded},
         },
-        log::{Log, unavailable},
+        log::Log,
         may,
         readiness::Readiness,
         route::not_led,
         timing::ROUTE_TIMEOUT,
     },
     consensus::Groups,
-    machine::{catalog::Topic, partition::Rejection},
     middleware::Client,
     telemetry::{Direction, Metrics, Span, Trace},
     types::{Amount, PartitionNumber, TopicId},
@@ -58,23 +61,13 @@ const TRACED_BATCHES_MAX: usize = 32;
 pub struct PendingProduce {
     batches: Vec<PendingBatch>,
     acks: Acks,
-    session: Option<SessionStamp>,
-    expected_offset: Option<i64>,
+    conditions: Conditions,
     topic_id: TopicId,
     demands_topic: bool,
     started: Instant,
     metrics: Arc<Metrics>,
     origin: Origin,
     span: Span,
-}
-
-struct PendingBatch {
-    topic: Arc<Topic>,
-    number: PartitionNumber,
-    record_count: u32,
-    bytes: usize,
-    record_indexes: Vec<u32>,
-    response: ResponseReceiver,
 }
 
 /// Where a batch is queued.
@@ -146,7 +139,7 @@ impl Producer {
             .session
             .as_ref()
             .map_or(0, |_| self.session_owner(proof));
-        self.begin(call, owner, client, Origin::Client).await
+        self.begin(call, owner, None, client, Origin::Client).await
     }
 
     /// As [`Producer::begin_produce`], only if this node leads the partitions.
@@ -154,15 +147,18 @@ impl Producer {
         &self,
         call: Produce,
         session_owner: u64,
+        idempotency: Option<IdempotencyStamp>,
         client: &Client,
     ) -> Result<PendingProduce, Error> {
-        self.begin(call, session_owner, client, Origin::Node).await
+        self.begin(call, session_owner, idempotency, client, Origin::Node)
+            .await
     }
 
     async fn begin(
         &self,
-        call: Produce,
+        mut call: Produce,
         session_owner: u64,
+        idempotency: Option<IdempotencyStamp>,
         client: &Client,
         origin: Origin,
     ) -> Result<PendingProduce, Error> {
@@ -176,45 +172,45 @@ impl Producer {
         if let Some(number) = call.partition {
             topic.slot(number)?;
         }
+        let conditions = Conditions::take(&mut call, session_owner, idempotency);
         let mut contexts = Contexts::new(&self.metrics, origin);
-        let batches = validate::partition_batches(
-            &topic,
-            call.partition,
-            call.content,
-            &self.decompression,
-            client,
-            &mut contexts,
-        )
-        .await?;
+        let is_empty = matches!(&call.content, Content::Batch(it) if it.record_count == 0);
+        let batches = match (origin, idempotency, call.partition) {
+            (Origin::Node, Some(_), Some(home)) if is_empty => vec![PartitionBatch::claim(home)],
+            (_, stamp, partition) => {
+                validate::partition_batches(
+                    &topic,
+                    Spread { partition, stamp },
+                    call.content,
+                    &self.decompression,
+                    client,
+                    &mut contexts,
+                )
+                .await?
+            }
+        };
         // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
         if origin == Origin::Client {
             let now_ms = || self.raft_groups.peers().clocks().now_ms();
             validate::check_queue_times(&batches, &topic.config, now_ms)?;
         }
-        let session = call.session.map(|session| SessionStamp {
-            id: session.id,
-            epoch: session.epoch,
-            sequence: session.sequence,
-            owner: session_owner,
-        });
         let counts = batches.iter().map(|it| it.batch.summary.record_count);
         let mut span = contexts.send_span(&call.topic, counts);
-        let batches = self
-            .queue(
-                &topic,
-                batches,
-                session.as_ref(),
-                call.expected_offset,
-                origin,
-                span.trace(),
-            )
-            .await
-            .inspect_err(|error| std::mem::take(&mut span).fail(error))?;
+        let trace = span.trace();
+        let queued = match idempotency {
+            Some(stamp) => {
+                self.queue_once(&topic, batches, (stamp, &conditions), origin, trace)
+                    .await
+            }
+            None => {
+                self.queue(&topic, batches, &conditions, origin, trace)
+                    .await
+            }
+        };
         Ok(PendingProduce {
-            batches,
+            batches: queued.inspect_err(|error| std::mem::take(&mut span).fail(error))?,
             acks: call.acks,
-            session,
-            expected_offset: call.expected_offset,
+            conditions,
             topic_id: topic.topic.id,
             demands_topic: call.topic_id.is_some(),
             started,
@@ -241,11 +237,11 @@ impl Producer {
         &self,
         topic: &TopicHandle,
         batches: Vec<PartitionBatch>,
-        session: Option<&SessionStamp>,
-        expected_offset: Option<i64>,
+        conditions: &Conditions,
         origin: Origin,
         trace: Trace,
     ) -> Result<Vec<PendingBatch>, Error> {
+        let session = conditions.session.as_ref();
         let targets = batches
             .into_iter()
             .map(|batch| Ok((self.target(topic, batch.partition, origin)?, batch)))
@@ -259,7 +255,8 @@ impl Producer {
         if topic.config.keep_until_settled
             && let Some(limit) = topic.config.retention_bytes
         {
-            let here = targets.iter().filter_map(|(it, _)| it.here()).collect();
+            let filled = targets.iter().filter(|(_, batch)| !batch.is_claim());
+            let here = filled.filter_map(|(it, _)| it.here()).collect();
             let is_held = topic.topic.is_held();
             Box::pin(self.backlog.admit(here, limit, is_held, session)).await?;
         }
@@ -272,25 +269,14 @@ impl Producer {
         }
         let permit = Arc::new(permit);
         let pace = self.pacer.pace(targets.len());
-        let queue_batch = |(target, partition_batch): (Target, PartitionBatch), trace: Trace| {
-            let (sender, response) = oneshot::channel();
-            let PartitionBatch {
-                partition: number,
-                batch,
-                record_indexes,
-            } = partition_batch;
-            let pending_batch = PendingBatch {
-                topic: Arc::clone(&topic.topic),
-                number,
-                record_count: batch.summary.record_count,
-                bytes: batch.records.len(),
-                record_indexes,
-                response,
-            };
+        let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
+            let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
+            let (sender, pending_batch) = PendingBatch::new(topic, &batch, indexes);
             let pending = Pending {
-                batch,
+                batch: batch.batch,
                 session: session.cloned(),
-                expected_offset,
+                expected_offset: conditions.expected_offset,
+                idempotency: conditions.idempotency,
                 response: sender,
                 trace,
                 permit: Arc::clone(&permit),
@@ -365,26 +351,18 @@ impl PendingProduce {
     ///
     /// An error of one partition's batch does not undo the others: see [`Error::InPart`].
     pub async fn wait(self) -> Result<Produced, Error> {
-        let has_others = self.batches.len() > 1;
+        // With an idempotency key, a repeat of the whole request is harmless.
+        let has_others = self.batches.len() > 1 && self.conditions.idempotency.is_none();
         let mut partitions = Vec::with_capacity(self.batches.len());
         let mut failure = None;
         let (mut records, mut bytes) = (0, 0);
-        for batch in self.batches {
+        for mut batch in self.batches {
             let placed = match self.acks {
                 Acks::None => None,
-                Acks::Quorum => match batch.response.await {
-                    Ok(Ok(placed)) => Some(placed),
-                    Ok(Err(error)) => {
-                        failure.get_or_insert(explain(
-                            (&batch.topic.name, batch.number),
-                            error,
-                            self.session.as_ref(),
-                            self.expected_offset,
-                        ));
-                        continue;
-                    }
-                    Err(_) => {
-                        failure.get_or_insert(Error::NotReady);
+                Acks::Quorum => match batch.wait(&self.conditions).await {
+                    Ok(placed) => Some(placed),
+                    Err(error) => {
+                        failure.get_or_insert(error);
                         continue;
                     }
                 },
@@ -427,54 +405,6 @@ impl PendingProduce {
         } else {
             failure
         })
-    }
-}
-
-fn explain(
-    place: (&str, PartitionNumber),
-    failure: Failure,
-    session: Option<&SessionStamp>,
-    expected_offset: Option<i64>,
-) -> Error {
-    let rejection = match failure {
-        Failure::Propose(error) => return unavailable(place, &error),
-        Failure::Broker(error) => return *error,
-        Failure::Rejected(rejection) => rejection,
-    };
-    let stamp = || session.cloned().unwrap_or_default();
-    match rejection {
-        Rejection::UnexpectedOffset { next_offset } => Error::ExpectedOffsetMismatch {
-            expected: expected_offset.unwrap_or_default(),
-            next: next_offset,
-        },
-        Rejection::Fenced { current_epoch } => {
-            let SessionStamp { id, epoch, .. } = stamp();
-            Error::ProducerFenced {
-                session: id,
-                epoch,
-                current_epoch,
-            }
-        }
-        Rejection::SequenceOutOfOrder { expected_sequence } => {
-            let SessionStamp { id, sequence, .. } = stamp();
-            Error::SequenceOutOfOrder {
-                session: id,
-                sequence,
-                expected_sequence,
-            }
-        }
-        Rejection::DuplicateForgotten { last_sequence } => {
-            let SessionStamp { id, sequence, .. } = stamp();
-            Error::SequenceOutOfOrder {
-                session: id,
-                sequence,
-                expected_sequence: last_sequence.saturating_add(1),
-            }
-        }
-        Rejection::NotOwned => Error::SessionNotOwned,
-        Rejection::Malformed => Error::Internal {
-            detail: "a proposed batch was malformed".to_owned(),
-        },
     }
 }
 

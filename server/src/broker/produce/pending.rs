@@ -4,7 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kelda_proto::{batch, internal::v1::SessionStamp, v1};
+use kelda_proto::{
+    batch,
+    internal::v1::{IdempotencyStamp, SessionStamp},
+    v1,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::Instant,
@@ -13,7 +17,10 @@ use tokio::{
 use crate::{
     broker::Error,
     consensus::ProposeError,
-    machine::{catalog::Topic, partition::Rejection},
+    machine::{
+        catalog::Topic,
+        partition::{Outcome, Rejection},
+    },
     telemetry::Trace,
     types::{Offset, PartitionNumber, TopicId},
 };
@@ -78,6 +85,7 @@ pub(in crate::broker) struct Pending {
     pub(in crate::broker) batch: Checked,
     pub(in crate::broker) session: Option<SessionStamp>,
     pub(in crate::broker) expected_offset: Option<i64>,
+    pub(in crate::broker) idempotency: Option<IdempotencyStamp>,
     pub(in crate::broker) response: oneshot::Sender<Result<Placed, Failure>>,
     /// Its part of the in-flight budget, held until the response. A small batch that was joined is there twice
     /// until then: it may have to be forwarded.
@@ -104,8 +112,36 @@ impl Pending {
         self.batch.records.len()
     }
 
+    /// Whether its partition would recognise it, if it were sent twice.
+    pub(super) fn may_repeat(&self) -> bool {
+        self.session.is_some() || self.idempotency.is_some()
+    }
+
     /// Whether this node forwards it if the Raft group refuses it. Otherwise the node that sent it searches on.
     pub(super) fn may_go_on(&self) -> bool {
         self.origin == Origin::Client
     }
+}
+
+/// The answer to a batch whose part has this outcome, and so many records in front of it.
+pub(super) fn placed(outcome: Outcome, records_before: u64) -> Result<Placed, Failure> {
+    let (base_offset, append_time_ms) = match outcome {
+        Outcome::Appended {
+            base_offset,
+            append_time_ms,
+        }
+        | Outcome::Duplicate {
+            base_offset,
+            append_time_ms,
+            ..
+        } => (base_offset, append_time_ms),
+        // Nobody asks where a claim is.
+        Outcome::Claimed => (Offset(0), 0),
+        Outcome::Rejected(rejection) => return Err(Failure::Rejected(rejection)),
+    };
+    Ok(Placed {
+        base_offset: Offset(base_offset.0 + records_before),
+        append_time_ms,
+        duplicate: matches!(outcome, Outcome::Duplicate { .. }),
+    })
 }

@@ -1,9 +1,6 @@
 //! Answers the repeat of a stored append when there is no disk space to send it through the log.
 
-use std::sync::Arc;
-
 use kelda_proto::internal::v1::SessionStamp;
-use tokio::sync::oneshot;
 
 use super::{PendingBatch, Target, pending::Placed, validate::PartitionBatch};
 use crate::broker::{directory::TopicHandle, read::remote::offset};
@@ -24,14 +21,5 @@ pub(super) fn answer(
         append_time_ms: first.append_time_ms,
         duplicate: true,
     };
-    let (sender, response) = oneshot::channel();
-    sender.send(Ok(placed)).ok()?;
-    Some(vec![PendingBatch {
-        topic: Arc::clone(&topic.topic),
-        number: repeat.partition,
-        record_count: repeat.batch.summary.record_count,
-        bytes: repeat.batch.records.len(),
-        record_indexes: repeat.record_indexes.clone(),
-        response,
-    }])
+    Some(vec![PendingBatch::answered(topic, repeat, Ok(placed))])
 }

@@ -1,8 +1,12 @@
 //! What a producer is told when the partitions of its records do not all take them.
 
-use super::{pending::Placed, *};
-use crate::types::Offset;
+use super::{
+    pending::{Failure, Placed},
+    *,
+};
+use crate::{machine::catalog::Topic, types::Offset};
 use kelda_proto::v1;
+use tokio::sync::oneshot;
 
 /// A produce whose partitions have answered so, from partition 0 on.
 fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
@@ -16,6 +20,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         unopened: false,
         machine: 0,
         restore: None,
+        growths: Vec::new(),
     });
     let part = |(number, responded)| {
         let (sender, response) = oneshot::channel();
@@ -32,8 +37,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
     PendingProduce {
         batches: (0..).zip(responses).map(part).collect(),
         acks: Acks::Quorum,
-        session: None,
-        expected_offset: None,
+        conditions: Conditions::default(),
         topic_id: topic.id,
         demands_topic: false,
         started: Instant::now(),
@@ -59,5 +63,8 @@ async fn a_refusal_by_one_of_several_partitions_says_that_others_may_have_their_
     let alone = responded(vec![refused()]).wait().await;
     assert_eq!(alone, Err(full.clone()));
     let beside_another = responded(vec![Ok(placed), refused()]).wait().await;
+    let mut with_key = responded(vec![Ok(placed), refused()]);
+    with_key.conditions.idempotency = Some(IdempotencyStamp::default());
+    assert_eq!(with_key.wait().await, alone, "it may be repeated");
     assert_eq!(beside_another, Err(Error::InPart(Box::new(full))));
 }

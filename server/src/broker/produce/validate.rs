@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use kelda_proto::{
     batch::{self, Rules},
+    internal::v1::IdempotencyStamp,
     limits::DELAY_MS_MAX,
     partitioner::partition_for_key,
     v1,
@@ -18,7 +19,7 @@ use crate::{
         blocking::{Decompression, run_blocking},
         directory::TopicHandle,
     },
-    machine::topic_config::Effective,
+    machine::{catalog::home, topic_config::Effective},
     middleware::Client,
     types::PartitionNumber,
 };
@@ -39,6 +40,22 @@ pub(in crate::broker) struct PartitionBatch {
     pub(in crate::broker) record_indexes: Vec<u32>,
 }
 
+/// How the records of a produce find their partitions.
+#[derive(Clone, Copy)]
+pub(super) struct Spread {
+    pub(super) partition: Option<PartitionNumber>,
+    /// With one, every node chooses the same partitions, whichever number of them it knows.
+    pub(super) stamp: Option<IdempotencyStamp>,
+}
+
+impl Spread {
+    fn unkeyed(&self, topic: &TopicHandle) -> PartitionNumber {
+        self.stamp
+            .as_ref()
+            .map_or_else(|| topic.next_unkeyed(), home)
+    }
+}
+
 fn rules(config: &Effective) -> Rules {
     Rules {
         record_bytes_max: config.record_bytes_max,
@@ -50,7 +67,7 @@ fn rules(config: &Effective) -> Rules {
 /// Checks `content` and splits it by partition, in ascending order of partition.
 pub(super) async fn partition_batches(
     topic: &Arc<TopicHandle>,
-    partition: Option<PartitionNumber>,
+    spread: Spread,
     content: Content,
     decompression: &Decompression,
     client: &Client,
@@ -59,7 +76,7 @@ pub(super) async fn partition_batches(
     let rules = rules(&topic.config);
     match content {
         Content::Batch(packed) => {
-            let partition = partition.unwrap_or_else(|| topic.next_unkeyed());
+            let partition = spread.partition.unwrap_or_else(|| spread.unkeyed(topic));
             let batch = check_packed(packed, rules, decompression, client, contexts).await?;
             Ok(vec![PartitionBatch {
                 partition,
@@ -71,7 +88,7 @@ pub(super) async fn partition_batches(
             contexts.see(&records);
             let topic = Arc::clone(topic);
             let takes_long = take_long(&records);
-            let split = move || split(records.iter(), placement(&topic, partition), &rules);
+            let split = move || split(records.iter(), placement(&topic, spread), &rules);
             if takes_long {
                 run_blocking(split).await?
             } else {
@@ -116,18 +133,16 @@ fn take_long(records: &[v1::LogRecord]) -> bool {
 }
 
 /// Says where a record goes.
-fn placement(
-    topic: &TopicHandle,
-    partition: Option<PartitionNumber>,
-) -> impl FnMut(&v1::LogRecord) -> PartitionNumber {
+fn placement(topic: &TopicHandle, spread: Spread) -> impl FnMut(&v1::LogRecord) -> PartitionNumber {
     // Records without a key stay together: larger batches, and their order among each other.
     let mut unkeyed = None;
-    move |record| match (partition, &record.key) {
+    let count = spread
+        .stamp
+        .map_or(topic.partition_count(), |it| it.partition_count);
+    move |record| match (spread.partition, &record.key) {
         (Some(partition), _) => partition,
-        (None, Some(key)) => {
-            PartitionNumber(partition_for_key(key, topic.partition_count()).cast_signed())
-        }
-        (None, None) => *unkeyed.get_or_insert_with(|| topic.next_unkeyed()),
+        (None, Some(key)) => PartitionNumber(partition_for_key(key, count).cast_signed()),
+        (None, None) => *unkeyed.get_or_insert_with(|| spread.unkeyed(topic)),
     }
 }
 
@@ -160,6 +175,16 @@ fn split<'a>(
     placed.into_iter().map(pack_batch).collect()
 }
 
+pub(super) fn no_records() -> batch::Summary {
+    batch::Summary {
+        record_count: 0,
+        max_timestamp_ms: None,
+        timestamp_missing: false,
+        largest_record_bytes: 0,
+        queue_times: batch::QueueTimes::default(),
+    }
+}
+
 /// Packs the records of one partition, each with its position in the request.
 fn pack(records: &[(u32, &v1::LogRecord)], rules: &Rules) -> Result<Checked, Error> {
     if records.len() > rules.batch_records_max {
@@ -167,13 +192,7 @@ fn pack(records: &[(u32, &v1::LogRecord)], rules: &Rules) -> Result<Checked, Err
             limit: rules.batch_records_max,
         }));
     }
-    let mut summary = batch::Summary {
-        record_count: 0,
-        max_timestamp_ms: None,
-        timestamp_missing: false,
-        largest_record_bytes: 0,
-        queue_times: batch::QueueTimes::default(),
-    };
+    let mut summary = no_records();
     let mut size = 0;
     for (index, record) in records {
         let record_bytes = batch::check_record(*index as usize, record, rules)

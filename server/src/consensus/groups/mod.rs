@@ -3,6 +3,7 @@
 pub(super) mod founding;
 pub(super) mod group;
 pub(super) mod healing;
+mod idempotency;
 mod inspect;
 pub(super) mod leaving;
 pub(super) mod life;
@@ -67,6 +68,7 @@ impl Groups {
                 changes: watch::Sender::default(),
                 in_flight: Default::default(),
                 sessions: Arc::default(),
+                keys: Arc::default(),
                 founding: Arc::new(Semaphore::new(FOUNDED_AT_ONCE)),
             },
             runtimes: Arc::new([Handle::current()]),
@@ -77,10 +79,12 @@ impl Groups {
         }
     }
 
-    /// The same, with this much memory for the producer sessions of all partitions. To be called before any is opened.
+    /// The same, with this much memory for the producer sessions of all partitions, and as much for their idempotency keys.
+    /// To be called before any is opened.
     #[must_use]
     pub fn with_session_bytes(mut self, bytes: u64) -> Self {
         self.home.sessions = Arc::new(SessionMemory::new(bytes));
+        self.home.keys = Arc::new(SessionMemory::new(bytes));
         self
     }
 
@@ -101,6 +105,11 @@ impl Groups {
     /// Memory that the producer sessions of all partitions here take, about.
     pub fn session_bytes(&self) -> u64 {
         self.home.sessions.bytes()
+    }
+
+    /// Memory that the idempotency keys of all partitions here take, about.
+    pub fn idempotency_bytes(&self) -> u64 {
+        self.home.keys.bytes()
     }
 
     /// Producer sessions that the partitions here have forgotten since the start.

@@ -1,4 +1,4 @@
-//! The machine of a partition: offsets, sessions, and where its retained records begin.
+//! The machine of a partition: offsets, sessions, idempotency keys, and where its retained records begin.
 
 use std::sync::{
     Arc, Mutex, MutexGuard,
@@ -21,7 +21,7 @@ use crate::{
         half_installed,
         session_memory::SessionShare,
     },
-    machine::partition::Partition,
+    machine::partition::{Partition, idempotency::ROW_PREFIX},
     storage::{Applied, RaftGroupState},
     types::{LogIndex, Offset, lock::Locked as _},
 };
@@ -60,6 +60,7 @@ pub(in crate::consensus) struct PartitionMachine {
     pub(in crate::consensus) purging: tokio::sync::Mutex<Option<Extent>>,
     view: watch::Sender<PartitionView>,
     sessions: SessionShare,
+    keys: SessionShare,
     /// What there was when the group was opened.
     pub(in crate::consensus) opened_with: PartitionView,
 }
@@ -68,10 +69,11 @@ impl PartitionMachine {
     pub(in crate::consensus) fn new(
         partition: Partition,
         retention_point: RetentionPoint,
-        sessions: SessionShare,
+        [sessions, keys]: [SessionShare; 2],
     ) -> Arc<Self> {
         let (view, _) = watch::channel(view_of(&partition));
         sessions.set(partition.session_bytes());
+        keys.set(partition.idempotency_bytes());
         Arc::new(Self {
             opened_with: view_of(&partition),
             partition: Mutex::new(partition),
@@ -81,6 +83,7 @@ impl PartitionMachine {
             purging: tokio::sync::Mutex::default(),
             view,
             sessions,
+            keys,
         })
     }
 
@@ -146,6 +149,10 @@ impl PartitionMachine {
     pub(in crate::consensus) fn sessions(&self) -> &SessionShare {
         &self.sessions
     }
+
+    pub(in crate::consensus) fn keys(&self) -> &SessionShare {
+        &self.keys
+    }
 }
 
 fn view_of(partition: &Partition) -> PartitionView {
@@ -163,13 +170,21 @@ fn saved_partition(state: &RaftGroupState, applied: &AppliedState) -> Result<Par
     let sessions = state
         .state_rows
         .iter()
-        .filter(|(key, _)| !key.starts_with(KEY_PREFIX))
+        .filter(|(key, _)| !key.starts_with(KEY_PREFIX) && !key.starts_with(ROW_PREFIX))
         .map(|(id, row)| {
             let id = String::from_utf8(id.to_vec()).map_err(|_| invalid())?;
             Ok((id, whole(row, "session")?))
         })
         .collect::<Result<Vec<_>, Invalid>>()?;
-    Partition::restore(partition, sessions).map_err(|_| invalid())
+    let keys = state
+        .state_rows
+        .iter()
+        .filter(|(key, _)| key.starts_with(ROW_PREFIX))
+        .map(|(_, row)| whole(row, "idempotency key"))
+        .collect::<Result<Vec<stored::IdempotencyState>, Invalid>>()?;
+    Partition::restore(partition, sessions)
+        .and_then(|it| it.with_idempotency_keys(keys))
+        .map_err(|_| invalid())
 }
 
 impl Machine for Arc<PartitionMachine> {
@@ -190,9 +205,9 @@ impl Machine for Arc<PartitionMachine> {
             let saved = state.snapshot.as_ref().map(RetentionPoint::decode);
             saved.transpose()?.unwrap_or_default()
         };
-        let sessions = SessionShare::of(Arc::clone(&home.sessions));
+        let shares = [&home.sessions, &home.keys].map(|it| SessionShare::of(Arc::clone(it)));
         let (at, end) = (point.at, point.partition.next_offset());
-        let machine = PartitionMachine::new(partition, point, sessions);
+        let machine = PartitionMachine::new(partition, point, shares);
         let mut saved = SavedStates::restore(&state.state_rows);
         saved.forget(at);
         *machine.saved.locked() = saved;
@@ -213,6 +228,7 @@ impl Machine for Arc<PartitionMachine> {
         let part_bytes: Vec<_> = part_bytes.collect();
         let effects = self.partition().apply(index, &header, &part_bytes);
         applied.rows.extend(effects.rows);
+        applied.state_rows.extend(effects.key_rows);
         let forgotten = effects.sessions.iter().filter(|(_, state)| state.is_none());
         self.sessions.forgot(forgotten.count() as u64);
         let sessions = effects.sessions.into_iter();
@@ -251,6 +267,7 @@ impl Machine for Arc<PartitionMachine> {
         let mut view = {
             let partition = self.partition();
             self.sessions.set(partition.session_bytes());
+            self.keys.set(partition.idempotency_bytes());
             view_of(&partition)
         };
         self.view.send_if_modified(|old| {
@@ -299,7 +316,11 @@ impl Machine for Arc<PartitionMachine> {
         let partition =
             Partition::from_snapshot(snapshot).map_err(|_| Invalid::new("partition snapshot"))?;
         let state = partition.state().encode_to_vec().into();
-        *self.partition() = partition.clone();
+        let old = std::mem::replace(&mut *self.partition(), partition.clone());
+        let gone = old.idempotency_rows().map(|(key, _)| (key, None));
+        applied
+            .state_rows
+            .extend(gone.chain(partition.idempotency_rows()));
         self.note_purge(at.copied(), partition.end_bytes());
         // Its sender has applied a trim of all these records.
         self.view.send_replace(PartitionView {
@@ -321,9 +342,11 @@ mod tests {
 
     #[test]
     fn what_a_later_version_wrote_is_not_skipped() {
-        let sessions = SessionShare::of(Arc::default());
-        let mut machine =
-            PartitionMachine::new(Partition::new(), RetentionPoint::default(), sessions);
+        let mut machine = PartitionMachine::new(
+            Partition::new(),
+            RetentionPoint::default(),
+            Default::default(),
+        );
         let mut applied = Applied::default();
         // A field 1000 that says 1.
         let later = Bytes::from_static(&[0xc0, 0x3e, 1]);

@@ -2,10 +2,14 @@
 
 use kelda_proto::{
     internal::v1::{
-        CatalogNode, CatalogPartition, CatalogState, CatalogTopic, MachineKind, PartitionRecovery,
-        RaftRequest, Snapshot, TableRow, TableWrite, raft_request,
+        CatalogNode, CatalogPartition, CatalogState, CatalogTopic, IdempotencyStamp,
+        IdempotencyState, MachineKind, PartitionRecovery, PartitionSnapshot, RaftRequest,
+        RecentAppend, SessionState, Snapshot, TableRow, TableWrite, TopicGrowth, raft_request,
     },
-    limits::TOPIC_NAME_BYTES_MAX,
+    limits::{
+        PARTITION_IDEMPOTENCY_KEYS_MAX, PARTITION_SESSIONS_MAX, SESSION_ID_BYTES_MAX,
+        SESSION_RECENT_MAX, TOPIC_NAME_BYTES_MAX,
+    },
     v1::{
         Grant, HashedToken, Quota, QuotaKey, QuotaKind, QuotaScope, Token, TopicConfig,
         TopicRestore,
@@ -75,6 +79,12 @@ fn topic(number: usize) -> CatalogTopic {
         partitions: (0..each).map(partition).collect(),
         replication_factor: 5,
         unopened: true,
+        growths: (1..each)
+            .map(|_| TopicGrowth {
+                partition_count_before: 10_000,
+                time_ms: i64::MAX,
+            })
+            .collect(),
         machine: MachineKind::Log.into(),
         restore: Some(TopicRestore {
             state: 3,
@@ -160,6 +170,40 @@ fn a_full_table_fits_into_a_message_to_a_node_that_is_far_behind() {
     // One large row, since small ones count for more than they take.
     full.apply(&write(table::BYTES_MAX - full.bytes())).unwrap();
     assert_fits(full.snapshot().encode_to_vec());
+}
+
+#[test]
+fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
+    let append = RecentAppend {
+        base_offset: i64::MAX,
+        record_count: u32::MAX,
+        append_time_ms: i64::MAX,
+    };
+    let session = SessionState {
+        epoch: i32::MAX,
+        last_sequence: i64::MAX,
+        active_ms: i64::MAX,
+        recent: vec![append; SESSION_RECENT_MAX],
+        owner: 1,
+    };
+    let stamp = IdempotencyStamp {
+        key_high: 1,
+        key_low: 1,
+        fingerprint: 1,
+        partition_count: u32::MAX,
+    };
+    let key = IdempotencyState {
+        stamp: Some(stamp),
+        clock_ms: i64::MAX,
+        append: Some(append),
+    };
+    let named = |number| (format!("{number:0>SESSION_ID_BYTES_MAX$}"), session.clone());
+    let full = PartitionSnapshot {
+        state: None,
+        sessions: (0..PARTITION_SESSIONS_MAX).map(named).collect(),
+        idempotency_keys: vec![key; PARTITION_IDEMPOTENCY_KEYS_MAX as usize],
+    };
+    assert_fits(full.encode_to_vec());
 }
 
 fn assert_fits(machine: Vec<u8>) {

@@ -161,6 +161,16 @@ fn reply(error: &Error) -> Reply {
                 .with("next_offset", next)
         }
         Error::SessionNotOwned => say(ErrorReason::SessionNotOwned),
+        Error::IdempotencyKeyReused => say(ErrorReason::IdempotencyKeyReused),
+        Error::TooManyIdempotencyKeys {
+            topic,
+            partition,
+            limit,
+        } => say(ErrorReason::TooManyIdempotencyKeys)
+            .with("topic", topic)
+            .with("partition", partition)
+            .with("limit", limit)
+            .with_quota("idempotency keys"),
         Error::ProducerFenced {
             session,
             epoch,
@@ -199,7 +209,7 @@ fn reply(error: &Error) -> Reply {
         Error::ChangeUnknown => {
             say(ErrorReason::ChangeUnknown).with_retry_after(LEADER_RETRY_AFTER)
         }
-        Error::NotReady => say(ErrorReason::NotReady),
+        Error::NotReady | Error::OtherPartitionCount { .. } => say(ErrorReason::NotReady),
         Error::Overloaded { limit } => say(ErrorReason::Overloaded)
             .with("limit", limit)
             .with_quota(*limit)

@@ -66,6 +66,12 @@ fn errors() -> Vec<(Error, &'static str)> {
             "session till 7 epoch 1 is fenced by epoch 2: stop this producer"),
         (Error::SessionNotOwned,
             "the producer session belongs to another principal: choose another session id"),
+        (Error::IdempotencyKeyReused,
+            "the idempotency key was used for other records or another partition: repeat the first request unchanged, or choose a new key"),
+        (Error::TooManyIdempotencyKeys { topic: topic(), partition: PartitionNumber(1), limit: 500 },
+            "partition 1 of topic orders has reached its limit of 500 idempotency keys: try again when some have expired, send more records with each key, or use a producer session"),
+        (Error::OtherPartitionCount { partition_count: 4 },
+            "the idempotency key was first used when the topic had 4 partitions, and this node knows another number: try again"),
         (out_of_order(3),
             "session till 7 sent sequence 5 but 3 is next: send 3 first, or raise the epoch and start at 0"),
         (out_of_order(40),
@@ -224,7 +230,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 57);
+    assert_eq!(reasons.len(), 59);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Tables for each rule, and properties against a list of topics that is searched.
 
 mod format_2;
+mod homes;
 mod moves;
 mod properties;
 mod quotas;

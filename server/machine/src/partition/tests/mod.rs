@@ -1,6 +1,7 @@
 //! Tables for each rule, and properties against a model that remembers everything.
 
 mod format_2;
+mod keys;
 mod model;
 mod properties;
 mod restore;

@@ -246,8 +246,7 @@ fn any_batch() -> impl Strategy<Value = BatchHeader> {
                 max_timestamp_ms,
                 session,
                 expected_offset,
-                lost: false,
-                append_time_ms: None,
+                ..BatchHeader::default()
             },
         )
 }

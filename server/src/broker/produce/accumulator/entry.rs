@@ -9,12 +9,11 @@ use kelda_proto::{
 };
 
 use crate::{
-    broker::produce::pending::{Failure, Pending, Placed},
+    broker::produce::pending::{Failure, Pending, placed},
     consensus::{Group, Proposal, ProposeError, Reply},
     machine::partition::{Outcome, Rejection},
     storage::Part,
     telemetry::Span,
-    types::Offset,
 };
 
 /// Uncompressed batches up to this size may be joined.
@@ -57,13 +56,14 @@ impl Entry {
         taken: Vec<Pending>,
         append_time_ms: i64,
         session_bytes_max: Option<u64>,
+        keys_max: Option<u32>,
     ) -> Self {
         let span = span_of(&taken);
         let mut open: Vec<Open> = Vec::new();
         let mut proposed = Vec::with_capacity(taken.len());
         for pending in taken {
             if !open.last().is_some_and(|last| last.takes(&pending)) {
-                open.push(Open::new(&pending));
+                open.push(Open::new(&pending, keys_max));
             }
             let part = open.len() - 1;
             let records_before = open[part].add(&pending, append_time_ms);
@@ -114,7 +114,7 @@ struct Open {
 
 impl Open {
     /// An empty one that `first` may be added to.
-    fn new(first: &Pending) -> Self {
+    fn new(first: &Pending, keys_max: Option<u32>) -> Self {
         Self {
             header: BatchHeader {
                 compression: first.batch.compression.into(),
@@ -124,6 +124,8 @@ impl Open {
                 expected_offset: first.expected_offset,
                 lost: false,
                 append_time_ms: None,
+                idempotency: first.idempotency,
+                idempotency_keys_max: first.idempotency.and(keys_max),
             },
             parts: Vec::new(),
             bytes: 0,
@@ -189,28 +191,11 @@ pub(super) async fn respond(raft_group: &Group, proposal: Proposal, batches: Vec
     let mut gaps = Vec::new();
     for batch in batches {
         let result = match outcomes.get(batch.part) {
-            Some(Outcome::Appended {
-                base_offset,
-                append_time_ms,
-            }) => Ok(Placed {
-                base_offset: Offset(base_offset.0 + batch.records_before),
-                append_time_ms: *append_time_ms,
-                duplicate: false,
-            }),
-            Some(Outcome::Duplicate {
-                base_offset,
-                append_time_ms,
-                ..
-            }) => Ok(Placed {
-                base_offset: *base_offset,
-                append_time_ms: *append_time_ms,
-                duplicate: true,
-            }),
             Some(Outcome::Rejected(gap @ Rejection::SequenceOutOfOrder { .. })) => {
                 gaps.push((batch.pending, *gap));
                 continue;
             }
-            Some(Outcome::Rejected(rejection)) => Err(Failure::Rejected(*rejection)),
+            Some(outcome) => placed(*outcome, batch.records_before),
             None => Err(Failure::Propose(ProposeError::Indefinite)),
         };
         batch.pending.respond(result);
@@ -230,7 +215,7 @@ pub(super) fn fail(batches: Vec<Proposed>, error: &ProposeError) -> End {
 
 impl Pending {
     fn can_join(&self) -> bool {
-        self.session.is_none()
+        !self.may_repeat()
             && self.expected_offset.is_none()
             && self.batch.compression == Compression::None
             && self.bytes() <= JOIN_BYTES_MAX

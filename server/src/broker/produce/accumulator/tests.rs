@@ -75,6 +75,7 @@ fn pending() -> (Pending, ResponseReceiver) {
         },
         session: None,
         expected_offset: None,
+        idempotency: None,
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + TIMEOUT,

@@ -35,7 +35,7 @@ use crate::{
         timing::POLL_INTERVAL,
     },
     consensus::{Groups, ProposeError},
-    machine::catalog::Topic,
+    machine::{catalog::Topic, partition::Rejection},
     peers::CallError,
     telemetry::{Metrics, Span, SpanKind},
     types::{NodeId, Offset, PartitionNumber, lock::Shared as _},
@@ -193,7 +193,9 @@ impl Forwarder {
         let tracestate = |(at, span): (u64, &Span)| Some((at, self.raft_groups.tracestate(span)?));
         let owner = |(at, it): (u64, &Pending)| Some((at, it.session.as_ref()?.owner));
         let owners = (0..).zip(batches.iter()).filter_map(owner);
+        let stamp = |(at, it): (u64, &Pending)| Some((at, it.idempotency?));
         let request = ForwardRequest {
+            idempotency: (0..).zip(batches.iter()).filter_map(stamp).collect(),
             session_owners: owners.filter(|(_, owner)| *owner != 0).collect(),
             traceparents: (0..).zip(&spans).filter_map(traceparent).collect(),
             tracestates: (0..).zip(&spans).filter_map(tracestate).collect(),
@@ -304,10 +306,10 @@ fn give_up_late_ones(batches: &mut VecDeque<Pending>) {
     batches.extend(kept);
 }
 
-/// Nobody knows what became of batches whose answer was lost. A session makes a repeat harmless; without one it is the
-/// client's to decide.
+/// Nobody knows what became of batches whose answer was lost. A session or an idempotency key makes a repeat harmless;
+/// otherwise it is the client's to decide.
 fn give_up_unknown_ones(batches: &mut VecDeque<Pending>) {
-    let (kept, gone): (Vec<_>, Vec<_>) = batches.drain(..).partition(|it| it.session.is_some());
+    let (kept, gone): (Vec<_>, Vec<_>) = batches.drain(..).partition(Pending::may_repeat);
     let failure = Failure::Propose(ProposeError::Indefinite);
     gone.into_iter().for_each(|it| it.fail(failure.clone()));
     batches.extend(kept);
@@ -331,7 +333,7 @@ fn settle(batches: &mut VecDeque<Pending>, response: ForwardResponse) -> Option<
     for pending in batches.drain(..) {
         let session = pending.session.as_ref().map(|it| it.id.clone());
         let outcome = outcomes.next().and_then(|it| it.outcome);
-        let verdict = judge(outcome, session.as_ref(), &again);
+        let verdict = judge(outcome, &pending, &again);
         if let Verdict::Again(error) = &verdict {
             leader = not_leader(error).or(leader);
             again.extend(session);
@@ -356,19 +358,23 @@ fn settle(batches: &mut VecDeque<Pending>, response: ForwardResponse) -> Option<
 }
 
 /// `again` are the sessions of the batches in front of this one that are tried again.
-fn judge(outcome: Option<Outcome>, session: Option<&String>, again: &HashSet<String>) -> Verdict {
+fn judge(outcome: Option<Outcome>, pending: &Pending, again: &HashSet<String>) -> Verdict {
+    let session = pending.session.as_ref().map(|it| &it.id);
     let unknown = Verdict::Done(Err(Failure::Propose(ProposeError::Indefinite)));
     match outcome {
         Some(Outcome::Produced(produced)) => match produced.partitions.first() {
             Some(ack) => Verdict::Done(Ok(placed(ack))),
             None => unknown,
         },
+        Some(Outcome::OtherPartitionCount(partition_count)) => {
+            let rejection = Rejection::OtherPartitionCount { partition_count };
+            Verdict::Done(Err(Failure::Rejected(rejection)))
+        }
         Some(Outcome::Error(error)) => {
             // What is missing may be in front of it.
             let gap = ErrorReason::of(&error) == ErrorReason::SequenceOutOfOrder;
             let goes_along = gap && session.is_some_and(|id| again.contains(id));
-            // With a session it may be repeated, whether it was taken or not.
-            let repeats = session.is_some() && is_passing(&error);
+            let repeats = pending.may_repeat() && is_passing(&error);
             if not_leader(&error).is_some() || goes_along || repeats {
                 Verdict::Again(error)
             } else {
@@ -409,6 +415,8 @@ fn append(key: &Key, pending: &Pending) -> v1::ProduceRequest {
             sequence: stamp.sequence,
         }),
         expected_offset: pending.expected_offset,
+        // Its stamp goes beside it.
+        idempotency_key: String::new(),
     }
 }
 

@@ -33,6 +33,7 @@ fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
         },
         session,
         expected_offset: None,
+        idempotency: None,
         response: sender,
         permit: Arc::new(permits.try_acquire_owned().expect("there is room")),
         deadline: Instant::now() + Duration::from_secs(60),
@@ -168,4 +169,19 @@ fn without_a_session_nothing_is_repeated_whose_answer_was_lost() {
         .expect("answered")
         .expect_err("not known");
     assert_eq!(failure, Failure::Propose(ProposeError::Indefinite));
+}
+
+#[test]
+fn a_batch_with_an_idempotency_key_is_sent_again_when_its_outcome_is_unknown() {
+    let (mut with_key, _response) = pending(None);
+    with_key.idempotency = Some(Default::default());
+    let verdict = judge(
+        Some(refused(ErrorReason::NoLeader)),
+        &with_key,
+        &HashSet::new(),
+    );
+    assert!(matches!(verdict, Verdict::Again(_)));
+    let mut batches = VecDeque::from([pending(None).0, with_key]);
+    give_up_unknown_ones(&mut batches);
+    assert!(batches.iter().map(|it| it.idempotency.is_some()).eq([true]));
 }

@@ -1,0 +1,56 @@
+//! The home partitions of an idempotency key, which all nodes must agree on while a topic grows (ADR 0046).
+
+use kelda_proto::{
+    internal::v1::{IdempotencyStamp, TopicGrowth},
+    limits::IDEMPOTENCY_WINDOW_MS,
+};
+use kelda_types::PartitionNumber;
+
+use super::{Catalog, Topic};
+use crate::protocol::SECOND;
+
+/// How long keys also keep their former home. Beyond the window, it allows for nodes that hear of the growth late.
+const TRANSITION_MS: i64 = 5 * IDEMPOTENCY_WINDOW_MS;
+
+impl Catalog {
+    /// Notes that a topic is about to get more partitions.
+    pub(super) fn note_growth(&self, topic: &mut Topic, time_ms: i64) {
+        if self.protocol < SECOND {
+            return;
+        }
+        topic.growths.retain(|it| is_recent(it, time_ms));
+        topic.growths.push(TopicGrowth {
+            partition_count_before: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+            time_ms,
+        });
+    }
+}
+
+impl Topic {
+    /// The partitions that must accept a key, in this order, before its records are stored. The last is its [`home`].
+    pub fn homes(&self, stamp: &IdempotencyStamp, now_ms: i64) -> Vec<PartitionNumber> {
+        let recent = self.growths.iter().filter(|it| is_recent(it, now_ms));
+        let mut homes: Vec<_> = recent
+            .map(|it| it.partition_count_before)
+            .filter(|count| *count < stamp.partition_count)
+            .chain([stamp.partition_count])
+            .map(|partition_count| {
+                home(&IdempotencyStamp {
+                    partition_count,
+                    ..*stamp
+                })
+            })
+            .collect();
+        homes.dedup();
+        homes
+    }
+}
+
+/// The partition that decides which request an idempotency key belongs to. It also gets the records that may go anywhere.
+pub fn home(stamp: &IdempotencyStamp) -> PartitionNumber {
+    PartitionNumber((stamp.key_high % u64::from(stamp.partition_count.max(1))) as i32)
+}
+
+fn is_recent(growth: &TopicGrowth, now_ms: i64) -> bool {
+    now_ms.saturating_sub(growth.time_ms) <= TRANSITION_MS
+}

@@ -1,0 +1,90 @@
+//! What becomes of a batch.
+
+use kelda_proto::internal::v1::RecentAppend;
+use kelda_types::Offset;
+
+/// What became of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It was appended.
+    Appended {
+        /// Offset of its first record.
+        base_offset: Offset,
+        /// When it was appended.
+        append_time_ms: i64,
+    },
+    /// It had been appended before, and nothing was now.
+    Duplicate {
+        /// Offset that its first record got then.
+        base_offset: Offset,
+        /// Number of records that were appended then.
+        record_count: u32,
+        /// When it was appended.
+        append_time_ms: i64,
+    },
+    /// It has no records, and its idempotency key belongs to its request.
+    Claimed,
+    /// It was not appended and changed nothing.
+    Rejected(Rejection),
+}
+
+/// Why a batch was not appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// The batch expected another offset.
+    #[error("the next offset is {next_offset}: read the records in between, then decide")]
+    UnexpectedOffset {
+        /// Offset that the next record gets.
+        next_offset: Offset,
+    },
+    /// The session was taken over.
+    #[error("a producer with epoch {current_epoch} took over this session: stop this producer")]
+    Fenced {
+        /// Epoch of the session now.
+        current_epoch: i32,
+    },
+    /// The session belongs to another principal.
+    #[error("the session belongs to another principal: choose another id")]
+    NotOwned,
+    /// An append of the session is missing before this one.
+    #[error("the session's next sequence is {expected_sequence}: send the missing appends first")]
+    SequenceOutOfOrder {
+        /// Sequence that the session must send next; 0 of a session that is not known, or no longer.
+        expected_sequence: i64,
+    },
+    /// A repeat older than the appends remembered: it is known to be appended, but no longer where.
+    #[error("the append is in the log, but too old for its offset to be known")]
+    DuplicateForgotten {
+        /// Newest sequence of the session.
+        last_sequence: i64,
+    },
+    /// The idempotency key belongs to another request.
+    #[error("the idempotency key was used for other records: choose a new key")]
+    KeyReused,
+    /// The first attempt of the request knew another number of partitions, and so chose others for its records.
+    #[error("the request was first spread over {partition_count} partitions: do the same")]
+    OtherPartitionCount {
+        /// That number.
+        partition_count: u32,
+    },
+    /// There is no room for a new idempotency key.
+    #[error("the partition has {limit} idempotency keys: wait until some expire")]
+    TooManyKeys {
+        /// Keys that it may have now.
+        limit: u32,
+    },
+    /// The command is not one that a broker proposes: no records, a negative sequence, an empty session id, parts
+    /// that do not match the batches, or more than the offsets or byte counts can number.
+    #[error("the batch is malformed")]
+    Malformed,
+}
+
+impl Outcome {
+    pub(super) fn duplicate(first: RecentAppend) -> Self {
+        Self::Duplicate {
+            base_offset: super::offset(first.base_offset),
+            record_count: first.record_count,
+            append_time_ms: first.append_time_ms,
+        }
+    }
+}
