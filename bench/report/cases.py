@@ -261,6 +261,24 @@ CLIENTS = (
     ),
 )
 
+WEB = (
+    Case(
+        "http",
+        "200 producers with a connection each send one record of 50 bytes a call, in turns with gRPC. The client is "
+        "that of [door](#door), so the ratios are those of the node.",
+        grids=(BY_COLON,),
+        also="^gRPC",
+    ),
+    Case(
+        "console",
+        "The console on one node with tokens, over HTTP/1.1. A first load lasts from a tab's first request, with an "
+        "empty cache, until its view has painted data. The added CPU is the difference of two measurements, so noise "
+        "can make it negative. The records of the tail have 100 bytes.",
+        also=".",
+        options=IDLE,
+    ),
+)
+
 FAULTS = (
     Case(
         "chaos",
@@ -298,5 +316,6 @@ CHAPTERS = {
     "Many partitions": MANY,
     "Replication": REPLICATION,
     "Clients": CLIENTS,
+    "HTTP and the console": WEB,
     "Faults": FAULTS,
 }

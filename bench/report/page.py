@@ -29,9 +29,10 @@ WIDTH = 140
 def render(results: dict[str, Result]) -> str:
     """The whole page."""
     cases = [case for chapter in CHAPTERS.values() for case in chapter]
-    if odd := {case.name for case in cases} ^ set(results):
+    if odd := set(results) - {case.name for case in cases}:
         names = ", ".join(sorted(odd))
-        raise ReportError(f"only one of bench/results and cases.py has: {names}")
+        raise ReportError(f"cases.py lacks these files of bench/results: {names}")
+    results = {case.name: Result([], []) for case in cases} | results
     runs = [run for case in cases for run in results[case.name].runs]
     machines = Machines(run["machine"] for run in runs if "machine" in run)
     blocks = [INTRODUCTION, _contents(results)]
@@ -82,7 +83,7 @@ def wrap(text: str) -> str:
 def section(case: Case, result: Result, machines: Machines) -> list[str]:
     """The paragraphs and tables of a case."""
     blocks = [f"### {case.name}", wrap(case.measures)]
-    blocks += [wrap(_origin(case, run, machines)) for run in result.runs]
+    blocks += [wrap(_origin(case, run, machines)) for run in result.runs] or ["**Not measured yet.**"]
     rest = result.figures
     for pattern in case.grids:
         if matched := [it for it in rest if re.search(pattern, it.key)]:
@@ -101,7 +102,7 @@ def _contents(results: dict[str, Result]) -> str:
         return ", ".join(
             f"[{case.name}](#{case.name})"
             for case in chapter
-            if any(it.missed for it in results[case.name].figures) == missed
+            if results[case.name].runs and any(it.missed for it in results[case.name].figures) == missed
         )
 
     rows = [[name, links(it, False), links(it, True)] for name, it in CHAPTERS.items()]

@@ -39,6 +39,9 @@ struct Arguments {
     /// The binary to measure [default: `kelda` beside this program]
     #[arg(long)]
     kelda: Option<PathBuf>,
+    /// An earlier binary, with whose gRPC `http` compares that of --kelda
+    #[arg(long)]
+    earlier: Option<PathBuf>,
     /// Where data is written: a directory on the disk that is to be measured
     #[arg(long, default_value = "target")]
     disk: PathBuf,
@@ -73,6 +76,8 @@ struct Arguments {
 pub(crate) struct Plan {
     /// Where to run.
     pub(crate) workspace: Workspace,
+    /// The same disk with the binary of --earlier.
+    pub(crate) earlier: Option<Workspace>,
     /// Runs per figure.
     pub(crate) repeat: u32,
     /// Length of one run under load.
@@ -98,8 +103,11 @@ fn main() -> Result<()> {
         Some(path) => path.clone(),
         None => std::env::current_exe()?.with_file_name("kelda"),
     };
+    let workspace = |kelda| Workspace::new(kelda, arguments.disk.clone());
+    let earlier = arguments.earlier.clone().map(workspace).transpose();
     let plan = Plan {
-        workspace: Workspace::new(kelda, arguments.disk.clone())?,
+        workspace: workspace(kelda)?,
+        earlier: earlier.context("cannot use --earlier")?,
         repeat: arguments.repeat,
         run: Duration::from_secs(arguments.seconds),
         idle: Duration::from_secs(arguments.idle_seconds),
@@ -135,9 +143,15 @@ impl Arguments {
             .iter()
             .filter(|_| case == Case::Groups)
             .map(|part| format!(" --part {}", part.name()));
+        // Its path would mean nothing on another machine.
+        let earlier = if case == Case::Http && self.earlier.is_some() {
+            " --earlier BINARY"
+        } else {
+            ""
+        };
         let sizes: Vec<_> = self.stored_gib.iter().map(u64::to_string).collect();
         format!(
-            "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {} --backup-mib {} --stored-gib {}{}",
+            "{} --repeat {} --seconds {} --idle-seconds {} --restart-mib {} --backup-mib {} --stored-gib {}{}{earlier}",
             case.name(),
             self.repeat,
             self.seconds,

@@ -58,6 +58,8 @@ pub(crate) enum Case {
     Latency,
     /// Small records beside NATS and Redis: one in flight, and 200 producers with a connection each.
     Door,
+    /// Small records over Connect and the plain route beside gRPC: see --earlier.
+    Http,
     /// Reading what is stored.
     Consume,
     /// Memory and CPU of a node that has nothing to do.
@@ -131,6 +133,7 @@ impl Case {
             Self::Security => "security",
             Self::Busy => "busy",
             Self::Door => "door",
+            Self::Http => "http",
             Self::Writers => "writers",
             Self::Partitions => "partitions",
             Self::Topics => "topics",
@@ -181,6 +184,7 @@ impl Case {
             Self::Security => security::measure(plan),
             Self::Busy => batches::measure_busy(plan),
             Self::Door => door::measure(plan),
+            Self::Http => door::http::measure(plan),
             Self::Writers => writers::measure(plan),
             Self::Partitions => partitions::measure(plan),
             Self::Topics => topics::measure(plan),

@@ -1,7 +1,9 @@
 //! Small fsynced records beside NATS and Redis, from a client that costs next to nothing: what the server does for each.
 //!
 //! `wire` has the bytes of the three protocols, `rivals` starts the other servers, and `load` keeps requests in flight.
+//! `http` is a case of its own with the same client.
 
+pub(super) mod http;
 mod load;
 mod rivals;
 mod wire;

@@ -1,4 +1,4 @@
-//! The bytes of an append and of its ack: HTTP/2 frames for Kelda (RFC 9113), and the text protocols of NATS and Redis.
+//! The bytes of an append and of its ack: HTTP/2 frames (RFC 9113) or HTTP/1.1 for Kelda, and the text protocols of NATS and Redis.
 
 use std::{
     fmt,
@@ -6,6 +6,9 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use prost::Message as _;
+use serde_json::json;
 
 use super::TOPIC;
 use crate::{
@@ -25,29 +28,69 @@ const ACK: u8 = 1;
 const FRAME_HEAD_BYTES: usize = 9;
 /// `POST` and `http` in the static table of HPACK (RFC 7541).
 const POST: [u8; 2] = [0x83, 0x86];
-/// Name in the static table, and value. The first request adds them to the dynamic table, as a gRPC library does.
-const FIELDS: [(u8, &str); 3] = [
-    (4, "/kelda.v1.ProduceService/Produce"),
-    (1, "localhost"),
-    (31, "application/grpc"),
-];
+/// Path, authority and content type in the static table. The first request adds its values to the dynamic table, as a gRPC library does.
+const FIELDS: [u8; 3] = [4, 1, 31];
 /// The same three from the dynamic table.
 const INDEXED: [u8; 3] = [0xc0, 0xbf, 0xbe];
+const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
 
 /// Numbers the subjects on which NATS answers.
 static INBOXES: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
+    /// Over gRPC.
     Kelda,
+    Http1(Body),
+    Http2(Body),
     Nats,
     Redis,
+}
+
+/// The forms of a produce over HTTP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Body {
+    Json,
+    Protobuf,
+    Plain,
+}
+
+impl Protocol {
+    fn is_http2(self) -> bool {
+        matches!(self, Self::Kelda | Self::Http2(_))
+    }
+
+    /// The values of [`FIELDS`].
+    fn fields(self) -> [String; 3] {
+        let route = format!("/topics/{TOPIC}");
+        let (path, content_type) = match self {
+            Self::Http1(body) | Self::Http2(body) => match body {
+                Body::Json => (PRODUCE, "application/json"),
+                Body::Protobuf => (PRODUCE, "application/proto"),
+                Body::Plain => (route.as_str(), "application/octet-stream"),
+            },
+            _ => (PRODUCE, "application/grpc"),
+        };
+        [path, "localhost", content_type].map(str::to_owned)
+    }
+}
+
+impl Body {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Json => "Connect with JSON",
+            Self::Protobuf => "Connect with protobuf",
+            Self::Plain => "plain route",
+        }
+    }
 }
 
 impl fmt::Display for Protocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Kelda => "Kelda",
+            Self::Http1(body) => return write!(f, "{}: HTTP/1.1", body.name()),
+            Self::Http2(body) => return write!(f, "{}: HTTP/2", body.name()),
             Self::Nats => "NATS",
             Self::Redis => "Redis",
         })
@@ -66,15 +109,26 @@ pub(super) struct Wire {
 impl Wire {
     pub(super) fn new(protocol: Protocol, record_bytes: usize) -> Self {
         let value = "x".repeat(record_bytes);
+        let append = grpc::append(TOPIC, vec![grpc::record(None, record_bytes)]);
+        let encode = |body| match body {
+            Body::Json => {
+                let records = json!({"records": [{"value": BASE64_STANDARD.encode(&value)}]});
+                let request = json!({"topic": TOPIC, "recordSet": records});
+                request.to_string().into_bytes()
+            }
+            Body::Protobuf => append.encode_to_vec(),
+            Body::Plain => value.as_bytes().to_vec(),
+        };
         let (unsent, request) = match protocol {
-            Protocol::Kelda => {
-                let mut greeting = PREFACE.to_vec();
-                frame(&mut greeting, (SETTINGS, 0), 0, &[]);
-                // Enough for all acks of a run.
-                let window = (1_u32 << 30).to_be_bytes();
-                frame(&mut greeting, (WINDOW_UPDATE, 0), 0, &window);
-                let records = vec![grpc::record(None, record_bytes)];
-                (greeting, framed(&grpc::append(TOPIC, records)))
+            Protocol::Kelda => (http2_greeting(), framed(&append)),
+            Protocol::Http2(body) => (http2_greeting(), encode(body)),
+            Protocol::Http1(body) => {
+                let ([path, host, content_type], body) = (protocol.fields(), encode(body));
+                let head = format!(
+                    "POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: {content_type}\r\ncontent-length: {}\r\n\r\n",
+                    body.len()
+                );
+                (Vec::new(), [head.into_bytes(), body].concat())
             }
             Protocol::Nats => {
                 let inbox = format!("inbox{}", INBOXES.fetch_add(1, Ordering::Relaxed));
@@ -98,12 +152,12 @@ impl Wire {
 
     /// Queues an append.
     pub(super) fn request(&mut self) {
-        if self.protocol != Protocol::Kelda {
+        if !self.protocol.is_http2() {
             return self.unsent.extend(&self.request);
         }
         let mut head = POST.to_vec();
         if self.next_stream == 1 {
-            for (name, value) in FIELDS {
+            for (name, value) in FIELDS.into_iter().zip(self.protocol.fields()) {
                 head.extend([0x40 | name, value.len() as u8]);
                 head.extend(value.bytes());
             }
@@ -116,7 +170,8 @@ impl Wire {
         self.next_stream += 2;
     }
 
-    /// Takes the whole frames or lines of `unread`, and counts the acks among them. Fails if an append was refused.
+    /// Takes the whole frames or lines of `unread`, and counts the acks among them. Fails if an append was refused, except
+    /// over HTTP.
     pub(super) fn acks(&mut self, unread: &mut Vec<u8>) -> Result<usize> {
         let (mut rest, mut acks) = (&unread[..], 0);
         while let Some(length) = self.length(rest) {
@@ -129,7 +184,10 @@ impl Wire {
     }
 
     fn length(&self, bytes: &[u8]) -> Option<usize> {
-        if self.protocol != Protocol::Kelda {
+        if let Protocol::Http1(_) = self.protocol {
+            return response_length(bytes);
+        }
+        if !self.protocol.is_http2() {
             return Some(bytes.iter().position(|byte| *byte == b'\n')? + 1);
         }
         let [high, middle, low] = *bytes.first_chunk()?;
@@ -138,7 +196,10 @@ impl Wire {
     }
 
     fn is_ack(&mut self, next: &[u8]) -> Result<bool> {
-        if self.protocol == Protocol::Kelda {
+        if let Protocol::Http1(_) = self.protocol {
+            return Ok(true);
+        }
+        if self.protocol.is_http2() {
             return self.is_answer(next);
         }
         let line = String::from_utf8_lossy(next);
@@ -166,4 +227,22 @@ impl Wire {
         }
         Ok(false)
     }
+}
+
+fn http2_greeting() -> Vec<u8> {
+    let mut greeting = PREFACE.to_vec();
+    frame(&mut greeting, (SETTINGS, 0), 0, &[]);
+    // Enough for all acks of a run.
+    let window = (1_u32 << 30).to_be_bytes();
+    frame(&mut greeting, (WINDOW_UPDATE, 0), 0, &window);
+    greeting
+}
+
+/// The length of the first response of HTTP/1.1, once it is whole.
+fn response_length(bytes: &[u8]) -> Option<usize> {
+    let head = bytes.windows(4).position(|it| it == b"\r\n\r\n")? + 4;
+    let mut lines = str::from_utf8(&bytes[..head]).ok()?.lines();
+    let body = lines.find_map(|line| line.strip_prefix("content-length: "))?;
+    let length = head + body.parse::<usize>().ok()?;
+    (length <= bytes.len()).then_some(length)
 }
