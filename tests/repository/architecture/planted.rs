@@ -146,6 +146,10 @@ fn a_library_outside_its_room_is_found() {
         ("prometheus", "server/src/telemetry/metrics.rs"),
         ("tonic", "server/src/rpc/produce.rs"),
         ("kelda_legacy", "server/src/rpc/legacy.rs"),
+        ("kelda_connect", "server/rest/src/lib.rs"),
+        ("kelda_rest", "server/src/rpc/dispatch.rs"),
+        ("kelda_console", "cli/src/main.rs"),
+        ("prost_reflect", "server/connect/src/lib.rs"),
     ] {
         for text in [
             format!("\nuse {library}::X;"),

@@ -4,7 +4,9 @@ use super::source::{Source, Violation};
 use super::tokens::Token;
 
 /// Our Rust sources that ship.
-const SHIPPED: [&str; 5] = ["server/", "backup/", "cli/", "clients/", "proto/"];
+const SHIPPED: [&str; 6] = [
+    "server/", "backup/", "cli/", "clients/", "console/", "proto/",
+];
 
 /// The sources of the server's crates.
 const SERVER: [&str; 6] = [
@@ -20,7 +22,7 @@ const SERVER: [&str; 6] = [
 const LINES_MAX: usize = 500;
 
 /// Names of libraries, as their paths start, and where they may be used. A name stands for all that start with it.
-const HOMES: [(&str, &[&str]); 12] = [
+const HOMES: [(&str, &[&str]); 16] = [
     ("jsonwebtoken", &["server/jwt"]),
     ("openraft", &["server/src/consensus"]),
     ("redb", &["server/storage"]),
@@ -37,12 +39,23 @@ const HOMES: [(&str, &[&str]); 12] = [
     ("prometheus", &["server/src/telemetry"]),
     ("pprof", &["server/src/telemetry"]),
     ("kelda_legacy", &["server/src/rpc"]),
+    (
+        "kelda_connect",
+        &["server/connect", "server/rest", "server/src/rpc"],
+    ),
+    // The command line prints records in the JSON of the routes.
+    ("kelda_rest", &["server/src/rpc", "cli/"]),
+    // So a change of the console's files never compiles the server again.
+    ("kelda_console", &["cli/", "console/"]),
+    ("prost_reflect", &["server/connect", "server/src/rpc/web"]),
     ("clap", &["server/src/config", "cli/"]),
     ("toml", &["server/src/config"]),
     (
         "tonic",
         &[
+            "server/connect",
             "server/legacy",
+            "server/rest",
             "server/src/rpc",
             "server/src/middleware",
             "server/src/peers",
@@ -60,6 +73,9 @@ const STATUS_MAKERS: [&str; 2] = [
     "server/src/rpc/status/mod.rs",
     "server/src/middleware/reply.rs",
 ];
+
+/// The crates that translate HTTP. They make statuses of their own, for requests that never reach the broker.
+const TRANSLATORS: [&str; 2] = ["server/connect", "server/rest"];
 
 const CLOCK: &str = "server/src/telemetry/clock.rs";
 
@@ -189,7 +205,7 @@ pub(crate) fn broker_parts(source: &Source) -> Vec<Violation> {
 
 /// Finds uses of the wall clock.
 pub(crate) fn wall_clock(source: &Source) -> Vec<Violation> {
-    if !source.is_rust_in(&SERVER) || source.path == CLOCK {
+    if !(source.is_rust_in(&SERVER) || source.is_rust_in(&TRANSLATORS)) || source.path == CLOCK {
         return Vec::new();
     }
     source
