@@ -1,0 +1,130 @@
+//! Reads the body of a request within limits of size, time and memory.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
+use kelda_proto::v1::ErrorReason;
+use tokio::{
+    sync::Semaphore,
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Status, body::Body};
+
+use crate::{
+    Encoding,
+    error::{internal, malformed, refusal, too_large},
+};
+
+/// A body must end, or so much more of it must come, within this time, as a gRPC request must.
+const PROGRESS_BYTES: usize = 1 << 20;
+const PROGRESS_WAIT: Duration = Duration::from_secs(60);
+/// Converting more would hold up the other connections of the thread.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+/// Conversions that one thread has on the blocking pool. Reads from the disk share that pool, and must not queue behind them.
+const OFFLOADED_MAX: usize = 2;
+
+thread_local! {
+    static TURNS: Arc<Semaphore> = Arc::new(Semaphore::new(OFFLOADED_MAX));
+}
+
+type Resize = dyn Fn(usize) -> Result<(), Status> + Send + Sync;
+
+/// One request's share of a memory budget, until it is dropped. The default has no limit.
+#[derive(Default)]
+pub struct Room {
+    bytes: usize,
+    resize: Option<Box<Resize>>,
+}
+
+impl Room {
+    /// `resize` is told each new total, and gives the bytes back when it is dropped.
+    pub fn new(resize: impl Fn(usize) -> Result<(), Status> + Send + Sync + 'static) -> Self {
+        Self {
+            bytes: 0,
+            resize: Some(Box::new(resize)),
+        }
+    }
+
+    /// Takes so many bytes more.
+    ///
+    /// # Errors
+    /// The refusal of a budget that is full.
+    pub fn take(&mut self, bytes: usize) -> Result<(), Status> {
+        let total = self.bytes.saturating_add(bytes);
+        self.resize
+            .as_ref()
+            .map_or(Ok(()), |resize| resize(total))?;
+        self.bytes = total;
+        Ok(())
+    }
+}
+
+/// Reads a whole body and decompresses it. Bytes take room as they come, not when they are announced.
+///
+/// # Errors
+/// If it has more than `bytes_max` before or after decompression, finds no room, stalls or breaks off.
+pub async fn read_body(
+    mut body: Body,
+    encoding: Encoding,
+    bytes_max: usize,
+    mut room: Room,
+) -> Result<(Bytes, Room), Status> {
+    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if announced > bytes_max {
+        return Err(too_large(announced, bytes_max));
+    }
+    let mut bytes = Vec::new();
+    let (mut goal, mut deadline) = (PROGRESS_BYTES, Instant::now() + PROGRESS_WAIT);
+    while !body.is_end_stream()
+        && let Some(frame) = timeout_at(deadline, body.frame())
+            .await
+            .map_err(|_| stalled())?
+    {
+        let frame = frame.map_err(|_| malformed("the request body broke off: send it again"))?;
+        let data = frame.into_data().unwrap_or_default();
+        let size = bytes.len() + data.len();
+        if size > bytes_max {
+            return Err(too_large(size, bytes_max));
+        }
+        room.take(data.len())?;
+        bytes.extend_from_slice(&data);
+        if size >= goal {
+            (goal, deadline) = (size + PROGRESS_BYTES, Instant::now() + PROGRESS_WAIT);
+        }
+    }
+    encoding.decompress(bytes.into(), bytes_max, room).await
+}
+
+fn stalled() -> Status {
+    let message = "less than 1 MiB of the request came within a minute: send smaller requests, or fewer at once";
+    refusal(ErrorReason::DeadlineExceeded, message, &[])
+}
+
+/// Does work on so many bytes: at once if they are few, otherwise on the blocking pool. Dropped, it cancels work that has not begun.
+///
+/// # Errors
+/// Those of the work.
+pub async fn offload<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    if bytes <= INLINE_BYTES_MAX {
+        return work();
+    }
+    let turn = TURNS
+        .with(Arc::clone)
+        .acquire_owned()
+        .await
+        .map_err(internal)?;
+    let work = move || {
+        let _turn = turn;
+        work()
+    };
+    AbortOnDropHandle::new(spawn_blocking(work))
+        .await
+        .map_err(internal)?
+}

@@ -1,0 +1,105 @@
+//! The compression of messages: none, or gzip.
+
+use std::io::{Read as _, Write as _};
+
+use bytes::Bytes;
+use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
+use http::{HeaderMap, HeaderName, header};
+use kelda_proto::v1::ErrorReason;
+use tonic::Status;
+
+use crate::{
+    Room,
+    error::{internal, malformed, refusal, too_large},
+    offload,
+};
+
+/// How a body or a message is compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// Not at all.
+    Identity,
+    /// With gzip.
+    Gzip,
+}
+
+impl Encoding {
+    /// Reads `Content-Encoding`.
+    ///
+    /// # Errors
+    /// UNIMPLEMENTED for any other encoding.
+    pub fn of(headers: &HeaderMap) -> Result<Self, Status> {
+        Self::in_header(headers, &header::CONTENT_ENCODING)
+    }
+
+    pub(crate) fn in_header(headers: &HeaderMap, name: &HeaderName) -> Result<Self, Status> {
+        headers
+            .get(name)
+            .map_or(Ok(Self::Identity), |it| Self::named(it.as_bytes()))
+    }
+
+    pub(crate) fn named(name: &[u8]) -> Result<Self, Status> {
+        match &*String::from_utf8_lossy(name).to_ascii_lowercase() {
+            "" | "identity" => Ok(Self::Identity),
+            "gzip" => Ok(Self::Gzip),
+            other => {
+                let message =
+                    format!("the encoding {other:?} is not supported: use gzip or identity");
+                Err(refusal(ErrorReason::Unimplemented, &message, &[]))
+            }
+        }
+    }
+
+    /// The encoding for a client that lists those that it accepts in this header.
+    pub(crate) fn accepted(headers: &HeaderMap, name: &HeaderName) -> Self {
+        let lists = headers
+            .get_all(name)
+            .iter()
+            .filter_map(|it| it.to_str().ok());
+        let has_gzip = lists.flat_map(|it| it.split(',')).any(|item| {
+            let (name, weight) = item.split_once(';').unwrap_or((item, ""));
+            let weight = weight
+                .split_once('=')
+                .and_then(|(_, it)| it.trim().parse::<f32>().ok());
+            name.trim().eq_ignore_ascii_case("gzip") && weight.is_none_or(|it| it > 0.0)
+        });
+        if has_gzip { Self::Gzip } else { Self::Identity }
+    }
+
+    pub(crate) async fn decompress(
+        self,
+        bytes: Bytes,
+        bytes_max: usize,
+        mut room: Room,
+    ) -> Result<(Bytes, Room), Status> {
+        // The protocol lets an empty message stay empty in any encoding.
+        if self == Self::Identity || bytes.is_empty() {
+            return Ok((bytes, room));
+        }
+        // A few bytes may become as many as the limit allows.
+        offload(bytes_max, move || {
+            Ok((gunzip(&bytes, bytes_max, &mut room)?, room))
+        })
+        .await
+    }
+}
+
+fn gunzip(compressed: &[u8], bytes_max: usize, room: &mut Room) -> Result<Bytes, Status> {
+    let invalid = |error| malformed(&format!("the request is not valid gzip: {error}"));
+    let mut decoder = MultiGzDecoder::new(compressed);
+    let (mut bytes, mut piece) = (Vec::new(), [0; 32 << 10]);
+    while let count @ 1.. = decoder.read(&mut piece).map_err(invalid)? {
+        if bytes.len() + count > bytes_max {
+            return Err(too_large(bytes.len() + count, bytes_max));
+        }
+        room.take(count)?;
+        bytes.extend_from_slice(&piece[..count]);
+    }
+    Ok(bytes.into())
+}
+
+pub(crate) fn gzip(bytes: &[u8]) -> Result<Bytes, Status> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(bytes).map_err(internal)?;
+    encoder.finish().map(Bytes::from).map_err(internal)
+}

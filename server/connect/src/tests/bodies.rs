@@ -1,0 +1,93 @@
+//! Limits of request bodies.
+
+use std::{thread, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http::{HeaderMap, header::ACCEPT_ENCODING};
+use http_body::Frame;
+use http_body_util::{Full, StreamBody};
+use tonic::body::Body;
+
+use super::*;
+use crate::{
+    Encoding::{self, Gzip, Identity},
+    encoding::gzip,
+    offload, read_body,
+};
+
+/// Ten pieces of so many bytes, each after a pause.
+fn pieces(bytes: usize, pause_seconds: u64) -> Body {
+    Body::new(StreamBody::new(stream::iter(0..10).then(
+        move |_| async move {
+            tokio::time::sleep(Duration::from_secs(pause_seconds)).await;
+            Ok::<_, Status>(Frame::data(Bytes::from(vec![0; bytes])))
+        },
+    )))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_must_fit_its_limit_and_its_room_and_keep_coming() {
+    for (body, bytes_max, room_bytes, status) in [
+        (pieces(10, 5), 100, 100, 200),
+        (pieces(10, 5), 99, 100, 413),
+        (pieces(10, 5), 100, 99, 429),
+        (pieces(10, 7), 100, 100, 504),
+        (pieces(1 << 19, 29), 5 << 20, 5 << 20, 200),
+        (pieces(1 << 19, 31), 5 << 20, 5 << 20, 504),
+    ] {
+        assert_eq!(
+            status_of(read_body(body, Identity, bytes_max, room_of(room_bytes).0).await),
+            status
+        );
+    }
+}
+
+#[tokio::test]
+async fn gzip_counts_as_what_it_becomes() {
+    let whole = gzip(&vec![0; 100_000]).unwrap();
+    let body = |bytes: &Bytes| Body::new(Full::new(bytes.clone()));
+    let (room, taken) = room_of(usize::MAX);
+    let (read, _room) = read_body(body(&whole), Gzip, 100_000, room).await.unwrap();
+    assert_eq!(
+        (read.len(), taken.load(Relaxed)),
+        (100_000, 100_000 + whole.len())
+    );
+    let cut = whole.slice(..whole.len() - 1);
+    for (bytes, bytes_max, status) in [(whole, 99_999, 413), (cut, 100_000, 400)] {
+        assert_eq!(
+            status_of(read_body(body(&bytes), Gzip, bytes_max, Room::default()).await),
+            status
+        );
+    }
+}
+
+#[test]
+fn only_a_client_that_accepts_gzip_gets_it() {
+    for (list, expected) in [
+        ("gzip", Gzip),
+        ("br, GZIP ; q=0.5", Gzip),
+        ("gzip;q=0.0", Identity),
+        ("br", Identity),
+    ] {
+        let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, list.parse().unwrap())]);
+        assert_eq!(
+            Encoding::accepted(&headers, &ACCEPT_ENCODING),
+            expected,
+            "{list}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn only_large_work_leaves_the_thread() {
+    let place = || Ok(thread::current().id());
+    assert_eq!(
+        offload(1 << 10, place).await.unwrap(),
+        thread::current().id()
+    );
+    assert_ne!(
+        offload(1 << 16, place).await.unwrap(),
+        thread::current().id()
+    );
+}
