@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Lets a real browser open a page of another origin, which tries to use a broker: tests/browser.sh KELDA
 #
-# tests/api/http/browsers.rs sends what browsers are thought to send; this shows that they do.
+# tests/api/http/browsers.rs and tests/web/connect/origins.rs send what browsers are thought to send; this shows that they do.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -95,6 +95,26 @@ async function call(what, port, method, type, mode, message) {
 })();
 </script>
 PAGE
+cat >"$work/pages/http.html" <<PAGE
+<pre id="said"></pre><iframe name="sink"></iframe>
+<form method="post" target="sink" action="http://127.0.0.1:$port/topics/orders"><input name="by" value="form"></form><script>
+const node = "http://127.0.0.1:$port", topic = node + "/topics/orders";
+const ended = (element) => new Promise((resolve) => { element.onload = element.onerror = resolve; });
+onload = async () => {
+    const body = JSON.stringify({ topic: "orders", recordSet: { records: [{ value: btoa("by=connect") }] } });
+    const json = { method: "POST", headers: { "content-type": "application/json" }, body };
+    document.forms[0].submit();
+    await Promise.allSettled([
+        ended(document.querySelector("iframe")),
+        ended(Object.assign(new Image(), { src: topic })),
+        fetch(topic, { mode: "no-cors" }),
+        fetch(topic, { method: "POST", mode: "no-cors", body: "by=simple" }),
+        fetch(node + "/kelda.v1.ProduceService/Produce", json),
+    ]);
+    document.getElementById("said").textContent = "all sent".toUpperCase();
+};
+</script>
+PAGE
 python3 -m http.server --bind 127.0.0.1 --directory "$work/pages" "$page_port" >/dev/null 2>&1 &
 pages=$!
 until python3 -c "import socket; socket.create_connection(('127.0.0.1', $page_port))" 2>/dev/null; do sleep 0.1; done
@@ -107,10 +127,19 @@ expect "it has created no topic" '[]' "$("$kelda" topic list -o json | tr -d ' \
 expect "it has added no node" '"node_count": 1' "$("$kelda" cluster status -o json)"
 expect "a name that was made to point here is refused" "--allowed-hosts" "$(look "http://evil.example:$port/cluster/status")"
 expect "an address is not" '"ready":true' "$(look "http://127.0.0.1:$port/cluster/status")"
+"$kelda" topic create orders >/dev/null
+expect "a page tries a form, an image, simple requests and Connect" "ALL SENT" "$(look "http://127.0.0.1:$page_port/http.html")"
+metrics=$(curl -fsS "$KELDA_SERVER/metrics")
+expect "none became a call" "calls: 0" "calls: $(grep -cE '(Produce|Consume)Service' <<<"$metrics")"
 stop "$broker"
 
 start --allowed-origins "http://127.0.0.1:$page_port"
 expect "a page that was let in can call" "asked: cors 200" "$(look "http://127.0.0.1:$page_port/")"
 expect "it has created a topic" '"asked"' "$("$kelda" topic list -o json)"
+"$kelda" topic create orders >/dev/null
+look "http://127.0.0.1:$page_port/http.html" >/dev/null
+for way in form simple connect; do
+    expect "it has produced: $way" "by=$way" "$(curl -fsS "$KELDA_SERVER/topics/orders?from=earliest")"
+done
 
 echo "$passed passed, 0 failed"

@@ -8,7 +8,6 @@ pub mod argument;
 mod certificates;
 mod check;
 mod directories;
-pub mod duration;
 mod environment;
 mod file;
 mod flags;
@@ -16,14 +15,11 @@ mod former;
 mod gossip;
 mod modules;
 mod network;
-pub mod number;
 pub mod path;
 pub mod quota;
 pub mod secrets;
 mod security;
-pub mod size;
 mod sources;
-pub mod text;
 
 use std::{
     net::IpAddr,
@@ -44,6 +40,7 @@ pub use self::{
     security::{AuthMode, TlsMode},
     sources::Loaded,
 };
+pub use crate::types::parse::{duration, number, size, text};
 pub(crate) use certificates::CertificateFiles;
 
 use crate::{
@@ -284,7 +281,7 @@ pub struct Config {
     pub in_flight_bytes: usize,
     /// Memory for producer sessions, which detect duplicates; when it is full, those idle longest are forgotten
     ///
-    /// All nodes of a cluster should have the same value.
+    /// All nodes of a cluster should have the same value. Idempotency keys may take as much again.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "128MiB", help_heading = MEMORY)]
     pub session_bytes: u64,
     /// Memory for requests that are being received; when it is full, requests are refused

@@ -4,10 +4,12 @@
 //! A page of another origin is told by `Origin`, which browsers add to whatever could change something. A page that has
 //! made its own name point to the node (DNS rebinding) is of the same origin, and is told by the name in `Host`. Plain
 //! gRPC without `Origin` needs neither check: a browser can speak it over TLS, but names the origin of every POST.
+//!
+//! The GET of an image, a script or a frame has no `Origin`, and is told by `Sec-Fetch-Site`, which no page can set.
 
 use std::net::IpAddr;
 
-use http::{HeaderValue, Request, header};
+use http::{HeaderValue, Method, Request, header};
 
 /// Who may use a node from a browser, beside the node's own pages.
 #[derive(Clone, Debug, Default)]
@@ -24,30 +26,36 @@ pub struct BrowserConfig {
 impl BrowserConfig {
     /// Says what to do if a browser may have sent this request for a page that may not use the node.
     pub fn check<B>(&self, request: &Request<B>) -> Result<(), &'static str> {
-        let host = request.uri().authority().map(|it| it.as_str().as_bytes());
-        let host = host.or_else(|| {
-            request
-                .headers()
-                .get(header::HOST)
-                .map(HeaderValue::as_bytes)
-        });
-        if let Some(origin) = request.headers().get(header::ORIGIN) {
-            if self.allowed_origins.contains(origin) {
-                return Ok(());
+        let headers = request.headers();
+        let site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
+        let is_let_in = match (headers.get(header::ORIGIN), site) {
+            (Some(origin), _) if self.allowed_origins.contains(origin) => return Ok(()),
+            // The browser knows best: a proxy may have changed `Host`.
+            (_, Some(b"same-origin")) => true,
+            // A link may lead here from anywhere: a GET changes nothing, and only the user sees the response.
+            (_, Some(b"same-site" | b"cross-site")) => {
+                request.method() == Method::GET
+                    && headers
+                        .get("sec-fetch-dest")
+                        .is_some_and(|it| it == "document")
             }
-            // Behind a proxy with TLS its scheme is another.
-            let from = origin.as_bytes();
-            let from = from
-                .strip_prefix(b"http://")
-                .or_else(|| from.strip_prefix(b"https://"));
-            if from.is_none() || from != host {
-                return Err(
-                    "web pages of this origin may not use the node: add the origin to --allowed-origins",
-                );
+            (None, _) => true,
+            (Some(origin), _) => {
+                // Behind a proxy with TLS its scheme is another.
+                let from = origin.as_bytes();
+                let from = from
+                    .strip_prefix(b"http://")
+                    .or_else(|| from.strip_prefix(b"https://"));
+                from.is_some() && from == host(request)
             }
+        };
+        if !is_let_in {
+            return Err(
+                "web pages of this origin may not use the node: add the origin to --allowed-origins",
+            );
         }
         // Browsers always say it; some load balancers do not.
-        if host.is_none_or(|host| self.is_known(host)) {
+        if host(request).is_none_or(|host| self.is_known(host)) {
             return Ok(());
         }
         Err(
@@ -72,6 +80,16 @@ impl BrowserConfig {
                 .as_ref()
                 .is_some_and(|it| it.certificate().leaf().covers(&name))
     }
+}
+
+fn host<B>(request: &Request<B>) -> Option<&[u8]> {
+    let authority = request.uri().authority().map(|it| it.as_str().as_bytes());
+    authority.or_else(|| {
+        request
+            .headers()
+            .get(header::HOST)
+            .map(HeaderValue::as_bytes)
+    })
 }
 
 #[cfg(test)]

@@ -268,6 +268,13 @@ impl Taken {
         Ok(())
     }
 
+    /// Takes more, also beyond the size of the pool: for memory that is in use already.
+    pub(super) fn overdraw(&self, amount: usize) {
+        self.pool.taken.fetch_add(amount, Relaxed);
+        self.held(|held| held.fetch_add(amount, Relaxed));
+        self.amount.fetch_add(amount, Relaxed);
+    }
+
     /// Gives some of it back, or all there is.
     pub fn give_back(&self, amount: usize) {
         drop(self.split(amount));

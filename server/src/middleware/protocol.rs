@@ -1,5 +1,5 @@
-//! What a request speaks, by its content type. Others than these are no calls, whatever they hold: a page may send most of
-//! them anywhere without being asked.
+//! What a request speaks, by its content type. Others than these are no gRPC calls, whatever they hold: a page may send most
+//! of them anywhere without being asked.
 
 use http::{HeaderMap, header};
 

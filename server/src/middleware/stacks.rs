@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use http::HeaderName;
+use http::{Extensions, HeaderName};
 use tonic_web::{GrpcWebLayer, GrpcWebService};
 use tower::ServiceBuilder;
 use tower_http::cors::{self, Cors, CorsLayer};
@@ -18,7 +18,7 @@ use super::{
     peer_caps::{CapPeers, PeerCapsLayer},
     peer_identity::{IdentifyPeer, PeerIdentity, PeerIdentityLayer},
     quota::{LimitRate, QuotaLayer},
-    receive::{LimitReceived, ReceiveLayer},
+    receive::{LimitReceived, ReceiveLayer, Received},
     shed::{ShedLayer, ShedLoad},
     shed_events::{ShedEvents, ShedEventsLayer},
     validate::{ValidateEvents, ValidateLayer},
@@ -158,6 +158,19 @@ impl ClientStack {
             .service(service)
     }
 
+    /// Puts layers around what translates HTTP to a service in this stack. Its answers are copies, which are counted once more.
+    pub fn translated<S>(&self, translator: S, cors: &CorsLayer) -> LimitAnswers<Cors<S>> {
+        ServiceBuilder::new()
+            .layer(self.answer.of_translations())
+            .layer(cors)
+            .service(translator)
+    }
+
+    /// Room among the requests of the node, for one with these extensions while it is translated.
+    pub fn received(&self, request: &Extensions) -> Received {
+        self.receive.received(request)
+    }
+
     /// Puts what pages need around them.
     pub fn pages<S>(&self, pages: S) -> Pages<S> {
         ServiceBuilder::new()
@@ -214,7 +227,7 @@ impl PeerStack {
 pub fn cors(browsers: &BrowserConfig) -> CorsLayer {
     CorsLayer::new()
         .allow_origin(browsers.allowed_origins.clone())
-        .allow_methods([http::Method::POST])
+        .allow_methods([http::Method::POST, http::Method::GET])
         // To a browser, `*` covers every header but `authorization`.
         .allow_headers(cors::AllowHeaders::mirror_request())
         .expose_headers(EXPOSED_HEADERS)

@@ -11,6 +11,7 @@ mod reach;
 mod security;
 mod standing;
 mod stopping;
+mod threads;
 mod waiting;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -22,6 +23,7 @@ use kelda_proto::internal::v1::catalog_command::RegisterNode;
 use reach::Reach;
 use security::{Secrets, Security};
 use standing::Standing;
+use threads::Threads;
 use tokio::{sync::watch, task::JoinSet};
 use waiting::Waiting;
 
@@ -34,7 +36,7 @@ use crate::{
     peers::{AddressBook, Peers, Roll},
     rpc,
     storage::{self, Hooks, Marker, Storage},
-    telemetry::{Heap, Metrics, Thread, clock, otlp::Export},
+    telemetry::{Heap, Metrics, clock},
 };
 
 pub use error::StartError;
@@ -69,11 +71,20 @@ impl Node {
 
     /// As [`Node::start`], for a program whose allocator has statistics.
     pub fn start_with(config: Config, heap: Heap) -> BoxFuture<'static, Result<Self, StartError>> {
-        // Without the box, every crate that awaits this compiles it again, with all the tasks that it starts.
-        Box::pin(Self::assemble(config, heap))
+        Self::start_with_console(config, heap, &[])
     }
 
-    async fn assemble(config: Config, heap: Heap) -> Result<Self, StartError> {
+    /// As [`Node::start_with`], and serves these files as its console.
+    pub fn start_with_console(
+        config: Config,
+        heap: Heap,
+        console: rpc::ConsoleFiles,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Without the box, every crate that awaits this compiles it again, with all the tasks that it starts.
+        Box::pin(Self::assemble(config, Program { heap, console }))
+    }
+
+    async fn assemble(config: Config, program: Program) -> Result<Self, StartError> {
         config.validate()?;
         let secrets = Secrets::load(&config)?;
         // The port first: a second broker by mistake must not touch any data.
@@ -90,7 +101,7 @@ impl Node {
         let (listeners, waiting) = ((listener, legacy_listener.transpose()?), Waiting::default());
         let (browsers, reason) = (config.browsers(secrets.acceptor()), waiting.reason());
         let start =
-            |listeners| Self::start_on(listeners, peer_listener, config, secrets, heap, waiting);
+            |listeners| Self::start_on(listeners, peer_listener, config, secrets, program, waiting);
         rpc::Server::while_starting(listeners, browsers, reason, start).await?
     }
 
@@ -99,7 +110,7 @@ impl Node {
         peer_listener: Option<rpc::Listener>,
         config: Config,
         secrets: Secrets,
-        heap: Heap,
+        program: Program,
         waiting: Waiting,
     ) -> Result<Self, StartError> {
         let start_time_ms = clock::now_ms();
@@ -107,7 +118,7 @@ impl Node {
         let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
-        heap.register(metrics.instruments());
+        program.heap.register(metrics.instruments());
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
         let security = secrets.start(&config, &metrics, threads.background.handle())?;
         let roll = Roll::new(gossip::start_number()?);
@@ -136,7 +147,7 @@ impl Node {
                     this,
                     gossip: gossip.clone(),
                     metrics,
-                    heap,
+                    program,
                     storage: storage.clone(),
                     roll,
                     others,
@@ -201,6 +212,12 @@ impl Node {
     }
 }
 
+/// What the program around a node hands in.
+struct Program {
+    heap: Heap,
+    console: rpc::ConsoleFiles,
+}
+
 /// A start that has its ports and its storage.
 struct Start {
     config: Config,
@@ -213,46 +230,13 @@ struct Start {
     this: RegisterNode,
     gossip: Gossip,
     metrics: Arc<Metrics>,
-    heap: Heap,
+    program: Program,
     storage: Storage,
     roll: Roll,
     others: watch::Sender<Option<String>>,
     disowned: watch::Sender<Option<Disowned>>,
     start_time_ms: i64,
     threads: Threads,
-}
-
-/// Threads of a node beside those of its connections, its storage and gossip.
-struct Threads {
-    /// Each partition stays on one of them.
-    raft: Vec<Thread>,
-    metadata: Thread,
-    background: Thread,
-    pulse: Thread,
-    export: Option<Export>,
-}
-
-impl Threads {
-    fn start(config: &Config) -> Result<Self, StartError> {
-        let start = |name| Thread::start(name).map_err(StartError::Thread);
-        let raft = (0..config.worker_count()).map(|_| start("kelda-raft"));
-        Ok(Self {
-            raft: raft.collect::<Result<_, _>>()?,
-            metadata: start("metadata")?,
-            background: start("background")?,
-            pulse: start("pulse")?,
-            export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
-        })
-    }
-
-    /// Names the cluster in the export. Without a gossip key its id admits to the cluster, so it is not for dashboards.
-    fn joined(&self, config: &Config, cluster_id: &str) {
-        match &self.export {
-            Some(export) if config.broker().tells_cluster_id => export.joined(cluster_id),
-            Some(export) => export.joined(&rpc::public_id(cluster_id)),
-            None => {}
-        }
-    }
 }
 
 /// What was started and must be stopped in this order if a later step fails.
@@ -401,7 +385,8 @@ impl Start {
         let options = rpc::Options {
             workers: config.worker_count(),
             connections_max: config.connections_max,
-            profiling: config.profiling.then_some(self.heap),
+            profiling: config.profiling.then_some(self.program.heap),
+            console: self.program.console,
             stack: config.client_stack(),
             ..rpc::Options::default()
         };

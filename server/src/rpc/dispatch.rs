@@ -1,4 +1,4 @@
-//! Tells apart what comes in on the one port: gRPC, gRPC-Web, and HTTP for people and monitors.
+//! Tells apart what comes in on the one port: gRPC, gRPC-Web, Connect, routes, files, and pages for people and monitors.
 //!
 //! Plain gRPC, the hot path, passes through nothing that only the others need.
 
@@ -10,13 +10,15 @@ use std::{
 };
 
 use http::{Method, Request, Response, StatusCode, Version, header};
+use kelda_proto::v1::ErrorReason;
 use pin_project_lite::pin_project;
 use tonic::body::Body;
-use tower::Service;
+use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
 
 use super::{
-    http::{Refusal, refused},
+    http::{Refusal, forbidden, refused},
     tls::LacksTls,
+    web::{ConsoleFiles, Responding, Site, drained},
 };
 use crate::middleware::{
     BrowserConfig, Protocol, ReceiveBody,
@@ -59,40 +61,76 @@ struct Shared<S> {
     grpc: Client<S>,
     web: Web<S>,
     pages: Pages<axum::Router>,
+    site: Option<Site>,
 }
 
 impl<S: Grpc> Dispatch<S> {
+    /// Serves gRPC, gRPC-Web and pages.
     pub(super) fn new(
         stack: ClientStack,
         browsers: BrowserConfig,
         services: S,
         pages: axum::Router,
     ) -> Self {
-        let grpc = stack.service(services);
-        let cors = cors(&browsers);
         Self {
-            shared: Arc::new(Shared {
-                web: stack.grpc_web(grpc.clone(), &cors),
-                grpc,
-                pages: stack.pages(pages.layer(cors)),
-                stack,
-                browsers,
-            }),
+            shared: Arc::new(Shared::new(stack, browsers, services, pages)),
+        }
+    }
+
+    /// Also serves Connect, the routes and files.
+    pub(super) fn with_site(
+        stack: ClientStack,
+        browsers: BrowserConfig,
+        services: S,
+        pages: axum::Router,
+        console: ConsoleFiles,
+    ) -> Self {
+        let mut shared = Shared::new(stack, browsers, services, pages);
+        let grpc =
+            BoxCloneSyncService::new(shared.grpc.clone().map_response(|it| it.map(Body::new)));
+        shared.site = Some(Site::new(
+            &shared.stack,
+            grpc,
+            &cors(&shared.browsers),
+            console,
+        ));
+        Self {
+            shared: Arc::new(shared),
         }
     }
 }
 
-impl<S> Shared<S> {
-    /// What a request is for, or how it is refused.
-    fn sort<B>(&self, request: &Request<B>) -> Result<Kind, Refusal> {
-        let kind = kind(request, |path| self.stack.serves(path))?;
-        let origin = request.headers().get(header::ORIGIN);
-        // No browser speaks plain gRPC, but a proxy may, for pages.
-        if kind != Kind::Grpc || origin.is_some() {
-            let checked = self.browsers.check(request);
-            checked.map_err(|advice| (StatusCode::FORBIDDEN, advice))?;
+impl<S: Grpc> Shared<S> {
+    fn new(stack: ClientStack, browsers: BrowserConfig, services: S, pages: axum::Router) -> Self {
+        let grpc = stack.service(services);
+        let cors = cors(&browsers);
+        Self {
+            web: stack.grpc_web(grpc.clone(), &cors),
+            grpc,
+            pages: stack.pages(pages.layer(cors)),
+            site: None,
+            stack,
+            browsers,
         }
-        Ok(kind)
+    }
+
+    /// What a request is for, or how it is refused.
+    fn sort(&self, request: &Request<Body>) -> Result<Target<'_>, Refusal> {
+        let kind = kind(request, |path| self.stack.serves(path));
+        let path = request.uri().path();
+        match (kind, &self.site) {
+            (Ok(Kind::Page), Some(site)) if kelda_rest::serves(path) => {
+                Ok(Target::Translated(site))
+            }
+            (Ok(Kind::Page), Some(site)) if site.files.has(path) => Ok(Target::File(site)),
+            (Err(_), Some(site)) if kelda_connect::is_call(request) => Ok(Target::Translated(site)),
+            (Err((status @ StatusCode::UNSUPPORTED_MEDIA_TYPE, _)), Some(_)) => {
+                let advice = "call this method with content-type application/json (application/connect+json if it streams), \
+                              application/proto, application/grpc or application/grpc-web+proto";
+                Err((status, advice))
+            }
+            (kind, _) => kind.map(Target::Stack),
+        }
     }
 }
 
@@ -114,22 +152,43 @@ impl<S: Grpc> Service<Request<Body>> for Dispatch<S> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let shared = &self.shared;
+        let refuse = |response: axum::response::Response| DispatchFuture::Refused {
+            response: Some(response.map(Body::new)),
+        };
+        if request.version() != Version::HTTP_2 {
+            request = drained(request);
+        }
         if let response @ Some(_) = LacksTls::refusal(&request) {
             return DispatchFuture::Refused { response };
         }
-        match self.shared.sort(&request) {
-            Ok(Kind::Grpc) => DispatchFuture::Grpc {
-                inner: self.shared.grpc.clone().call(request),
+        let target = match shared.sort(&request) {
+            Ok(target) => target,
+            Err(refusal) => return refuse(refused(refusal)),
+        };
+        // No browser speaks plain gRPC, but a proxy may, for pages.
+        let is_grpc = matches!(target, Target::Stack(Kind::Grpc));
+        if (!is_grpc || request.headers().contains_key(header::ORIGIN))
+            && let Err(advice) = shared.browsers.check(&request)
+        {
+            return refuse(forbidden(ErrorReason::OriginNotAllowed, advice));
+        }
+        match target {
+            Target::Stack(Kind::Grpc) => DispatchFuture::Grpc {
+                inner: shared.grpc.clone().call(request),
             },
-            Ok(Kind::Web) => DispatchFuture::Web {
-                inner: self.shared.web.clone().call(request),
+            Target::Stack(Kind::Web) => DispatchFuture::Web {
+                inner: shared.web.clone().call(request),
             },
-            Ok(Kind::Page) => DispatchFuture::Page {
-                inner: self.shared.pages.clone().call(request),
+            Target::Stack(Kind::Page) => DispatchFuture::Page {
+                inner: shared.pages.clone().call(request),
             },
-            Err(refusal) => DispatchFuture::Refused {
-                response: Some(refused(refusal).map(Body::new)),
+            Target::Translated(site) => DispatchFuture::Site {
+                inner: site.call(request),
+            },
+            Target::File(site) => DispatchFuture::Site {
+                inner: site.files.call(request),
             },
         }
     }
@@ -171,6 +230,13 @@ where
     })
 }
 
+/// Where a request goes.
+enum Target<'a> {
+    Stack(Kind),
+    Translated(&'a Site),
+    File(&'a Site),
+}
+
 #[derive(Debug, PartialEq, Eq)]
 enum Kind {
     Grpc,
@@ -178,7 +244,8 @@ enum Kind {
     Page,
 }
 
-/// Every method is called by POST, with a content type of gRPC or gRPC-Web; all else is a page. `is_method` knows the paths.
+/// Without a [`Site`], every method is called by POST, with a content type of gRPC or gRPC-Web; all else is a page.
+/// `is_method` knows the paths.
 fn kind<B>(request: &Request<B>, is_method: impl Fn(&str) -> bool) -> Result<Kind, Refusal> {
     let protocol = Protocol::of(request.headers());
     let preflight = header::ACCESS_CONTROL_REQUEST_METHOD;
@@ -214,6 +281,7 @@ pin_project! {
         Grpc { #[pin] inner: FutureOf<Client<S>> },
         Web { #[pin] inner: FutureOf<Web<S>> },
         Page { #[pin] inner: FutureOf<Pages<axum::Router>> },
+        Site { inner: Responding },
         Refused { response: Option<Response<Body>> },
     }
 }
@@ -226,6 +294,7 @@ impl<S: Grpc> Future for DispatchFuture<S> {
             DispatchFutureProj::Grpc { inner } => ready!(inner.poll(cx))?.map(Body::new),
             DispatchFutureProj::Web { inner } => ready!(inner.poll(cx))?.map(Body::new),
             DispatchFutureProj::Page { inner } => ready!(inner.poll(cx))?.map(Body::new),
+            DispatchFutureProj::Site { inner } => ready!(inner.as_mut().poll(cx))?,
             DispatchFutureProj::Refused { response } => {
                 let response = response.take();
                 response.expect("a future is not polled after its end")

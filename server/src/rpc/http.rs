@@ -9,13 +9,14 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use kelda_proto::v1::ErrorReason;
 use serde_json::json;
 use tokio::{sync::watch, time::timeout};
 
 use super::{answers::wait_to_list, metrics_page::MetricsPage};
 use crate::{
     broker::{Broker, Error, NodeStatus, Placement, Proof, Visibility, may},
-    middleware::{Answer, auth::Authorizer},
+    middleware::{Answer, auth::Authorizer, reply::Reply},
     telemetry::Metrics,
 };
 
@@ -65,7 +66,7 @@ pub(super) fn router(pages: Pages, profiles: Router<Pages>) -> Router {
         .route("/metrics", get(metrics))
         .merge(profiles)
         .fallback(not_found)
-        .method_not_allowed_fallback(not_allowed)
+        .method_not_allowed_fallback(|| async { read_only() })
         .with_state(pages)
 }
 
@@ -147,16 +148,24 @@ fn failed(error: &Error) -> Response {
 }
 
 async fn not_found() -> Response {
-    let error = "page not found: use /health, /cluster/status, /admin/assignment-plan or /metrics; everything else is gRPC";
+    let error = "page not found: use / (the console), /topics/NAME, /health, /cluster/status, /admin/assignment-plan or /metrics; /openapi.json lists all calls";
     refused((StatusCode::NOT_FOUND, error))
 }
 
-async fn not_allowed() -> impl IntoResponse {
+pub(super) fn read_only() -> impl IntoResponse {
     let error = "this page is read-only: use GET";
     (
         StatusCode::METHOD_NOT_ALLOWED,
         Json(json!({ "error": error })),
     )
+}
+
+/// A 403 with the fields of a page's error, and with those of Connect's: it is made before the two are told apart.
+pub(super) fn forbidden(reason: ErrorReason, advice: &str) -> Response {
+    let mut error = kelda_connect::error_json(&Reply::new(reason, advice).into_status());
+    error["error"] = advice.into();
+    error["reason"] = reason.name().into();
+    (StatusCode::FORBIDDEN, Json(error)).into_response()
 }
 
 /// What is wrong with a request that is neither a call nor for a page, and what to do.

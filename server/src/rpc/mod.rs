@@ -38,14 +38,17 @@ mod routes;
 mod serve;
 mod server;
 mod socket;
+mod stats;
 mod status;
 mod subscribe;
 mod tls;
 mod topics;
 mod watch_stream;
+mod web;
 
 pub(crate) use kelda_legacy::public_id;
 pub use listener::{BindError, Listener};
 pub use peer::PeerApi;
 pub use server::{Options, Server, StartError};
 pub use tls::Tls;
+pub use web::ConsoleFiles;

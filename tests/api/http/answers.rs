@@ -74,7 +74,7 @@ async fn what_is_no_call_is_refused_by_http() {
     }
     .encode_to_vec();
     for (method, content_type, expected) in [
-        ("POST", "application/json", 415),
+        ("POST", "application/xml", 415),
         ("POST", "application/grpcfoo", 415),
         ("POST", "application/grpc-webfoo", 415),
         ("POST", "application/grpc+json", 415),

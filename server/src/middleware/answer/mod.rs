@@ -65,6 +65,8 @@ pub struct Answer {
     lean: Arc<Semaphore>,
     /// Whether the next message is known to need room.
     is_large: AtomicBool,
+    /// See [`AnswerLayer::of_translations`].
+    is_translated: bool,
     metrics: Arc<Metrics>,
 }
 
@@ -126,7 +128,10 @@ impl Answer {
     fn room_of(&self, bytes: usize) -> Arc<Taken> {
         let room = self.room.split(bytes);
         // The message is there already: if there is no room left, others wait for it no less.
-        let _ = room.add(bytes - room.amount());
+        let missing = bytes - room.amount();
+        if room.add(missing).is_err() && self.is_translated && bytes > FREE_BYTES {
+            room.overdraw(missing);
+        }
         Arc::new(room)
     }
 
@@ -182,6 +187,7 @@ impl Drop for Piece {
 pub(super) struct AnswerLayer {
     pool: Arc<Pool>,
     lean: Arc<Semaphore>,
+    is_translated: bool,
     metrics: Arc<Metrics>,
 }
 
@@ -191,7 +197,17 @@ impl AnswerLayer {
         Self {
             pool: Pool::new(Kind::Answered, bytes_max).observed(Budget::Answer, &metrics),
             lean: Arc::new(Semaphore::new(LEAN_READS_MAX)),
+            is_translated: false,
             metrics,
+        }
+    }
+
+    /// The same for translations of answers. They are larger than the room that the originals give back, and count even if they
+    /// do not fit: otherwise the next read would take that room, and so on without end.
+    pub(super) fn of_translations(&self) -> Self {
+        Self {
+            is_translated: true,
+            ..self.clone()
         }
     }
 
@@ -206,6 +222,7 @@ impl AnswerLayer {
             sent: AtomicWaker::new(),
             lean: Arc::clone(&self.lean),
             is_large: AtomicBool::new(false),
+            is_translated: self.is_translated,
             metrics: Arc::clone(&self.metrics),
         })
     }

@@ -161,3 +161,16 @@ async fn a_body_that_has_nothing_to_say_is_not_unread() {
     let (frame, unread) = is_unread(|| body.frame().now_or_never().is_some());
     assert_eq!((frame, unread), (false, Some(false)));
 }
+
+#[test]
+fn a_translation_counts_even_if_it_does_not_fit() {
+    let layer = AnswerLayer::new(Metrics::new("1"), 100 * KIB);
+    let room = layer
+        .of_translations()
+        .answer(Arc::default())
+        .room_of(150 * KIB);
+    assert_eq!(layer.pool.taken(), 150 * KIB);
+    assert!(layer.pool.take(&Arc::default(), 1).is_err());
+    drop(room);
+    assert_eq!(layer.pool.taken(), 0);
+}

@@ -15,7 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::Request;
+use http::{Extensions, Request};
 use http_body::{Body, Frame, SizeHint};
 use kelda_proto::v1::ErrorReason;
 use pin_project_lite::pin_project;
@@ -85,6 +85,14 @@ impl ReceiveLayer {
             metrics,
         }
     }
+
+    /// The room of a request with these extensions, still empty.
+    pub(super) fn received(&self, request: &Extensions) -> Received {
+        Received {
+            taken: Taken::new(&self.room, &Client::of(request)),
+            metrics: Arc::clone(&self.metrics),
+        }
+    }
 }
 
 impl Received {
@@ -96,7 +104,7 @@ impl Received {
     }
 
     /// Takes or gives back room until there is as much as `held` bytes need.
-    fn fit(&self, held: usize) -> Result<(), Status> {
+    pub fn fit(&self, held: usize) -> Result<(), Status> {
         let has = self.taken.amount();
         let needs = held.saturating_sub(FREE_BYTES);
         if needs < has {
@@ -168,16 +176,8 @@ where
     }
 
     fn call(&mut self, mut request: Request<Q>) -> Self::Future {
-        let ReceiveLayer {
-            methods,
-            metrics,
-            room,
-        } = &self.layer;
-        let method = methods.get(request.uri().path());
-        let received = Arc::new(Received {
-            taken: Taken::new(room, &Client::of(request.extensions())),
-            metrics: Arc::clone(metrics),
-        });
+        let method = self.layer.methods.get(request.uri().path());
+        let received = Arc::new(self.layer.received(request.extensions()));
         request.extensions_mut().insert(Arc::clone(&received));
         self.inner.call(request.map(|inner| ReceiveBody {
             inner,

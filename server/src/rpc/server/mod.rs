@@ -23,7 +23,7 @@ use tower::{
 };
 
 use super::{
-    Tls,
+    ConsoleFiles, Tls,
     connections::Connections,
     dispatch::{Dispatch, only_grpc},
     http::{self, Pages},
@@ -80,6 +80,8 @@ pub struct Options {
     pub unread_timeout: Duration,
     /// Serve profiles, with the statistics of this heap. Default: none.
     pub profiling: Option<Heap>,
+    /// The files of the console. Default: none.
+    pub console: ConsoleFiles,
     /// Layers.
     pub stack: ClientConfig,
 }
@@ -94,6 +96,7 @@ impl Default for Options {
             partitions_read_max: PARTITIONS_READ_MAX,
             unread_timeout: UNREAD_MAX,
             profiling: None,
+            console: &[],
             stack: ClientConfig::default(),
         }
     }
@@ -154,11 +157,12 @@ impl Server {
         let profiles = profiles::router(options.profiling, stopping.clone());
         let pages = http::router(Pages::new(broker, Arc::clone(&metrics)), profiles);
         let routes = Routes::new(broker, &stopping, &options);
-        let service = Dispatch::new(
+        let service = Dispatch::with_site(
             stack.clone(),
             browsers.clone(),
             routes.clone(),
             pages.clone(),
+            options.console,
         );
         let mut ports = vec![(listener, Either::Left(service))];
         if let Some(listener) = legacy_listener {

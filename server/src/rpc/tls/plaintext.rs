@@ -1,12 +1,13 @@
 //! What a client without TLS may do at a port that requires it: ask whether the node is well.
 
-use axum::{Json, response::IntoResponse as _};
-use http::{Request, Response, StatusCode, header};
+use http::{Request, Response, header};
 use kelda_proto::v1::ErrorReason;
-use serde_json::json;
 use tonic::body::Body;
 
-use crate::middleware::{Protocol, reply::Reply};
+use crate::{
+    middleware::{Protocol, reply::Reply},
+    rpc::http::forbidden,
+};
 
 const ADVICE: &str = "this node requires TLS: connect with TLS (https://), and trust the CA of its certificate, such as ca.crt of `kelda init`";
 
@@ -20,8 +21,7 @@ impl LacksTls {
         request.extensions().get::<Self>()?;
         let (reason, headers) = (ErrorReason::TlsRequired, request.headers());
         if Protocol::of(headers).is_none() {
-            let page = Json(json!({ "error": ADVICE, "reason": reason.name() }));
-            return Some((StatusCode::FORBIDDEN, page).into_response().map(Body::new));
+            return Some(forbidden(reason, ADVICE).map(Body::new));
         }
         // A status in the headers is gRPC-Web too, but for the content type.
         let mut response = Reply::new(reason, ADVICE).into_response();

@@ -1,0 +1,41 @@
+//! Starts the threads of a node.
+
+use super::{StartError, VERSION};
+use crate::{
+    config::Config,
+    rpc,
+    telemetry::{Thread, otlp::Export},
+};
+
+/// Threads of a node beside those of its connections, its storage and gossip.
+pub(super) struct Threads {
+    /// Each partition stays on one of them.
+    pub(super) raft: Vec<Thread>,
+    pub(super) metadata: Thread,
+    pub(super) background: Thread,
+    pub(super) pulse: Thread,
+    pub(super) export: Option<Export>,
+}
+
+impl Threads {
+    pub(super) fn start(config: &Config) -> Result<Self, StartError> {
+        let start = |name| Thread::start(name).map_err(StartError::Thread);
+        let raft = (0..config.worker_count()).map(|_| start("kelda-raft"));
+        Ok(Self {
+            raft: raft.collect::<Result<_, _>>()?,
+            metadata: start("metadata")?,
+            background: start("background")?,
+            pulse: start("pulse")?,
+            export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
+        })
+    }
+
+    /// Names the cluster in the export. Without a gossip key its id admits to the cluster, so it is not for dashboards.
+    pub(super) fn joined(&self, config: &Config, cluster_id: &str) {
+        match &self.export {
+            Some(export) if config.broker().tells_cluster_id => export.joined(cluster_id),
+            Some(export) => export.joined(&rpc::public_id(cluster_id)),
+            None => {}
+        }
+    }
+}

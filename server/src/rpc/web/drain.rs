@@ -1,0 +1,77 @@
+//! Discards the rest of an HTTP/1.1 request that was refused unread. Otherwise its connection would be closed, and a client
+//! that is still sending would get a broken pipe instead of the refusal.
+
+use std::{
+    mem,
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{Request, header};
+use http_body::{Body as _, Frame, SizeHint};
+use http_body_util::BodyExt as _;
+use tokio::{runtime::Handle, time::timeout};
+use tonic::{Status, body::Body};
+
+/// Beyond either, the connection is closed after all.
+const DISCARDED_BYTES_MAX: usize = 64 << 20;
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Drained {
+    body: Body,
+    /// Whether more of it may be on its way.
+    is_coming: bool,
+}
+
+/// The request, with a body that is read to its end also if it is dropped.
+pub(in crate::rpc) fn drained(request: Request<Body>) -> Request<Body> {
+    // Such a client sends nothing until the body is asked for.
+    let is_coming = !request.headers().contains_key(header::EXPECT);
+    request.map(|body| Body::new(Drained { body, is_coming }))
+}
+
+impl http_body::Body for Drained {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        self.is_coming = true;
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        self.is_coming = matches!(frame, Some(Ok(_)));
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl Drop for Drained {
+    fn drop(&mut self) {
+        if self.is_coming
+            && !self.body.is_end_stream()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            // A connection has at most one such task, which ends with it.
+            runtime.spawn(timeout(DISCARD_TIMEOUT, discard(mem::take(&mut self.body))));
+        }
+    }
+}
+
+async fn discard(mut body: Body) {
+    let mut discarded = 0;
+    while discarded < DISCARDED_BYTES_MAX
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        discarded += frame.data_ref().map_or(0, Bytes::len);
+    }
+}
