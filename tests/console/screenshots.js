@@ -52,7 +52,7 @@ await take("dead-letters", "#/dead-letters/mailer");
 await take("dead-letter", "#/dead-letters/mailer?offset=0");
 await take("cluster", "#/cluster");
 await take("access", "#/access");
-for (const tab of ["tokens", "quotas", "audit"]) await take(`access-${tab}`, `#/access/${tab}`);
+for (const tab of ["grants", "quotas", "audit"]) await take(`access-${tab}`, `#/access/${tab}`);
 done.abort();
 await producing;
 await Promise.all([browser.close(), cluster.stop()]);
