@@ -223,6 +223,13 @@ async fn messages_that_are_none_of_a_groups_business_do_not_reach_it() {
         from: 99,
         ..honest.clone()
     };
+    // So it is with a replica that has moved away and is not deleted yet. It would take a refusal to mean that the leader has
+    // resigned, and answer NO_LEADER after it has moved back.
+    let probed = newcomer.say(raft, GROUP, Message::Lead(Lead {})).await;
+    assert!(
+        matches!(probed, Ok(raft_response::Message::Lead(_))),
+        "{probed:?}"
+    );
     let cases = [
         (&newcomer, GROUP, 99, "not a member"),
         (

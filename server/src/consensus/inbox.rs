@@ -225,7 +225,9 @@ impl Inbox {
         };
         let seat = seat.ok_or(Refusal::NoGroup)?;
         let is_back = seat.has_come_back();
-        if !self.is_member((&seat.raft, is_back), group, from, &message) {
+        // A replica that was left out may ask who leads. It would take a refusal for a resignation, also after its return.
+        let is_probe = matches!(message, request::Message::Lead(_));
+        if !is_probe && !self.is_member((&seat.raft, is_back), group, from, &message) {
             return Err(Refusal::NotAMember(from));
         }
         let elects = matches!(
