@@ -14,13 +14,15 @@ use std::{sync::Arc, time::Duration};
 use openraft::{ServerState, async_runtime::WatchReceiver};
 use seat::Seat;
 use signs::Signs;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Groups;
 use crate::types::NodeId;
 
 /// How often to look, while there is a group that is not quiet.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// The same while all such groups have one voter. They never fall quiet, and a node may have thousands.
+const LOOK_AGAIN_ALONE: Duration = Duration::from_secs(10);
 /// Looks without anything asked after which a group may be quiet.
 const QUIET_LOOKS: u64 = 5;
 
@@ -32,9 +34,9 @@ impl Groups {
         loop {
             let count = stir.count();
             let seats = self.home.inbox.seats();
-            let mut all_quiet = true;
+            let (mut awake, mut alone) = (0_usize, 0);
             for seat in seats.iter().filter(|seat| !seat.is_quiet()) {
-                all_quiet = false;
+                awake += 1;
                 if seat.quiet_looks() < QUIET_LOOKS {
                     continue;
                 }
@@ -42,12 +44,17 @@ impl Groups {
                     Stands::Settled => seat.fall_quiet(),
                     // It may have missed what nobody says twice.
                     Stands::Behind => seat.doubt(),
+                    Stands::Alone => alone += 1,
                     Stands::Unsettled => {}
                 }
             }
-            if all_quiet {
+            if awake == 0 {
                 stir.found_asleep(count);
                 stir.stirred(count).await;
+            } else if awake == alone {
+                // The seats of deleted partitions must not wait for the next look.
+                drop(seats);
+                let _ = timeout(LOOK_AGAIN_ALONE, stir.stirred(count)).await;
             } else {
                 sleep(LOOK_AGAIN).await;
             }
@@ -59,6 +66,8 @@ impl Groups {
 enum Stands {
     /// Everything is done that was begun.
     Settled,
+    /// This node is its only member.
+    Alone,
     /// Something is going on.
     Unsettled,
     /// This member follows a leader, and has entries of which it does not know whether they are committed.
@@ -86,6 +95,9 @@ fn stands(seat: &Seat, signs: &Signs) -> Stands {
     // A change of members is under way.
     if !has_applied || membership.get_joint_config().len() != 1 {
         return Stands::Unsettled;
+    }
+    if membership.nodes().count() == 1 {
+        return Stands::Alone;
     }
     let lives = |node: &NodeId| *node == metrics.id || signs.lives(*node);
     let has_all = |node: &NodeId| {

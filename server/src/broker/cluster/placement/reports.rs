@@ -26,6 +26,8 @@ const GATHER: Duration = Duration::from_millis(200);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check whether all replicas have their records, while there is a partition that does not sleep.
 const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Without followers nothing can lag, and the check only finds damage. Then it is rarer the more partitions it has to scan.
+const PAUSES_WITHOUT_FOLLOWERS: u32 = 60;
 /// How long the catalog's leader may take to answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,6 +40,8 @@ struct Reporting {
     /// The result of the last check.
     lags: Lags,
     reported: Option<Reported>,
+    /// Whether the last report had no partition with another member, and no lag to take back.
+    lacks_followers: bool,
 }
 
 /// What was told without the load.
@@ -77,6 +81,10 @@ pub(in crate::broker) async fn run(placement: Arc<Placement>, interval: Duration
         } else {
             due.min(Instant::now() + RETRY_INTERVAL)
         };
+        let check_interval = match reporting.lacks_followers {
+            true => LAG_CHECK_INTERVAL.max(pause * PAUSES_WITHOUT_FOLLOWERS),
+            false => LAG_CHECK_INTERVAL,
+        };
         // All only tell that something may be different, and all of it is checked then.
         tokio::select! {
             biased;
@@ -86,7 +94,7 @@ pub(in crate::broker) async fn run(placement: Arc<Placement>, interval: Duration
             },
             Ok(()) = changes.changed() => sleep(GATHER.max(pause)).await,
             () = sleep_until(next) => {}
-            () = placement.raft_groups.rest(LAG_CHECK_INTERVAL, asleep) => reporting.check(&placement).await,
+            () = placement.raft_groups.rest(check_interval, asleep) => reporting.check(&placement).await,
         }
     }
 }
@@ -128,6 +136,10 @@ impl Reporting {
         let partitions: Vec<_> = led
             .map(|(it, led)| self.describe(it, &led, measure))
             .collect();
+        self.lacks_followers = self.lags.is_empty()
+            && partitions
+                .iter()
+                .all(|it| it.voters.len() + it.learners.len() == 1);
         if measure {
             let led: HashSet<u64> = partitions.iter().map(|it| it.group).collect();
             self.measured
