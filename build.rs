@@ -10,7 +10,7 @@ use std::{
 
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 25] = [
+const FILES: [&str; 27] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
@@ -36,6 +36,8 @@ const FILES: [&str; 25] = [
     "kelda/v1/backup_service.proto",
     "kelda/v1/auth.proto",
     "kelda/v1/auth_service.proto",
+    "kelda/v1/stats_service.proto",
+    "kelda/internal/v1/stats.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -179,7 +181,7 @@ fn errors(pool: &DescriptorPool) -> Option<String> {
         );
     }
     Some(format!(
-        "fn meaning(reason: ErrorReason) -> Meaning {{ match reason {{\n{arms}}} }}\n"
+        "#[allow(clippy::too_many_lines, reason = \"one arm a reason\")]\nfn meaning(reason: ErrorReason) -> Meaning {{ match reason {{\n{arms}}} }}\n"
     ))
 }
 
@@ -190,7 +192,9 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec.rs`.
-const GUARDED: [&str; 21] = [
+const GUARDED: [&str; 23] = [
+    "v1.GetTopicStatsRequest",
+    "v1.GetGroupStatsRequest",
     "v1.CreateTokenRequest",
     "v1.AddGrantsRequest",
     "v1.RemoveGrantsRequest",

@@ -21,10 +21,10 @@ use crate::{
     v1::{
         AddGrantsRequest, BeginRestoreRequest, CheckPermissionRequest, CommitOffsetsRequest,
         ConsumeRequest, CreateTokenRequest, DeleteRecordsRequest, FinishRestoreRequest,
-        ImportAccessRequest, ImportGroupRequest, PreviewTrimRequest, ProduceRequest,
-        ProduceStreamRequest, ReceiveRequest, RemoveGrantsRequest, ResetOffsetsRequest,
-        RestoreRecordsRequest, SettleRequest, SubscribeRequest, UpdateGroupRequest,
-        UpdateTopicRequest,
+        GetGroupStatsRequest, GetTopicStatsRequest, ImportAccessRequest, ImportGroupRequest,
+        PreviewTrimRequest, ProduceRequest, ProduceStreamRequest, ReceiveRequest,
+        RemoveGrantsRequest, ResetOffsetsRequest, RestoreRecordsRequest, SettleRequest,
+        SubscribeRequest, UpdateGroupRequest, UpdateTopicRequest,
     },
 };
 
@@ -162,7 +162,25 @@ impl Guard for CommitOffsetsRequest {
 
 impl Guard for ResetOffsetsRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
-        check_group_request(encoded, &[])
+        check_group_request(encoded, &[&[9]])
+    }
+}
+
+/// The broker checks the exact limits.
+fn check_names(encoded: &[u8]) -> Result<(), &'static str> {
+    let refusal = "too many names: ask about fewer at once";
+    check_items(encoded, &[1], GROUP_REQUEST_ITEMS_MAX, refusal)
+}
+
+impl Guard for GetTopicStatsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_names(encoded)
+    }
+}
+
+impl Guard for GetGroupStatsRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        check_names(encoded)
     }
 }
 

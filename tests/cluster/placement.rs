@@ -256,11 +256,13 @@ async fn a_watcher_of_any_node_hears_of_every_change() {
     let mut service = service(&cluster, 2).await;
     let bad = WatchClusterRequest {
         heartbeat_interval_ms: 1,
+        only_unwell: false,
     };
     let refused = service.watch_cluster(bad).await.map(|_| ());
     assert_refused(refused, Code::InvalidArgument, ErrorReason::InvalidField);
     let request = WatchClusterRequest {
         heartbeat_interval_ms: 100,
+        only_unwell: false,
     };
     let stream = service.watch_cluster(request).await.expect("opened");
     let mut stream = stream.into_inner();

@@ -126,6 +126,15 @@ fn of_operators(call: &str, next: u64) -> Vec<u8> {
             group,
             ..Default::default()
         }),
+        "ListGroupRecords" => framed(&v1::ListGroupRecordsRequest {
+            group,
+            ..Default::default()
+        }),
+        "DiscardDeadLetter" => framed(&v1::DiscardDeadLetterRequest {
+            group,
+            offset: Some(0),
+            topic_id: None,
+        }),
         "PurgeDeadLetters" => framed(&v1::PurgeDeadLettersRequest {
             topic_id: None,
             group,

@@ -268,4 +268,13 @@ impl Groups {
         let response = call!(self.purge_dead_letters(request)).await.result?;
         Ok(response.purged_count)
     }
+
+    /// Purges one dead letter. Returns whether it was still there, which is false after a repeat of a call that took effect.
+    pub async fn discard_dead_letter(
+        &self,
+        request: v1::DiscardDeadLetterRequest,
+    ) -> Result<bool, Error> {
+        let response = call!(self.discard_dead_letter(request)).await.result?;
+        Ok(response.discarded)
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use kelda_proto::position;
 use kelda_proto::v1::{ConsumeRequest, PartitionStart, StartPosition};
 
 use crate::error::Error;
@@ -26,6 +27,7 @@ impl Position {
         let partitions = partitions.map(|(partition, offset)| PartitionStart {
             partition: wire_partition(*partition),
             start: Some(StartPosition::at(offset.cast_signed())),
+            end_offset: None,
         });
         ConsumeRequest {
             topic: topic.to_owned(),
@@ -39,12 +41,7 @@ impl Position {
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:", self.topic_id)?;
-        for (index, (partition, offset)) in self.offsets.iter().enumerate() {
-            let comma = if index == 0 { "" } else { "," };
-            write!(f, "{comma}{partition}={offset}")?;
-        }
-        Ok(())
+        f.write_str(&position::text(self.topic_id, &self.offsets))
     }
 }
 
@@ -52,30 +49,9 @@ impl FromStr for Position {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        parse(text).ok_or(Error::Position)
+        let (topic_id, offsets) = position::parse(text).ok_or(Error::Position)?;
+        Ok(Self { topic_id, offsets })
     }
-}
-
-fn parse(text: &str) -> Option<Position> {
-    let (topic_id, entries) = text.split_once(':')?;
-    let mut offsets = BTreeMap::new();
-    for entry in entries.split(',') {
-        let (partition, offset) = entry.split_once('=')?;
-        // The wire has signed numbers.
-        let partition = number::<i32>(partition)?.cast_unsigned();
-        if offsets.range(partition..).next().is_some() {
-            return None;
-        }
-        offsets.insert(partition, number::<i64>(offset)?.cast_unsigned());
-    }
-    let topic_id = number(topic_id)?;
-    Some(Position { topic_id, offsets })
-}
-
-/// Digits only: `parse` would take a sign.
-fn number<T: FromStr>(text: &str) -> Option<T> {
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|_| is_plain)
 }
 
 #[cfg(test)]

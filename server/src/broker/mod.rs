@@ -26,6 +26,7 @@ mod read;
 mod readiness;
 mod route;
 mod space;
+mod stats;
 mod timing;
 mod to_the_end;
 #[cfg(feature = "tomorrow")]
@@ -70,6 +71,7 @@ pub use read::{
     PartitionReader, Reader,
     pages::{Page, PageRecord},
 };
+pub use stats::Stats;
 pub use topics::TopicAdmin;
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
@@ -174,6 +176,7 @@ pub struct Broker {
     consumer_groups: Arc<ConsumerGroups>,
     registrar: Arc<Registrar>,
     status: Arc<NodeStatus>,
+    stats: Arc<Stats>,
 }
 
 impl Broker {
@@ -230,6 +233,11 @@ impl Broker {
     /// Reports on this node.
     pub fn status(&self) -> &Arc<NodeStatus> {
         &self.status
+    }
+
+    /// Adds up the figures of all nodes.
+    pub fn stats(&self) -> &Arc<Stats> {
+        &self.stats
     }
 
     /// Nodes, topics and partitions, as far as this node knows.

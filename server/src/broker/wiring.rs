@@ -9,7 +9,7 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
     AccessAdmin, Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader,
-    Registrar, Resources, Restorer, Threads, TopicAdmin,
+    Registrar, Resources, Restorer, Stats, Threads, TopicAdmin,
     access::follow::follow,
     audit::AuditWriter,
     blocking::Decompression,
@@ -127,10 +127,10 @@ impl Broker {
             catalog(), raft_groups(), lookup(), router(), reader.clone(), producer(), topics(),
             readiness(), metrics(), changes,
         );
-        let status = NodeStatus::new(
+        let status = shared(NodeStatus::new(
             catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
             resources.start_time_ms, config.tells_cluster_id,
-        );
+        ));
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
@@ -146,7 +146,8 @@ impl Broker {
             topics: topics(),
             consumer_groups: Arc::new(consumer_groups),
             registrar: Arc::new(Registrar::new(catalog(), raft_groups())),
-            status: Arc::new(status),
+            status: status(),
+            stats: Arc::new(Stats::new(resources, lookup(), status())),
         }
     }
 
@@ -198,6 +199,7 @@ impl Broker {
             tasks.spawn_on(audit.run(), background);
         }
         self.consumer_groups.spawn_tasks(tasks, background);
+        tasks.spawn_on(Arc::clone(&self.stats).take_snapshots(), background);
         #[cfg(feature = "tomorrow")]
         tasks.spawn(super::tomorrow::leave_notes(
             self.catalog.clone(),

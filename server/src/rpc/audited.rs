@@ -89,6 +89,7 @@ audited! { it;
         topic: text(&it.topic),
         partitions: list(&it.partitions, i32::to_string),
         to: it.target.map(target),
+        previewed: (!it.previewed.is_empty()).then(|| list(&it.previewed, previewed)),
         dry_run: it.dry_run,
         force: it.force,
     }
@@ -101,12 +102,22 @@ audited! { it;
         end_offset: it.end_offset,
     }
     PurgeDeadLettersRequest { group: text(&it.group), end_offset: it.end_offset }
+    DiscardDeadLetterRequest { group: text(&it.group), offset: it.offset }
     ExportGroupRequest { group: text(&it.group) }
     BeginRestoreRequest { topic: text(&it.name), source: it.source.as_ref().map(|it| text(&it.name)) }
     RestoreRecordsRequest { topic: text(&it.topic), partition: it.partition, batches: it.batches.len() }
     ImportGroupRequest { group: it.page.as_ref().map(|it| text(&it.group)) }
     FinishRestoreRequest { topic: text(&it.topic) }
     ReleaseTopicRequest { topic: text(&it.topic) }
+}
+
+fn previewed(reset: &v1::OffsetReset) -> String {
+    format!(
+        "{}/{}:{}",
+        text(&reset.topic),
+        reset.partition,
+        reset.to_offset
+    )
 }
 
 fn text(text: &str) -> &str {

@@ -195,7 +195,8 @@ impl ClusterService for Cluster {
         request: Request<WatchClusterRequest>,
     ) -> Result<Response<Self::WatchClusterStream>, Status> {
         answer(watch_stream::events(
-            self.placement.watch_cluster(visibility(&request)),
+            self.placement
+                .watch_cluster(visibility(&request), request.get_ref().only_unwell),
             &self.catalog,
             self.stopping.clone(),
             *request.get_ref(),

@@ -8,9 +8,9 @@ use kelda_proto::internal::v1::{
     ForwardRequest, ForwardResponse, GetOverviewRequest, GetOverviewResponse, HandOverRequest,
     HandOverResponse, HeartbeatRequest, HeartbeatResponse, InspectReplicasRequest,
     InspectReplicasResponse, IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse,
-    LeftOutRequest, LeftOutResponse, RaftRequest, RaftResponse, ReadEachRequest, ReadEachResponse,
-    ReadRequest, ReadResponse, ReportRequest, ReportResponse, RestoreRequest, RestoreResponse,
-    TrimRequest, TrimResponse,
+    LeftOutRequest, LeftOutResponse, MeasureRequest, MeasureResponse, RaftRequest, RaftResponse,
+    ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse, ReportRequest, ReportResponse,
+    RestoreRequest, RestoreResponse, TrimRequest, TrimResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     introduce_response,
@@ -156,6 +156,7 @@ impl PeerService for PeerApi {
             traceparents,
             tracestates,
             session_owners,
+            idempotency,
         } = request.into_inner();
         let root = self.groups.peers().metrics().trace_root();
         for (at, append) in (0..).zip(appends) {
@@ -169,8 +170,9 @@ impl PeerService for PeerApi {
                 (Some(error), _) => Err(Error::clone(error)),
                 (None, Ok(call)) => {
                     let owner = session_owners.get(&at).copied().unwrap_or(0);
+                    let stamp = idempotency.get(&at).copied();
                     trace
-                        .within(producer.begin_produce_here(call, owner, &client))
+                        .within(producer.begin_produce_here(call, owner, stamp, &client))
                         .await
                 }
                 (None, Err(error)) => Err(error),
@@ -188,6 +190,9 @@ impl PeerService for PeerApi {
             };
             let outcome = match produced {
                 Ok(produced) => outcome::Outcome::Produced(produce_messages::produced(produced)),
+                Err(Error::OtherPartitionCount { partition_count }) => {
+                    outcome::Outcome::OtherPartitionCount(partition_count)
+                }
                 Err(error) => outcome::Outcome::Error(item(&error)),
             };
             outcomes.push(Outcome {
@@ -322,6 +327,14 @@ impl PeerService for PeerApi {
         let placement = self.broker_for(&request).await?.placement();
         let answer = placement.inspect_here(request.get_ref()).await;
         answer.map(Response::new).map_err(|error| status(&error))
+    }
+
+    async fn measure(
+        &self,
+        request: Request<MeasureRequest>,
+    ) -> Result<Response<MeasureResponse>, Status> {
+        let stats = self.broker_for(&request).await?.stats();
+        Ok(Response::new(stats.measure_here(request.get_ref()).await))
     }
 
     async fn introduce(

@@ -21,6 +21,7 @@ use kelda_proto::{
         consume_service_server,
         group_service_server::{self, GroupServiceServer},
         produce_service_server,
+        stats_service_server::{self, StatsServiceServer},
         topic_service_server::{self, TopicServiceServer},
     },
 };
@@ -41,6 +42,7 @@ use super::{
     health_list::{self, HealthList},
     produce::Produce,
     reflection::{self, Boxed},
+    stats::StatsApi,
     status::unimplemented,
     topics::Topics,
 };
@@ -54,7 +56,7 @@ pub(super) const REFLECTION_V1: &str = "grpc.reflection.v1.ServerReflection";
 pub(super) const REFLECTION_V1ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
 
 /// The services that health knows.
-const SERVICE_NAMES: [&str; 7] = [
+const SERVICE_NAMES: [&str; 8] = [
     produce_service_server::SERVICE_NAME,
     consume_service_server::SERVICE_NAME,
     group_service_server::SERVICE_NAME,
@@ -62,6 +64,7 @@ const SERVICE_NAMES: [&str; 7] = [
     cluster_service_server::SERVICE_NAME,
     backup_service_server::SERVICE_NAME,
     auth_service_server::SERVICE_NAME,
+    stats_service_server::SERVICE_NAME,
 ];
 
 /// All gRPC services of a node. A clone costs one reference.
@@ -78,6 +81,7 @@ struct Services {
     cluster: ClusterServiceServer<Cluster>,
     backup: BackupServiceServer<Backup>,
     auth: AuthServiceServer<Auth>,
+    stats: StatsServiceServer<StatsApi>,
     health: HealthServer<HealthService>,
     health_list: HealthList,
     reflection_v1: Boxed,
@@ -147,6 +151,7 @@ impl Routes {
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
                 cluster: ClusterServiceServer::new(cluster)
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
+                stats: StatsApi::server(broker.stats()),
                 health,
                 health_list,
                 reflection_v1,
@@ -182,6 +187,9 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
             }
             backup_service_server::SERVICE_NAME => {
                 services.backup.clone().call(request.map(Single::new))
+            }
+            stats_service_server::SERVICE_NAME => {
+                services.stats.clone().call(request.map(Single::new))
             }
             cluster_service_server::SERVICE_NAME => services.cluster.clone().call(request),
             _ if request.uri().path() == health_list::PATH => services.health_list.call(request),

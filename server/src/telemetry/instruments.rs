@@ -12,7 +12,7 @@ use opentelemetry::{
 };
 
 /// Bounds of duration histograms in seconds: from a cached read to a hopeless wait.
-const DURATION_BOUNDS: [f64; 16] = [
+pub(super) const DURATION_BOUNDS: [f64; 16] = [
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
 ];

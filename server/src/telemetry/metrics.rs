@@ -2,7 +2,7 @@
 //!
 //! Durations are OpenTelemetry histograms: recording one was measured at 20 ns without labels and 80 ns with two,
 //! and at 160 and 240 ns when two threads do nothing but record into the same one. That is noise beside a request,
-//! so there is no home-made histogram. Counters of every record and byte are plain atomics that are read when a
+//! so scrapes need no home-made histogram. Counters of every record and byte are plain atomics that are read when a
 //! scrape asks.
 
 use std::{
@@ -14,13 +14,16 @@ use std::{
     time::Duration,
 };
 
+use kelda_proto::v1::{LatencyBucket, NodeStats};
 use opentelemetry::metrics::{Histogram, MeterProvider as _};
 use opentelemetry_sdk::metrics::{Instrument, SdkMeterProvider, Stream};
 use prometheus::{Registry, TextEncoder};
 
 use super::{
     GossipMetrics, GroupMetrics, Instruments, LimitMetrics, LogMetrics, Plane, RpcMetrics,
-    TopicMetrics, Trace, Traffic, logging, network,
+    TopicMetrics, Trace, Traffic,
+    instruments::DURATION_BOUNDS,
+    logging, network,
     otlp::{self, Export},
     process,
 };
@@ -41,6 +44,8 @@ pub struct Metrics {
     produce_records: Arc<AtomicU64>,
     produce_bytes: Arc<AtomicU64>,
     produce_duration: Histogram<f64>,
+    /// The same counts again: OpenTelemetry gives them only with all other metrics, some of which scan every partition.
+    produce_buckets: [AtomicU64; DURATION_BOUNDS.len() + 1],
     fetch_records: Arc<AtomicU64>,
     fetch_bytes: Arc<AtomicU64>,
     fetch_damaged: Arc<AtomicU64>,
@@ -93,6 +98,7 @@ impl Metrics {
                 "kelda.produce.duration_seconds",
                 "Time from receiving records to acknowledging them.",
             ),
+            produce_buckets: Default::default(),
             fetch_records: tally(
                 "kelda.fetch.records",
                 "Number of records sent to consumers.",
@@ -135,7 +141,33 @@ impl Metrics {
     pub fn produced(&self, records: u64, bytes: u64, elapsed: Duration) {
         self.produce_records.fetch_add(records, Relaxed);
         self.produce_bytes.fetch_add(bytes, Relaxed);
-        self.produce_duration.record(elapsed.as_secs_f64(), &[]);
+        let seconds = elapsed.as_secs_f64();
+        self.produce_duration.record(seconds, &[]);
+        let bucket = DURATION_BOUNDS.partition_point(|bound| *bound < seconds);
+        self.produce_buckets[bucket].fetch_add(1, Relaxed);
+    }
+
+    /// The counters of produces and fetches, without the other fields.
+    pub fn counters(&self) -> NodeStats {
+        let read = |counter: &AtomicU64| counter.load(Relaxed).cast_signed();
+        let buckets = self
+            .produce_buckets
+            .iter()
+            .enumerate()
+            .map(|(index, count)| LatencyBucket {
+                upper_bound_us: DURATION_BOUNDS
+                    .get(index)
+                    .map(|it| (it * 1e6).round() as i64),
+                count: read(count),
+            });
+        NodeStats {
+            produced_records: read(&self.produce_records),
+            produced_bytes: read(&self.produce_bytes),
+            consumed_records: read(&self.fetch_records),
+            consumed_bytes: read(&self.fetch_bytes),
+            produce_latency: buckets.collect(),
+            ..NodeStats::default()
+        }
     }
 
     /// Records were handed to a reader, by a fetch or a stream.
@@ -303,6 +335,13 @@ mod tests {
         metrics.fetched(4, 350);
         metrics.fetch_answered(Duration::from_micros(90));
         metrics.log().committed(2, 4096, Duration::from_millis(1));
+        let buckets = metrics.counters().produce_latency;
+        let used: Vec<_> = buckets
+            .iter()
+            .filter(|it| it.count == 1)
+            .map(|it| it.upper_bound_us)
+            .collect();
+        assert_eq!(used, [Some(2500), None]);
         let text = metrics.render();
         for line in [
             "kelda_produce_records_total 4",

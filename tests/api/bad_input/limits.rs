@@ -94,7 +94,11 @@ async fn consume_names_every_limit_that_is_out_of_bounds() {
             assert_invalid_fields(&status.expect_err("refused"), &[field]);
         }
     }
-    let partition = |partition, start| v1::PartitionStart { partition, start };
+    let partition = |partition, start| v1::PartitionStart {
+        partition,
+        start,
+        end_offset: None,
+    };
     let all = v1::ConsumeRequest {
         start: start(9),
         partitions: vec![partition(0, None), partition(0, start(-1))],

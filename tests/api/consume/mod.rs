@@ -191,6 +191,7 @@ async fn several_partitions_come_each_from_its_own_start_and_in_order() {
     let from = |partition, position: Option<Position>| PartitionStart {
         partition,
         start: position.and_then(start),
+        end_offset: None,
     };
     let latest = Position::Boundary(Boundary::Latest.into());
     let request = ConsumeRequest {

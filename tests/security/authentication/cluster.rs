@@ -102,6 +102,7 @@ async fn a_node_without_a_majority_serves_only_the_administrator_after_the_stale
         ClusterServiceClient::new(app.clone())
             .watch_cluster(v1::WatchClusterRequest {
                 heartbeat_interval_ms: 60_000,
+                only_unwell: false,
             })
             .await,
     )

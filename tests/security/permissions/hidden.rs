@@ -101,6 +101,56 @@ async fn pages_and_counts_are_those_of_a_cluster_without_the_hidden_things() {
 }
 
 #[tokio::test]
+async fn figures_and_lists_of_records_leave_the_hidden_things_out() {
+    let node = start().await;
+    let admin = node.admin();
+    succeed(&admin, "Group/CommitOffsets", commit("secret", "orders")).await;
+    let app = holder(
+        &node,
+        "describe topic inv*, describe topic orders, describe group orders",
+    )
+    .await;
+    let names = || NAMES.map(str::to_owned);
+    let topics = eventually("the consumer groups are measured", async || {
+        let request = message!(GetTopicStatsRequest, topics: names());
+        let stats: v1::GetTopicStatsResponse =
+            call(&app, "Stats/GetTopicStats", request).await.unwrap();
+        (!stats.groups_incomplete).then_some(stats.topics)
+    })
+    .await;
+    assert_shows_only(&topics, "orders");
+    assert_eq!(
+        Vec::from_iter(topics.iter().map(|it| it.group_count)),
+        [0, 1]
+    );
+    let request = message!(GetGroupStatsRequest, groups: names());
+    let groups: v1::GetGroupStatsResponse =
+        call(&app, "Stats/GetGroupStats", request).await.unwrap();
+    assert_shows_only(&groups, "orders");
+
+    for name in NAMES {
+        succeed(&admin, "Group/CommitOffsets", commit("orders", name)).await;
+    }
+    let end = v1::reset_offsets_request::Target::Position(v1::StartPosition::at(1));
+    succeed(
+        &admin,
+        "Group/ResetOffsets",
+        message!(ResetOffsetsRequest, group: "orders", target: end),
+    )
+    .await;
+    let mut request = message!(ListGroupRecordsRequest, group: "orders", state: v1::RecordState::Dropped, page_size: 1);
+    for name in ["invoices", "orders"] {
+        let page: v1::ListGroupRecordsResponse =
+            call(&app, "Group/ListGroupRecords", request.clone())
+                .await
+                .unwrap();
+        assert_shows_only(&page, name);
+        request.page_token = page.next_page_token;
+    }
+    assert_eq!(request.page_token, "");
+}
+
+#[tokio::test]
 async fn a_watch_follows_the_grants() {
     let node = start().await;
     let app = node.bearer(

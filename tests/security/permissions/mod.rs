@@ -14,4 +14,5 @@ mod dead_letters;
 mod every_call;
 mod groups;
 mod hidden;
+mod routes;
 mod table;

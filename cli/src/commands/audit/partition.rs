@@ -77,6 +77,7 @@ impl<'a> Partition<'a> {
             partitions: vec![PartitionStart {
                 partition: self.number,
                 start: self.start,
+                end_offset: None,
             }],
             follow,
             on_out_of_range: OutOfRangePolicy::Earliest.into(),

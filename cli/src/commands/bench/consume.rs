@@ -72,6 +72,7 @@ impl Consume {
                 .map(|partition| PartitionStart {
                     partition: *partition,
                     start: None,
+                    end_offset: None,
                 })
                 .collect(),
             start: Some(StartPosition {

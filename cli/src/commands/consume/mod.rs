@@ -162,6 +162,7 @@ impl Consume {
         let partitions = self.partitions.iter().map(|partition| PartitionStart {
             partition: *partition,
             start: None,
+            end_offset: None,
         });
         ConsumeRequest {
             topic: self.topic.clone().unwrap_or_default(),

@@ -4,7 +4,10 @@ use clap::Args;
 use kelda_client::Client;
 use kelda_proto::{
     DEAD_LETTER_SUFFIX,
-    v1::{Boundary, PurgeDeadLettersRequest, StartPosition, start_position::Position},
+    v1::{
+        Boundary, DiscardDeadLetterRequest, PurgeDeadLettersRequest, StartPosition,
+        start_position::Position,
+    },
 };
 use serde_json::json;
 
@@ -25,6 +28,9 @@ pub(crate) struct Purge {
     /// Delete only those below this offset of the dead-letter topic
     #[arg(long, value_name = "OFFSET")]
     before: Option<i64>,
+    /// Delete only the one at this offset of the dead-letter topic
+    #[arg(long, value_name = "OFFSET", conflicts_with = "before")]
+    offset: Option<i64>,
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
@@ -36,6 +42,30 @@ pub(crate) struct Purge {
 
 impl Purge {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let count = match self.offset {
+            Some(offset) => self.purge_one(client, offset).await?,
+            None => self.purge_oldest(client).await?,
+        };
+        let text = format!("purged {}", counted(count, "dead letter"));
+        self.output
+            .output
+            .print(&json!({ "purged_count": count }), |_| text)
+    }
+
+    async fn purge_one(&self, client: &Client, offset: i64) -> Result<i64, Failure> {
+        let group = self.group.clone();
+        if !self.yes && !confirmed(&format!("Delete dead letter {offset} of {group}?"))? {
+            return Err(Failure::failed("no dead letters were deleted"));
+        }
+        let request = DiscardDeadLetterRequest {
+            group,
+            offset: Some(offset),
+            topic_id: self.expected.topic_id,
+        };
+        Ok(client.groups().discard_dead_letter(request).await?.into())
+    }
+
+    async fn purge_oldest(&self, client: &Client) -> Result<i64, Failure> {
         self.announce(client).await?;
         let below = self.before.map(|offset| format!(" below offset {offset}"));
         let (group, below) = (&self.group, below.unwrap_or_default());
@@ -47,11 +77,7 @@ impl Purge {
             end_offset: self.before,
             topic_id: self.expected.topic_id,
         };
-        let count = client.groups().purge_dead_letters_with(request).await?;
-        let text = format!("purged {}", counted(count, "dead letter"));
-        self.output
-            .output
-            .print(&json!({ "purged_count": count }), |_| text)
+        Ok(client.groups().purge_dead_letters_with(request).await?)
     }
 
     /// Names offsets, since only a scan of the whole topic could tell the exact number of dead letters.

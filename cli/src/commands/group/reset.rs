@@ -60,6 +60,7 @@ impl Reset {
             dry_run: self.dry_run,
             force: self.force,
             topic_id: self.topic_id,
+            previewed: Vec::new(),
         };
         if !self.dry_run {
             let trial = ResetOffsetsRequest {

@@ -196,6 +196,7 @@ impl Consumer {
                 self.generation = generation;
                 let (messages, started) = opened?;
                 self.progress.start(started)?;
+                self.progress.stop_early(&self.request);
                 self.state = State::Open(messages);
                 self.patience.opened();
                 Ok(None)

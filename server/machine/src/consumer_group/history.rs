@@ -15,7 +15,7 @@ use super::{
 /// All are in one row, which each new one writes again.
 pub(super) const RANGES_MAX: usize = 256;
 
-fn partition_of(range: &EndedRange) -> PartitionId {
+pub(super) fn partition_of(range: &EndedRange) -> PartitionId {
     PartitionId::new(range.topic_id, range.partition)
 }
 
@@ -95,7 +95,7 @@ impl ConsumerGroup {
         Ok(described)
     }
 
-    fn describe_unsettled(&self, record: &Record) -> DescribeRecordResponse {
+    pub(super) fn describe_unsettled(&self, record: &Record) -> DescribeRecordResponse {
         let by_wall_clock = |until_ms: i64| {
             Some(
                 self.now

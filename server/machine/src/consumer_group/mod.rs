@@ -17,6 +17,7 @@ mod history;
 mod import;
 mod intake;
 mod leases;
+mod listing;
 mod loss;
 mod members;
 mod offsets;

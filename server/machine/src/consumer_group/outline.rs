@@ -1,8 +1,9 @@
 //! A consumer group without its unsettled records. Metrics and retention look at all consumer groups, and must not decode those.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use kelda_proto::v1::{GroupPosition, ThrottleReason};
+use kelda_types::TopicId;
 
 use super::{ConsumerGroup, Key, Now, PartitionId, queue::At};
 use crate::{Invalid, catalog::Catalog, table::Rows};
@@ -78,6 +79,36 @@ impl Outline {
             .partitions
             .iter()
             .map(|(id, it)| (*id, self.group.position_with(*id, it.stored.summary)))
+    }
+
+    /// The topic of each partition.
+    pub fn topics(&self) -> impl Iterator<Item = &str> {
+        self.group.partitions().map(|(_, topic)| topic)
+    }
+
+    /// Number of members.
+    pub fn member_count(&self) -> i32 {
+        self.group.members.len() as i32
+    }
+
+    /// Its lag in each topic, given the offsets that each log has. `None` if a log or its own position is not known.
+    pub fn lag_by_topic(
+        &self,
+        log_of: impl Fn(PartitionId) -> Option<Range<i64>>,
+    ) -> BTreeMap<TopicId, Option<i64>> {
+        let mut lags = BTreeMap::new();
+        for (id, partition) in &self.group.partitions {
+            let stored = &partition.stored;
+            let lag = log_of(*id).filter(|_| self.is_whole).map(|log| {
+                let unread = log.end - stored.offset.unwrap_or(0).max(log.start);
+                unread
+                    .max(0)
+                    .saturating_add(stored.summary.map_or(0, |it| it.due_records))
+            });
+            let sum = lags.entry(id.topic).or_insert(Some(0_i64));
+            *sum = sum.zip(lag).map(|(sum, lag)| sum.saturating_add(lag));
+        }
+        lags
     }
 
     /// Each partition with the first offset that the consumer group may still need. `None`: its oldest record.

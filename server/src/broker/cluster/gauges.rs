@@ -288,6 +288,13 @@ fn sessions(status: &Arc<NodeStatus>, metrics: &Metrics) {
     gauge(
         status,
         metrics,
+        "kelda.idempotency.bytes",
+        "Approximate memory that idempotency keys use, in bytes.",
+        |status| i64::try_from(status.raft_groups.idempotency_bytes()).ok(),
+    );
+    gauge(
+        status,
+        metrics,
         "kelda.sessions_forgotten",
         "Number of producer sessions forgotten since the node started.",
         |status| i64::try_from(status.raft_groups.sessions_forgotten()).ok(),

@@ -119,7 +119,6 @@ impl NodeStatus {
         let ready = self.readiness.is_ready();
         let found = self.scan_partitions().await?;
         let catalog = self.catalog.view();
-        let disk = self.disk_status()?;
         let tells_cluster_id = self.tells_cluster_id;
         let cluster_id = tells_cluster_id.then(|| catalog.cluster_id().to_owned());
         Ok(v1::GetStatusResponse {
@@ -135,13 +134,7 @@ impl NodeStatus {
             topic_count: count(catalog.topic_count()),
             partition_count: count(catalog.partition_count()),
             leaderless_partition_count: count(found.leaderless_partitions),
-            storage: Some(v1::StorageStatus {
-                used_bytes: disk.used_bytes.cast_signed(),
-                free_bytes: disk.free_on_disk(),
-                floor_bytes: disk.floor_bytes.cast_signed(),
-                writable: self.storage.takes_records(),
-                reusable_bytes: disk.reusable_bytes.cast_signed(),
-            }),
+            storage: Some(self.storage_status()?),
             limits: Some(node_limits(&self.raft_groups)),
             start_time: Some(timestamp(self.start_time_ms)),
         })
@@ -210,6 +203,17 @@ impl NodeStatus {
             catalog_voter: self.catalog.group().members().voters.contains(&me),
             leads_catalog: self.catalog.group().may_lead(),
             ..from_catalog(catalog.node(me)?)
+        })
+    }
+
+    pub(in crate::broker) fn storage_status(&self) -> Result<v1::StorageStatus, Error> {
+        let disk = self.disk_status()?;
+        Ok(v1::StorageStatus {
+            used_bytes: disk.used_bytes.cast_signed(),
+            free_bytes: disk.free_on_disk(),
+            floor_bytes: disk.floor_bytes.cast_signed(),
+            writable: self.storage.takes_records(),
+            reusable_bytes: disk.reusable_bytes.cast_signed(),
         })
     }
 

@@ -1,11 +1,15 @@
 //! The calls of operators, and of readers that assign partitions themselves.
 
 use futures::future::try_join_all;
-use kelda_proto::v1::{
-    CancelScheduledRequest, CommitOffsetsRequest, ConsumerGroup, DeleteGroupRequest,
-    DescribeGroupRequest, DescribeGroupResponse, DescribeRecordRequest, DescribeRecordResponse,
-    FetchOffsetsRequest, FetchOffsetsResponse, ListGroupsRequest, ListGroupsResponse, RecordState,
-    ResetOffsetsRequest, ResetOffsetsResponse, UpdateGroupRequest, UpdateGroupResponse,
+use kelda_proto::{
+    internal::v1::GroupRecordsPage,
+    v1::{
+        CancelScheduledRequest, CommitOffsetsRequest, ConsumerGroup, DeleteGroupRequest,
+        DescribeGroupRequest, DescribeGroupResponse, DescribeRecordRequest, DescribeRecordResponse,
+        FetchOffsetsRequest, FetchOffsetsResponse, GroupRecord, ListGroupsRequest,
+        ListGroupsResponse, RecordState, ResetOffsetsRequest, ResetOffsetsResponse,
+        UpdateGroupRequest, UpdateGroupResponse,
+    },
 };
 use tokio::time::Instant;
 
@@ -184,6 +188,10 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         &self,
         reset: ResetOffsetsRequest,
     ) -> Result<ResetOffsetsResponse, Error> {
+        if !reset.previewed.is_empty() {
+            // An older coordinator would ignore them.
+            self.gateway.check_upgraded()?;
+        }
         if reset.topic.is_empty() {
             self.require_on_all_topics(Operation::Describe).await?;
         } else {
@@ -221,6 +229,30 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
         let (mut fetched, visible) = (self.call(&fetch).await?, self.proof.visibility());
         fetched.offsets.retain(|it| visible.has_topic(&it.topic));
         Ok(fetched)
+    }
+
+    /// The first records from a place on, of the topics that the caller may see. Only the last page is short.
+    pub async fn list_records(
+        &self,
+        mut page: GroupRecordsPage,
+    ) -> Result<Vec<GroupRecord>, Error> {
+        self.gateway.check_upgraded()?;
+        let (visible, size, mut listed) = (self.proof.visibility(), page.size as usize, Vec::new());
+        while listed.len() < size {
+            let found = self.call(&page).await?.records;
+            let next = found.last().filter(|_| found.len() >= size).map(|last| {
+                if visible.has_topic(&last.topic) {
+                    (last.topic_id, last.partition, last.end_offset)
+                } else {
+                    (last.topic_id.saturating_add(1), 0, 0)
+                }
+            });
+            listed.extend(found.into_iter().filter(|it| visible.has_topic(&it.topic)));
+            let Some(next) = next else { break };
+            (page.topic_id, page.partition, page.offset) = next;
+        }
+        listed.truncate(size);
+        Ok(listed)
     }
 
     /// What became of a record.

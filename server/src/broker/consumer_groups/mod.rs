@@ -47,6 +47,7 @@ use crate::{
     types::PartitionNumber,
 };
 
+pub(super) use coordinator::survey::coordinated_tables;
 pub use deliver::Delivery;
 pub use member::{Outcome, Submitted};
 

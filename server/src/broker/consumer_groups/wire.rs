@@ -7,8 +7,9 @@ use std::time::Duration;
 use kelda_proto::{
     internal::v1::{
         CoordinateRequest, Deletions, GroupImport, GroupJoin, GroupLeases, GroupLeave, GroupNews,
-        GroupRetry, GroupSubmit, GroupSubmitted, GroupTake, GroupTerms, GroupWatch, Holds,
-        MemberStream, Redriven, TableWrite, coordinate_request::Call, coordinate_response::Answer,
+        GroupRecordsPage, GroupRetry, GroupSubmit, GroupSubmitted, GroupTake, GroupTerms,
+        GroupWatch, Holds, MemberStream, Redriven, TableWrite, coordinate_request::Call,
+        coordinate_response::Answer,
     },
     v1,
 };
@@ -110,6 +111,7 @@ coordinator_call!(Cancel: v1::CancelScheduledRequest);
 coordinator_call!(Redriven: Redriven => Redriven);
 coordinator_call!(Retry: GroupRetry => Redriven);
 coordinator_call!(Record: v1::DescribeRecordRequest => v1::DescribeRecordResponse);
+coordinator_call!(Records: GroupRecordsPage => v1::ListGroupRecordsResponse);
 coordinator_call!(Deletions: Deletions => Holds);
 coordinator_call!(ExportRows: v1::ExportGroupRequest => TableWrite);
 coordinator_call!(ImportPage: GroupImport => v1::ImportGroupResponse, creates: |_| true);

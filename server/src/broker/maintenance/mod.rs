@@ -7,6 +7,7 @@ mod candidate;
 pub(super) mod catch_up;
 pub(super) mod deleting;
 pub(super) mod disk;
+mod key_expiry;
 pub(super) mod leaving;
 pub(super) mod members;
 pub(super) mod readiness;

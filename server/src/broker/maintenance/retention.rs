@@ -13,6 +13,7 @@ use super::{
     age::AgeClock,
     candidate::Candidate,
     deleting::{self, Deleter},
+    key_expiry,
 };
 use crate::{
     broker::{
@@ -138,16 +139,22 @@ async fn check_all(
 ) -> Outlook {
     while jobs.try_join_next().is_some() {}
     let mut outlook = Outlook::NOTHING;
-    let (mut candidates, mut crowded) = (Vec::new(), Vec::new());
+    let (mut candidates, mut crowded, mut keyed) = (Vec::new(), Vec::new(), Vec::new());
     for topic in directory.topics() {
         for log in deleting::logs(topic) {
             // What the leader deletes is deleted here too, once it is applied.
             outlook.settled &= log.check_purged();
             if log.may_lead() {
                 crowded.extend(log.raft_group.session_bytes_max().map(|_| Arc::clone(log)));
+                if log.raft_group.has_idempotency_keys() {
+                    keyed.push(Arc::clone(log));
+                }
                 outlook = outlook.and(check(topic, log, clock, &mut candidates).await);
             }
         }
+    }
+    if !keyed.is_empty() {
+        jobs.spawn(key_expiry::run(keyed));
     }
     if !crowded.is_empty() {
         jobs.spawn(forget_sessions(crowded));

@@ -56,6 +56,9 @@ impl Rule {
             | ("TopicService", "GetTopic" | "ListOffsets")
             | ("GroupService", "Receive" | "FetchOffsets" | "DescribeGroup" | "DescribeRecord")
             | ("GroupService", "PreviewTrim" | "ListDeadLetters" | "PeekDeadLetter")
+            | ("GroupService", "ListGroupRecords")
+            // Not `Filtered`: they are polled, and a catch-up would keep the catalog awake.
+            | ("StatsService", "GetClusterStats" | "GetTopicStats" | "GetGroupStats")
             | ("ClusterService", "GetStatus" | "ListNodes" | "WatchCluster")
             | ("ClusterService", "GetAssignmentPlan" | "ListLostPartitions") => Self::Revocable,
 
@@ -70,7 +73,7 @@ impl Rule {
             ("TopicService", "CreateTopic" | "UpdateTopic" | "DeleteTopic")
             | ("TopicService", "AddPartitions" | "DeleteRecords")
             | ("GroupService", "UpdateGroup" | "DeleteGroup" | "CancelScheduled")
-            | ("GroupService", "ResetOffsets" | "ResetGroupsPartition")
+            | ("GroupService", "ResetOffsets" | "ResetGroupsPartition" | "DiscardDeadLetter")
             | ("GroupService", "RetryDeadLetters" | "RedriveDeadLetters" | "PurgeDeadLetters")
             | ("ClusterService", "Rebalance" | "DrainNode" | "RemoveNode" | "TransferLeadership")
             | ("ClusterService", "RecoverPartition" | "SetQuota" | "DeleteQuota")

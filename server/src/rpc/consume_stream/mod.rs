@@ -221,7 +221,7 @@ impl Stream {
                 position
             }
         };
-        let stop_at = (!self.plan.follow).then_some(end);
+        let stop_at = self.plan.stop_at(reader.partition(), end);
         self.partitions.push(Partition {
             reader,
             position,

@@ -24,6 +24,8 @@ pub(super) struct Plan {
     pub(super) topic_id: Option<TopicId>,
     /// Those that are named, with their own start.
     pub(super) partitions: BTreeMap<PartitionNumber, Start>,
+    /// Those of them that have an end of their own.
+    ends: BTreeMap<PartitionNumber, Offset>,
     /// Whether the others are read, too.
     pub(super) all: bool,
     /// Where to start in the others.
@@ -46,6 +48,7 @@ impl Plan {
         });
         checks.few("partitions", request.partitions.len())?;
         let all = request.all_partitions || request.partitions.is_empty();
+        let ends = check_ends(&mut checks, &request);
         let mut partitions = BTreeMap::new();
         for (index, partition) in request.partitions.into_iter().enumerate() {
             let number = PartitionNumber(partition.partition);
@@ -86,6 +89,7 @@ impl Plan {
             topic: request.topic,
             topic_id: request.topic_id.map(TopicId),
             partitions,
+            ends,
             all,
             start,
             follow: request.follow,
@@ -95,6 +99,11 @@ impl Plan {
             heartbeat: Duration::from_millis(u64::from(heartbeat_ms.unsigned_abs())),
             bytes_max: convert::size(bytes_max),
         })
+    }
+
+    /// Where the stream leaves a partition whose log ends at `end`; `None` with `follow`.
+    pub(super) fn stop_at(&self, partition: PartitionNumber, end: Offset) -> Option<Offset> {
+        (!self.follow).then(|| self.ends.get(&partition).map_or(end, |own| end.min(*own)))
     }
 
     /// How many partitions are read, as a catalog says.
@@ -138,6 +147,20 @@ impl Plan {
             OutOfRangePolicy::Unspecified | OutOfRangePolicy::Fail => Err(error),
         }
     }
+}
+
+fn check_ends(checks: &mut Checks, request: &ConsumeRequest) -> BTreeMap<PartitionNumber, Offset> {
+    let mut ends = BTreeMap::new();
+    for (index, named) in request.partitions.iter().enumerate() {
+        let field = || format!("partitions[{index}].end_offset");
+        match named.end_offset.map(u64::try_from) {
+            None => {}
+            Some(_) if request.follow => checks.fail(field(), "must be absent with follow"),
+            Some(Err(_)) => checks.fail(field(), "must be 0 or more"),
+            Some(Ok(end)) => _ = ends.insert(PartitionNumber(named.partition), Offset(end)),
+        }
+    }
+    ends
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ impl Read {
     /// The next read of a stream's partition.
     pub(super) fn next(stream: &mut Stream, index: usize) -> Self {
         let partition = &stream.partitions[index];
+        let to = partition.stop_at.unwrap_or(Offset(u64::MAX));
         Self {
             partition: partition.reader.clone(),
             wanted: Wanted {
@@ -41,9 +42,10 @@ impl Read {
                 field: CONSUMED_RECORDS,
                 bytes_max: stream.plan.bytes_max,
                 in_all: READ_BYTES_DEFAULT,
-                records_max: u64::MAX,
+                // The end may lie within a batch.
+                records_max: to.0 - partition.position.0,
             },
-            to: partition.stop_at.unwrap_or(Offset(u64::MAX)),
+            to,
             is_for_member: false,
             throttled: Arc::clone(&stream.throttled),
             answer: Arc::clone(&stream.answer),

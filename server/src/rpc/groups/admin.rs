@@ -1,10 +1,12 @@
 //! The calls of operators whose fields need checks.
 
 use kelda_proto::{
+    internal::v1::GroupRecordsPage,
     limits::GROUP_NAME_BYTES_MAX,
     v1::{
-        CommitOffsetsRequest, CommitOffsetsResponse, ListGroupsRequest, ListGroupsResponse,
-        PreviewTrimRequest, PreviewTrimResponse, ResetOffsetsRequest, ResetOffsetsResponse,
+        CommitOffsetsRequest, CommitOffsetsResponse, ListGroupRecordsRequest,
+        ListGroupRecordsResponse, ListGroupsRequest, ListGroupsResponse, PreviewTrimRequest,
+        PreviewTrimResponse, RecordState, ResetOffsetsRequest, ResetOffsetsResponse,
         UpdateGroupRequest, UpdateGroupResponse, reset_offsets_request::Target,
     },
 };
@@ -17,6 +19,8 @@ use crate::{
     },
     types::TopicId,
 };
+
+const RECORDS_PAGE_SIZE_DEFAULT: i32 = 100;
 
 pub(super) async fn list(
     consumer_groups: &ConsumerGroups,
@@ -50,6 +54,64 @@ pub(super) async fn list(
         page.next_page_token = page_token(&page.next_page_token);
     }
     Ok(page)
+}
+
+pub(super) async fn list_records(
+    caller: &ConsumerGroupCaller<may::DescribeGroup>,
+    request: &ListGroupRecordsRequest,
+) -> Result<ListGroupRecordsResponse, Error> {
+    let mut checks = Checks::default();
+    if matches!(
+        RecordState::try_from(request.state),
+        Err(_) | Ok(RecordState::Pending | RecordState::Done | RecordState::Passed)
+    ) {
+        checks.fail(
+            "state",
+            "must be a RecordState other than PENDING, DONE and PASSED",
+        );
+    }
+    let size = checks.number(
+        "page_size",
+        request.page_size,
+        RECORDS_PAGE_SIZE_DEFAULT,
+        PAGE_SIZE_MAX,
+    );
+    let start = page_start(&request.page_token);
+    if start.is_none() {
+        checks.fail(
+            "page_token",
+            "must be the next_page_token of the page before",
+        );
+    }
+    checks.done()?;
+    let page = GroupRecordsPage {
+        state: request.state,
+        // One more, at which the next page starts.
+        size: size.unsigned_abs() + 1,
+        ..start.unwrap_or_default()
+    };
+    let mut records = caller.list_records(page).await?;
+    let next = records.get(convert::size(size));
+    let next =
+        next.map(|it| page_token(&format!("{}.{}.{}", it.topic_id, it.partition, it.offset)));
+    records.truncate(convert::size(size));
+    Ok(ListGroupRecordsResponse {
+        records,
+        next_page_token: next.unwrap_or_default(),
+    })
+}
+
+fn page_start(token: &str) -> Option<GroupRecordsPage> {
+    if token.is_empty() {
+        return Some(GroupRecordsPage::default());
+    }
+    let mut numbers = name_in(token)?.splitn(3, '.');
+    Some(GroupRecordsPage {
+        topic_id: numbers.next()?.parse().ok()?,
+        partition: numbers.next()?.parse().ok()?,
+        offset: numbers.next()?.parse().ok()?,
+        ..GroupRecordsPage::default()
+    })
 }
 
 pub(super) async fn update(

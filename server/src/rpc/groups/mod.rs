@@ -126,6 +126,15 @@ impl GroupService for ConsumerGroupService {
         list.made(caller.describe_record(request.into_inner()).await)
     }
 
+    async fn list_group_records(
+        &self,
+        request: Request<v1::ListGroupRecordsRequest>,
+    ) -> Answered<v1::ListGroupRecordsResponse> {
+        let caller = self.caller(&request, &request.get_ref().group).await?;
+        let list = List::of(&request, ELEMENTS).await;
+        list.made(admin::list_records(&caller, request.get_ref()).await)
+    }
+
     async fn preview_trim(
         &self,
         request: Request<v1::PreviewTrimRequest>,
@@ -239,5 +248,14 @@ impl GroupService for ConsumerGroupService {
         audit(&request);
         let caller = self.caller(&request, &request.get_ref().group).await?;
         respond(caller.purge_dead_letters(request.into_inner()).await)
+    }
+
+    async fn discard_dead_letter(
+        &self,
+        request: Request<v1::DiscardDeadLetterRequest>,
+    ) -> Answered<v1::DiscardDeadLetterResponse> {
+        audit(&request);
+        let caller = self.caller(&request, &request.get_ref().group).await?;
+        respond(caller.discard_dead_letter(request.into_inner()).await)
     }
 }

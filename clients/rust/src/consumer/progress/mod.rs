@@ -106,6 +106,8 @@ impl Progress {
             start: Some(StartPosition {
                 position: Some(Start::Offset(position.next_offset.cast_signed())),
             }),
+            end_offset: (position.stop_offset < position.end_offset)
+                .then_some(position.stop_offset.cast_signed()),
         });
         ConsumeRequest {
             partitions: partitions.collect(),
@@ -124,6 +126,17 @@ impl Progress {
             self.add(position)?;
         }
         Ok(())
+    }
+
+    /// Applies the ends that the first request names. It holds for every later stream, and for a broker that ignores them.
+    pub(super) fn stop_early(&mut self, first: &ConsumeRequest) {
+        for named in &first.partitions {
+            if let Some(end) = named.end_offset
+                && let Some(position) = self.partitions.get_mut(&named.partition.cast_unsigned())
+            {
+                position.stop_offset = position.stop_offset.min(end.cast_unsigned());
+            }
+        }
     }
 
     /// Takes a partition on, or what a new stream knows of its end.

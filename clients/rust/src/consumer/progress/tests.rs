@@ -183,6 +183,22 @@ fn without_following_a_resumed_stream_keeps_the_first_end() {
 }
 
 #[test]
+fn a_named_end_cuts_a_batch_and_outlasts_the_stream() {
+    let first = ConsumeRequest {
+        partitions: vec![PartitionStart {
+            end_offset: Some(4),
+            ..PartitionStart::default()
+        }],
+        ..ConsumeRequest::default()
+    };
+    let mut progress = started(false, vec![at(0, 0, 9)]);
+    progress.stop_early(&first);
+    assert_eq!(progress.resume(&first).partitions[0].end_offset, Some(4));
+    assert_eq!(offsets(progress.take(batches(0, 0, 9))), [0, 1, 2, 3]);
+    assert!(progress.ended().is_some());
+}
+
+#[test]
 fn the_end_carries_all_positions() {
     let mut progress = started(false, vec![at(0, 0, 4), at(1, 2, 2)]);
     let end = Message::End(ConsumeEnd {

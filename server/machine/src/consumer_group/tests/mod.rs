@@ -7,6 +7,7 @@ mod damage;
 mod history;
 mod ledger;
 mod limits;
+mod listing;
 mod log_examples;
 mod log_model;
 mod log_properties;

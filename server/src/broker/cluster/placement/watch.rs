@@ -46,14 +46,21 @@ pub struct ClusterChanges {
 
 impl Placement {
     /// What a client will be told that knows nothing yet.
-    pub fn watch_cluster(self: &Arc<Self>, visible: Visibility) -> ClusterChanges {
+    pub fn watch_cluster(
+        self: &Arc<Self>,
+        visible: Visibility,
+        only_unwell: bool,
+    ) -> ClusterChanges {
         ClusterChanges {
             placement: Arc::clone(self),
             catalog: self.catalog.watch(),
             full_disks: self.raft_groups.peers().rooms().watch(),
             gossip: self.health.gossip(),
             visible,
-            sent: Seen::default(),
+            sent: Seen {
+                only_unwell,
+                ..Seen::default()
+            },
         }
     }
 }
@@ -127,6 +134,7 @@ impl ClusterChanges {
         let now = Seen {
             visible_topics,
             hides_counts: !self.visible.has_cluster(),
+            only_unwell: self.sent.only_unwell,
             unready: nodes
                 .filter(|id| !self.placement.health.seems_ready(*id))
                 .collect(),
@@ -181,6 +189,8 @@ struct Seen {
     /// `None`: all. A new grant shows as a new topic, and a removed one as a removed topic.
     visible_topics: Option<TopicSet>,
     hides_counts: bool,
+    /// As in `WatchClusterRequest`.
+    only_unwell: bool,
 }
 
 /// A bit for each id, in words of 64: every stream has its own set, and may see 50,000 topics.
@@ -254,14 +264,21 @@ impl Seen {
 
     fn add_topic(&self, topic: &Topic, before: &Self, chunks: &mut Chunks) {
         let known = before.topic(&topic.name);
-        if known.is_none_or(|known| describe_topic(known) != describe_topic(topic)) {
+        let is_news = if self.only_unwell {
+            known.is_some_and(|known| known.id != topic.id)
+        } else {
+            known.is_none_or(|known| describe_topic(known) != describe_topic(topic))
+        };
+        if is_news {
             chunks.next().topics.push(describe_topic(topic));
         }
         let mut known = known
             .into_iter()
             .flat_map(|known| before.assignments(known));
         for assignment in self.assignments(topic) {
-            if known.next().as_ref() != Some(&assignment) {
+            let old = known.next();
+            let is_wanted = !self.only_unwell || old.iter().chain([&assignment]).any(is_unwell);
+            if is_wanted && old.as_ref() != Some(&assignment) {
                 chunks.next().partitions.push(assignment);
             }
         }
@@ -301,6 +318,10 @@ impl Seen {
         };
         (0..).zip(&topic.partitions).map(assignment)
     }
+}
+
+fn is_unwell(partition: &v1::PartitionAssignment) -> bool {
+    !partition.settled || partition.leader_id.is_none() || !partition.unwell.is_empty()
 }
 
 /// Waits for news by gossip: for ever if there can be none.

@@ -3,13 +3,13 @@
 use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{
-        GroupJoin, GroupLeave, GroupRetry, GroupSubmit, GroupSubmitted, GroupTake, GroupWatch,
-        MemberStream, Redriven,
+        GroupJoin, GroupLeave, GroupRecordsPage, GroupRetry, GroupSubmit, GroupSubmitted,
+        GroupTake, GroupWatch, MemberStream, Redriven,
     },
     v1::{
         CancelScheduledRequest, CommitOffsetsRequest, DeleteGroupRequest, DescribeGroupRequest,
         DescribeRecordRequest, FetchOffsetsRequest, FetchOffsetsResponse, GroupMode,
-        ResetOffsetsRequest, UpdateGroupRequest,
+        ListGroupRecordsResponse, ResetOffsetsRequest, UpdateGroupRequest,
     },
 };
 
@@ -153,6 +153,16 @@ impl ConsumerGroupCall for DescribeRecordRequest {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
         running.describe_record(self).await
+    }
+}
+
+impl ConsumerGroupCall for GroupRecordsPage {
+    async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
+        running.wait_for_catalog(header).await?;
+        Ok(ListGroupRecordsResponse {
+            records: running.call(|group, _| group.list_records(self)).await?,
+            next_page_token: String::new(),
+        })
     }
 }
 

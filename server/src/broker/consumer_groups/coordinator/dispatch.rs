@@ -99,6 +99,7 @@ impl Coordinator {
             Some(Call::Redriven(call)) => self.serve_boxed(context, header, call),
             Some(Call::Retry(call)) => self.serve_boxed(context, header, call),
             Some(Call::Record(call)) => self.serve_boxed(context, header, call),
+            Some(Call::Records(call)) => self.serve_boxed(context, header, call),
             Some(Call::Deletions(call)) => self.serve_boxed(context, header, call),
             Some(Call::ExportRows(call)) => self.serve_boxed(context, header, call),
             Some(Call::ImportPage(call)) => self.serve_boxed(context, header, call),

@@ -1,13 +1,16 @@
 //! The calls that take several steps. Each gets what it needs from the logs before it changes anything.
 
+use std::collections::BTreeMap;
+
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::{
     batch::queue_fields,
     internal::v1::{GroupJoin, GroupTerms},
     limits::GROUP_PARTITIONS_MAX,
     v1::{
-        CancelScheduledRequest, ConsumerGroup, GroupMode, RecordState, ResetOffsetsRequest,
-        ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest, UpdateGroupResponse,
-        reset_offsets_request::Target,
+        CancelScheduledRequest, ConsumerGroup, GroupMode, OffsetReset, RecordState,
+        ResetOffsetsRequest, ResetOffsetsResponse, SubscribeWelcome, UpdateGroupRequest,
+        UpdateGroupResponse, reset_offsets_request::Target,
     },
 };
 use tokio::time::{Duration, timeout};
@@ -19,7 +22,7 @@ use crate::{
         consumer_groups::wire::Header,
         read::{
             lag::Source,
-            remote::{from_position, position},
+            remote::{LEADERS_AT_ONCE, from_position, position},
         },
     },
     machine::consumer_group::{Defaults, PartitionId, Refusal, selected},
@@ -128,7 +131,13 @@ impl Running {
             None => return Err(Error::invalid("target", "must be given")),
         };
         let partitions = self.call(|group, _| group.to_reset(reset)).await?;
-        let targets = self.reader.resolve_each(partitions, start).await?;
+        let targets = if reset.previewed.is_empty() {
+            self.reader.resolve_each(partitions, start).await?
+        } else {
+            self.check_previewed(partitions, &reset.previewed)
+                .boxed()
+                .await?
+        };
         // Records that are lost must not count as dropped, or not at all.
         self.observe_logs(Source::Leader).await;
         self.wait_for_dead_letters().await;
@@ -142,6 +151,30 @@ impl Running {
             );
         }
         Ok(ResetOffsetsResponse { resets })
+    }
+
+    /// The targets of a dry run. They must be among these partitions, and still within their logs.
+    async fn check_previewed(
+        &self,
+        partitions: Vec<(PartitionId, String)>,
+        previewed: &[OffsetReset],
+    ) -> Result<Vec<(PartitionId, i64)>, Error> {
+        let mut ids: BTreeMap<_, _> = partitions
+            .into_iter()
+            .map(|(id, topic)| ((topic, id.number.0), id))
+            .collect();
+        let mut targets = Vec::new();
+        for (index, reset) in previewed.iter().enumerate() {
+            let Some(((topic, _), id)) = ids.remove_entry(&(reset.topic.clone(), reset.partition))
+            else {
+                let rule = "must name a partition of this reset, and only once: repeat the dry run";
+                return Err(Error::invalid(format!("previewed[{index}]"), rule));
+            };
+            targets.push((vec![(id, topic)], position(Start::Offset(reset.to_offset))));
+        }
+        let checking =
+            stream::iter(targets).map(|(one, start)| self.reader.resolve_each(one, start));
+        checking.buffered(LEADERS_AT_ONCE).try_concat().await
     }
 
     pub(super) async fn cancel(&self, cancel: &CancelScheduledRequest) -> Result<(), Error> {

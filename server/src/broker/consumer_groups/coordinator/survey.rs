@@ -13,6 +13,7 @@ use crate::{
         directory::lookup::TopicLookup,
         read::lag::{Logs, Source},
     },
+    consensus::TableGroup,
     machine::{
         consumer_group::{Outline, PartitionId},
         table,
@@ -76,6 +77,15 @@ async fn survey(context: &Arc<CoordinatorContext>, lookup: &TopicLookup) {
             metrics.set_state(&name, measure(context, &tenure, &name).await);
         });
     measuring.await;
+}
+
+/// The partitions of `__groups` that this node coordinates, each with its term and its table.
+pub(in crate::broker) fn coordinated_tables(
+    lookup: &TopicLookup,
+) -> Vec<(PartitionNumber, u64, TableGroup)> {
+    let held = tenures(lookup).into_iter();
+    held.map(|(number, it)| (number, it.term, it.table.clone()))
+        .collect()
 }
 
 /// Those that this node holds.

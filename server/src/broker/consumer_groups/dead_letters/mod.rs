@@ -16,8 +16,9 @@ use kelda_proto::{
     DEAD_LETTER_SUFFIX,
     v1::{
         DeadLetter, DeadLetterFilter, DeadLetterReason, DescribeRecordRequest,
-        ListDeadLettersRequest, ListDeadLettersResponse, OffsetRange, PeekDeadLetterRequest,
-        PeekDeadLetterResponse, PurgeDeadLettersRequest, PurgeDeadLettersResponse,
+        DiscardDeadLetterRequest, DiscardDeadLetterResponse, ListDeadLettersRequest,
+        ListDeadLettersResponse, OffsetRange, PeekDeadLetterRequest, PeekDeadLetterResponse,
+        PurgeDeadLettersRequest, PurgeDeadLettersResponse,
     },
 };
 pub(super) use store::read_letter;
@@ -175,6 +176,36 @@ impl ConsumerGroupCaller<may::ManageGroup> {
         store.trim(end).await?;
         Ok(PurgeDeadLettersResponse {
             purged_count: end - start - redriven,
+        })
+    }
+
+    /// Purges one dead letter, by marking it as redriven. Checks the fields of the request.
+    pub async fn discard_dead_letter(
+        &self,
+        request: DiscardDeadLetterRequest,
+    ) -> Result<DiscardDeadLetterResponse, Error> {
+        self.require_on_dead_letters::<may::Manage>().await?;
+        let offset = request
+            .offset
+            .ok_or_else(|| Error::invalid("offset", "must be given"))?;
+        let offset = check_offset("offset", offset)?;
+        let Some(mut store) = self.store(request.topic_id).await? else {
+            return Ok(DiscardDeadLetterResponse::default());
+        };
+        let letter = store.get(offset).await?;
+        if let Some(letter) = &letter {
+            let range = OffsetRange {
+                start_offset: letter.first_offset,
+                end_offset: offset + 1,
+            };
+            store.redriven = self
+                .add_redriven(store.topic.id.0, vec![below(store.log.start), range])
+                .await?;
+        }
+        // Also in a repeat, since the first call may have ended before this.
+        store.trim(store.log.start).await?;
+        Ok(DiscardDeadLetterResponse {
+            discarded: letter.is_some(),
         })
     }
 }
