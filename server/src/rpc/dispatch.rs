@@ -157,7 +157,8 @@ impl<S: Grpc> Service<Request<Body>> for Dispatch<S> {
         let refuse = |response: axum::response::Response| DispatchFuture::Refused {
             response: Some(response.map(Body::new)),
         };
-        if request.version() != Version::HTTP_2 {
+        // gRPC's libraries cope with a reset after the response.
+        if request.version() != Version::HTTP_2 || Protocol::of(request.headers()).is_none() {
             request = drained(request);
         }
         if let response @ Some(_) = LacksTls::refusal(&request) {

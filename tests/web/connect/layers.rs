@@ -216,3 +216,24 @@ async fn a_client_that_sends_everything_before_it_reads_gets_its_refusal() {
         );
     }
 }
+
+/// curl would report a reset instead of the refusal.
+#[tokio::test]
+async fn a_refused_upload_over_http_2_is_not_reset() {
+    let (_node, at) = start(config(None)).await;
+    let socket = TcpStream::connect(at).await.unwrap();
+    let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    let request = http::Request::post(format!("http://{at}/kelda.v1.{PRODUCE}"));
+    let (response, mut upload) = client
+        .send_request(request.body(()).unwrap(), false)
+        .unwrap();
+    assert_eq!(soon("a refusal", response).await.unwrap().status(), 415);
+    // More than the window of the stream.
+    upload.send_data(vec![0; 5 << 20].into(), false).unwrap();
+    upload.reserve_capacity(1);
+    while upload.capacity() == 0 {
+        let capacity = std::future::poll_fn(|cx| upload.poll_capacity(cx));
+        soon("the node reads on", capacity).await.unwrap().unwrap();
+    }
+}

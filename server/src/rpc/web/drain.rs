@@ -1,5 +1,5 @@
-//! Discards the rest of an HTTP/1.1 request that was refused unread. Otherwise its connection would be closed, and a client
-//! that is still sending would get a broken pipe instead of the refusal.
+//! Discards the rest of a request that was refused unread. Otherwise its connection would be closed or its stream reset,
+//! and a client that is still sending would report that instead of the refusal.
 
 use std::{
     mem,
@@ -15,7 +15,7 @@ use http_body_util::BodyExt as _;
 use tokio::{runtime::Handle, time::timeout};
 use tonic::{Status, body::Body};
 
-/// Beyond either, the connection is closed after all.
+/// Beyond either, that happens after all.
 const DISCARDED_BYTES_MAX: usize = 64 << 20;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -61,7 +61,7 @@ impl Drop for Drained {
             && !self.body.is_end_stream()
             && let Ok(runtime) = Handle::try_current()
         {
-            // A connection has at most one such task, which ends with it.
+            // The request stays open meanwhile, so the limits of connections and their streams bound these tasks.
             runtime.spawn(timeout(DISCARD_TIMEOUT, discard(mem::take(&mut self.body))));
         }
     }
