@@ -11,7 +11,7 @@ mod json;
 pub mod limits;
 pub mod partitioner;
 pub mod payload;
-mod position;
+pub mod position;
 pub mod v1;
 
 /// Messages of package `kelda.internal.v1`.

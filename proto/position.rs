@@ -1,8 +1,43 @@
-//! Short ways to say where to start, and what to delete.
+//! Short ways to say where to start, and what to delete. Also the text of a reader's position, such as `7:0=120,1=88`.
+
+use std::{collections::BTreeMap, fmt::Write as _, str::FromStr};
 
 use crate::v1::{
     Boundary, PartitionTrim, StartPosition, partition_trim::Records, start_position::Position,
 };
+
+/// The text of a position: the id of a topic, and the next offset of each partition.
+pub fn text(topic_id: u64, offsets: &BTreeMap<u32, u64>) -> String {
+    let mut text = format!("{topic_id}:");
+    for (index, (partition, offset)) in offsets.iter().enumerate() {
+        let comma = if index == 0 { "" } else { "," };
+        write!(text, "{comma}{partition}={offset}").expect("a string takes any text");
+    }
+    text
+}
+
+/// Reads what [`text`] has written. Partitions and offsets fit the signed numbers of the contract.
+pub fn parse(text: &str) -> Option<(u64, BTreeMap<u32, u64>)> {
+    let (topic_id, entries) = text.split_once(':')?;
+    let mut offsets = BTreeMap::new();
+    for entry in entries.split(',') {
+        let (partition, offset) = entry.split_once('=')?;
+        // The wire has signed numbers.
+        let partition = number::<i32>(partition)?.cast_unsigned();
+        if offsets.range(partition..).next().is_some() {
+            return None;
+        }
+        offsets.insert(partition, number::<i64>(offset)?.cast_unsigned());
+    }
+    let topic_id = number(topic_id)?;
+    Some((topic_id, offsets))
+}
+
+/// Digits only: `parse` would take a sign.
+fn number<T: FromStr>(text: &str) -> Option<T> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit());
+    text.parse().ok().filter(|_| is_plain)
+}
 
 impl StartPosition {
     /// An offset.

@@ -1,9 +1,10 @@
-//! Ids, offsets and rows that all parts of the server share. No logic beyond conversions.
+//! Ids, offsets and rows that all parts of the server share. No logic beyond conversions, also from text.
 
 pub mod access;
 mod address;
 pub mod lock;
 mod node_names;
+pub mod parse;
 pub mod quota;
 
 use std::fmt;

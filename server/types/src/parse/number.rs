@@ -87,7 +87,7 @@ pub(super) fn split(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Whether `mark` separates the thousands of a number, and nothing else stands between its digits.
-pub(super) fn is_grouped(number: &str, mark: char) -> bool {
+pub fn is_grouped(number: &str, mark: char) -> bool {
     let is_digits = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
     number.split_once(mark).is_some_and(|(first, rest)| {
         (1..=3).contains(&first.len())

@@ -15,7 +15,7 @@ pub fn clean(typed: &str) -> &str {
 }
 
 /// Whether a character leaves no mark on a screen.
-pub(super) fn is_blank(c: char) -> bool {
+pub fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}'..='\u{200f}' | '\u{2060}')
 }
 

@@ -31,7 +31,7 @@ impl Time {
 }
 
 /// Reads `2026-01-31T12:30:00Z`, with a fraction or an offset if need be, or a date alone for its midnight in UTC.
-pub(crate) fn parse(text: &str) -> Option<i64> {
+pub fn parse(text: &str) -> Option<i64> {
     read(text).ok().map(|time| time.ms)
 }
 
@@ -59,7 +59,7 @@ pub(super) fn read(text: &str) -> Result<Time, String> {
 }
 
 /// Writes a time as RFC 3339, in UTC.
-pub(crate) fn written(ms: i64) -> String {
+pub fn written(ms: i64) -> String {
     let timestamp = Timestamp {
         seconds: ms.div_euclid(1000),
         nanos: ms.rem_euclid(1000) as i32 * 1_000_000,
