@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Runs docs/cookbook.md word for word against a new broker: tools/with-broker KELDA tests/cookbook.sh
+# Runs docs/cookbook.md, or another page, word for word against a new broker: tools/with-broker KELDA tests/cookbook.sh [PAGE]
 #
 # Each block `sh` is a recipe. It must print the block `text` that follows it, or nothing. There, … is any text within a line.
 # No -e, -u or pipefail: the recipes run in this shell, and the shell of a reader has none of them.
-page=$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../docs/cookbook.md
+page_name=${1:-docs/cookbook.md}
+page=$(dirname "$(realpath "${BASH_SOURCE[0]}")")/../$page_name
 : "${KELDA_SERVER:?name the broker}"
 scratch=$(mktemp -d) && cd "$scratch" || exit 1
 trap 'rm -rf "$scratch"' EXIT
@@ -17,7 +18,7 @@ awk '
 ' "$page" || exit 1
 recipes=(*.sh)
 ((${#recipes[@]} == $(grep -c '^```' "$page") / 2 - $(grep -cx '```text' "$page"))) ||
-    { echo "FAILED: docs/cookbook.md has a block that is neither sh nor text" >&2; exit 1; }
+    { echo "FAILED: $page_name has a block that is neither sh nor text" >&2; exit 1; }
 
 # matches SHOWN PRINTED
 matches() {
@@ -30,7 +31,7 @@ for recipe in "${recipes[@]}"; do
     touch "${recipe%.sh}.shown"
     source "./$recipe" >printed 2>&1 </dev/null
     if ! matches "$(<"${recipe%.sh}.shown")" "$(<printed)"; then
-        echo "FAILED: docs/cookbook.md:$((10#${recipe%.sh})) shows (-) other output than it prints (+)" >&2
+        echo "FAILED: $page_name:$((10#${recipe%.sh})) shows (-) other output than it prints (+)" >&2
         diff -u "${recipe%.sh}.shown" printed | tail -n +3 >&2
         exit 1
     fi

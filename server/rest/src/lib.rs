@@ -1,1 +1,74 @@
-//! Translates plain HTTP routes to gRPC for the Kelda broker.
+//! HTTP routes that people can type: `docs/http.md` is their manual.
+//!
+//! Each route becomes a gRPC call on the client stack, with the caller's credentials. So permissions, quotas and budgets hold as
+//! for gRPC, and this crate keeps no state and decides nothing about records.
+//!
+//! Start at `route`, which parses a request without any I/O. `produce`, `read`, `value` and `queue` make the calls.
+
+mod call;
+mod produce;
+mod query;
+mod queue;
+mod read;
+pub mod record;
+mod route;
+#[cfg(test)]
+mod tests;
+mod value;
+
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body::Body as _;
+use kelda_connect::{Backend, error_response};
+use tonic::body::Body;
+
+use self::{call::Caller, route::Operation};
+
+/// The routes as a fragment of an OpenAPI document.
+pub const OPENAPI: &str = include_str!("openapi.json");
+
+/// Response headers that the scripts of an allowed origin may read.
+pub const EXPOSED_HEADERS: &[&str] = &[read::POSITION_HEADER];
+
+/// Whether a path belongs to these routes.
+pub fn serves(path: &str) -> bool {
+    matches!(path.split('/').nth(1), Some("topics" | "groups"))
+}
+
+/// Answers a request whose `Origin` and `Host` have been checked. Delays and ages count from `now_ms`.
+pub async fn serve(backend: Backend, request: Request<Body>, now_ms: i64) -> Response<Body> {
+    let (mut head, body) = request.into_parts();
+    let is_head = head.method == Method::HEAD;
+    let mut response = match Operation::parse(&mut head, now_ms) {
+        Ok(operation) => run(operation, Caller { backend, head }, body).await,
+        Err(refused) => refused.into_response(),
+    };
+    if is_head {
+        if let Some(length @ 1..) = response.body().size_hint().exact() {
+            response
+                .headers_mut()
+                .insert(header::CONTENT_LENGTH, length.into());
+        }
+        *response.body_mut() = Body::empty();
+    }
+    response
+}
+
+async fn run(operation: Operation, caller: Caller, body: Body) -> Response<Body> {
+    let is_produce = matches!(operation, Operation::Produce(_));
+    let outcome = match operation {
+        Operation::Produce(produce) => produce.run(caller, body).await,
+        Operation::Read(read) => Box::pin(read.run(caller)).await,
+        Operation::Value(request) => value::get(caller, request, body).await,
+        Operation::Receive(request) => queue::receive(caller, request, body).await,
+        Operation::Settle(request) => queue::settle(caller, request, body).await,
+    };
+    let mut response = outcome.unwrap_or_else(|status| error_response(&status));
+    // Some senders of webhooks give their password only after this challenge.
+    if is_produce && response.status() == StatusCode::UNAUTHORIZED {
+        let basic = HeaderValue::from_static("Basic realm=\"kelda\"");
+        response
+            .headers_mut()
+            .append(header::WWW_AUTHENTICATE, basic);
+    }
+    response
+}

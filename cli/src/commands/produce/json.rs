@@ -46,6 +46,9 @@ struct Line {
     _attempt: Option<IgnoredAny>,
     #[serde(rename = "last_cause")]
     _last_cause: Option<IgnoredAny>,
+    /// A read over HTTP adds it.
+    #[serde(rename = "position")]
+    _position: Option<IgnoredAny>,
     partition: Option<u32>,
     timestamp_ms: Option<i64>,
     deliver_at_ms: Option<i64>,

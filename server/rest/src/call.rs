@@ -1,0 +1,89 @@
+//! Typed gRPC calls for an HTTP request, and the responses that are made of them.
+
+use bytes::Bytes;
+use http::{HeaderValue, Response, header, request::Parts};
+use http_body_util::Full;
+use kelda_connect::{Backend, Encoding, Messages, malformed, read_body, refusal};
+use kelda_proto::v1::ErrorReason;
+use prost::Message;
+use serde::Serialize;
+use tonic::{Status, body::Body};
+
+/// Enough to recognise parameters that were sent as a body by mistake.
+const STRAY_BODY_BYTES_MAX: usize = 4 << 10;
+
+/// Makes calls with the headers and the connection of one request.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) backend: Backend,
+    pub(crate) head: Parts,
+}
+
+impl Caller {
+    /// Opens a stream.
+    pub(crate) async fn open(self, path: &str, request: &impl Message) -> Result<Messages, Status> {
+        let request = std::future::ready(Ok(request.encode_to_vec().into()));
+        self.backend.call(self.head, path, request).await
+    }
+
+    /// Starts a unary call for a route that takes no body. To ignore one would drop the parameters of `curl -d` in silence.
+    pub(crate) async fn unary(
+        self,
+        path: &str,
+        request: &impl Message,
+        body: Body,
+    ) -> Result<Messages, Status> {
+        let request = request.encode_to_vec();
+        let room = self.backend.room(&self.head.extensions);
+        let request = async move {
+            let (body, _) = read_body(body, Encoding::Identity, STRAY_BODY_BYTES_MAX, room).await?;
+            match body.trim_ascii() {
+                b"" | b"{}" => Ok(request.into()),
+                _ => Err(malformed(
+                    "this route takes no body: put the parameters into the URL",
+                )),
+            }
+        };
+        self.backend.call(self.head, path, request).await
+    }
+}
+
+pub(crate) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+    M::decode(message).map_err(|_| unexpected())
+}
+
+/// The broker has not kept its own contract.
+pub(crate) fn unexpected() -> Status {
+    refusal(
+        ErrorReason::Internal,
+        "the broker gave an unexpected response",
+        &[],
+    )
+}
+
+/// Appends one line of JSON.
+pub(crate) fn write_line(out: &mut Vec<u8>, value: &impl Serialize) {
+    serde_json::to_writer(&mut *out, value).expect("a Vec takes all bytes and every key is text");
+    out.push(b'\n');
+}
+
+pub(crate) fn json_response(value: &impl Serialize) -> Response<Body> {
+    let mut line = Vec::with_capacity(128);
+    write_line(&mut line, value);
+    response("application/json", Body::new(Full::new(Bytes::from(line))))
+}
+
+pub(crate) fn response(content_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    let content_type = HeaderValue::from_static(content_type);
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, content_type);
+    response
+}
+
+/// Whether a content type, whatever its parameters, is this one.
+pub(crate) fn is_type(content_type: &[u8], name: &str) -> bool {
+    let essence = content_type.split(|byte| *byte == b';').next();
+    essence.is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+}

@@ -1,0 +1,121 @@
+//! The body of a read. It has no task: it takes a message only when the connection asks for bytes, and dropping it cancels the call.
+
+use std::{time::Duration, vec};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http_body::Frame;
+use http_body_util::StreamBody;
+use kelda_connect::Messages;
+use kelda_proto::v1::{ConsumeResponse, consume_response::Event};
+use prost::Message;
+use tonic::{Status, body::Body};
+
+use super::writer::{Format, Writer};
+use crate::call::decode;
+
+/// A chunk ends with the record that fills it. Small records are many times larger as JSON, so a message may make many chunks.
+const CHUNK_BYTES: usize = 32 << 10;
+/// An abort discards whatever the connection has not written yet, so the line with the error gets a head start.
+const ABORT_DELAY: Duration = Duration::from_millis(250);
+
+/// `ConsumeResponse` with its records still encoded: decoded, they may take thirty times the memory.
+#[derive(Message)]
+struct EncodedResponse {
+    #[prost(message, optional, tag = "2")]
+    records: Option<EncodedRecords>,
+}
+
+#[derive(Message)]
+struct EncodedRecords {
+    #[prost(int32, tag = "1")]
+    partition: i32,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    records: Vec<Bytes>,
+}
+
+struct Reading {
+    /// `None` after the end.
+    messages: Option<Messages>,
+    writer: Writer,
+    partition: i32,
+    records: vec::IntoIter<Bytes>,
+    records_left: u64,
+    abort: Option<Status>,
+}
+
+pub(super) fn new(messages: Messages, writer: Writer, records_max: u64) -> Body {
+    let reading = Reading {
+        messages: Some(messages),
+        writer,
+        partition: 0,
+        records: vec::IntoIter::default(),
+        records_left: records_max,
+        abort: None,
+    };
+    let chunks = stream::unfold(reading, |mut reading| async move {
+        let chunk = reading.next_chunk().await?;
+        Some((chunk.map(Frame::data), reading))
+    });
+    Body::new(StreamBody::new(chunks.fuse()))
+}
+
+impl Reading {
+    async fn next_chunk(&mut self) -> Option<Result<Bytes, Status>> {
+        while self.writer.pending_bytes() == 0 && self.messages.is_some() {
+            if let Err(status) = self.advance().await {
+                self.messages = None;
+                self.writer.error(&status);
+                // Lines have no mark at their end, so a client that ignores the error would take them for complete.
+                self.abort = (self.writer.format() == Format::Lines).then_some(status);
+            }
+        }
+        if self.writer.pending_bytes() > 0 {
+            return Some(Ok(self.writer.take()));
+        }
+        let status = self.abort.take()?;
+        tokio::time::sleep(ABORT_DELAY).await;
+        Some(Err(status))
+    }
+
+    /// Writes a chunk of records, or takes one message.
+    async fn advance(&mut self) -> Result<(), Status> {
+        while self.records_left > 0
+            && self.writer.pending_bytes() < CHUNK_BYTES
+            && let Some(record) = self.records.next()
+        {
+            self.writer.record(self.partition, &decode(record)?);
+            self.records_left -= 1;
+        }
+        if self.writer.pending_bytes() > 0 {
+            return Ok(());
+        }
+        if self.records_left > 0
+            && let Some(messages) = &mut self.messages
+            && let Some(message) = messages.next().await?
+        {
+            return self.accept(message);
+        }
+        self.messages = None;
+        self.writer.end();
+        Ok(())
+    }
+
+    fn accept(&mut self, message: Bytes) -> Result<(), Status> {
+        if let Some(encoded) = decode::<EncodedResponse>(message.clone())?.records {
+            self.partition = encoded.partition;
+            self.records = encoded.records.into_iter();
+            return Ok(());
+        }
+        match decode::<ConsumeResponse>(message)?.event {
+            Some(Event::Gap(gap)) => self.writer.gap(&gap),
+            Some(Event::Heartbeat(_)) => self.writer.heartbeat(),
+            // A position need not name an added partition before its first record.
+            Some(
+                Event::PartitionsAdded(_) | Event::Started(_) | Event::Records(_) | Event::End(_),
+            )
+            | None => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,260 @@
+//! Writes the events of a read as text, each with the position that resumes after it.
+
+use std::{collections::BTreeMap, mem};
+
+use bytes::Bytes;
+use kelda_connect::error_json;
+use kelda_proto::{
+    position,
+    v1::{
+        ConsumeGap, ConsumeRequest, ConsumeStarted, ConsumedRecord, GroupGap,
+        start_position::Position,
+    },
+};
+use serde::Serialize;
+use serde_json::json;
+use tonic::Status;
+
+use crate::{call::write_line, record::Located};
+
+/// A position of more partitions would dwarf the records. It is then an event of its own, once per as many events as it has
+/// partitions.
+const SHORT_POSITION_PARTITIONS_MAX: usize = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    /// One JSON object a line.
+    Lines,
+    /// Server-sent events.
+    Events,
+}
+
+pub(super) struct Writer {
+    output: Output,
+    follows: bool,
+    topic: String,
+    topic_id: u64,
+    offsets: BTreeMap<u32, u64>,
+    /// Records and gaps since the last position.
+    unmarked: usize,
+}
+
+struct Output {
+    format: Format,
+    text: Vec<u8>,
+}
+
+#[derive(Serialize)]
+struct Line<'a, T> {
+    #[serde(flatten)]
+    fields: &'a T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    position: Option<&'a str>,
+}
+
+impl Writer {
+    pub(super) fn new(format: Format, request: &ConsumeRequest, started: &ConsumeStarted) -> Self {
+        let own = request
+            .partitions
+            .iter()
+            .filter_map(|it| Some((it.partition, it.start?)));
+        let own = BTreeMap::from_iter(own);
+        let offsets = started.positions.iter().map(|it| {
+            let asked = own.get(&it.partition).copied().or(request.start);
+            let offset = match asked.and_then(|it| it.position) {
+                // `started` is beyond a gap at the start. A client that resumed there would never hear of that gap.
+                Some(Position::Offset(offset)) => offset,
+                _ => it.next_offset,
+            };
+            (it.partition.cast_unsigned(), offset.cast_unsigned())
+        });
+        let mut writer = Self {
+            output: Output {
+                format,
+                text: Vec::new(),
+            },
+            follows: request.follow,
+            topic: request.topic.clone(),
+            topic_id: started.topic_id,
+            offsets: offsets.collect(),
+            unmarked: 0,
+        };
+        if format == Format::Events || !writer.is_short() {
+            writer.mark("position");
+        }
+        writer
+    }
+
+    pub(super) fn format(&self) -> Format {
+        self.output.format
+    }
+
+    pub(super) fn pending_bytes(&self) -> usize {
+        self.output.text.len()
+    }
+
+    /// Takes the text without its spare capacity, which no budget would count.
+    pub(super) fn take(&mut self) -> Bytes {
+        mem::take(&mut self.output.text).into_boxed_slice().into()
+    }
+
+    /// The position, if it is short enough for every record and for a header.
+    pub(super) fn short_position(&self) -> Option<String> {
+        self.is_short().then(|| self.position())
+    }
+
+    pub(super) fn record(&mut self, partition: i32, record: &ConsumedRecord) {
+        let position = self.move_to(partition, record.offset + 1);
+        let located = Located::new(&self.topic, partition, record);
+        self.output.event(None, &located, position.as_deref());
+    }
+
+    pub(super) fn gap(&mut self, gap: &ConsumeGap) {
+        let position = self.move_to(gap.partition, gap.to_offset);
+        let gap = GroupGap {
+            topic: self.topic.clone(),
+            partition: gap.partition,
+            from_offset: gap.from_offset,
+            to_offset: gap.to_offset,
+            damaged: gap.damaged,
+        };
+        self.output
+            .event(Some("gap"), &json!({ "gap": gap }), position.as_deref());
+    }
+
+    /// Keeps proxies from closing an idle stream.
+    pub(super) fn heartbeat(&mut self) {
+        match self.format() {
+            _ if self.unmarked > 0 => self.mark("position"),
+            Format::Events => self.output.text.extend(b":\n\n"),
+            // JSON may begin with spaces, whereas an empty line breaks a loop that parses each line.
+            Format::Lines if self.follows => self.output.text.push(b' '),
+            Format::Lines => {}
+        }
+    }
+
+    pub(super) fn end(&mut self) {
+        if self.format() == Format::Events || self.unmarked > 0 {
+            self.mark("end");
+        }
+    }
+
+    pub(super) fn error(&mut self, status: &Status) {
+        let (fields, position) = (json!({ "error": error_json(status) }), self.position());
+        self.output.event(Some("error"), &fields, Some(&position));
+    }
+
+    /// Returns the position for the event that is written next, if that gets one.
+    fn move_to(&mut self, partition: i32, offset: i64) -> Option<String> {
+        if self.unmarked >= self.offsets.len() {
+            self.mark("position");
+        }
+        self.offsets
+            .insert(partition.cast_unsigned(), offset.cast_unsigned());
+        self.unmarked += usize::from(!self.is_short());
+        self.short_position()
+    }
+
+    /// Writes an event that has only the position.
+    fn mark(&mut self, name: &str) {
+        let position = self.position();
+        self.output.event(Some(name), &json!({}), Some(&position));
+        self.unmarked = 0;
+    }
+
+    fn is_short(&self) -> bool {
+        self.offsets.len() <= SHORT_POSITION_PARTITIONS_MAX
+    }
+
+    fn position(&self) -> String {
+        position::text(self.topic_id, &self.offsets)
+    }
+}
+
+impl Output {
+    fn event(&mut self, name: Option<&str>, fields: &impl Serialize, position: Option<&str>) {
+        let line = Line { fields, position };
+        if self.format == Format::Lines {
+            return write_line(&mut self.text, &line);
+        }
+        for (label, value) in [("event: ", name), ("id: ", position)] {
+            if let Some(value) = value {
+                self.text.extend([label, value, "\n"].concat().bytes());
+            }
+        }
+        self.text.extend(b"data: ");
+        write_line(&mut self.text, &line);
+        self.text.push(b'\n');
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kelda_proto::v1::PartitionPosition;
+    use serde_json::Value;
+
+    use super::*;
+
+    fn writer(format: Format, partitions: i32, follow: bool) -> Writer {
+        let at_start = |partition| PartitionPosition {
+            partition,
+            ..Default::default()
+        };
+        let started = ConsumeStarted {
+            positions: (0..partitions).map(at_start).collect(),
+            topic_id: 7,
+            ..Default::default()
+        };
+        Writer::new(
+            format,
+            &ConsumeRequest {
+                follow,
+                ..Default::default()
+            },
+            &started,
+        )
+    }
+
+    fn record(offset: i64) -> ConsumedRecord {
+        ConsumedRecord {
+            offset,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_heartbeat_is_no_line_and_no_event() {
+        for (format, follow, expected) in [
+            (Format::Lines, true, " "),
+            (Format::Lines, false, ""),
+            (Format::Events, true, ":\n\n"),
+        ] {
+            let mut writer = writer(format, 1, follow);
+            writer.take();
+            writer.heartbeat();
+            assert_eq!(writer.take(), expected);
+        }
+    }
+
+    #[test]
+    fn a_long_position_comes_now_and_then_and_is_never_ahead_of_the_records() {
+        assert!(writer(Format::Lines, 100, true).short_position().is_some());
+        let mut writer = writer(Format::Lines, 101, true);
+        (0..250).for_each(|offset| writer.record(3, &record(offset)));
+        writer.heartbeat();
+        writer.heartbeat();
+        writer.record(3, &record(250));
+        writer.end();
+        let (mut records, mut marks) = (0, Vec::new());
+        for line in str::from_utf8(&writer.take()).unwrap().lines() {
+            let line: Value = serde_json::from_str(line).unwrap();
+            if let Some(text) = line["position"].as_str() {
+                assert_eq!(position::parse(text).unwrap().1[&3], records);
+                marks.push(records);
+            } else {
+                records += 1;
+            }
+        }
+        assert_eq!(marks, [0, 101, 202, 250, 251]);
+    }
+}

@@ -1,0 +1,100 @@
+//! Finds the operation of a request by its method and path.
+
+use http::{HeaderValue, Method, Response, StatusCode, header, request::Parts};
+use kelda_connect::{error_response, refusal};
+use kelda_proto::v1::{ErrorReason, GetRecordRequest, ReceiveRequest, SettleRequest};
+use percent_encoding::percent_decode_str;
+use tonic::{Status, body::Body};
+
+use crate::{produce::Produce, queue, read::Read, value};
+
+/// One more than any route has.
+const SEGMENTS_MAX: usize = 5;
+const ROUTES: &str = "no such route: use /topics/TOPIC, /topics/TOPIC/PARTITION/OFFSET, or /groups/GROUP/ with receive, ack, \
+                      nack, extend, release or reject; /openapi.json lists all calls";
+
+/// A checked request.
+#[derive(Debug)]
+pub(crate) enum Operation {
+    Produce(Box<Produce>),
+    Read(Read),
+    Value(GetRecordRequest),
+    Receive(ReceiveRequest),
+    Settle(SettleRequest),
+}
+
+/// Why a request is no operation.
+#[derive(Debug)]
+pub(crate) enum Refused {
+    Path,
+    Method { allowed: &'static str },
+    Invalid(Status),
+}
+
+impl Operation {
+    pub(crate) fn parse(head: &mut Parts, now_ms: i64) -> Result<Self, Refused> {
+        let segments = head.uri.path().trim_end_matches('/').split('/').skip(1);
+        let segments = segments.map(|it| percent_decode_str(it).decode_utf8_lossy());
+        let segments = Vec::from_iter(segments.take(SEGMENTS_MAX));
+        let segments = Vec::from_iter(segments.iter().map(|it| &**it));
+        let query = head.uri.query().unwrap_or_default();
+        let is_get = matches!(head.method, Method::GET | Method::HEAD);
+        let is_post = head.method == Method::POST;
+        let require = |fits: bool, allowed| fits.then_some(()).ok_or(Refused::Method { allowed });
+        Ok(match segments[..] {
+            ["topics", topic] if is_post => Self::Produce(Box::new(Produce::parse(
+                topic,
+                query,
+                &mut head.headers,
+                now_ms,
+            )?)),
+            ["topics", topic] => {
+                require(is_get, "GET, HEAD, POST")?;
+                Self::Read(Read::parse(topic, query, &head.headers, now_ms)?)
+            }
+            ["topics", topic, partition, offset] => {
+                require(is_get, "GET, HEAD")?;
+                Self::Value(value::parse([topic, partition, offset], query)?)
+            }
+            ["groups", group, "receive"] => {
+                require(is_post, "POST")?;
+                Self::Receive(queue::parse_receive(group, query, now_ms)?)
+            }
+            ["groups", group, verb] => {
+                let verb = queue::Verb::named(verb).ok_or(Refused::Path)?;
+                require(is_post, "POST")?;
+                Self::Settle(verb.parse(group, query)?)
+            }
+            _ => return Err(Refused::Path),
+        })
+    }
+}
+
+impl Refused {
+    pub(crate) fn into_response(self) -> Response<Body> {
+        let refuse = |code, message: &str| {
+            let mut response =
+                error_response(&refusal(ErrorReason::MalformedRequest, message, &[]));
+            *response.status_mut() = code;
+            response
+        };
+        match self {
+            Self::Path => refuse(StatusCode::NOT_FOUND, ROUTES),
+            Self::Method { allowed } => {
+                let message = format!("this route takes only {allowed}");
+                let mut response = refuse(StatusCode::METHOD_NOT_ALLOWED, &message);
+                response
+                    .headers_mut()
+                    .insert(header::ALLOW, HeaderValue::from_static(allowed));
+                response
+            }
+            Self::Invalid(status) => error_response(&status),
+        }
+    }
+}
+
+impl From<Status> for Refused {
+    fn from(status: Status) -> Self {
+        Self::Invalid(status)
+    }
+}
