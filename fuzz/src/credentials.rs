@@ -13,6 +13,8 @@ use kelda_types::access::{Grant, Principal};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 
+use super::edit::Edit;
+
 const ISSUER: &str = "https://id";
 const HEADER: &str = r#"{"alg":"EdDSA","kid":"a"}"#;
 const CLAIMS: &str = r#"{"iss":"https://id","aud":"k","sub":"a","nbf":1,"exp":9,"g":{"h":["b"]}}"#;
@@ -29,37 +31,13 @@ BeiT2RC0HbCa5Ga6NZagkJN2L2wL
 -----END CERTIFICATE-----
 ";
 
-/// Replaces `removed` bytes of a sample.
-struct Edit<'a> {
-    at: usize,
-    removed: usize,
-    inserted: &'a [u8],
-}
-
-/// A byte that chooses the parser, two for the position of the edit, one for the length that it removes, and the new bytes.
+/// An edit of the sample of one parser.
 pub fn credentials(input: &[u8]) {
-    let Some(([kind, high, low, removed], inserted)) = input.split_first_chunk() else {
+    let Some((kind, edit)) = Edit::of(input) else {
         return;
     };
-    let edit = Edit {
-        at: u16::from_be_bytes([*high, *low]).into(),
-        removed: usize::from(*removed),
-        inserted,
-    };
     let checks: [fn(&Edit<'_>); 6] = [token, claims, key_set, secrets, grants, certificate];
-    checks[usize::from(*kind) % checks.len()](&edit);
-}
-
-impl Edit<'_> {
-    fn bytes(&self, sample: &[u8]) -> Vec<u8> {
-        let (before, rest) = sample.split_at(self.at % (sample.len() + 1));
-        let after = rest.get(self.removed..).unwrap_or_default();
-        [before, self.inserted, after].concat()
-    }
-
-    fn text(&self, sample: &str) -> String {
-        String::from_utf8_lossy(&self.bytes(sample.as_bytes())).into_owned()
-    }
+    checks[kind % checks.len()](&edit);
 }
 
 fn token(edit: &Edit<'_>) {

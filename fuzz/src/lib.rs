@@ -5,13 +5,16 @@
 
 mod batch;
 mod credentials;
+mod edit;
 mod entry;
+mod http_requests;
 mod machines;
 mod requests;
 
 pub use batch::record_batch;
 pub use credentials::credentials;
 pub use entry::stored_entry;
+pub use http_requests::http_requests;
 pub use machines::{catalog_machine, group_machine, partition_machine};
 pub use requests::requests;
 

@@ -147,6 +147,14 @@ fn several(input: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Vec<u
     })
 }
 
+/// An edit of a valid sample, most often a small one.
+fn edit() -> impl Strategy<Value = Vec<u8>> {
+    let removed = prop_oneof![4 => 0..3_u8, 1 => any::<u8>()];
+    let inserted = prop_oneof![vec(32..127_u8, 0..3), vec(any::<u8>(), 0..20)];
+    (any::<[u8; 3]>(), removed, inserted)
+        .prop_map(|(choice, removed, inserted)| [&choice[..], &[removed], &inserted].concat())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
@@ -156,12 +164,13 @@ proptest! {
     }
 
     #[test]
-    fn any_edit_of_credentials_is_read_or_refused(
-        choice in any::<[u8; 3]>(),
-        removed in prop_oneof![4 => 0..3_u8, 1 => any::<u8>()],
-        inserted in prop_oneof![vec(32..127_u8, 0..3), vec(any::<u8>(), 0..20)],
-    ) {
-        checks::credentials(&[&choice[..], &[removed], &inserted].concat());
+    fn any_edit_of_credentials_is_read_or_refused(input in edit()) {
+        checks::credentials(&input);
+    }
+
+    #[test]
+    fn any_edit_of_an_http_request_is_translated_or_refused(input in edit()) {
+        checks::http_requests(&input);
     }
 
     #[test]
