@@ -45,7 +45,7 @@ async fn each_partition_stops_at_its_own_end_also_within_a_batch() {
     while let Some(message) = stream.message().await.unwrap() {
         match message.event.unwrap() {
             Event::Records(some) => {
-                read.extend(some.records.iter().map(|it| (some.partition, it.offset)))
+                read.extend(some.records.iter().map(|it| (some.partition, it.offset)));
             }
             Event::End(end) => ends.extend(end.positions.iter().map(|it| it.next_offset)),
             _ => {}
