@@ -9,9 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Request, header};
+use http::{Request, Version, header};
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt as _;
+use kelda_connect::malformed;
 use tokio::{runtime::Handle, time::timeout};
 use tonic::{Status, body::Body};
 
@@ -23,13 +24,21 @@ struct Drained {
     body: Body,
     /// Whether more of it may be on its way.
     is_coming: bool,
+    is_http2: bool,
 }
 
-/// The request, with a body that is read to its end also if it is dropped.
+/// The request, with a body that is read to its end also if it is dropped, and that fails if it is cut short.
 pub(in crate::rpc) fn drained(request: Request<Body>) -> Request<Body> {
     // Such a client sends nothing until the body is asked for.
     let is_coming = !request.headers().contains_key(header::EXPECT);
-    request.map(|body| Body::new(Drained { body, is_coming }))
+    let is_http2 = request.version() == Version::HTTP_2;
+    request.map(|body| {
+        Body::new(Drained {
+            body,
+            is_coming,
+            is_http2,
+        })
+    })
 }
 
 impl http_body::Body for Drained {
@@ -43,6 +52,10 @@ impl http_body::Body for Drained {
         self.is_coming = true;
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         self.is_coming = matches!(frame, Some(Ok(_)));
+        // hyper shows a reset with NO_ERROR as the end of the body, and half a record would be stored.
+        if frame.is_none() && self.is_http2 && !self.body.is_end_stream() {
+            return Poll::Ready(Some(Err(malformed("the request was reset"))));
+        }
         Poll::Ready(frame)
     }
 
