@@ -126,7 +126,13 @@ fn detail(any: &prost_types::Any) -> Value {
 
 /// An error as a whole response.
 pub fn error_response(status: &Status) -> Response<Body> {
-    let mut response = Response::new(Body::new(format!("{}\n", error_json(status))));
+    let error = error_json(status);
+    // Sorted by name, the message for people would come after the base64 of the details.
+    let fields = ["code", "message", "details"].into_iter();
+    let fields: Vec<_> = fields
+        .filter_map(|name| Some(format!("\"{name}\":{}", error.get(name)?)))
+        .collect();
+    let mut response = Response::new(Body::new(format!("{{{}}}\n", fields.join(","))));
     *response.status_mut() = http_status(status);
     let headers = response.headers_mut();
     headers.insert(
