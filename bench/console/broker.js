@@ -58,8 +58,11 @@ export async function fill({ call, produce }, { topics, groups }) {
   const [group, topic] = ["group-0", "topic-0"];
   const receive = { group, topics: { names: [topic] }, recordsMax: 50, waitMsMax: 30_000 };
   const { leases } = await call("GroupService/Receive", receive);
-  const settlements = leases.map(({ leaseId, firstOffset, nextOffset }) => {
-    const ranges = [{ startOffset: firstOffset, endOffset: nextOffset }];
+  const settlements = leases.map(({ leaseId, records }) => {
+    const ranges = records.map(({ offset = 0 }) => ({
+      startOffset: offset,
+      endOffset: Number(offset) + 1,
+    }));
     return { topic, leaseId, ranges, action: "SETTLE_ACTION_REJECT" };
   });
   await call("GroupService/Settle", { group, settlements });

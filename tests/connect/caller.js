@@ -25,11 +25,11 @@ export function caller(client) {
   }
 
   /** For the effects that follow a response. */
-  async function eventually(name, request, expected) {
+  async function eventually(...args) {
     const deadline = Date.now() + PATIENCE_MS;
     for (;;) {
       try {
-        return await call(name, request, expected);
+        return await call(...args);
       } catch (error) {
         if (Date.now() > deadline) throw error;
         await sleep(50);

@@ -44,13 +44,13 @@ export function connectEs({ json, http2 }) {
     try {
       for await (const response of isStream(method) ? result : [result]) {
         responses.push(toJson(method.output, response));
-        if (first) break;
+        // Leaving the loop instead would keep the timer of the deadline, and so the process, alive.
+        if (first) cancel.abort();
       }
     } catch (error) {
+      if (cancel.signal.aborted) return responses.slice(0, 1);
       const { code, rawMessage, details } = ConnectError.from(error);
       throw new Refusal({ code: codeToString(code), message: rawMessage, details });
-    } finally {
-      cancel.abort();
     }
     return responses;
   };

@@ -84,7 +84,9 @@ async function queue({ call, refused, eventually }, topic) {
     recordsMax: 4,
     waitMsMax: 20_000,
   };
-  const { leases } = await call("Receive", receive, { leases: [{ nextOffset: "4" }] });
+  const { leases } = await call("Receive", receive, {
+    leases: [{ records: times(4, { deliveryCount: 1 }) }],
+  });
   const description = { state: "RECORD_STATE_LEASED" };
   await call("DescribeRecord", { group, topic }, description);
   await call("ListGroupRecords", { group }, { records: times(4, { description }) });
@@ -109,7 +111,7 @@ async function deadLetters({ call, eventually }, group) {
 }
 
 /** A healthy single node must refuse the calls that repair a cluster. */
-async function cluster({ call, refused }, topic) {
+async function cluster({ call, refused, eventually }, topic) {
   const { node } = await call("GetStatus", {}, { ready: true, nodeCount: 1 });
   const [nodeId, nodes] = [node.id, [{ id: node.id, alive: true }]];
   await call("ListNodes", {}, { nodes });
@@ -132,11 +134,11 @@ async function cluster({ call, refused }, topic) {
   const key = { scope: "QUOTA_SCOPE_TOPIC", name: topic, kind: "QUOTA_KIND_RECORDS_IN" };
   const quota = { key, perSecond: "1000" };
   await call("SetQuota", { quota }, {});
-  await call("ListQuotas", {}, { quotas: [{ quota, nodePerSecond: 1000 }] });
+  await eventually("ListQuotas", {}, { quotas: [{ quota, nodePerSecond: 1000 }] });
   await call("DeleteQuota", { key }, {});
 }
 
-async function access({ call, refused }, topic) {
+async function access({ call, refused, eventually }, topic) {
   const principal = `token:${topic}`;
   const made = await call(
     "CreateToken",
@@ -153,8 +155,8 @@ async function access({ call, refused }, topic) {
   await call("AddGrants", { grants }, { grants });
   await call("ListGrants", { principal }, { grants });
   await call("ListTokens", { principal }, { tokens: [{ description: TEXT }] });
-  await call("CheckPermission", grants[0], { allowed: true });
-  await call("WhoAmI", {}, { principal, grants }, bearer);
+  await eventually("CheckPermission", grants[0], { allowed: true });
+  await eventually("WhoAmI", {}, { principal, grants }, bearer);
   for (const read of ["Fetch", "Consume"]) {
     await refused(read, { topic }, "permission_denied", "PERMISSION_DENIED", bearer);
   }
