@@ -44,8 +44,7 @@ pub struct Metrics {
     produce_records: Arc<AtomicU64>,
     produce_bytes: Arc<AtomicU64>,
     produce_duration: Histogram<f64>,
-    /// The same counts again: OpenTelemetry gives them only with all other metrics, some of which scan every partition.
-    produce_buckets: [AtomicU64; DURATION_BOUNDS.len() + 1],
+    clients: ClientProduces,
     fetch_records: Arc<AtomicU64>,
     fetch_bytes: Arc<AtomicU64>,
     fetch_damaged: Arc<AtomicU64>,
@@ -58,6 +57,15 @@ pub struct Metrics {
     limits: LimitMetrics,
     rpc: RpcMetrics,
     gossip: GossipMetrics,
+}
+
+/// Produces of this node's own clients, for `StatsService`. The metrics cannot serve it: they count a forwarded record on two
+/// nodes, and their histogram can be read only together with gauges that scan every partition.
+#[derive(Default)]
+struct ClientProduces {
+    records: AtomicU64,
+    bytes: AtomicU64,
+    buckets: [AtomicU64; DURATION_BOUNDS.len() + 1],
 }
 
 /// How many get series of their own.
@@ -98,7 +106,7 @@ impl Metrics {
                 "kelda.produce.duration_seconds",
                 "Time from receiving records to acknowledging them.",
             ),
-            produce_buckets: Default::default(),
+            clients: ClientProduces::default(),
             fetch_records: tally(
                 "kelda.fetch.records",
                 "Number of records sent to consumers.",
@@ -141,17 +149,24 @@ impl Metrics {
     pub fn produced(&self, records: u64, bytes: u64, elapsed: Duration) {
         self.produce_records.fetch_add(records, Relaxed);
         self.produce_bytes.fetch_add(bytes, Relaxed);
+        self.produce_duration.record(elapsed.as_secs_f64(), &[]);
+    }
+
+    /// Call it beside [`Metrics::produced`], unless another node has forwarded the request.
+    pub fn produced_for_client(&self, records: u64, bytes: u64, elapsed: Duration) {
+        self.clients.records.fetch_add(records, Relaxed);
+        self.clients.bytes.fetch_add(bytes, Relaxed);
         let seconds = elapsed.as_secs_f64();
-        self.produce_duration.record(seconds, &[]);
         let bucket = DURATION_BOUNDS.partition_point(|bound| *bound < seconds);
-        self.produce_buckets[bucket].fetch_add(1, Relaxed);
+        self.clients.buckets[bucket].fetch_add(1, Relaxed);
     }
 
     /// The counters of produces and fetches, without the other fields.
     pub fn counters(&self) -> NodeStats {
         let read = |counter: &AtomicU64| counter.load(Relaxed).cast_signed();
         let buckets = self
-            .produce_buckets
+            .clients
+            .buckets
             .iter()
             .enumerate()
             .map(|(index, count)| LatencyBucket {
@@ -161,8 +176,8 @@ impl Metrics {
                 count: read(count),
             });
         NodeStats {
-            produced_records: read(&self.produce_records),
-            produced_bytes: read(&self.produce_bytes),
+            produced_records: read(&self.clients.records),
+            produced_bytes: read(&self.clients.bytes),
             consumed_records: read(&self.fetch_records),
             consumed_bytes: read(&self.fetch_bytes),
             produce_latency: buckets.collect(),
@@ -335,6 +350,8 @@ mod tests {
         metrics.fetched(4, 350);
         metrics.fetch_answered(Duration::from_micros(90));
         metrics.log().committed(2, 4096, Duration::from_millis(1));
+        metrics.produced_for_client(1, 1, Duration::from_millis(2));
+        metrics.produced_for_client(1, 1, Duration::from_secs(20));
         let buckets = metrics.counters().produce_latency;
         let used: Vec<_> = buckets
             .iter()
