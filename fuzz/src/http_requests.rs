@@ -29,8 +29,8 @@ const SAMPLES: [&str; 12] = [
     ),
     "POST /kelda.v1.ConsumeService/Consume\ncontent-type: application/connect+json\n\n\0\0\0\0\x0d{\"topic\":\"t\"}",
     "POST /kelda.v1.ConsumeService/Consume\ncontent-type: application/connect+proto\n\n\0\0\0\0\x03\x0a\x01t",
-    "GET /kelda.v1.TopicService/ListTopics?connect=v1&encoding=json&message=%7B%7D",
-    "GET /kelda.v1.TopicService/ListTopics?encoding=json&base64=1&compression=gzip&message=H4sIAAAAAAAAA6uuBQBDv6ajAgAAAA",
+    "GET /kelda.v1.StatsService/GetClusterStats?connect=v1&encoding=json&message=%7B%7D",
+    "GET /kelda.v1.StatsService/GetClusterStats?encoding=json&base64=1&compression=gzip&message=H4sIAAAAAAAAA6uuBQBDv6ajAgAAAA",
 ];
 /// The message with which every call ends that has passed the translation.
 const TRANSLATED: &str = "the request has arrived";
