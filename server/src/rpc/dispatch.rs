@@ -119,9 +119,8 @@ impl<S: Grpc> Shared<S> {
         let kind = kind(request, |path| self.stack.serves(path));
         let path = request.uri().path();
         match (kind, &self.site) {
-            (Ok(Kind::Page), Some(site)) if kelda_rest::serves(path) => {
-                Ok(Target::Translated(site))
-            }
+            // A record may have any content type, also that of gRPC.
+            (_, Some(site)) if kelda_rest::serves(path) => Ok(Target::Translated(site)),
             (Ok(Kind::Page), Some(site)) if site.files.has(path) => Ok(Target::File(site)),
             (Err(_), Some(site)) if kelda_connect::is_call(request) => Ok(Target::Translated(site)),
             (Err((status @ StatusCode::UNSUPPORTED_MEDIA_TYPE, _)), Some(_)) => {
@@ -157,19 +156,20 @@ impl<S: Grpc> Service<Request<Body>> for Dispatch<S> {
         let refuse = |response: axum::response::Response| DispatchFuture::Refused {
             response: Some(response.map(Body::new)),
         };
+        let target = shared.sort(&request);
+        let is_grpc = matches!(target, Ok(Target::Stack(Kind::Grpc)));
         // gRPC's libraries cope with a reset after the response.
-        if request.version() != Version::HTTP_2 || Protocol::of(request.headers()).is_none() {
+        if !is_grpc {
             request = drained(request);
         }
         if let response @ Some(_) = LacksTls::refusal(&request) {
             return DispatchFuture::Refused { response };
         }
-        let target = match shared.sort(&request) {
+        let target = match target {
             Ok(target) => target,
             Err(refusal) => return refuse(refused(refusal)),
         };
         // No browser speaks plain gRPC, but a proxy may, for pages.
-        let is_grpc = matches!(target, Target::Stack(Kind::Grpc));
         if (!is_grpc || request.headers().contains_key(header::ORIGIN))
             && let Err(advice) = shared.browsers.check(&request)
         {
