@@ -385,8 +385,11 @@ impl PendingProduce {
                 record_indexes: batch.record_indexes,
             });
         }
-        self.metrics
-            .produced(records, bytes, self.started.elapsed());
+        let elapsed = self.started.elapsed();
+        self.metrics.produced(records, bytes, elapsed);
+        if self.origin == Origin::Client {
+            self.metrics.produced_for_client(records, bytes, elapsed);
+        }
         let Some(failure) = failure else {
             return Ok(Produced {
                 partitions,
