@@ -11,6 +11,12 @@ use tonic::{Status, body::Body};
 
 /// Enough to recognise parameters that were sent as a body by mistake.
 const STRAY_BODY_BYTES_MAX: usize = 4 << 10;
+/// JSON allows these in a string, but Python's `splitlines` and Java's `Scanner` would cut the record there.
+const UNICODE_LINE_ENDS: [(char, &str); 3] = [
+    ('\u{85}', "\\u0085"),
+    ('\u{2028}', "\\u2028"),
+    ('\u{2029}', "\\u2029"),
+];
 
 /// Makes calls with the headers and the connection of one request.
 #[derive(Clone)]
@@ -63,7 +69,16 @@ pub(crate) fn unexpected() -> Status {
 
 /// Appends one line of JSON.
 pub(crate) fn write_line(out: &mut Vec<u8>, value: &impl Serialize) {
+    let start = out.len();
     serde_json::to_writer(&mut *out, value).expect("a Vec takes all bytes and every key is text");
+    if !out[start..].is_ascii() {
+        let mut line = String::from_utf8_lossy(&out[start..]).into_owned();
+        for (line_end, escaped) in UNICODE_LINE_ENDS {
+            line = line.replace(line_end, escaped);
+        }
+        out.truncate(start);
+        out.extend_from_slice(line.as_bytes());
+    }
     out.push(b'\n');
 }
 
@@ -86,4 +101,17 @@ pub(crate) fn response(content_type: &'static str, body: Body) -> Response<Body>
 pub(crate) fn is_type(content_type: &[u8], name: &str) -> bool {
     let essence = content_type.split(|byte| *byte == b';').next();
     essence.is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::write_line;
+
+    #[test]
+    fn a_line_has_no_line_end_of_unicode_inside() {
+        let mut out = b"data: ".to_vec();
+        write_line(&mut out, &"é\u{85}\u{2028}\u{2029}\n");
+        let expected = "data: \"é\\u0085\\u2028\\u2029\\n\"\n";
+        assert_eq!(String::from_utf8(out).unwrap(), expected);
+    }
 }

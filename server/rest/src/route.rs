@@ -11,7 +11,8 @@ use crate::{produce::Produce, queue, read::Read, value};
 /// One more than any route has.
 const SEGMENTS_MAX: usize = 5;
 const ROUTES: &str = "no such route: use /topics/TOPIC, /topics/TOPIC/PARTITION/OFFSET, or /groups/GROUP/ with receive, ack, \
-                      nack, extend, release or reject; /openapi.json lists all calls";
+                      nack, extend, release or reject; to list or create topics, POST JSON to \
+                      /kelda.v1.TopicService/ListTopics or CreateTopic; /openapi.json lists all calls";
 
 /// A checked request.
 #[derive(Debug)]

@@ -135,7 +135,10 @@ async fn events_resume_at_their_last_id_and_no_gap_is_silent() {
         let request = Http::get(at, &format!("/topics/t?{start}&on_out_of_range=earliest"));
         let request = request.header("accept", "*/*;q=0.1, text/event-stream");
         let page = request.header("last-event-id", position).send().await;
-        assert_eq!(page.header("content-type"), Some("text/event-stream"));
+        assert_eq!(
+            page.header("content-type"),
+            Some("text/event-stream; charset=utf-8")
+        );
         let body = page.text();
         let events = body.strip_suffix("\n\n").unwrap().split("\n\n");
         let (heads, data): (Vec<_>, Vec<_>) =

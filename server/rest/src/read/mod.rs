@@ -46,6 +46,8 @@ const POLICIES: [(&str, OutOfRangePolicy); 3] = [
     ("latest", OutOfRangePolicy::Latest),
 ];
 const EVENT_STREAM: &str = "text/event-stream";
+/// Python's `requests` reads text that names no charset as Latin-1.
+const EVENT_STREAM_UTF8: &str = "text/event-stream; charset=utf-8";
 /// A client that stops reading keeps a few such messages in memory.
 const MESSAGE_BYTES_MAX: i32 = 64 << 10;
 
@@ -90,7 +92,7 @@ impl Read {
         };
         let (format, content_type) =
             match (query.choice("format", &FORMATS)?, accepts(EVENT_STREAM)) {
-                (Some(Format::Events), _) | (None, true) => (Format::Events, EVENT_STREAM),
+                (Some(Format::Events), _) | (None, true) => (Format::Events, EVENT_STREAM_UTF8),
                 // A browser would save the lines to a file instead of showing them.
                 _ if accepts("text/html") => (Format::Lines, "text/plain; charset=utf-8"),
                 _ => (Format::Lines, "application/x-ndjson"),
