@@ -28,7 +28,12 @@ async function take(name, hash, { seconds = 1, click, token } = {}) {
   for (const [look, colorScheme, width] of LOOKS) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 900 });
-    await page.screenshot({ path: `${folder}/${name}-${look}.png`, fullPage });
+    if (fullPage) {
+      // A taller window, so that the sidebar is as tall as the picture.
+      const height = await page.evaluate(() => document.documentElement.scrollHeight);
+      await page.setViewportSize({ width, height: Math.min(height, 1500) });
+    }
+    await page.screenshot({ path: `${folder}/${name}-${look}.png` });
   }
 }
 

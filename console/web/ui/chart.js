@@ -1,12 +1,12 @@
 // Line charts of the last minutes. Nodes keep no history, so a chart begins when the tab opens.
 
 import { h, patch, svg } from "../core/dom.js";
-import { time } from "../core/format.js";
+import { byteRate, bytes, time } from "../core/format.js";
 import { card } from "./layout.js";
 
 /** @typedef {{at: number, values: (number | undefined)[]}} Sample */
 
-const SPAN_MS_MIN = 30_000;
+const SPAN_MS_MIN = 10_000;
 const SPAN_MS_MAX = 600_000;
 /** A longer silence, as of a hidden tab, breaks the line. */
 const GAP_MS = 20_000;
@@ -30,9 +30,8 @@ export function chart({ title, series, format, key }) {
   function render() {
     const end = samples.at(-1)?.at ?? Date.now();
     const span = Math.max(SPAN_MS_MIN, end - (samples[0]?.at ?? end));
-    const top = ceiling(
-      Math.max(0, ...samples.flatMap((it) => it.values.map((value) => value ?? 0))),
-    );
+    const peak = Math.max(0, ...samples.flatMap((it) => it.values.map((value) => value ?? 0)));
+    const top = ceiling(peak, format === bytes || format === byteRate ? 4 : 10);
     const x = (/** @type {Sample} */ it) => 100 - (100 * (end - it.at)) / span;
     const shown = samples.find((it) => x(it) >= (pointer ?? 100) - 1e-6);
     const lines = series.map((_, index) =>
@@ -43,9 +42,14 @@ export function chart({ title, series, format, key }) {
         ),
       ),
     );
+    const note = samples.length < 2 && h("p", "Fills while this view is open");
     const cursor =
       pointer !== undefined && shown && svg("path.cursor", { d: `M${x(shown)} 0v100` });
-    patch(plot, canvas(svg("path.rule", { d: "M0 0h100M0 50h100M0 100h100" }), lines, cursor));
+    patch(
+      plot,
+      canvas(svg("path.rule", { d: "M0 0h100M0 50h100M0 100h100" }), lines, cursor),
+      note,
+    );
     patch(
       scale,
       [top, top / 2, 0].map((value) => h("span", format(value))),
@@ -120,9 +124,9 @@ function runs(samples, index) {
   return all;
 }
 
-/** A round number above `value`, whose half is round too. @param {number} value */
-function ceiling(value) {
-  const step = 2 * 10 ** Math.floor(Math.log10(Math.max(1, value / 2)));
+/** A number above `value` that is round in this base, as is its half. @param {number} value @param {number} base */
+function ceiling(value, base) {
+  const step = 2 * base ** Math.floor(Math.log(Math.max(1, value / 2)) / Math.log(base));
   return (Math.floor(value / step) + 1) * step;
 }
 

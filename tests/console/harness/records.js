@@ -57,7 +57,12 @@ export async function copies(page, button, text) {
 export async function loneNode(directory, { secure }) {
   const port = await freePort();
   const url = `${secure ? "https" : "http"}://127.0.0.1:${port}`;
-  const flags = [`--port=${port}`, `--data-dir=${directory}`, "--free-floor-bytes=64MiB"];
+  const flags = [
+    `--port=${port}`,
+    "--cluster-port=0",
+    `--data-dir=${directory}`,
+    "--free-floor-bytes=64MiB",
+  ];
   const process = cluster.spawn(
     ["serve", ...flags, ...(secure ? ["--secrets=secrets"] : [])],
     cluster.bare,

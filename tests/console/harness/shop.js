@@ -68,7 +68,7 @@ export async function seed(cluster) {
     topics: { names: ["emails"] },
     mode: "GROUP_MODE_QUEUE",
     start: { boundary: "BOUNDARY_EARLIEST" },
-    config: { leaseMs: 600_000, breakerPercent: 0 },
+    config: { leaseMs: 600_000 },
   };
   for (let step = 0; step < 24; step++) {
     const { leases } = await cluster.call("GroupService/Receive", {

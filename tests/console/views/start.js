@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { cluster, scenario } from "../harness/index.js";
+import { cluster, eventually, scenario } from "../harness/index.js";
 
 scenario(
   "an empty cluster shows first steps that run word for word",
@@ -34,3 +34,18 @@ scenario(
     await page.getByText("package main").waitFor();
   },
 );
+
+scenario("the address that kelda dev prints opens without a sign-in", async ({ page }) => {
+  const chunks = [];
+  const dev = cluster.spawn(["dev", "--ephemeral", "--port", "0"], cluster.bare);
+  dev.stdout.on("data", (chunk) => chunks.push(chunk));
+  await page.goto(await eventually(() => /console +(\S+)\n/.exec(chunks.join(""))[1]));
+  await page.getByText("The cluster is healthy.").waitFor();
+  await page.getByText("Authentication is off").waitFor();
+  await page.locator(".steps").waitFor();
+  const script = (await page.locator(".steps pre").allTextContents()).join("\n");
+  assert.doesNotMatch(script, /token|ca\.crt/);
+  cluster.shell(script, cluster.bare);
+  await page.getByRole("link", { name: "the records of demo" }).click();
+  await page.getByRole("row").getByText("hello").waitFor();
+});

@@ -103,7 +103,7 @@ function totals(figures) {
       hint: format.plural(figures.partitionCount, "partition"),
     },
     {
-      label: "Stored",
+      label: "Storage used",
       value: format.bytes(used),
       hint: `on ${format.plural(nodes.length, "node")}`,
     },
