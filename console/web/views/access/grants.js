@@ -122,8 +122,7 @@ function addGrants(principal) {
       kelda(
         "auth",
         "grant",
-        permissions(values).map(flagOf),
-        operand(values.principal.trim() || "NAME"),
+        operand(values.principal.trim() || "NAME", permissions(values).map(flagOf)),
       ),
     async run(values) {
       const grants = permissions(values).map((permission) => ({
@@ -144,7 +143,7 @@ function revokeGrant(grant) {
     intro: `This takes ${sentence(grant)}. Calls that no other grant allows end within seconds.`,
     submit: "Revoke",
     confirm: principal,
-    command: () => kelda("auth", "revoke", flagOf(permission), operand(principal)),
+    command: () => kelda("auth", "revoke", operand(principal, flagOf(permission))),
     async run() {
       await call("AuthService/RemoveGrants", { grants: [grant] });
       return "Revoked the grant";

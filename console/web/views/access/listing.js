@@ -1,6 +1,6 @@
 // A table of tokens or grants, which the node pages and filters by principal.
 
-import { card, empty, h, poll, searchBox, table } from "../../kit.js";
+import { button, card, empty, follow, h, searchBox, table } from "../../kit.js";
 
 /**
  * @template Row
@@ -19,21 +19,28 @@ export function listing(view, label, columns, load) {
         principal() && "The filter needs a whole name, such as shop or cert:shop.",
       ),
   });
-  const { status, refresh } = poll(
-    view.signal,
-    async (signal) => {
-      const [rows = [], next = ""] = await load(
-        { principal: principal(), pageSize: 50, pageToken: list.token },
-        signal,
-      );
-      list.set(rows, next);
-    },
-    { everyMs: 10_000 },
-  );
+  // Not polled: each of these calls is written to the audit log.
+  const { status, refresh } = follow(view.signal, async (signal) => {
+    const [rows = [], next = ""] = await load(
+      { principal: principal(), pageSize: 50, pageToken: list.token },
+      signal,
+    );
+    list.set(rows, next);
+  });
   const search = searchBox("Filter by principal", principal(), (text) => {
     view.setQuery({ principal: text.trim() });
     list.reset();
     refresh();
   });
-  return { body: [status, card({ flush: true }, h("div.toolbar", search), list.element)], refresh };
+  return {
+    body: [
+      status,
+      card(
+        { flush: true },
+        h("div.toolbar", search, button("", refresh, { icon: "refresh", label: "Refresh" })),
+        list.element,
+      ),
+    ],
+    refresh,
+  };
 }

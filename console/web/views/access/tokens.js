@@ -120,11 +120,13 @@ function createToken() {
         "auth",
         "token",
         "create",
-        permissions(values).map(flagOf),
-        flag("expires-in", exactDuration(parseDuration(values.ttl))),
-        flag("description", values.description),
-        names(values.teams).map((it) => flag("member-of", it)),
-        operand(values.principal.trim() || "NAME"),
+        operand(
+          values.principal.trim() || "NAME",
+          permissions(values).map(flagOf),
+          flag("expires-in", exactDuration(parseDuration(values.ttl))),
+          flag("description", values.description),
+          names(values.teams).map((it) => flag("member-of", it)),
+        ),
       ),
     async run(values) {
       const { token, secret = "" } = await call("AuthService/CreateToken", {

@@ -40,7 +40,7 @@ export const choice = (name, label, options) =>
 /** @param {View} view @param {Options} options */
 export function explorer(view, options) {
   const { label, columns, filters } = options;
-  const [body, command] = [h("div"), h("div")];
+  const [body, command] = [h("div"), h("div.command")];
   let current = new AbortController();
   /** @type {() => Row[]} */
   let rows = () => [];
@@ -61,7 +61,11 @@ export function explorer(view, options) {
       const results = position.isLive ? liveResults(given) : pagedResults(given, position.start);
       rows = results.rows;
       fill(body, results.element);
-      fill(command, codeBlock(options.command(position)));
+      fill(
+        command,
+        h("div.muted.small", "The command line reads oldest first, and does not search"),
+        codeBlock(options.command(position)),
+      );
     } catch (error) {
       rows = () => [];
       fill(body, h("div.results", errorBox(error)));
@@ -125,7 +129,7 @@ function positionControls(query, modes, show) {
   const offset = h("input", {
     "aria-label": "From offset",
     inputmode: "numeric",
-    size: 10,
+
     value: query.get("offset") ?? "0",
     hidden: first !== "offset",
   });

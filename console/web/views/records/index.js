@@ -6,6 +6,7 @@ import {
   codeBlock,
   copy,
   dialog,
+  empty,
   fill,
   follow,
   format,
@@ -20,7 +21,7 @@ import { jsonLine } from "../../values/bytes.js";
 import { brief, recordViewer } from "../../values/viewer.js";
 import { topicTabs } from "../topics/detail.js";
 import { flag, operand, parsePartitions } from "../topics/input.js";
-import { topicList } from "../topics/list.js";
+import { GROUPS_TOPIC, topicList } from "../topics/list.js";
 import { choice, explorer } from "./explorer.js";
 import { matcher, SCOPES } from "./match.js";
 import { produceRecord } from "./produce.js";
@@ -41,6 +42,8 @@ export default function (view) {
     );
   const [body, actions] = [h("div.stack"), h("div.row")];
   const { status } = follow(view.signal, async (signal) => {
+    if (name === GROUPS_TOPIC)
+      return fill(body, empty("No records", "This topic holds the state of consumer groups."));
     const { topic = {} } = await call("TopicService/GetTopic", { name }, { signal });
     const whole = { topic: name, topicId: topic.id, partitions: [] };
     const { element, refresh } = topicExplorer(view, whole);
@@ -81,7 +84,6 @@ function topicExplorer(view, whole) {
         "aria-label": "Partition",
         placeholder: "All partitions",
         inputmode: "numeric",
-        size: 11,
       }),
     ],
     columns: [
@@ -102,10 +104,12 @@ function topicExplorer(view, whole) {
     command: ({ word, isLive }) =>
       kelda(
         "consume",
-        flag("partition", partitions().join()),
-        flag("from", word),
-        isLive && "--follow",
-        operand(topic),
+        operand(
+          topic,
+          flag("partition", partitions().join()),
+          flag("from", word),
+          isLive && "--follow",
+        ),
       ),
     line: (record, row) => jsonLine(record, { topic, ...row }),
   });
@@ -136,15 +140,7 @@ function openRecord(source, row) {
       codeBlock(
         kelda(
           "consume",
-          "--partition",
-          partition,
-          "--from",
-          offset,
-          "--max",
-          1,
-          "-o",
-          "json",
-          operand(topic),
+          operand(topic, "--partition", partition, "--from", offset, "--max", 1, "-o", "json"),
         ),
       ),
       h(

@@ -12,7 +12,7 @@ export const SCOPES = [
   ["value", "Value"],
   ["key", "Key"],
   ["exact-key", "Exact key"],
-  ["header", "Header (name=value)"],
+  ["header", "Header"],
 ];
 
 /** Ignores case, except for an exact key. @param {string} text @returns {Match | undefined} */

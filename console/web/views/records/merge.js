@@ -29,6 +29,8 @@ export class Merge {
   /** @param {Range[]} ranges @param {{backward: boolean, searches: boolean}} options */
   constructor(ranges, options) {
     this.options = options;
+    // A round costs a read in each partition, so a search in many of them starts with larger rounds.
+    if (options.searches) this.#roundRecords += Math.min(ranges.length * 10, ROUND_RECORDS_MAX);
     const time = options.backward ? Infinity : -Infinity;
     this.#lanes = new Map(
       ranges.map((it) => [

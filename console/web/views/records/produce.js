@@ -73,10 +73,12 @@ function command(topic, values) {
     throw new Error("For a record this long, use kelda produce --file.");
   const produce = kelda(
     "produce",
-    isLine ? flag("key", values.key) : ["-i", "json"],
-    flag("partition", parsePartitions(values.partition).join()),
-    flag("delay", values.delay.trim() && exactDuration(parseDuration(values.delay))),
-    operand(topic),
+    operand(
+      topic,
+      isLine ? flag("key", values.key) : ["-i", "json"],
+      flag("partition", parsePartitions(values.partition).join()),
+      flag("delay", values.delay.trim() && exactDuration(parseDuration(values.delay))),
+    ),
   );
   return `printf '%s\\n' ${quote(line)} | ${produce}`;
 }

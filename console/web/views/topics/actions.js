@@ -22,7 +22,7 @@ export async function createTopic() {
     ],
     submit: "Create",
     command: (values) =>
-      kelda("topic", "create", changes({}, values).flags, operand(values.name.trim() || "NAME")),
+      kelda("topic", "create", operand(values.name.trim() || "NAME", changes({}, values).flags)),
     async run(values) {
       name = values.name.trim();
       await call("TopicService/CreateTopic", { name, ...changes({}, values).request }, PATIENT);
@@ -64,7 +64,7 @@ export async function alterTopic({ name = "", id: topicId }) {
       },
     ],
     submit: "Save",
-    command: (values) => kelda("topic", "alter", changed(values).flags, operand(name)),
+    command: (values) => kelda("topic", "alter", operand(name, changed(values).flags)),
     async run(values) {
       const { request, updateMask } = changed(values);
       if (isDestructive(values) && values.confirm.trim() !== name)

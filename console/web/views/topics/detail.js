@@ -21,7 +21,7 @@ import {
   tabs,
 } from "../../kit.js";
 import { alterTopic, deleteTopic } from "./actions.js";
-import { known, marks, retention, sum } from "./list.js";
+import { GROUPS_TOPIC, known, marks, retention, sum } from "./list.js";
 import { measure } from "./rates.js";
 import { trimTopic } from "./trim.js";
 
@@ -132,7 +132,7 @@ const signature = (it = {}) =>
 /** @param {v1.TopicJson} topic @param {() => void} refresh */
 const buttons = (topic, refresh) => [
   button("Alter", () => alterTopic(topic).then(refresh), { icon: "edit" }),
-  button("Trim", () => trimTopic(topic).then(refresh)),
+  topic.name !== GROUPS_TOPIC && button("Trim", () => trimTopic(topic).then(refresh)),
   button("Delete", () => deleteTopic(topic), { kind: "danger", icon: "trash" }),
 ];
 
@@ -156,11 +156,11 @@ function figuresOf({ partitions = [] }, now) {
 }
 
 /** @param {v1.TopicJson} topic */
-function settingsCard({ id, createTime, config = {} }) {
+function settingsCard({ id, name, createTime, config = {} }) {
   return card(
     { title: "Settings" },
     facts([
-      ["Retention", retention(config)],
+      ["Retention", retention({ name, config })],
       ["Largest record", format.bytes(config.recordBytesMax)],
       ["Largest batch", format.bytes(config.batchBytesMax)],
       createTime && ["Created", format.time(Date.parse(createTime))],

@@ -1,7 +1,8 @@
 // Between forms, requests and command lines.
 
-/** A name as the last word of a command. It may look like a flag. @param {string} name */
-export const operand = (name) => (name.startsWith("-") ? ["--", name] : [name]);
+/** A name and its flags. A name that looks like a flag goes last. @param {string} name @param {Word[]} flags */
+export const operand = (name, ...flags) =>
+  name.startsWith("-") ? [flags, "--", name] : [name, flags];
 
 /** A flag, or nothing for an empty value. @param {string} name @param {string} [value] */
 export function flag(name, value) {

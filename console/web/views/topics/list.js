@@ -19,6 +19,10 @@ import { measure } from "./rates.js";
 
 /** @typedef {v1.TopicJson & {name: string, stats?: import("./rates.js").Measured}} Row */
 
+/** It has the state of consumer groups, and no records. */
+export const GROUPS_TOPIC = "__groups";
+const isInternal = (name = "") => name === "__audit" || name === GROUPS_TOPIC;
+
 /** @param {View} view @param {string} section Where the names lead. */
 export function topicList(view, section) {
   const prefix = () => view.query.get("prefix") ?? "";
@@ -42,6 +46,7 @@ export function topicList(view, section) {
     const { topics = [], nextPageToken = "" } = await call("TopicService/ListTopics", request, {
       signal,
     });
+    topics.sort((a, b) => Number(isInternal(a.name)) - Number(isInternal(b.name)));
     const show = () =>
       list.set(
         topics.map((it) => ({ name: "", ...it, stats: measured.get(it.id) })),
@@ -106,7 +111,7 @@ function columns(section) {
       numeric: true,
       cell: ({ stats }) => sum(stats, format.bytes(stats?.sizeBytes)),
     },
-    { title: "Retention", wide: true, cell: (it) => retention(it.config) },
+    { title: "Retention", wide: true, cell: (it) => retention(it) },
     { title: "Consumer groups", wide: true, cell: ({ stats }) => groups(stats) },
   ];
 }
@@ -132,15 +137,17 @@ export const sum = (stats, text) =>
 export function marks({ name, restore }, stats) {
   const missing = stats?.missingPartitionCount ?? 0;
   return [
-    (name === "__audit" || name === "__groups") && badge("internal"),
+    isInternal(name) && badge("internal"),
     restore?.state === "RESTORE_STATE_RESTORING" && badge("restoring", "info"),
     restore?.state === "RESTORE_STATE_HELD" && badge("retention held", "warn"),
     missing > 0 && badge(`${format.plural(missing, "partition")} silent`, "warn"),
   ];
 }
 
-/** @param {v1.TopicConfigJson} config */
-export function retention({ retentionMs, retentionBytes, keepUntilSettled } = {}) {
+/** @param {v1.TopicJson} topic */
+export function retention({ name, config = {} }) {
+  if (name === GROUPS_TOPIC) return "–";
+  const { retentionMs, retentionBytes, keepUntilSettled } = config;
   const limits = [
     keepUntilSettled ? "until settled" : big(retentionMs) >= 0n && format.duration(retentionMs),
     big(retentionBytes) >= 0n && format.bytes(retentionBytes),

@@ -41,10 +41,12 @@ export function trimTopic({ name = "", id: topicId }) {
       kelda(
         "topic",
         "trim",
-        flag("before", cutOf(values).word),
-        flag("partition", parsePartitions(values.partition).join()),
-        flag("topic-id", topicId),
-        operand(name),
+        operand(
+          name,
+          flag("before", cutOf(values).word),
+          flag("partition", parsePartitions(values.partition).join()),
+          flag("topic-id", topicId),
+        ),
       ),
     async preview(values, signal) {
       const { partitions, summary } = await plan(target, values, signal);
