@@ -71,8 +71,11 @@ async fn any_node_has_all_figures_wakes_nothing_and_says_what_is_missing() {
     let ids = cluster.ids().await;
     for address in cluster.addresses() {
         let channel = connect(address).await;
-        let stats = cluster_when(&channel, |it| !it.groups_incomplete && it.nodes.len() == 3).await;
-        assert_eq!((stats.group_count, stats.lag_records), (1, 4));
+        // A node that has not heard of `__groups` yet takes any figures for complete.
+        let stats = cluster_when(&channel, |it| {
+            !it.groups_incomplete && (it.nodes.len(), it.group_count, it.lag_records) == (3, 1, 4)
+        })
+        .await;
         assert_eq!(
             stats
                 .nodes
