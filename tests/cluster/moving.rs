@@ -201,6 +201,10 @@ async fn a_move_after_a_purge_takes_every_retained_record_along_and_readers_go_o
     trimmed.expect("trimmed");
     let mut at = here;
     for step in 1..=3 {
+        if step == 2 {
+            // The stream waits at another node now, for longer than a node searches for a leader.
+            tokio::time::sleep(Duration::from_secs(5)).await;
+        }
         let next = (here + step) % 3;
         let before = cluster[at].replicas_deleted();
         cluster.move_partition(TOPIC, 0, &[next]).await;

@@ -235,11 +235,15 @@ impl Router {
         call: &C,
     ) -> Result<C::Response, Error> {
         let (topic, number) = call.partition();
-        let deadline = Instant::now() + LEADER_SEARCH_TIMEOUT;
+        let mut deadline = Instant::now() + LEADER_SEARCH_TIMEOUT;
         loop {
-            match self.place_of(topic, call.topic_id(), number).await? {
+            let place = self.place_of(topic, call.topic_id(), number).await?;
+            // A long poll at a leader that then leaves is no part of the search.
+            let asked_at = Instant::now();
+            let polled = || asked_at.elapsed().min(call.wait_max());
+            match place {
                 Place::Here(partition) => match call.local(handler, &partition).await {
-                    Err(Error::NotLeader { .. }) => {}
+                    Err(Error::NotLeader { .. }) => deadline += polled(),
                     response => return response,
                 },
                 Place::There(node) => {
@@ -259,7 +263,10 @@ impl Router {
                     };
                     match response {
                         Ok(Ok(Err(Error::Remote(error)))) => match not_leader(&error) {
-                            Some(leader) => self.not_led_by(topic, number, node, leader),
+                            Some(leader) => {
+                                deadline += polled();
+                                self.not_led_by(topic, number, node, leader);
+                            }
                             None if is_passing(&error) => {}
                             None => return Err(Error::Remote(error)),
                         },
