@@ -1,5 +1,7 @@
 //! Replicas that move under load: nothing that was acknowledged is lost, and what was left behind is deleted.
 
+use std::time::Duration;
+
 use kelda_proto::{
     payload,
     v1::{
