@@ -11,6 +11,8 @@ use std::net::IpAddr;
 
 use http::{HeaderValue, Method, Request, header};
 
+use super::Protocol;
+
 /// Who may use a node from a browser, beside the node's own pages.
 #[derive(Clone, Debug, Default)]
 pub struct BrowserConfig {
@@ -32,6 +34,8 @@ impl BrowserConfig {
             (Some(origin), _) if self.allowed_origins.contains(origin) => return Ok(()),
             // The browser knows best: a proxy may have changed `Host`.
             (_, Some(b"same-origin")) => true,
+            // A proxy has answered the preflight, and removed `Origin`.
+            (None, _) if Protocol::of(headers).is_some() => true,
             // A link may lead here from anywhere: a GET changes nothing, and only the user sees the response.
             (_, Some(b"same-site" | b"cross-site")) => {
                 request.method() == Method::GET

@@ -88,6 +88,10 @@ async fn own_and_allowed_pages_call_also_through_a_proxy() {
             "{headers:?}"
         );
     }
+    let grpc_web = Http::post(at, "/kelda.v1.TopicService/ListTopics", vec![0_u8; 5])
+        .header("content-type", "application/grpc-web+proto")
+        .header("sec-fetch-site", "cross-site");
+    assert_eq!(grpc_web.open().await.page.status, 200);
     let foreign = [("origin", allowed), ("sec-fetch-site", "cross-site")];
     for (request, status) in [(produce.clone(), 200), (produce.body("{"), 400)] {
         let page = with(&request, &foreign).send().await;
