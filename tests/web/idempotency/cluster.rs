@@ -1,7 +1,10 @@
 //! Through any node, and whichever node leads.
 
 use futures::future::join_all;
-use support::cluster::{Cluster, channel};
+use support::{
+    cluster::{Clock, Cluster, Options, Ports, channel},
+    pages::metric,
+};
 
 use super::*;
 
@@ -61,4 +64,35 @@ async fn a_replica_that_starts_from_a_snapshot_knows_the_keys_also_after_a_kill(
     cluster[new].start();
     cluster.ready().await;
     assert_eq!(produce_all(&node, &all).await, first);
+}
+
+#[tokio::test]
+async fn a_partition_that_gets_no_more_records_frees_its_keys() {
+    let Some(clock) = Clock::make() else { return };
+    let mut cluster = Cluster::empty();
+    cluster.add(Options {
+        environment: clock.environment(),
+        arguments: vec!["--retention-interval".to_owned(), "200ms".to_owned()],
+        ..Options::new("node1", &Ports::client())
+    });
+    cluster[0].start();
+    cluster.ready().await;
+    cluster.create_topic(TOPIC, 1, 1).await;
+    let at = cluster.addresses()[0];
+    let bytes = || metric(at, "kelda_idempotency_bytes");
+    produce(&channel(at), &plain("a")).await.unwrap();
+    eventually("the key takes memory", async || {
+        bytes().await.filter(|it| *it > 0.0)
+    })
+    .await;
+
+    // One jump of the clock expires nothing, so it jumps again and again.
+    let began = std::time::Instant::now();
+    eventually("the key is freed", async || {
+        clock.jump(i64::try_from(began.elapsed().as_millis() / 10).unwrap());
+        bytes().await.filter(|it| *it < 1.0)
+    })
+    .await;
+    let again = produce(&channel(at), &plain("a")).await.unwrap();
+    assert_eq!(again.partitions[0].base_offset, Some(1));
 }
