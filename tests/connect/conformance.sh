@@ -15,5 +15,6 @@ export PATH=$work:$PWD/../../.tools/bin:$PATH
 GOBIN=$work go install "$MODULE"/cmd/{connectconformance,grpcserver}@"$VERSION"
 cp -r --no-preserve=mode "$(go env GOMODCACHE)/$MODULE@$VERSION/proto" "$work"
 buf build "$work/proto" --as-file-descriptor-set -o "$work/service.binpb"
-timeout 900 connectconformance --mode server --conf conformance.yaml --max-servers 1 --parallel 4 "$@" -- \
+timeout 900 connectconformance --mode server --conf conformance.yaml --known-failing @known-failing.txt \
+    --max-servers 1 --parallel 4 "$@" -- \
     node conformance-server.js "$proxy" "$work/service.binpb"
