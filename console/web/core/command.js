@@ -4,7 +4,15 @@ import { session } from "./session.js";
 
 /** @param {string} word */
 export function quote(word) {
-  return /^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+  if (/^[\w@%+:,./-][\w@%+=:,./-]*$/.test(word)) return word;
+  // A terminal acts on pasted control characters even inside quotes, and a reader cannot see them.
+  return `'${word.replaceAll("'", "'\\''").replace(/(?!\n)[\p{Cc}\p{Cf}]/gu, spelled)}'`;
+}
+
+/** @param {string} character */
+function spelled(character) {
+  const escapes = [...new TextEncoder().encode(character)].map((byte) => `\\${byte.toString(8)}`);
+  return `'"$(printf '${escapes.join("")}')"'`;
 }
 
 /** The address for gRPC clients. They cannot go below a path, so there it is the node's own. */

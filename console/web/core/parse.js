@@ -1,7 +1,7 @@
 // Reads ProtoJSON's strings and what people type.
 
 /** @type {Record<string, number>} */
-const MS = { ms: 1, s: 1e3, m: 6e4, min: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
+const MS = { ms: 1, s: 1e3, m: 6e4, h: 36e5, d: 864e5, w: 6048e5 };
 
 /** @param {Numeric} [value] */
 export const big = (value) => BigInt(value ?? 0);
@@ -9,10 +9,13 @@ export const big = (value) => BigInt(value ?? 0);
 /** Milliseconds of a text such as "1h 30m". @param {string} text */
 export function parseDuration(text) {
   let total = 0n;
-  const rest = text.replace(/(\d+(?:\.\d+)?)\s*(ms|min|[smhdw])/g, (_, number, unit) => {
-    total += times(number, BigInt(MS[unit]));
-    return "";
-  });
+  const rest = text.replace(
+    /(\d+(?:\.\d+)?)\s*(ms|(?:sec|min|hour|day|week)(?:ond|ute)?s?|[smhdw])/g,
+    (_, number, unit) => {
+      total += times(number, BigInt(MS[unit] ?? MS[unit[0]]));
+      return "";
+    },
+  );
   if (text.trim() === "0" || (text.trim() && !rest.trim())) return total;
   throw new Error(`"${text}" is not a duration. Write it like 30s, 12h or 7d.`);
 }

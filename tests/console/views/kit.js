@@ -29,6 +29,7 @@ scenario("numbers stay exact, and a shell reads quoted words as they were", asyn
     ["parseDuration", " 1.5h 30m 5ms", 7_200_005n],
     ["parseBytes", "9007199254740993", 9007199254740993n],
     ["parseBytes", "1.5 GiB", 1_610_612_736n],
+    ["parseDuration", "1 day 2 minutes 3 sec", 86_523_000n],
     ["parseBytes", "2kb", 2000n],
     ["toBase64", "é", "w6k="],
     ["href", ["a/b?#"], "#/a%2Fb%3F%23"],
@@ -43,8 +44,21 @@ scenario("numbers stay exact, and a shell reads quoted words as they were", asyn
       run((kit, text) => kit.parseDuration(text), text),
       /not a duration/,
     );
-  const words = ["", "a b", "it's", "$HOME", "`echo x`", "*", "~", "a\nb", "\\", "#"];
+  const words = [
+    "",
+    "a b",
+    "it's",
+    "$HOME",
+    "`echo x`",
+    "*",
+    "~",
+    "a\nb",
+    "\\",
+    "#",
+    "a\x15\t\u202e1",
+  ];
   const line = await run((kit, words) => kit.kelda("", false, "--", words), words);
+  assert.match(line, /^[ -~\n]+$/);
   const seen = cluster.shell(`printf '%s|' ${line}`);
   assert.equal(seen, ["kelda", "--server", cluster.nodes[0].url, "--", ...words, ""].join("|"));
 });

@@ -100,7 +100,7 @@ function totals(figures) {
     {
       label: "Topics",
       value: link(format.count(figures.topicCount), ["topics"]),
-      hint: format.plural(figures.partitionCount, "partition"),
+      hint: `${format.plural(figures.partitionCount, "partition")}, including internal`,
     },
     {
       label: "Storage used",
