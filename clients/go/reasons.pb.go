@@ -144,6 +144,14 @@ const (
 	ErrUnknownToken Reason = "UNKNOWN_TOKEN"
 	// The cluster has as many tokens or grants as it can have.
 	ErrAccessLimitReached Reason = "ACCESS_LIMIT_REACHED"
+	// An HTTP request cannot be translated into a call: its method, a header, its query or its body is not valid.
+	ErrMalformedRequest Reason = "MALFORMED_REQUEST"
+	// A browser sent the request for a page of another origin, which the node does not allow.
+	ErrOriginNotAllowed Reason = "ORIGIN_NOT_ALLOWED"
+	// The caller has used the idempotency key for other records, or another partition, of this topic.
+	ErrIdempotencyKeyReused Reason = "IDEMPOTENCY_KEY_REUSED"
+	// A partition has no room for another idempotency key until older ones expire. Repeats are still recognised.
+	ErrTooManyIdempotencyKeys Reason = "TOO_MANY_IDEMPOTENCY_KEYS"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

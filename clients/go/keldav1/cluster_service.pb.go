@@ -1576,8 +1576,11 @@ type WatchClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Longest silence: 100 to 60,000. 0: 10,000.
 	HeartbeatIntervalMs int32 `protobuf:"varint,1,opt,name=heartbeat_interval_ms,json=heartbeatIntervalMs,proto3" json:"heartbeat_interval_ms,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Leave out topics, and partitions that are well: settled, with a leader and without unwell replicas. A partition that becomes
+	// well is sent once more. Nodes, removed topics, and topics that replace a deleted one still come.
+	OnlyUnwell    bool `protobuf:"varint,2,opt,name=only_unwell,json=onlyUnwell,proto3" json:"only_unwell,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchClusterRequest) Reset() {
@@ -1615,6 +1618,13 @@ func (x *WatchClusterRequest) GetHeartbeatIntervalMs() int32 {
 		return x.HeartbeatIntervalMs
 	}
 	return 0
+}
+
+func (x *WatchClusterRequest) GetOnlyUnwell() bool {
+	if x != nil {
+		return x.OnlyUnwell
+	}
+	return false
 }
 
 // The cluster, or a change of it.
@@ -2347,9 +2357,11 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"survivorId\x88\x01\x01\x12%\n" +
 	"\x0erecovery_count\x18\x05 \x01(\rR\rrecoveryCountB\x0e\n" +
 	"\f_survivor_id\"\x1a\n" +
-	"\x18RecoverPartitionResponse\"I\n" +
+	"\x18RecoverPartitionResponse\"j\n" +
 	"\x13WatchClusterRequest\x122\n" +
-	"\x15heartbeat_interval_ms\x18\x01 \x01(\x05R\x13heartbeatIntervalMs\"\xbf\x01\n" +
+	"\x15heartbeat_interval_ms\x18\x01 \x01(\x05R\x13heartbeatIntervalMs\x12\x1f\n" +
+	"\vonly_unwell\x18\x02 \x01(\bR\n" +
+	"onlyUnwell\"\xbf\x01\n" +
 	"\x14WatchClusterResponse\x12/\n" +
 	"\x05state\x18\x01 \x01(\v2\x17.kelda.v1.ClusterUpdateH\x00R\x05state\x121\n" +
 	"\x06change\x18\x02 \x01(\v2\x17.kelda.v1.ClusterUpdateH\x00R\x06change\x12:\n" +

@@ -432,7 +432,10 @@ type PartitionStart struct {
 	// Partition.
 	Partition int32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Where to start. Absent: ConsumeRequest.start.
-	Start         *StartPosition `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	Start *StartPosition `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	// Stop before this offset, if the log is longer. Not with ConsumeRequest.follow. A packed batch comes whole, so skip its
+	// records from this offset on.
+	EndOffset     *int64 `protobuf:"varint,3,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -479,6 +482,13 @@ func (x *PartitionStart) GetStart() *StartPosition {
 		return x.Start
 	}
 	return nil
+}
+
+func (x *PartitionStart) GetEndOffset() int64 {
+	if x != nil && x.EndOffset != nil {
+		return *x.EndOffset
+	}
+	return 0
 }
 
 // Asks for a stream of records.
@@ -1194,10 +1204,13 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\t_topic_id\"`\n" +
 	"\x11GetRecordResponse\x120\n" +
 	"\x06record\x18\x01 \x01(\v2\x18.kelda.v1.ConsumedRecordR\x06record\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"]\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\x90\x01\n" +
 	"\x0ePartitionStart\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12-\n" +
-	"\x05start\x18\x02 \x01(\v2\x17.kelda.v1.StartPositionR\x05start\"\xf1\x03\n" +
+	"\x05start\x18\x02 \x01(\v2\x17.kelda.v1.StartPositionR\x05start\x12\"\n" +
+	"\n" +
+	"end_offset\x18\x03 \x01(\x03H\x00R\tendOffset\x88\x01\x01B\r\n" +
+	"\v_end_offset\"\xf1\x03\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x128\n" +
 	"\n" +
@@ -1350,6 +1363,7 @@ func file_kelda_v1_consume_service_proto_init() {
 	file_kelda_v1_subscribe_proto_init()
 	file_kelda_v1_consume_service_proto_msgTypes[0].OneofWrappers = []any{}
 	file_kelda_v1_consume_service_proto_msgTypes[2].OneofWrappers = []any{}
+	file_kelda_v1_consume_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_kelda_v1_consume_service_proto_msgTypes[5].OneofWrappers = []any{}
 	file_kelda_v1_consume_service_proto_msgTypes[6].OneofWrappers = []any{
 		(*ConsumeResponse_Started)(nil),

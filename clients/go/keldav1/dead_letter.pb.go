@@ -1017,6 +1017,116 @@ func (x *PurgeDeadLettersResponse) GetPurgedCount() int64 {
 	return 0
 }
 
+// Names one dead letter to purge.
+type DiscardDeadLetterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// DeadLetter.offset. It MUST be given.
+	Offset *int64 `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
+	// Id that the dead-letter topic must have, from an earlier answer, otherwise TOPIC_REPLACED. Absent: any.
+	TopicId       *uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscardDeadLetterRequest) Reset() {
+	*x = DiscardDeadLetterRequest{}
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscardDeadLetterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscardDeadLetterRequest) ProtoMessage() {}
+
+func (x *DiscardDeadLetterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscardDeadLetterRequest.ProtoReflect.Descriptor instead.
+func (*DiscardDeadLetterRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DiscardDeadLetterRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DiscardDeadLetterRequest) GetOffset() int64 {
+	if x != nil && x.Offset != nil {
+		return *x.Offset
+	}
+	return 0
+}
+
+func (x *DiscardDeadLetterRequest) GetTopicId() uint64 {
+	if x != nil && x.TopicId != nil {
+		return *x.TopicId
+	}
+	return 0
+}
+
+// No dead letter waits at the offset any more.
+type DiscardDeadLetterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether one did before this call.
+	Discarded     bool `protobuf:"varint,1,opt,name=discarded,proto3" json:"discarded,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscardDeadLetterResponse) Reset() {
+	*x = DiscardDeadLetterResponse{}
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscardDeadLetterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscardDeadLetterResponse) ProtoMessage() {}
+
+func (x *DiscardDeadLetterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_dead_letter_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscardDeadLetterResponse.ProtoReflect.Descriptor instead.
+func (*DiscardDeadLetterResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_dead_letter_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DiscardDeadLetterResponse) GetDiscarded() bool {
+	if x != nil {
+		return x.Discarded
+	}
+	return false
+}
+
 var File_kelda_v1_dead_letter_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_dead_letter_proto_rawDesc = "" +
@@ -1112,7 +1222,15 @@ const file_kelda_v1_dead_letter_proto_rawDesc = "" +
 	"\v_end_offsetB\v\n" +
 	"\t_topic_id\"=\n" +
 	"\x18PurgeDeadLettersResponse\x12!\n" +
-	"\fpurged_count\x18\x01 \x01(\x03R\vpurgedCount*\xe2\x01\n" +
+	"\fpurged_count\x18\x01 \x01(\x03R\vpurgedCount\"\x85\x01\n" +
+	"\x18DiscardDeadLetterRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1b\n" +
+	"\x06offset\x18\x02 \x01(\x03H\x00R\x06offset\x88\x01\x01\x12\x1e\n" +
+	"\btopic_id\x18\x03 \x01(\x04H\x01R\atopicId\x88\x01\x01B\t\n" +
+	"\a_offsetB\v\n" +
+	"\t_topic_id\"9\n" +
+	"\x19DiscardDeadLetterResponse\x12\x1c\n" +
+	"\tdiscarded\x18\x01 \x01(\bR\tdiscarded*\xe2\x01\n" +
 	"\x10DeadLetterReason\x12\"\n" +
 	"\x1eDEAD_LETTER_REASON_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DEAD_LETTER_REASON_NACKED\x10\x01\x12$\n" +
@@ -1135,7 +1253,7 @@ func file_kelda_v1_dead_letter_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_dead_letter_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_dead_letter_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_kelda_v1_dead_letter_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_kelda_v1_dead_letter_proto_goTypes = []any{
 	(DeadLetterReason)(0),              // 0: kelda.v1.DeadLetterReason
 	(*DeadLetter)(nil),                 // 1: kelda.v1.DeadLetter
@@ -1150,10 +1268,12 @@ var file_kelda_v1_dead_letter_proto_goTypes = []any{
 	(*RetryDeadLettersResponse)(nil),   // 10: kelda.v1.RetryDeadLettersResponse
 	(*PurgeDeadLettersRequest)(nil),    // 11: kelda.v1.PurgeDeadLettersRequest
 	(*PurgeDeadLettersResponse)(nil),   // 12: kelda.v1.PurgeDeadLettersResponse
-	(*LogRecord)(nil),                  // 13: kelda.v1.LogRecord
+	(*DiscardDeadLetterRequest)(nil),   // 13: kelda.v1.DiscardDeadLetterRequest
+	(*DiscardDeadLetterResponse)(nil),  // 14: kelda.v1.DiscardDeadLetterResponse
+	(*LogRecord)(nil),                  // 15: kelda.v1.LogRecord
 }
 var file_kelda_v1_dead_letter_proto_depIdxs = []int32{
-	13, // 0: kelda.v1.DeadLetter.record:type_name -> kelda.v1.LogRecord
+	15, // 0: kelda.v1.DeadLetter.record:type_name -> kelda.v1.LogRecord
 	0,  // 1: kelda.v1.DeadLetter.reason:type_name -> kelda.v1.DeadLetterReason
 	0,  // 2: kelda.v1.DeadLetterFilter.reason:type_name -> kelda.v1.DeadLetterReason
 	2,  // 3: kelda.v1.ListDeadLettersRequest.filter:type_name -> kelda.v1.DeadLetterFilter
@@ -1183,13 +1303,14 @@ func file_kelda_v1_dead_letter_proto_init() {
 	file_kelda_v1_dead_letter_proto_msgTypes[8].OneofWrappers = []any{}
 	file_kelda_v1_dead_letter_proto_msgTypes[9].OneofWrappers = []any{}
 	file_kelda_v1_dead_letter_proto_msgTypes[10].OneofWrappers = []any{}
+	file_kelda_v1_dead_letter_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_dead_letter_proto_rawDesc), len(file_kelda_v1_dead_letter_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

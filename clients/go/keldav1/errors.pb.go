@@ -30,7 +30,7 @@ const (
 // The options say what the reason means for a client; docs/errors.md has them as a table. All reasons of one gRPC code are
 // retryable, or none is, so that retries by a gRPC service config can go by the code.
 // When a produce fails with UNAVAILABLE, DEADLINE_EXCEEDED or CANCELLED, its records may have been written: repeat it with
-// the same producer session and sequence.
+// the same idempotency key, or the same producer session and sequence.
 type ErrorReason int32
 
 const (
@@ -176,6 +176,14 @@ const (
 	ErrorReason_ERROR_REASON_UNKNOWN_TOKEN ErrorReason = 66
 	// The cluster has as many tokens or grants as it can have.
 	ErrorReason_ERROR_REASON_ACCESS_LIMIT_REACHED ErrorReason = 67
+	// An HTTP request cannot be translated into a call: its method, a header, its query or its body is not valid.
+	ErrorReason_ERROR_REASON_MALFORMED_REQUEST ErrorReason = 68
+	// A browser sent the request for a page of another origin, which the node does not allow.
+	ErrorReason_ERROR_REASON_ORIGIN_NOT_ALLOWED ErrorReason = 69
+	// The caller has used the idempotency key for other records, or another partition, of this topic.
+	ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED ErrorReason = 70
+	// A partition has no room for another idempotency key until older ones expire. Repeats are still recognised.
+	ErrorReason_ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS ErrorReason = 71
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -250,77 +258,85 @@ var (
 		65: "ERROR_REASON_AUTH_DISABLED",
 		66: "ERROR_REASON_UNKNOWN_TOKEN",
 		67: "ERROR_REASON_ACCESS_LIMIT_REACHED",
+		68: "ERROR_REASON_MALFORMED_REQUEST",
+		69: "ERROR_REASON_ORIGIN_NOT_ALLOWED",
+		70: "ERROR_REASON_IDEMPOTENCY_KEY_REUSED",
+		71: "ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
-		"ERROR_REASON_UNSPECIFIED":              0,
-		"ERROR_REASON_INVALID_FIELD":            1,
-		"ERROR_REASON_INVALID_TOPIC_NAME":       2,
-		"ERROR_REASON_RECORD_TOO_LARGE":         3,
-		"ERROR_REASON_BATCH_TOO_LARGE":          4,
-		"ERROR_REASON_TOO_MANY_RECORDS":         5,
-		"ERROR_REASON_DECOMPRESSED_TOO_LARGE":   6,
-		"ERROR_REASON_WINDOW_TOO_LARGE":         7,
-		"ERROR_REASON_CHECKSUM_MISMATCH":        8,
-		"ERROR_REASON_RECORD_COUNT_MISMATCH":    9,
-		"ERROR_REASON_MALFORMED_RECORDS":        10,
-		"ERROR_REASON_UNKNOWN_TOPIC":            11,
-		"ERROR_REASON_UNKNOWN_PARTITION":        12,
-		"ERROR_REASON_UNKNOWN_NODE":             13,
-		"ERROR_REASON_TOPIC_EXISTS":             14,
-		"ERROR_REASON_OFFSET_OUT_OF_RANGE":      15,
-		"ERROR_REASON_EXPECTED_OFFSET_MISMATCH": 16,
-		"ERROR_REASON_PRODUCER_FENCED":          17,
-		"ERROR_REASON_SEQUENCE_OUT_OF_ORDER":    18,
-		"ERROR_REASON_TOPIC_REPLACED":           19,
-		"ERROR_REASON_LIMIT_REACHED":            20,
-		"ERROR_REASON_NOT_ENOUGH_NODES":         21,
-		"ERROR_REASON_NODE_IN_USE":              22,
-		"ERROR_REASON_LAST_NODE":                23,
-		"ERROR_REASON_NODE_ALIVE":               24,
-		"ERROR_REASON_TOO_FEW_NODES_LEFT":       25,
-		"ERROR_REASON_NOT_A_REPLICA":            26,
-		"ERROR_REASON_QUORUM_LOST":              27,
-		"ERROR_REASON_NOT_LEADER":               28,
-		"ERROR_REASON_NO_LEADER":                29,
-		"ERROR_REASON_NOT_READY":                30,
-		"ERROR_REASON_NO_CATALOG_LEADER":        31,
-		"ERROR_REASON_CHANGE_UNKNOWN":           32,
-		"ERROR_REASON_REPLICA_BEHIND":           33,
-		"ERROR_REASON_OVERLOADED":               34,
-		"ERROR_REASON_QUOTA_EXCEEDED":           43,
-		"ERROR_REASON_DISK_FULL":                35,
-		"ERROR_REASON_REPLICAS_FULL":            36,
-		"ERROR_REASON_SLOW_READER":              37,
-		"ERROR_REASON_DEADLINE_EXCEEDED":        38,
-		"ERROR_REASON_CORRUPT_DATA":             39,
-		"ERROR_REASON_NOT_A_MEMBER":             40,
-		"ERROR_REASON_UNIMPLEMENTED":            41,
-		"ERROR_REASON_UNKNOWN_GROUP":            44,
-		"ERROR_REASON_GROUP_MISMATCH":           45,
-		"ERROR_REASON_GROUP_ACTIVE":             46,
-		"ERROR_REASON_SESSION_ENDED":            47,
-		"ERROR_REASON_MEMBER_FENCED":            48,
-		"ERROR_REASON_STALE_EPOCH":              49,
-		"ERROR_REASON_LEASE_LOST":               50,
-		"ERROR_REASON_NOT_SCHEDULED":            51,
-		"ERROR_REASON_BACKLOG_FULL":             52,
-		"ERROR_REASON_NOT_DAMAGED":              53,
-		"ERROR_REASON_TOPIC_RESTORING":          54,
-		"ERROR_REASON_RECOVERY_OUTDATED":        55,
-		"ERROR_REASON_CREDENTIALS_MISSING":      56,
-		"ERROR_REASON_CREDENTIALS_INVALID":      57,
-		"ERROR_REASON_CREDENTIALS_EXPIRED":      58,
-		"ERROR_REASON_CREDENTIALS_REVOKED":      59,
-		"ERROR_REASON_TLS_REQUIRED":             60,
-		"ERROR_REASON_PERMISSION_DENIED":        61,
-		"ERROR_REASON_SESSION_NOT_OWNED":        62,
-		"ERROR_REASON_AUTH_UNAVAILABLE":         63,
-		"ERROR_REASON_TOO_MANY_AUTH_FAILURES":   64,
-		"ERROR_REASON_AUTH_DISABLED":            65,
-		"ERROR_REASON_UNKNOWN_TOKEN":            66,
-		"ERROR_REASON_ACCESS_LIMIT_REACHED":     67,
-		"ERROR_REASON_INTERNAL":                 42,
+		"ERROR_REASON_UNSPECIFIED":               0,
+		"ERROR_REASON_INVALID_FIELD":             1,
+		"ERROR_REASON_INVALID_TOPIC_NAME":        2,
+		"ERROR_REASON_RECORD_TOO_LARGE":          3,
+		"ERROR_REASON_BATCH_TOO_LARGE":           4,
+		"ERROR_REASON_TOO_MANY_RECORDS":          5,
+		"ERROR_REASON_DECOMPRESSED_TOO_LARGE":    6,
+		"ERROR_REASON_WINDOW_TOO_LARGE":          7,
+		"ERROR_REASON_CHECKSUM_MISMATCH":         8,
+		"ERROR_REASON_RECORD_COUNT_MISMATCH":     9,
+		"ERROR_REASON_MALFORMED_RECORDS":         10,
+		"ERROR_REASON_UNKNOWN_TOPIC":             11,
+		"ERROR_REASON_UNKNOWN_PARTITION":         12,
+		"ERROR_REASON_UNKNOWN_NODE":              13,
+		"ERROR_REASON_TOPIC_EXISTS":              14,
+		"ERROR_REASON_OFFSET_OUT_OF_RANGE":       15,
+		"ERROR_REASON_EXPECTED_OFFSET_MISMATCH":  16,
+		"ERROR_REASON_PRODUCER_FENCED":           17,
+		"ERROR_REASON_SEQUENCE_OUT_OF_ORDER":     18,
+		"ERROR_REASON_TOPIC_REPLACED":            19,
+		"ERROR_REASON_LIMIT_REACHED":             20,
+		"ERROR_REASON_NOT_ENOUGH_NODES":          21,
+		"ERROR_REASON_NODE_IN_USE":               22,
+		"ERROR_REASON_LAST_NODE":                 23,
+		"ERROR_REASON_NODE_ALIVE":                24,
+		"ERROR_REASON_TOO_FEW_NODES_LEFT":        25,
+		"ERROR_REASON_NOT_A_REPLICA":             26,
+		"ERROR_REASON_QUORUM_LOST":               27,
+		"ERROR_REASON_NOT_LEADER":                28,
+		"ERROR_REASON_NO_LEADER":                 29,
+		"ERROR_REASON_NOT_READY":                 30,
+		"ERROR_REASON_NO_CATALOG_LEADER":         31,
+		"ERROR_REASON_CHANGE_UNKNOWN":            32,
+		"ERROR_REASON_REPLICA_BEHIND":            33,
+		"ERROR_REASON_OVERLOADED":                34,
+		"ERROR_REASON_QUOTA_EXCEEDED":            43,
+		"ERROR_REASON_DISK_FULL":                 35,
+		"ERROR_REASON_REPLICAS_FULL":             36,
+		"ERROR_REASON_SLOW_READER":               37,
+		"ERROR_REASON_DEADLINE_EXCEEDED":         38,
+		"ERROR_REASON_CORRUPT_DATA":              39,
+		"ERROR_REASON_NOT_A_MEMBER":              40,
+		"ERROR_REASON_UNIMPLEMENTED":             41,
+		"ERROR_REASON_UNKNOWN_GROUP":             44,
+		"ERROR_REASON_GROUP_MISMATCH":            45,
+		"ERROR_REASON_GROUP_ACTIVE":              46,
+		"ERROR_REASON_SESSION_ENDED":             47,
+		"ERROR_REASON_MEMBER_FENCED":             48,
+		"ERROR_REASON_STALE_EPOCH":               49,
+		"ERROR_REASON_LEASE_LOST":                50,
+		"ERROR_REASON_NOT_SCHEDULED":             51,
+		"ERROR_REASON_BACKLOG_FULL":              52,
+		"ERROR_REASON_NOT_DAMAGED":               53,
+		"ERROR_REASON_TOPIC_RESTORING":           54,
+		"ERROR_REASON_RECOVERY_OUTDATED":         55,
+		"ERROR_REASON_CREDENTIALS_MISSING":       56,
+		"ERROR_REASON_CREDENTIALS_INVALID":       57,
+		"ERROR_REASON_CREDENTIALS_EXPIRED":       58,
+		"ERROR_REASON_CREDENTIALS_REVOKED":       59,
+		"ERROR_REASON_TLS_REQUIRED":              60,
+		"ERROR_REASON_PERMISSION_DENIED":         61,
+		"ERROR_REASON_SESSION_NOT_OWNED":         62,
+		"ERROR_REASON_AUTH_UNAVAILABLE":          63,
+		"ERROR_REASON_TOO_MANY_AUTH_FAILURES":    64,
+		"ERROR_REASON_AUTH_DISABLED":             65,
+		"ERROR_REASON_UNKNOWN_TOKEN":             66,
+		"ERROR_REASON_ACCESS_LIMIT_REACHED":      67,
+		"ERROR_REASON_MALFORMED_REQUEST":         68,
+		"ERROR_REASON_ORIGIN_NOT_ALLOWED":        69,
+		"ERROR_REASON_IDEMPOTENCY_KEY_REUSED":    70,
+		"ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS": 71,
+		"ERROR_REASON_INTERNAL":                  42,
 	}
 )
 
@@ -453,7 +469,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xf8<\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\x9dA\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -596,7 +612,15 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x1aERROR_REASON_UNKNOWN_TOKEN\x10B\x1a \xa2\xbb\x18\x1c\n" +
 	"\tNOT_FOUND\x1a\x0flist the tokens\x12\x88\x01\n" +
 	"!ERROR_REASON_ACCESS_LIMIT_REACHED\x10C\x1aa\xa2\xbb\x18]\n" +
-	"\x13FAILED_PRECONDITION\x1a?revoke tokens, or replace grants by ones for prefixes or groups\"\x05limit\x12P\n" +
+	"\x13FAILED_PRECONDITION\x1a?revoke tokens, or replace grants by ones for prefixes or groups\"\x05limit\x12c\n" +
+	"\x1eERROR_REASON_MALFORMED_REQUEST\x10D\x1a?\xa2\xbb\x18;\n" +
+	"\x10INVALID_ARGUMENT\x1a'correct the request as the message says\x12\x89\x01\n" +
+	"\x1fERROR_REASON_ORIGIN_NOT_ALLOWED\x10E\x1ad\xa2\xbb\x18`\n" +
+	"\x11PERMISSION_DENIED\x1aKcall from the node's own origin, or start the node with this origin allowed\x12x\n" +
+	"#ERROR_REASON_IDEMPOTENCY_KEY_REUSED\x10F\x1aO\xa2\xbb\x18K\n" +
+	"\x10INVALID_ARGUMENT\x1a7repeat the first request unchanged, or choose a new key\x12\xb7\x01\n" +
+	"&ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS\x10G\x1a\x8a\x01\xa2\xbb\x18\x85\x01\n" +
+	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aTwait and repeat the call; send more records with each key, or use a producer session\"\x05topic\"\tpartition\"\x05limit\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

@@ -1802,7 +1802,10 @@ type ResetOffsetsRequest struct {
 	// Remove all members with SESSION_ENDED, instead of failing. They may join again at once.
 	Force bool `protobuf:"varint,7,opt,name=force,proto3" json:"force,omitempty"`
 	// Id that `topic` must have, otherwise TOPIC_REPLACED. Absent: whichever topic has the name now.
-	TopicId       *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	TopicId *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	// The response of a dry run of this request. With it, exactly these partitions move, each to its to_offset, so that records
+	// which came after the dry run are not dropped.
+	Previewed     []*OffsetReset `protobuf:"bytes,9,rep,name=previewed,proto3" json:"previewed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1902,6 +1905,13 @@ func (x *ResetOffsetsRequest) GetTopicId() uint64 {
 		return *x.TopicId
 	}
 	return 0
+}
+
+func (x *ResetOffsetsRequest) GetPreviewed() []*OffsetReset {
+	if x != nil {
+		return x.Previewed
+	}
+	return nil
 }
 
 type isResetOffsetsRequest_Target interface {
@@ -2250,6 +2260,226 @@ func (x *DescribeRecordResponse) GetDeadLetter() *DeadLetter {
 	return nil
 }
 
+// Asks for a page of the records of a consumer group.
+type ListGroupRecordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Consumer group.
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Only those in this state; not PENDING, DONE or PASSED. Unspecified: SCHEDULED, BLOCKED, READY, LEASED and DELAYED. For the
+	// other states it remembers the last 256 ranges in all.
+	State RecordState `protobuf:"varint,2,opt,name=state,proto3,enum=kelda.v1.RecordState" json:"state,omitempty"`
+	// Most entries: 1 to 1,000. 0: 100.
+	PageSize int32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// next_page_token of the page before.
+	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupRecordsRequest) Reset() {
+	*x = ListGroupRecordsRequest{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupRecordsRequest) ProtoMessage() {}
+
+func (x *ListGroupRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupRecordsRequest.ProtoReflect.Descriptor instead.
+func (*ListGroupRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ListGroupRecordsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListGroupRecordsRequest) GetState() RecordState {
+	if x != nil {
+		return x.State
+	}
+	return RecordState_RECORD_STATE_UNSPECIFIED
+}
+
+func (x *ListGroupRecordsRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListGroupRecordsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// A page of records, without those of topics that the caller may not describe.
+type ListGroupRecordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The entries.
+	Records []*GroupRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Asks for the next page. Empty: this is the last.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListGroupRecordsResponse) Reset() {
+	*x = ListGroupRecordsResponse{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGroupRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGroupRecordsResponse) ProtoMessage() {}
+
+func (x *ListGroupRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGroupRecordsResponse.ProtoReflect.Descriptor instead.
+func (*ListGroupRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ListGroupRecordsResponse) GetRecords() []*GroupRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ListGroupRecordsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+// An unsettled record, or consecutive records that ended in the same way.
+type GroupRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Id of the topic.
+	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Partition.
+	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Offset of the first record.
+	Offset int64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Offset after the last.
+	EndOffset int64 `protobuf:"varint,5,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	// State and cause, without dead_letter.
+	Description   *DescribeRecordResponse `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GroupRecord) Reset() {
+	*x = GroupRecord{}
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GroupRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GroupRecord) ProtoMessage() {}
+
+func (x *GroupRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
+func (*GroupRecord) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *GroupRecord) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *GroupRecord) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *GroupRecord) GetDescription() *DescribeRecordResponse {
+	if x != nil {
+		return x.Description
+	}
+	return nil
+}
+
 // The fields of a DeleteRecordsRequest.
 type PreviewTrimRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2265,7 +2495,7 @@ type PreviewTrimRequest struct {
 
 func (x *PreviewTrimRequest) Reset() {
 	*x = PreviewTrimRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2507,7 @@ func (x *PreviewTrimRequest) String() string {
 func (*PreviewTrimRequest) ProtoMessage() {}
 
 func (x *PreviewTrimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[27]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2520,7 @@ func (x *PreviewTrimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTrimRequest.ProtoReflect.Descriptor instead.
 func (*PreviewTrimRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{27}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PreviewTrimRequest) GetTopic() string {
@@ -2325,7 +2555,7 @@ type PreviewTrimResponse struct {
 
 func (x *PreviewTrimResponse) Reset() {
 	*x = PreviewTrimResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2567,7 @@ func (x *PreviewTrimResponse) String() string {
 func (*PreviewTrimResponse) ProtoMessage() {}
 
 func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[28]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2350,7 +2580,7 @@ func (x *PreviewTrimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewTrimResponse.ProtoReflect.Descriptor instead.
 func (*PreviewTrimResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{28}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PreviewTrimResponse) GetLosses() []*GroupLoss {
@@ -2375,7 +2605,7 @@ type GroupLoss struct {
 
 func (x *GroupLoss) Reset() {
 	*x = GroupLoss{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2617,7 @@ func (x *GroupLoss) String() string {
 func (*GroupLoss) ProtoMessage() {}
 
 func (x *GroupLoss) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[29]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2630,7 @@ func (x *GroupLoss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoss.ProtoReflect.Descriptor instead.
 func (*GroupLoss) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{29}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GroupLoss) GetGroup() string {
@@ -2435,7 +2665,7 @@ type ResetGroupsPartitionRequest struct {
 
 func (x *ResetGroupsPartitionRequest) Reset() {
 	*x = ResetGroupsPartitionRequest{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2447,7 +2677,7 @@ func (x *ResetGroupsPartitionRequest) String() string {
 func (*ResetGroupsPartitionRequest) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[30]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2460,7 +2690,7 @@ func (x *ResetGroupsPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{30}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ResetGroupsPartitionRequest) GetPartition() int32 {
@@ -2479,7 +2709,7 @@ type ResetGroupsPartitionResponse struct {
 
 func (x *ResetGroupsPartitionResponse) Reset() {
 	*x = ResetGroupsPartitionResponse{}
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2491,7 +2721,7 @@ func (x *ResetGroupsPartitionResponse) String() string {
 func (*ResetGroupsPartitionResponse) ProtoMessage() {}
 
 func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_group_service_proto_msgTypes[31]
+	mi := &file_kelda_v1_group_service_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2504,7 +2734,7 @@ func (x *ResetGroupsPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupsPartitionResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupsPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{31}
+	return file_kelda_v1_group_service_proto_rawDescGZIP(), []int{34}
 }
 
 var File_kelda_v1_group_service_proto protoreflect.FileDescriptor
@@ -2633,7 +2863,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\"G\n" +
 	"\x14FetchOffsetsResponse\x12/\n" +
-	"\aoffsets\x18\x01 \x03(\v2\x15.kelda.v1.GroupOffsetR\aoffsets\"\x97\x02\n" +
+	"\aoffsets\x18\x01 \x03(\v2\x15.kelda.v1.GroupOffsetR\aoffsets\"\xcc\x02\n" +
 	"\x13ResetOffsetsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x1e\n" +
@@ -2644,7 +2874,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06ago_ms\x18\x05 \x01(\x03H\x00R\x05agoMs\x12\x17\n" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12\x14\n" +
 	"\x05force\x18\a \x01(\bR\x05force\x12\x1e\n" +
-	"\btopic_id\x18\b \x01(\x04H\x01R\atopicId\x88\x01\x01B\b\n" +
+	"\btopic_id\x18\b \x01(\x04H\x01R\atopicId\x88\x01\x01\x123\n" +
+	"\tpreviewed\x18\t \x03(\v2\x15.kelda.v1.OffsetResetR\tpreviewedB\b\n" +
 	"\x06targetB\v\n" +
 	"\t_topic_id\"E\n" +
 	"\x14ResetOffsetsResponse\x12-\n" +
@@ -2676,7 +2907,24 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\bisolated\x18\x06 \x01(\bR\bisolated\x125\n" +
 	"\vdead_letter\x18\a \x01(\v2\x14.kelda.v1.DeadLetterR\n" +
 	"deadLetterB\x10\n" +
-	"\x0e_until_time_ms\"\x90\x01\n" +
+	"\x0e_until_time_ms\"\x98\x01\n" +
+	"\x17ListGroupRecordsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12+\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x15.kelda.v1.RecordStateR\x05state\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\"s\n" +
+	"\x18ListGroupRecordsResponse\x12/\n" +
+	"\arecords\x18\x01 \x03(\v2\x15.kelda.v1.GroupRecordR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd7\x01\n" +
+	"\vGroupRecord\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\x05R\tpartition\x12\x16\n" +
+	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12B\n" +
+	"\vdescription\x18\x06 \x01(\v2 .kelda.v1.DescribeRecordResponseR\vdescription\"\x90\x01\n" +
 	"\x12PreviewTrimRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x127\n" +
 	"\n" +
@@ -2716,7 +2964,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x11RECORD_STATE_LOST\x10\v\x12\x18\n" +
 	"\x14RECORD_STATE_DROPPED\x10\f\x12\x17\n" +
 	"\x13RECORD_STATE_PASSED\x10\r\x12\x18\n" +
-	"\x14RECORD_STATE_DAMAGED\x10\x0e2\xd2\v\n" +
+	"\x14RECORD_STATE_DAMAGED\x10\x0e2\x90\r\n" +
 	"\fGroupService\x12>\n" +
 	"\aReceive\x12\x18.kelda.v1.ReceiveRequest\x1a\x19.kelda.v1.ReceiveResponse\x12;\n" +
 	"\x06Settle\x12\x17.kelda.v1.SettleRequest\x1a\x18.kelda.v1.SettleResponse\x12V\n" +
@@ -2724,7 +2972,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\n" +
 	"ListGroups\x12\x1b.kelda.v1.ListGroupsRequest\x1a\x1c.kelda.v1.ListGroupsResponse\x12P\n" +
 	"\rDescribeGroup\x12\x1e.kelda.v1.DescribeGroupRequest\x1a\x1f.kelda.v1.DescribeGroupResponse\x12S\n" +
-	"\x0eDescribeRecord\x12\x1f.kelda.v1.DescribeRecordRequest\x1a .kelda.v1.DescribeRecordResponse\x12J\n" +
+	"\x0eDescribeRecord\x12\x1f.kelda.v1.DescribeRecordRequest\x1a .kelda.v1.DescribeRecordResponse\x12^\n" +
+	"\x10ListGroupRecords\x12!.kelda.v1.ListGroupRecordsRequest\x1a\".kelda.v1.ListGroupRecordsResponse\"\x03\x90\x02\x01\x12J\n" +
 	"\vPreviewTrim\x12\x1c.kelda.v1.PreviewTrimRequest\x1a\x1d.kelda.v1.PreviewTrimResponse\x12J\n" +
 	"\vUpdateGroup\x12\x1c.kelda.v1.UpdateGroupRequest\x1a\x1d.kelda.v1.UpdateGroupResponse\x12J\n" +
 	"\vDeleteGroup\x12\x1c.kelda.v1.DeleteGroupRequest\x1a\x1d.kelda.v1.DeleteGroupResponse\x12e\n" +
@@ -2736,7 +2985,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x0ePeekDeadLetter\x12\x1f.kelda.v1.PeekDeadLetterRequest\x1a .kelda.v1.PeekDeadLetterResponse\x12Y\n" +
 	"\x10RetryDeadLetters\x12!.kelda.v1.RetryDeadLettersRequest\x1a\".kelda.v1.RetryDeadLettersResponse\x12_\n" +
 	"\x12RedriveDeadLetters\x12#.kelda.v1.RedriveDeadLettersRequest\x1a$.kelda.v1.RedriveDeadLettersResponse\x12Y\n" +
-	"\x10PurgeDeadLetters\x12!.kelda.v1.PurgeDeadLettersRequest\x1a\".kelda.v1.PurgeDeadLettersResponseBd\n" +
+	"\x10PurgeDeadLetters\x12!.kelda.v1.PurgeDeadLettersRequest\x1a\".kelda.v1.PurgeDeadLettersResponse\x12\\\n" +
+	"\x11DiscardDeadLetter\x12\".kelda.v1.DiscardDeadLetterRequest\x1a#.kelda.v1.DiscardDeadLetterResponseBd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (
@@ -2752,7 +3002,7 @@ func file_kelda_v1_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_kelda_v1_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_kelda_v1_group_service_proto_goTypes = []any{
 	(MemberState)(0),                     // 0: kelda.v1.MemberState
 	(RecordState)(0),                     // 1: kelda.v1.RecordState
@@ -2783,111 +3033,124 @@ var file_kelda_v1_group_service_proto_goTypes = []any{
 	(*OffsetReset)(nil),                  // 26: kelda.v1.OffsetReset
 	(*DescribeRecordRequest)(nil),        // 27: kelda.v1.DescribeRecordRequest
 	(*DescribeRecordResponse)(nil),       // 28: kelda.v1.DescribeRecordResponse
-	(*PreviewTrimRequest)(nil),           // 29: kelda.v1.PreviewTrimRequest
-	(*PreviewTrimResponse)(nil),          // 30: kelda.v1.PreviewTrimResponse
-	(*GroupLoss)(nil),                    // 31: kelda.v1.GroupLoss
-	(*ResetGroupsPartitionRequest)(nil),  // 32: kelda.v1.ResetGroupsPartitionRequest
-	(*ResetGroupsPartitionResponse)(nil), // 33: kelda.v1.ResetGroupsPartitionResponse
-	(*GroupTopics)(nil),                  // 34: kelda.v1.GroupTopics
-	(GroupMode)(0),                       // 35: kelda.v1.GroupMode
-	(*StartPosition)(nil),                // 36: kelda.v1.StartPosition
-	(*QueueConfig)(nil),                  // 37: kelda.v1.QueueConfig
-	(*GroupRecords)(nil),                 // 38: kelda.v1.GroupRecords
-	(*GroupGap)(nil),                     // 39: kelda.v1.GroupGap
-	(*GroupThrottle)(nil),                // 40: kelda.v1.GroupThrottle
-	(*Settlement)(nil),                   // 41: kelda.v1.Settlement
-	(*GroupOutcome)(nil),                 // 42: kelda.v1.GroupOutcome
-	(*GroupPosition)(nil),                // 43: kelda.v1.GroupPosition
-	(*GroupOffset)(nil),                  // 44: kelda.v1.GroupOffset
-	(RedeliveryCause)(0),                 // 45: kelda.v1.RedeliveryCause
-	(*DeadLetter)(nil),                   // 46: kelda.v1.DeadLetter
-	(*PartitionTrim)(nil),                // 47: kelda.v1.PartitionTrim
-	(*ListDeadLettersRequest)(nil),       // 48: kelda.v1.ListDeadLettersRequest
-	(*PeekDeadLetterRequest)(nil),        // 49: kelda.v1.PeekDeadLetterRequest
-	(*RetryDeadLettersRequest)(nil),      // 50: kelda.v1.RetryDeadLettersRequest
-	(*RedriveDeadLettersRequest)(nil),    // 51: kelda.v1.RedriveDeadLettersRequest
-	(*PurgeDeadLettersRequest)(nil),      // 52: kelda.v1.PurgeDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),      // 53: kelda.v1.ListDeadLettersResponse
-	(*PeekDeadLetterResponse)(nil),       // 54: kelda.v1.PeekDeadLetterResponse
-	(*RetryDeadLettersResponse)(nil),     // 55: kelda.v1.RetryDeadLettersResponse
-	(*RedriveDeadLettersResponse)(nil),   // 56: kelda.v1.RedriveDeadLettersResponse
-	(*PurgeDeadLettersResponse)(nil),     // 57: kelda.v1.PurgeDeadLettersResponse
+	(*ListGroupRecordsRequest)(nil),      // 29: kelda.v1.ListGroupRecordsRequest
+	(*ListGroupRecordsResponse)(nil),     // 30: kelda.v1.ListGroupRecordsResponse
+	(*GroupRecord)(nil),                  // 31: kelda.v1.GroupRecord
+	(*PreviewTrimRequest)(nil),           // 32: kelda.v1.PreviewTrimRequest
+	(*PreviewTrimResponse)(nil),          // 33: kelda.v1.PreviewTrimResponse
+	(*GroupLoss)(nil),                    // 34: kelda.v1.GroupLoss
+	(*ResetGroupsPartitionRequest)(nil),  // 35: kelda.v1.ResetGroupsPartitionRequest
+	(*ResetGroupsPartitionResponse)(nil), // 36: kelda.v1.ResetGroupsPartitionResponse
+	(*GroupTopics)(nil),                  // 37: kelda.v1.GroupTopics
+	(GroupMode)(0),                       // 38: kelda.v1.GroupMode
+	(*StartPosition)(nil),                // 39: kelda.v1.StartPosition
+	(*QueueConfig)(nil),                  // 40: kelda.v1.QueueConfig
+	(*GroupRecords)(nil),                 // 41: kelda.v1.GroupRecords
+	(*GroupGap)(nil),                     // 42: kelda.v1.GroupGap
+	(*GroupThrottle)(nil),                // 43: kelda.v1.GroupThrottle
+	(*Settlement)(nil),                   // 44: kelda.v1.Settlement
+	(*GroupOutcome)(nil),                 // 45: kelda.v1.GroupOutcome
+	(*GroupPosition)(nil),                // 46: kelda.v1.GroupPosition
+	(*GroupOffset)(nil),                  // 47: kelda.v1.GroupOffset
+	(RedeliveryCause)(0),                 // 48: kelda.v1.RedeliveryCause
+	(*DeadLetter)(nil),                   // 49: kelda.v1.DeadLetter
+	(*PartitionTrim)(nil),                // 50: kelda.v1.PartitionTrim
+	(*ListDeadLettersRequest)(nil),       // 51: kelda.v1.ListDeadLettersRequest
+	(*PeekDeadLetterRequest)(nil),        // 52: kelda.v1.PeekDeadLetterRequest
+	(*RetryDeadLettersRequest)(nil),      // 53: kelda.v1.RetryDeadLettersRequest
+	(*RedriveDeadLettersRequest)(nil),    // 54: kelda.v1.RedriveDeadLettersRequest
+	(*PurgeDeadLettersRequest)(nil),      // 55: kelda.v1.PurgeDeadLettersRequest
+	(*DiscardDeadLetterRequest)(nil),     // 56: kelda.v1.DiscardDeadLetterRequest
+	(*ListDeadLettersResponse)(nil),      // 57: kelda.v1.ListDeadLettersResponse
+	(*PeekDeadLetterResponse)(nil),       // 58: kelda.v1.PeekDeadLetterResponse
+	(*RetryDeadLettersResponse)(nil),     // 59: kelda.v1.RetryDeadLettersResponse
+	(*RedriveDeadLettersResponse)(nil),   // 60: kelda.v1.RedriveDeadLettersResponse
+	(*PurgeDeadLettersResponse)(nil),     // 61: kelda.v1.PurgeDeadLettersResponse
+	(*DiscardDeadLetterResponse)(nil),    // 62: kelda.v1.DiscardDeadLetterResponse
 }
 var file_kelda_v1_group_service_proto_depIdxs = []int32{
-	34, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
-	35, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
-	36, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
-	37, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
-	38, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
-	39, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
-	40, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
-	41, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
-	42, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
-	35, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
-	34, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
-	37, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
+	37, // 0: kelda.v1.ReceiveRequest.topics:type_name -> kelda.v1.GroupTopics
+	38, // 1: kelda.v1.ReceiveRequest.mode:type_name -> kelda.v1.GroupMode
+	39, // 2: kelda.v1.ReceiveRequest.start:type_name -> kelda.v1.StartPosition
+	40, // 3: kelda.v1.ReceiveRequest.config:type_name -> kelda.v1.QueueConfig
+	41, // 4: kelda.v1.ReceiveResponse.leases:type_name -> kelda.v1.GroupRecords
+	42, // 5: kelda.v1.ReceiveResponse.gaps:type_name -> kelda.v1.GroupGap
+	43, // 6: kelda.v1.ReceiveResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	44, // 7: kelda.v1.SettleRequest.settlements:type_name -> kelda.v1.Settlement
+	45, // 8: kelda.v1.SettleResponse.outcome:type_name -> kelda.v1.GroupOutcome
+	38, // 9: kelda.v1.ConsumerGroup.mode:type_name -> kelda.v1.GroupMode
+	37, // 10: kelda.v1.ConsumerGroup.topics:type_name -> kelda.v1.GroupTopics
+	40, // 11: kelda.v1.ConsumerGroup.config:type_name -> kelda.v1.QueueConfig
 	8,  // 12: kelda.v1.ListGroupsResponse.groups:type_name -> kelda.v1.ConsumerGroup
 	8,  // 13: kelda.v1.DescribeGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
 	14, // 14: kelda.v1.DescribeGroupResponse.members:type_name -> kelda.v1.GroupMember
 	15, // 15: kelda.v1.DescribeGroupResponse.partitions:type_name -> kelda.v1.GroupPartition
 	13, // 16: kelda.v1.DescribeGroupResponse.counts:type_name -> kelda.v1.GroupCounts
-	40, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
+	43, // 17: kelda.v1.DescribeGroupResponse.throttles:type_name -> kelda.v1.GroupThrottle
 	0,  // 18: kelda.v1.GroupMember.state:type_name -> kelda.v1.MemberState
-	34, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
-	43, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
-	34, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
-	37, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
+	37, // 19: kelda.v1.GroupMember.topics:type_name -> kelda.v1.GroupTopics
+	46, // 20: kelda.v1.GroupPartition.position:type_name -> kelda.v1.GroupPosition
+	37, // 21: kelda.v1.UpdateGroupRequest.topics:type_name -> kelda.v1.GroupTopics
+	40, // 22: kelda.v1.UpdateGroupRequest.config:type_name -> kelda.v1.QueueConfig
 	8,  // 23: kelda.v1.UpdateGroupResponse.group:type_name -> kelda.v1.ConsumerGroup
-	44, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
-	44, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
-	36, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
-	26, // 27: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
-	1,  // 28: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
-	45, // 29: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
-	46, // 30: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
-	47, // 31: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrim
-	31, // 32: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
-	2,  // 33: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
-	4,  // 34: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
-	6,  // 35: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
-	9,  // 36: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
-	11, // 37: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
-	27, // 38: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
-	29, // 39: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
-	16, // 40: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
-	18, // 41: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
-	32, // 42: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
-	20, // 43: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
-	22, // 44: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
-	24, // 45: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
-	48, // 46: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
-	49, // 47: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
-	50, // 48: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
-	51, // 49: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
-	52, // 50: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
-	3,  // 51: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
-	5,  // 52: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
-	7,  // 53: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
-	10, // 54: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
-	12, // 55: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
-	28, // 56: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
-	30, // 57: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
-	17, // 58: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
-	19, // 59: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
-	33, // 60: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
-	21, // 61: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
-	23, // 62: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
-	25, // 63: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
-	53, // 64: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
-	54, // 65: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
-	55, // 66: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
-	56, // 67: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
-	57, // 68: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
-	51, // [51:69] is the sub-list for method output_type
-	33, // [33:51] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	47, // 24: kelda.v1.CommitOffsetsRequest.offsets:type_name -> kelda.v1.GroupOffset
+	47, // 25: kelda.v1.FetchOffsetsResponse.offsets:type_name -> kelda.v1.GroupOffset
+	39, // 26: kelda.v1.ResetOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	26, // 27: kelda.v1.ResetOffsetsRequest.previewed:type_name -> kelda.v1.OffsetReset
+	26, // 28: kelda.v1.ResetOffsetsResponse.resets:type_name -> kelda.v1.OffsetReset
+	1,  // 29: kelda.v1.DescribeRecordResponse.state:type_name -> kelda.v1.RecordState
+	48, // 30: kelda.v1.DescribeRecordResponse.last_cause:type_name -> kelda.v1.RedeliveryCause
+	49, // 31: kelda.v1.DescribeRecordResponse.dead_letter:type_name -> kelda.v1.DeadLetter
+	1,  // 32: kelda.v1.ListGroupRecordsRequest.state:type_name -> kelda.v1.RecordState
+	31, // 33: kelda.v1.ListGroupRecordsResponse.records:type_name -> kelda.v1.GroupRecord
+	28, // 34: kelda.v1.GroupRecord.description:type_name -> kelda.v1.DescribeRecordResponse
+	50, // 35: kelda.v1.PreviewTrimRequest.partitions:type_name -> kelda.v1.PartitionTrim
+	34, // 36: kelda.v1.PreviewTrimResponse.losses:type_name -> kelda.v1.GroupLoss
+	2,  // 37: kelda.v1.GroupService.Receive:input_type -> kelda.v1.ReceiveRequest
+	4,  // 38: kelda.v1.GroupService.Settle:input_type -> kelda.v1.SettleRequest
+	6,  // 39: kelda.v1.GroupService.CancelScheduled:input_type -> kelda.v1.CancelScheduledRequest
+	9,  // 40: kelda.v1.GroupService.ListGroups:input_type -> kelda.v1.ListGroupsRequest
+	11, // 41: kelda.v1.GroupService.DescribeGroup:input_type -> kelda.v1.DescribeGroupRequest
+	27, // 42: kelda.v1.GroupService.DescribeRecord:input_type -> kelda.v1.DescribeRecordRequest
+	29, // 43: kelda.v1.GroupService.ListGroupRecords:input_type -> kelda.v1.ListGroupRecordsRequest
+	32, // 44: kelda.v1.GroupService.PreviewTrim:input_type -> kelda.v1.PreviewTrimRequest
+	16, // 45: kelda.v1.GroupService.UpdateGroup:input_type -> kelda.v1.UpdateGroupRequest
+	18, // 46: kelda.v1.GroupService.DeleteGroup:input_type -> kelda.v1.DeleteGroupRequest
+	35, // 47: kelda.v1.GroupService.ResetGroupsPartition:input_type -> kelda.v1.ResetGroupsPartitionRequest
+	20, // 48: kelda.v1.GroupService.CommitOffsets:input_type -> kelda.v1.CommitOffsetsRequest
+	22, // 49: kelda.v1.GroupService.FetchOffsets:input_type -> kelda.v1.FetchOffsetsRequest
+	24, // 50: kelda.v1.GroupService.ResetOffsets:input_type -> kelda.v1.ResetOffsetsRequest
+	51, // 51: kelda.v1.GroupService.ListDeadLetters:input_type -> kelda.v1.ListDeadLettersRequest
+	52, // 52: kelda.v1.GroupService.PeekDeadLetter:input_type -> kelda.v1.PeekDeadLetterRequest
+	53, // 53: kelda.v1.GroupService.RetryDeadLetters:input_type -> kelda.v1.RetryDeadLettersRequest
+	54, // 54: kelda.v1.GroupService.RedriveDeadLetters:input_type -> kelda.v1.RedriveDeadLettersRequest
+	55, // 55: kelda.v1.GroupService.PurgeDeadLetters:input_type -> kelda.v1.PurgeDeadLettersRequest
+	56, // 56: kelda.v1.GroupService.DiscardDeadLetter:input_type -> kelda.v1.DiscardDeadLetterRequest
+	3,  // 57: kelda.v1.GroupService.Receive:output_type -> kelda.v1.ReceiveResponse
+	5,  // 58: kelda.v1.GroupService.Settle:output_type -> kelda.v1.SettleResponse
+	7,  // 59: kelda.v1.GroupService.CancelScheduled:output_type -> kelda.v1.CancelScheduledResponse
+	10, // 60: kelda.v1.GroupService.ListGroups:output_type -> kelda.v1.ListGroupsResponse
+	12, // 61: kelda.v1.GroupService.DescribeGroup:output_type -> kelda.v1.DescribeGroupResponse
+	28, // 62: kelda.v1.GroupService.DescribeRecord:output_type -> kelda.v1.DescribeRecordResponse
+	30, // 63: kelda.v1.GroupService.ListGroupRecords:output_type -> kelda.v1.ListGroupRecordsResponse
+	33, // 64: kelda.v1.GroupService.PreviewTrim:output_type -> kelda.v1.PreviewTrimResponse
+	17, // 65: kelda.v1.GroupService.UpdateGroup:output_type -> kelda.v1.UpdateGroupResponse
+	19, // 66: kelda.v1.GroupService.DeleteGroup:output_type -> kelda.v1.DeleteGroupResponse
+	36, // 67: kelda.v1.GroupService.ResetGroupsPartition:output_type -> kelda.v1.ResetGroupsPartitionResponse
+	21, // 68: kelda.v1.GroupService.CommitOffsets:output_type -> kelda.v1.CommitOffsetsResponse
+	23, // 69: kelda.v1.GroupService.FetchOffsets:output_type -> kelda.v1.FetchOffsetsResponse
+	25, // 70: kelda.v1.GroupService.ResetOffsets:output_type -> kelda.v1.ResetOffsetsResponse
+	57, // 71: kelda.v1.GroupService.ListDeadLetters:output_type -> kelda.v1.ListDeadLettersResponse
+	58, // 72: kelda.v1.GroupService.PeekDeadLetter:output_type -> kelda.v1.PeekDeadLetterResponse
+	59, // 73: kelda.v1.GroupService.RetryDeadLetters:output_type -> kelda.v1.RetryDeadLettersResponse
+	60, // 74: kelda.v1.GroupService.RedriveDeadLetters:output_type -> kelda.v1.RedriveDeadLettersResponse
+	61, // 75: kelda.v1.GroupService.PurgeDeadLetters:output_type -> kelda.v1.PurgeDeadLettersResponse
+	62, // 76: kelda.v1.GroupService.DiscardDeadLetter:output_type -> kelda.v1.DiscardDeadLetterResponse
+	57, // [57:77] is the sub-list for method output_type
+	37, // [37:57] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_group_service_proto_init() }
@@ -2911,15 +3174,15 @@ func file_kelda_v1_group_service_proto_init() {
 	file_kelda_v1_group_service_proto_msgTypes[24].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[25].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[26].OneofWrappers = []any{}
-	file_kelda_v1_group_service_proto_msgTypes[27].OneofWrappers = []any{}
 	file_kelda_v1_group_service_proto_msgTypes[30].OneofWrappers = []any{}
+	file_kelda_v1_group_service_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_group_service_proto_rawDesc), len(file_kelda_v1_group_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   32,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	GroupService_ListGroups_FullMethodName           = "/kelda.v1.GroupService/ListGroups"
 	GroupService_DescribeGroup_FullMethodName        = "/kelda.v1.GroupService/DescribeGroup"
 	GroupService_DescribeRecord_FullMethodName       = "/kelda.v1.GroupService/DescribeRecord"
+	GroupService_ListGroupRecords_FullMethodName     = "/kelda.v1.GroupService/ListGroupRecords"
 	GroupService_PreviewTrim_FullMethodName          = "/kelda.v1.GroupService/PreviewTrim"
 	GroupService_UpdateGroup_FullMethodName          = "/kelda.v1.GroupService/UpdateGroup"
 	GroupService_DeleteGroup_FullMethodName          = "/kelda.v1.GroupService/DeleteGroup"
@@ -37,6 +38,7 @@ const (
 	GroupService_RetryDeadLetters_FullMethodName     = "/kelda.v1.GroupService/RetryDeadLetters"
 	GroupService_RedriveDeadLetters_FullMethodName   = "/kelda.v1.GroupService/RedriveDeadLetters"
 	GroupService_PurgeDeadLetters_FullMethodName     = "/kelda.v1.GroupService/PurgeDeadLetters"
+	GroupService_DiscardDeadLetter_FullMethodName    = "/kelda.v1.GroupService/DiscardDeadLetter"
 )
 
 // GroupServiceClient is the client API for GroupService service.
@@ -66,6 +68,9 @@ type GroupServiceClient interface {
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
 	// Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset.
 	DescribeRecord(ctx context.Context, in *DescribeRecordRequest, opts ...grpc.CallOption) (*DescribeRecordResponse, error)
+	// Lists the unsettled records that a queue tracks, or the last records that ended otherwise than done, in order of topic id,
+	// partition and offset. It leases nothing and reads no record, so it lacks those that the queue has not come to.
+	ListGroupRecords(ctx context.Context, in *ListGroupRecordsRequest, opts ...grpc.CallOption) (*ListGroupRecordsResponse, error)
 	// Says what each consumer group would lose by a DeleteRecords. It changes nothing.
 	PreviewTrim(ctx context.Context, in *PreviewTrimRequest, opts ...grpc.CallOption) (*PreviewTrimResponse, error)
 	// Changes topics or configuration, pauses or resumes. Members may be active.
@@ -102,6 +107,9 @@ type GroupServiceClient interface {
 	RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error)
 	// Deletes dead letters, and any other records among them in their topic.
 	PurgeDeadLetters(ctx context.Context, in *PurgeDeadLettersRequest, opts ...grpc.CallOption) (*PurgeDeadLettersResponse, error)
+	// Purges one dead letter: it is neither listed nor redriven any more. Its bytes stay in the dead-letter topic until all
+	// earlier ones are gone. Safe to repeat.
+	DiscardDeadLetter(ctx context.Context, in *DiscardDeadLetterRequest, opts ...grpc.CallOption) (*DiscardDeadLetterResponse, error)
 }
 
 type groupServiceClient struct {
@@ -166,6 +174,16 @@ func (c *groupServiceClient) DescribeRecord(ctx context.Context, in *DescribeRec
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DescribeRecordResponse)
 	err := c.cc.Invoke(ctx, GroupService_DescribeRecord_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *groupServiceClient) ListGroupRecords(ctx context.Context, in *ListGroupRecordsRequest, opts ...grpc.CallOption) (*ListGroupRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGroupRecordsResponse)
+	err := c.cc.Invoke(ctx, GroupService_ListGroupRecords_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -292,6 +310,16 @@ func (c *groupServiceClient) PurgeDeadLetters(ctx context.Context, in *PurgeDead
 	return out, nil
 }
 
+func (c *groupServiceClient) DiscardDeadLetter(ctx context.Context, in *DiscardDeadLetterRequest, opts ...grpc.CallOption) (*DiscardDeadLetterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiscardDeadLetterResponse)
+	err := c.cc.Invoke(ctx, GroupService_DiscardDeadLetter_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // GroupServiceServer is the server API for GroupService service.
 // All implementations must embed UnimplementedGroupServiceServer
 // for forward compatibility.
@@ -319,6 +347,9 @@ type GroupServiceServer interface {
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)
 	// Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset.
 	DescribeRecord(context.Context, *DescribeRecordRequest) (*DescribeRecordResponse, error)
+	// Lists the unsettled records that a queue tracks, or the last records that ended otherwise than done, in order of topic id,
+	// partition and offset. It leases nothing and reads no record, so it lacks those that the queue has not come to.
+	ListGroupRecords(context.Context, *ListGroupRecordsRequest) (*ListGroupRecordsResponse, error)
 	// Says what each consumer group would lose by a DeleteRecords. It changes nothing.
 	PreviewTrim(context.Context, *PreviewTrimRequest) (*PreviewTrimResponse, error)
 	// Changes topics or configuration, pauses or resumes. Members may be active.
@@ -355,6 +386,9 @@ type GroupServiceServer interface {
 	RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error)
 	// Deletes dead letters, and any other records among them in their topic.
 	PurgeDeadLetters(context.Context, *PurgeDeadLettersRequest) (*PurgeDeadLettersResponse, error)
+	// Purges one dead letter: it is neither listed nor redriven any more. Its bytes stay in the dead-letter topic until all
+	// earlier ones are gone. Safe to repeat.
+	DiscardDeadLetter(context.Context, *DiscardDeadLetterRequest) (*DiscardDeadLetterResponse, error)
 	mustEmbedUnimplementedGroupServiceServer()
 }
 
@@ -382,6 +416,9 @@ func (UnimplementedGroupServiceServer) DescribeGroup(context.Context, *DescribeG
 }
 func (UnimplementedGroupServiceServer) DescribeRecord(context.Context, *DescribeRecordRequest) (*DescribeRecordResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeRecord not implemented")
+}
+func (UnimplementedGroupServiceServer) ListGroupRecords(context.Context, *ListGroupRecordsRequest) (*ListGroupRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGroupRecords not implemented")
 }
 func (UnimplementedGroupServiceServer) PreviewTrim(context.Context, *PreviewTrimRequest) (*PreviewTrimResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PreviewTrim not implemented")
@@ -418,6 +455,9 @@ func (UnimplementedGroupServiceServer) RedriveDeadLetters(context.Context, *Redr
 }
 func (UnimplementedGroupServiceServer) PurgeDeadLetters(context.Context, *PurgeDeadLettersRequest) (*PurgeDeadLettersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeDeadLetters not implemented")
+}
+func (UnimplementedGroupServiceServer) DiscardDeadLetter(context.Context, *DiscardDeadLetterRequest) (*DiscardDeadLetterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DiscardDeadLetter not implemented")
 }
 func (UnimplementedGroupServiceServer) mustEmbedUnimplementedGroupServiceServer() {}
 func (UnimplementedGroupServiceServer) testEmbeddedByValue()                      {}
@@ -544,6 +584,24 @@ func _GroupService_DescribeRecord_Handler(srv interface{}, ctx context.Context, 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(GroupServiceServer).DescribeRecord(ctx, req.(*DescribeRecordRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _GroupService_ListGroupRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGroupRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupServiceServer).ListGroupRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupService_ListGroupRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupServiceServer).ListGroupRecords(ctx, req.(*ListGroupRecordsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -764,6 +822,24 @@ func _GroupService_PurgeDeadLetters_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _GroupService_DiscardDeadLetter_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiscardDeadLetterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupServiceServer).DiscardDeadLetter(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: GroupService_DiscardDeadLetter_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupServiceServer).DiscardDeadLetter(ctx, req.(*DiscardDeadLetterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // GroupService_ServiceDesc is the grpc.ServiceDesc for GroupService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -794,6 +870,10 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeRecord",
 			Handler:    _GroupService_DescribeRecord_Handler,
+		},
+		{
+			MethodName: "ListGroupRecords",
+			Handler:    _GroupService_ListGroupRecords_Handler,
 		},
 		{
 			MethodName: "PreviewTrim",
@@ -842,6 +922,10 @@ var GroupService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PurgeDeadLetters",
 			Handler:    _GroupService_PurgeDeadLetters_Handler,
+		},
+		{
+			MethodName: "DiscardDeadLetter",
+			Handler:    _GroupService_DiscardDeadLetter_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -32,7 +32,7 @@ const (
 	// minority, and a power failure everywhere.
 	Acks_ACKS_QUORUM Acks = 1
 	// The records are in the memory of the answering node. They are lost if it crashes, or if the partition's leader does not
-	// take them. Their offsets are not known yet.
+	// take them. Their offsets are not known yet. Over the Connect protocol it counts as ACKS_QUORUM, so that 2xx means stored.
 	Acks_ACKS_NONE Acks = 2
 )
 
@@ -173,9 +173,17 @@ type ProduceRequest struct {
 	ExpectedOffset *int64 `protobuf:"varint,7,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// Id that the topic must have, from an earlier answer: if it was deleted and created again, the call fails with
 	// TOPIC_REPLACED. Absent: whichever topic has the name now.
-	TopicId       *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TopicId *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	// Makes a repeat harmless without a session: at most 255 bytes that are unique to this request, such as a UUID. Empty: none.
+	// The metadata or HTTP header `idempotency-key` means the same. Not with `session` or ACKS_NONE.
+	//
+	// For at least 2 minutes after the first attempt, a request of the same principal to the same topic with this key stores
+	// nothing twice, and gets the first offsets with duplicate = true. It MUST have the same `partition` and records, or it fails
+	// with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
+	// Fails with UNIMPLEMENTED until all nodes of the cluster know this field.
+	IdempotencyKey string `protobuf:"bytes,9,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -275,6 +283,13 @@ func (x *ProduceRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *ProduceRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
 type isProduceRequest_Payload interface {
 	isProduceRequest_Payload()
 }
@@ -366,7 +381,7 @@ type PartitionAck struct {
 	BaseOffset *int64 `protobuf:"varint,2,opt,name=base_offset,json=baseOffset,proto3,oneof" json:"base_offset,omitempty"`
 	// Number of records.
 	RecordCount int32 `protobuf:"varint,3,opt,name=record_count,json=recordCount,proto3" json:"record_count,omitempty"`
-	// The session and sequence had been appended before; base_offset is that of the first time.
+	// The session and sequence, or the idempotency key, had been appended before; base_offset is that of the first time.
 	Duplicate bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	// When the broker appended them. Absent with ACKS_NONE.
 	AppendTimeMs *int64 `protobuf:"varint,5,opt,name=append_time_ms,json=appendTimeMs,proto3,oneof" json:"append_time_ms,omitempty"`
@@ -1227,7 +1242,7 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\x0fProducerSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x03R\bsequence\"\x8f\x03\n" +
+	"\bsequence\x18\x03 \x01(\x03R\bsequence\"\xb8\x03\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x124\n" +
@@ -1237,7 +1252,8 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\x04acks\x18\x05 \x01(\x0e2\x0e.kelda.v1.AcksR\x04acks\x123\n" +
 	"\asession\x18\x06 \x01(\v2\x19.kelda.v1.ProducerSessionR\asession\x12,\n" +
 	"\x0fexpected_offset\x18\a \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x1e\n" +
-	"\btopic_id\x18\b \x01(\x04H\x03R\atopicId\x88\x01\x01B\t\n" +
+	"\btopic_id\x18\b \x01(\x04H\x03R\atopicId\x88\x01\x01\x12'\n" +
+	"\x0fidempotency_key\x18\t \x01(\tR\x0eidempotencyKeyB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +

@@ -32,7 +32,7 @@ type ProduceServiceClient interface {
 	// Appends the records of one request. Each partition's share of them is appended atomically: all of them, next to each
 	// other, or none. If they go to several partitions, the request succeeds only when every share did; after an error some
 	// shares may have been written. The trailer `grpc-retry-pushback-ms` is then -1, so that gRPC libraries do not repeat the
-	// request by themselves.
+	// request by themselves, unless it has an idempotency key: then a repeat writes only the missing shares.
 	Produce(ctx context.Context, in *ProduceRequest, opts ...grpc.CallOption) (*ProduceResponse, error)
 	// Appends many requests over one stream, without waiting for each.
 	//
@@ -89,7 +89,7 @@ type ProduceServiceServer interface {
 	// Appends the records of one request. Each partition's share of them is appended atomically: all of them, next to each
 	// other, or none. If they go to several partitions, the request succeeds only when every share did; after an error some
 	// shares may have been written. The trailer `grpc-retry-pushback-ms` is then -1, so that gRPC libraries do not repeat the
-	// request by themselves.
+	// request by themselves, unless it has an idempotency key: then a repeat writes only the missing shares.
 	Produce(context.Context, *ProduceRequest) (*ProduceResponse, error)
 	// Appends many requests over one stream, without waiting for each.
 	//

@@ -482,6 +482,10 @@ type PurgeDeadLettersRequest = stubs.PurgeDeadLettersRequest
 
 type PurgeDeadLettersResponse = stubs.PurgeDeadLettersResponse
 
+type DiscardDeadLetterRequest = stubs.DiscardDeadLetterRequest
+
+type DiscardDeadLetterResponse = stubs.DiscardDeadLetterResponse
+
 var File_kelda_v1_dead_letter_proto = stubs.File_kelda_v1_dead_letter_proto
 
 type ErrorReason = stubs.ErrorReason
@@ -619,6 +623,14 @@ const ErrorReason_ERROR_REASON_AUTH_DISABLED = stubs.ErrorReason_ERROR_REASON_AU
 const ErrorReason_ERROR_REASON_UNKNOWN_TOKEN = stubs.ErrorReason_ERROR_REASON_UNKNOWN_TOKEN
 
 const ErrorReason_ERROR_REASON_ACCESS_LIMIT_REACHED = stubs.ErrorReason_ERROR_REASON_ACCESS_LIMIT_REACHED
+
+const ErrorReason_ERROR_REASON_MALFORMED_REQUEST = stubs.ErrorReason_ERROR_REASON_MALFORMED_REQUEST
+
+const ErrorReason_ERROR_REASON_ORIGIN_NOT_ALLOWED = stubs.ErrorReason_ERROR_REASON_ORIGIN_NOT_ALLOWED
+
+const ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED = stubs.ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED
+
+const ErrorReason_ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS = stubs.ErrorReason_ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS
 
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
@@ -830,6 +842,12 @@ type DescribeRecordRequest = stubs.DescribeRecordRequest
 
 type DescribeRecordResponse = stubs.DescribeRecordResponse
 
+type ListGroupRecordsRequest = stubs.ListGroupRecordsRequest
+
+type ListGroupRecordsResponse = stubs.ListGroupRecordsResponse
+
+type GroupRecord = stubs.GroupRecord
+
 type PreviewTrimRequest = stubs.PreviewTrimRequest
 
 type PreviewTrimResponse = stubs.PreviewTrimResponse
@@ -854,6 +872,8 @@ const GroupService_DescribeGroup_FullMethodName = stubs.GroupService_DescribeGro
 
 const GroupService_DescribeRecord_FullMethodName = stubs.GroupService_DescribeRecord_FullMethodName
 
+const GroupService_ListGroupRecords_FullMethodName = stubs.GroupService_ListGroupRecords_FullMethodName
+
 const GroupService_PreviewTrim_FullMethodName = stubs.GroupService_PreviewTrim_FullMethodName
 
 const GroupService_UpdateGroup_FullMethodName = stubs.GroupService_UpdateGroup_FullMethodName
@@ -877,6 +897,8 @@ const GroupService_RetryDeadLetters_FullMethodName = stubs.GroupService_RetryDea
 const GroupService_RedriveDeadLetters_FullMethodName = stubs.GroupService_RedriveDeadLetters_FullMethodName
 
 const GroupService_PurgeDeadLetters_FullMethodName = stubs.GroupService_PurgeDeadLetters_FullMethodName
+
+const GroupService_DiscardDeadLetter_FullMethodName = stubs.GroupService_DiscardDeadLetter_FullMethodName
 
 type GroupServiceClient = stubs.GroupServiceClient
 
@@ -1107,6 +1129,50 @@ type StoredBatch = stubs.StoredBatch
 type ConsumedRecord = stubs.ConsumedRecord
 
 var File_kelda_v1_record_proto = stubs.File_kelda_v1_record_proto
+
+type GetClusterStatsRequest = stubs.GetClusterStatsRequest
+
+type GetClusterStatsResponse = stubs.GetClusterStatsResponse
+
+type NodeStats = stubs.NodeStats
+
+type LatencyBucket = stubs.LatencyBucket
+
+type GetTopicStatsRequest = stubs.GetTopicStatsRequest
+
+type GetTopicStatsResponse = stubs.GetTopicStatsResponse
+
+type TopicStats = stubs.TopicStats
+
+type GroupLag = stubs.GroupLag
+
+type GetGroupStatsRequest = stubs.GetGroupStatsRequest
+
+type GetGroupStatsResponse = stubs.GetGroupStatsResponse
+
+type GroupStats = stubs.GroupStats
+
+var File_kelda_v1_stats_service_proto = stubs.File_kelda_v1_stats_service_proto
+
+const StatsService_GetClusterStats_FullMethodName = stubs.StatsService_GetClusterStats_FullMethodName
+
+const StatsService_GetTopicStats_FullMethodName = stubs.StatsService_GetTopicStats_FullMethodName
+
+const StatsService_GetGroupStats_FullMethodName = stubs.StatsService_GetGroupStats_FullMethodName
+
+type StatsServiceClient = stubs.StatsServiceClient
+
+var NewStatsServiceClient = stubs.NewStatsServiceClient
+
+type StatsServiceServer = stubs.StatsServiceServer
+
+type UnimplementedStatsServiceServer = stubs.UnimplementedStatsServiceServer
+
+type UnsafeStatsServiceServer = stubs.UnsafeStatsServiceServer
+
+var RegisterStatsServiceServer = stubs.RegisterStatsServiceServer
+
+var StatsService_ServiceDesc = stubs.StatsService_ServiceDesc
 
 type SubscribeRequest = stubs.SubscribeRequest
 

@@ -23,6 +23,7 @@ __all__ = [
     "ExpectedOffsetMismatchError",
     "GroupActiveError",
     "GroupMismatchError",
+    "IdempotencyKeyReusedError",
     "InternalError",
     "InvalidFieldError",
     "InvalidTopicNameError",
@@ -30,6 +31,7 @@ __all__ = [
     "LeaseLostError",
     "LimitReachedError",
     "MalformedRecordsError",
+    "MalformedRequestError",
     "MemberFencedError",
     "NoCatalogLeaderError",
     "NoLeaderError",
@@ -43,6 +45,7 @@ __all__ = [
     "NotReadyError",
     "NotScheduledError",
     "OffsetOutOfRangeError",
+    "OriginNotAllowedError",
     "OverloadedError",
     "PermissionDeniedError",
     "ProducerFencedError",
@@ -61,6 +64,7 @@ __all__ = [
     "TlsRequiredError",
     "TooFewNodesLeftError",
     "TooManyAuthFailuresError",
+    "TooManyIdempotencyKeysError",
     "TooManyRecordsError",
     "TopicExistsError",
     "TopicReplacedError",
@@ -1052,6 +1056,62 @@ class AccessLimitReachedError(KeldaError):
     reason = "ACCESS_LIMIT_REACHED"
     code = StatusCode.FAILED_PRECONDITION
     retryable = False
+
+
+class MalformedRequestError(KeldaError):
+    """MALFORMED_REQUEST.
+
+    An HTTP request cannot be translated into a call: its method, a header, its query or its body is not
+    valid.
+
+    Advice: correct the request as the message says.
+    """
+
+    reason = "MALFORMED_REQUEST"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class OriginNotAllowedError(KeldaError):
+    """ORIGIN_NOT_ALLOWED.
+
+    A browser sent the request for a page of another origin, which the node does not allow.
+
+    Advice: call from the node's own origin, or start the node with this origin allowed.
+    """
+
+    reason = "ORIGIN_NOT_ALLOWED"
+    code = StatusCode.PERMISSION_DENIED
+    retryable = False
+
+
+class IdempotencyKeyReusedError(KeldaError):
+    """IDEMPOTENCY_KEY_REUSED.
+
+    The caller has used the idempotency key for other records, or another partition, of this topic.
+
+    Advice: repeat the first request unchanged, or choose a new key.
+    """
+
+    reason = "IDEMPOTENCY_KEY_REUSED"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class TooManyIdempotencyKeysError(KeldaError):
+    """TOO_MANY_IDEMPOTENCY_KEYS.
+
+    A partition has no room for another idempotency key until older ones expire. Repeats are still
+    recognised.
+
+    Advice: wait and repeat the call; send more records with each key, or use a producer session.
+
+    Metadata: `topic`, `partition`, `limit`.
+    """
+
+    reason = "TOO_MANY_IDEMPOTENCY_KEYS"
+    code = StatusCode.RESOURCE_EXHAUSTED
+    retryable = True
 
 
 class InternalError(KeldaError):

@@ -836,16 +836,22 @@ class WatchClusterRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _builtins.int
+    ONLY_UNWELL_FIELD_NUMBER: _builtins.int
     heartbeat_interval_ms: _builtins.int
     """Longest silence: 100 to 60,000. 0: 10,000."""
+    only_unwell: _builtins.bool
+    """Leave out topics, and partitions that are well: settled, with a leader and without unwell replicas. A partition that becomes
+    well is sent once more. Nodes, removed topics, and topics that replace a deleted one still come.
+    """
     def __init__(
         self,
         *,
         heartbeat_interval_ms: _builtins.int = ...,
+        only_unwell: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_interval_ms", b"heartbeat_interval_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_interval_ms", b"heartbeat_interval_ms", "only_unwell", b"only_unwell"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

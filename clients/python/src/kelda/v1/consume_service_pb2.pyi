@@ -235,8 +235,13 @@ class PartitionStart(_message.Message):
 
     PARTITION_FIELD_NUMBER: _builtins.int
     START_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
+    end_offset: _builtins.int
+    """Stop before this offset, if the log is longer. Not with ConsumeRequest.follow. A packed batch comes whole, so skip its
+    records from this offset on.
+    """
     @_builtins.property
     def start(self) -> _position_pb2.StartPosition:
         """Where to start. Absent: ConsumeRequest.start."""
@@ -246,12 +251,15 @@ class PartitionStart(_message.Message):
         *,
         partition: _builtins.int = ...,
         start: _position_pb2.StartPosition | None = ...,
+        end_offset: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["start", b"start"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset", "start", b"start"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["partition", b"partition", "start", b"start"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "end_offset", b"end_offset", "partition", b"partition", "start", b"start"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
+    _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__end_offset) -> _WhichOneofReturnType__end_offset | None: ...
 
 Global___PartitionStart: _TypeAlias = PartitionStart  # noqa: Y015
 

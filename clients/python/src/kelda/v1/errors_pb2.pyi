@@ -176,6 +176,14 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """No token has this id or principal."""
     ERROR_REASON_ACCESS_LIMIT_REACHED: _ErrorReason.ValueType  # 67
     """The cluster has as many tokens or grants as it can have."""
+    ERROR_REASON_MALFORMED_REQUEST: _ErrorReason.ValueType  # 68
+    """An HTTP request cannot be translated into a call: its method, a header, its query or its body is not valid."""
+    ERROR_REASON_ORIGIN_NOT_ALLOWED: _ErrorReason.ValueType  # 69
+    """A browser sent the request for a page of another origin, which the node does not allow."""
+    ERROR_REASON_IDEMPOTENCY_KEY_REUSED: _ErrorReason.ValueType  # 70
+    """The caller has used the idempotency key for other records, or another partition, of this topic."""
+    ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS: _ErrorReason.ValueType  # 71
+    """A partition has no room for another idempotency key until older ones expire. Repeats are still recognised."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -188,7 +196,7 @@ class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
     The options say what the reason means for a client; docs/errors.md has them as a table. All reasons of one gRPC code are
     retryable, or none is, so that retries by a gRPC service config can go by the code.
     When a produce fails with UNAVAILABLE, DEADLINE_EXCEEDED or CANCELLED, its records may have been written: repeat it with
-    the same producer session and sequence.
+    the same idempotency key, or the same producer session and sequence.
     """
 
 ERROR_REASON_UNSPECIFIED: ErrorReason.ValueType  # 0
@@ -340,6 +348,14 @@ ERROR_REASON_UNKNOWN_TOKEN: ErrorReason.ValueType  # 66
 """No token has this id or principal."""
 ERROR_REASON_ACCESS_LIMIT_REACHED: ErrorReason.ValueType  # 67
 """The cluster has as many tokens or grants as it can have."""
+ERROR_REASON_MALFORMED_REQUEST: ErrorReason.ValueType  # 68
+"""An HTTP request cannot be translated into a call: its method, a header, its query or its body is not valid."""
+ERROR_REASON_ORIGIN_NOT_ALLOWED: ErrorReason.ValueType  # 69
+"""A browser sent the request for a page of another origin, which the node does not allow."""
+ERROR_REASON_IDEMPOTENCY_KEY_REUSED: ErrorReason.ValueType  # 70
+"""The caller has used the idempotency key for other records, or another partition, of this topic."""
+ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS: ErrorReason.ValueType  # 71
+"""A partition has no room for another idempotency key until older ones expire. Repeats are still recognised."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

@@ -953,6 +953,7 @@ class ResetOffsetsRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PREVIEWED_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     topic: _builtins.str
@@ -973,6 +974,12 @@ class ResetOffsetsRequest(_message.Message):
     def position(self) -> _position_pb2.StartPosition:
         """An end of the log, an offset or a time."""
 
+    @_builtins.property
+    def previewed(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetReset]:
+        """The response of a dry run of this request. With it, exactly these partitions move, each to its to_offset, so that records
+        which came after the dry run are not dropped.
+        """
+
     def __init__(
         self,
         *,
@@ -984,10 +991,11 @@ class ResetOffsetsRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         force: _builtins.bool = ...,
         topic_id: _builtins.int | None = ...,
+        previewed: _abc.Iterable[Global___OffsetReset] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "ago_ms", b"ago_ms", "position", b"position", "target", b"target", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "ago_ms", b"ago_ms", "dry_run", b"dry_run", "force", b"force", "group", b"group", "partitions", b"partitions", "position", b"position", "target", b"target", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "ago_ms", b"ago_ms", "dry_run", b"dry_run", "force", b"force", "group", b"group", "partitions", b"partitions", "position", b"position", "previewed", b"previewed", "target", b"target", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -1161,6 +1169,114 @@ class DescribeRecordResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__until_time_ms) -> _WhichOneofReturnType__until_time_ms | None: ...
 
 Global___DescribeRecordResponse: _TypeAlias = DescribeRecordResponse  # noqa: Y015
+
+@_typing.final
+class ListGroupRecordsRequest(_message.Message):
+    """Asks for a page of the records of a consumer group."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    PAGE_SIZE_FIELD_NUMBER: _builtins.int
+    PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    group: _builtins.str
+    """Consumer group."""
+    state: Global___RecordState.ValueType
+    """Only those in this state; not PENDING, DONE or PASSED. Unspecified: SCHEDULED, BLOCKED, READY, LEASED and DELAYED. For the
+    other states it remembers the last 256 ranges in all.
+    """
+    page_size: _builtins.int
+    """Most entries: 1 to 1,000. 0: 100."""
+    page_token: _builtins.str
+    """next_page_token of the page before."""
+    def __init__(
+        self,
+        *,
+        group: _builtins.str = ...,
+        state: Global___RecordState.ValueType = ...,
+        page_size: _builtins.int = ...,
+        page_token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "page_size", b"page_size", "page_token", b"page_token", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListGroupRecordsRequest: _TypeAlias = ListGroupRecordsRequest  # noqa: Y015
+
+@_typing.final
+class ListGroupRecordsResponse(_message.Message):
+    """A page of records, without those of topics that the caller may not describe."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RECORDS_FIELD_NUMBER: _builtins.int
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
+    next_page_token: _builtins.str
+    """Asks for the next page. Empty: this is the last."""
+    @_builtins.property
+    def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupRecord]:
+        """The entries."""
+
+    def __init__(
+        self,
+        *,
+        records: _abc.Iterable[Global___GroupRecord] | None = ...,
+        next_page_token: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_page_token", b"next_page_token", "records", b"records"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListGroupRecordsResponse: _TypeAlias = ListGroupRecordsResponse  # noqa: Y015
+
+@_typing.final
+class GroupRecord(_message.Message):
+    """An unsettled record, or consecutive records that ended in the same way."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
+    topic: _builtins.str
+    """Topic."""
+    topic_id: _builtins.int
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition."""
+    offset: _builtins.int
+    """Offset of the first record."""
+    end_offset: _builtins.int
+    """Offset after the last."""
+    @_builtins.property
+    def description(self) -> Global___DescribeRecordResponse:
+        """State and cause, without dead_letter."""
+
+    def __init__(
+        self,
+        *,
+        topic: _builtins.str = ...,
+        topic_id: _builtins.int = ...,
+        partition: _builtins.int = ...,
+        offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+        description: Global___DescribeRecordResponse | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["description", b"description"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "end_offset", b"end_offset", "offset", b"offset", "partition", b"partition", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GroupRecord: _TypeAlias = GroupRecord  # noqa: Y015
 
 @_typing.final
 class PreviewTrimRequest(_message.Message):

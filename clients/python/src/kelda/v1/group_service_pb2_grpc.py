@@ -74,6 +74,11 @@ class GroupServiceStub:
                 request_serializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordResponse.FromString,
                 _registered_method=True)
+        self.ListGroupRecords = channel.unary_unary(
+                '/kelda.v1.GroupService/ListGroupRecords',
+                request_serializer=kelda_dot_v1_dot_group__service__pb2.ListGroupRecordsRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_group__service__pb2.ListGroupRecordsResponse.FromString,
+                _registered_method=True)
         self.PreviewTrim = channel.unary_unary(
                 '/kelda.v1.GroupService/PreviewTrim',
                 request_serializer=kelda_dot_v1_dot_group__service__pb2.PreviewTrimRequest.SerializeToString,
@@ -134,6 +139,11 @@ class GroupServiceStub:
                 request_serializer=kelda_dot_v1_dot_dead__letter__pb2.PurgeDeadLettersRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_dead__letter__pb2.PurgeDeadLettersResponse.FromString,
                 _registered_method=True)
+        self.DiscardDeadLetter = channel.unary_unary(
+                '/kelda.v1.GroupService/DiscardDeadLetter',
+                request_serializer=kelda_dot_v1_dot_dead__letter__pb2.DiscardDeadLetterRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_dead__letter__pb2.DiscardDeadLetterResponse.FromString,
+                _registered_method=True)
 
 
 class GroupServiceServicer:
@@ -186,6 +196,14 @@ class GroupServiceServicer:
 
     def DescribeRecord(self, request, context):
         """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListGroupRecords(self, request, context):
+        """Lists the unsettled records that a queue tracks, or the last records that ended otherwise than done, in order of topic id,
+        partition and offset. It leases nothing and reads no record, so it lacks those that the queue has not come to.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -287,6 +305,14 @@ class GroupServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DiscardDeadLetter(self, request, context):
+        """Purges one dead letter: it is neither listed nor redriven any more. Its bytes stay in the dead-letter topic until all
+        earlier ones are gone. Safe to repeat.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_GroupServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -319,6 +345,11 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     servicer.DescribeRecord,
                     request_deserializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_group__service__pb2.DescribeRecordResponse.SerializeToString,
+            ),
+            'ListGroupRecords': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListGroupRecords,
+                    request_deserializer=kelda_dot_v1_dot_group__service__pb2.ListGroupRecordsRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_group__service__pb2.ListGroupRecordsResponse.SerializeToString,
             ),
             'PreviewTrim': grpc.unary_unary_rpc_method_handler(
                     servicer.PreviewTrim,
@@ -379,6 +410,11 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     servicer.PurgeDeadLetters,
                     request_deserializer=kelda_dot_v1_dot_dead__letter__pb2.PurgeDeadLettersRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_dead__letter__pb2.PurgeDeadLettersResponse.SerializeToString,
+            ),
+            'DiscardDeadLetter': grpc.unary_unary_rpc_method_handler(
+                    servicer.DiscardDeadLetter,
+                    request_deserializer=kelda_dot_v1_dot_dead__letter__pb2.DiscardDeadLetterRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_dead__letter__pb2.DiscardDeadLetterResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -552,6 +588,33 @@ class GroupService:
             '/kelda.v1.GroupService/DescribeRecord',
             kelda_dot_v1_dot_group__service__pb2.DescribeRecordRequest.SerializeToString,
             kelda_dot_v1_dot_group__service__pb2.DescribeRecordResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListGroupRecords(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.GroupService/ListGroupRecords',
+            kelda_dot_v1_dot_group__service__pb2.ListGroupRecordsRequest.SerializeToString,
+            kelda_dot_v1_dot_group__service__pb2.ListGroupRecordsResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -876,6 +939,33 @@ class GroupService:
             '/kelda.v1.GroupService/PurgeDeadLetters',
             kelda_dot_v1_dot_dead__letter__pb2.PurgeDeadLettersRequest.SerializeToString,
             kelda_dot_v1_dot_dead__letter__pb2.PurgeDeadLettersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DiscardDeadLetter(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.GroupService/DiscardDeadLetter',
+            kelda_dot_v1_dot_dead__letter__pb2.DiscardDeadLetterRequest.SerializeToString,
+            kelda_dot_v1_dot_dead__letter__pb2.DiscardDeadLetterResponse.FromString,
             options,
             channel_credentials,
             insecure,

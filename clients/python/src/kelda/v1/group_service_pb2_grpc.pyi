@@ -57,6 +57,10 @@ class GroupServiceStub:
     """Returns members, assignment and lag."""
     DescribeRecord: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.DescribeRecordRequest, _group_service_pb2.DescribeRecordResponse]
     """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset."""
+    ListGroupRecords: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.ListGroupRecordsRequest, _group_service_pb2.ListGroupRecordsResponse]
+    """Lists the unsettled records that a queue tracks, or the last records that ended otherwise than done, in order of topic id,
+    partition and offset. It leases nothing and reads no record, so it lacks those that the queue has not come to.
+    """
     PreviewTrim: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.PreviewTrimRequest, _group_service_pb2.PreviewTrimResponse]
     """Says what each consumer group would lose by a DeleteRecords. It changes nothing."""
     UpdateGroup: _grpc.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]
@@ -99,6 +103,10 @@ class GroupServiceStub:
     """
     PurgeDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.PurgeDeadLettersRequest, _dead_letter_pb2.PurgeDeadLettersResponse]
     """Deletes dead letters, and any other records among them in their topic."""
+    DiscardDeadLetter: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.DiscardDeadLetterRequest, _dead_letter_pb2.DiscardDeadLetterResponse]
+    """Purges one dead letter: it is neither listed nor redriven any more. Its bytes stay in the dead-letter topic until all
+    earlier ones are gone. Safe to repeat.
+    """
 
 @_typing.type_check_only
 class GroupServiceAsyncStub(GroupServiceStub):
@@ -128,6 +136,10 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """Returns members, assignment and lag."""
     DescribeRecord: _aio.UnaryUnaryMultiCallable[_group_service_pb2.DescribeRecordRequest, _group_service_pb2.DescribeRecordResponse]  # type: ignore[assignment]
     """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset."""
+    ListGroupRecords: _aio.UnaryUnaryMultiCallable[_group_service_pb2.ListGroupRecordsRequest, _group_service_pb2.ListGroupRecordsResponse]  # type: ignore[assignment]
+    """Lists the unsettled records that a queue tracks, or the last records that ended otherwise than done, in order of topic id,
+    partition and offset. It leases nothing and reads no record, so it lacks those that the queue has not come to.
+    """
     PreviewTrim: _aio.UnaryUnaryMultiCallable[_group_service_pb2.PreviewTrimRequest, _group_service_pb2.PreviewTrimResponse]  # type: ignore[assignment]
     """Says what each consumer group would lose by a DeleteRecords. It changes nothing."""
     UpdateGroup: _aio.UnaryUnaryMultiCallable[_group_service_pb2.UpdateGroupRequest, _group_service_pb2.UpdateGroupResponse]  # type: ignore[assignment]
@@ -170,6 +182,10 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """
     PurgeDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.PurgeDeadLettersRequest, _dead_letter_pb2.PurgeDeadLettersResponse]  # type: ignore[assignment]
     """Deletes dead letters, and any other records among them in their topic."""
+    DiscardDeadLetter: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.DiscardDeadLetterRequest, _dead_letter_pb2.DiscardDeadLetterResponse]  # type: ignore[assignment]
+    """Purges one dead letter: it is neither listed nor redriven any more. Its bytes stay in the dead-letter topic until all
+    earlier ones are gone. Safe to repeat.
+    """
 
 class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
     """Consumer groups: queues for workers that cannot stream, and tools for operators. Any node takes any call. Members that
@@ -232,6 +248,16 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_group_service_pb2.DescribeRecordResponse, _abc.Awaitable[_group_service_pb2.DescribeRecordResponse]]:
         """Says what became of one record in a consumer group. OFFSET_OUT_OF_RANGE if the log has not reached the offset."""
+
+    @_abc_1.abstractmethod
+    def ListGroupRecords(
+        self,
+        request: _group_service_pb2.ListGroupRecordsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_group_service_pb2.ListGroupRecordsResponse, _abc.Awaitable[_group_service_pb2.ListGroupRecordsResponse]]:
+        """Lists the unsettled records that a queue tracks, or the last records that ended otherwise than done, in order of topic id,
+        partition and offset. It leases nothing and reads no record, so it lacks those that the queue has not come to.
+        """
 
     @_abc_1.abstractmethod
     def PreviewTrim(
@@ -346,5 +372,15 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_dead_letter_pb2.PurgeDeadLettersResponse, _abc.Awaitable[_dead_letter_pb2.PurgeDeadLettersResponse]]:
         """Deletes dead letters, and any other records among them in their topic."""
+
+    @_abc_1.abstractmethod
+    def DiscardDeadLetter(
+        self,
+        request: _dead_letter_pb2.DiscardDeadLetterRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_dead_letter_pb2.DiscardDeadLetterResponse, _abc.Awaitable[_dead_letter_pb2.DiscardDeadLetterResponse]]:
+        """Purges one dead letter: it is neither listed nor redriven any more. Its bytes stay in the dead-letter topic until all
+        earlier ones are gone. Safe to repeat.
+        """
 
 def add_GroupServiceServicer_to_server(servicer: GroupServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -36,7 +36,7 @@ class _AcksEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Acks.ValueType],
     """
     ACKS_NONE: _Acks.ValueType  # 2
     """The records are in the memory of the answering node. They are lost if it crashes, or if the partition's leader does not
-    take them. Their offsets are not known yet.
+    take them. Their offsets are not known yet. Over the Connect protocol it counts as ACKS_QUORUM, so that 2xx means stored.
     """
 
 class Acks(_Acks, metaclass=_AcksEnumTypeWrapper):
@@ -50,7 +50,7 @@ minority, and a power failure everywhere.
 """
 ACKS_NONE: Acks.ValueType  # 2
 """The records are in the memory of the answering node. They are lost if it crashes, or if the partition's leader does not
-take them. Their offsets are not known yet.
+take them. Their offsets are not known yet. Over the Connect protocol it counts as ACKS_QUORUM, so that 2xx means stored.
 """
 Global___Acks: _TypeAlias = Acks  # noqa: Y015
 
@@ -107,6 +107,7 @@ class ProduceRequest(_message.Message):
     SESSION_FIELD_NUMBER: _builtins.int
     EXPECTED_OFFSET_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic, which must exist."""
     partition: _builtins.int
@@ -123,6 +124,15 @@ class ProduceRequest(_message.Message):
     topic_id: _builtins.int
     """Id that the topic must have, from an earlier answer: if it was deleted and created again, the call fails with
     TOPIC_REPLACED. Absent: whichever topic has the name now.
+    """
+    idempotency_key: _builtins.str
+    """Makes a repeat harmless without a session: at most 255 bytes that are unique to this request, such as a UUID. Empty: none.
+    The metadata or HTTP header `idempotency-key` means the same. Not with `session` or ACKS_NONE.
+
+    For at least 2 minutes after the first attempt, a request of the same principal to the same topic with this key stores
+    nothing twice, and gets the first offsets with duplicate = true. It MUST have the same `partition` and records, or it fails
+    with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
+    Fails with UNIMPLEMENTED until all nodes of the cluster know this field.
     """
     @_builtins.property
     def record_set(self) -> _record_pb2.RecordSet:
@@ -147,10 +157,11 @@ class ProduceRequest(_message.Message):
         session: Global___ProducerSession | None = ...,
         expected_offset: _builtins.int | None = ...,
         topic_id: _builtins.int | None = ...,
+        idempotency_key: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_partition", b"_partition", "_topic_id", b"_topic_id", "batch", b"batch", "expected_offset", b"expected_offset", "partition", b"partition", "payload", b"payload", "record_set", b"record_set", "session", b"session", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_partition", b"_partition", "_topic_id", b"_topic_id", "acks", b"acks", "batch", b"batch", "expected_offset", b"expected_offset", "partition", b"partition", "payload", b"payload", "record_set", b"record_set", "session", b"session", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_partition", b"_partition", "_topic_id", b"_topic_id", "acks", b"acks", "batch", b"batch", "expected_offset", b"expected_offset", "idempotency_key", b"idempotency_key", "partition", b"partition", "payload", b"payload", "record_set", b"record_set", "session", b"session", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__expected_offset: _TypeAlias = _typing.Literal["expected_offset"]  # noqa: Y015
     _WhichOneofArgType__expected_offset: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset"]  # noqa: Y015
@@ -222,7 +233,7 @@ class PartitionAck(_message.Message):
     record_count: _builtins.int
     """Number of records."""
     duplicate: _builtins.bool
-    """The session and sequence had been appended before; base_offset is that of the first time."""
+    """The session and sequence, or the idempotency key, had been appended before; base_offset is that of the first time."""
     append_time_ms: _builtins.int
     """When the broker appended them. Absent with ACKS_NONE."""
     @_builtins.property

@@ -55,7 +55,7 @@ class ProduceServiceServicer:
         """Appends the records of one request. Each partition's share of them is appended atomically: all of them, next to each
         other, or none. If they go to several partitions, the request succeeds only when every share did; after an error some
         shares may have been written. The trailer `grpc-retry-pushback-ms` is then -1, so that gRPC libraries do not repeat the
-        request by themselves.
+        request by themselves, unless it has an idempotency key: then a repeat writes only the missing shares.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

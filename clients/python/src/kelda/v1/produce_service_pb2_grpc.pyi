@@ -37,7 +37,7 @@ class ProduceServiceStub:
     """Appends the records of one request. Each partition's share of them is appended atomically: all of them, next to each
     other, or none. If they go to several partitions, the request succeeds only when every share did; after an error some
     shares may have been written. The trailer `grpc-retry-pushback-ms` is then -1, so that gRPC libraries do not repeat the
-    request by themselves.
+    request by themselves, unless it has an idempotency key: then a repeat writes only the missing shares.
     """
     ProduceStream: _grpc.StreamStreamMultiCallable[_produce_service_pb2.ProduceStreamRequest, _produce_service_pb2.ProduceStreamResponse]
     """Appends many requests over one stream, without waiting for each.
@@ -63,7 +63,7 @@ class ProduceServiceAsyncStub(ProduceServiceStub):
     """Appends the records of one request. Each partition's share of them is appended atomically: all of them, next to each
     other, or none. If they go to several partitions, the request succeeds only when every share did; after an error some
     shares may have been written. The trailer `grpc-retry-pushback-ms` is then -1, so that gRPC libraries do not repeat the
-    request by themselves.
+    request by themselves, unless it has an idempotency key: then a repeat writes only the missing shares.
     """
     ProduceStream: _aio.StreamStreamMultiCallable[_produce_service_pb2.ProduceStreamRequest, _produce_service_pb2.ProduceStreamResponse]  # type: ignore[assignment]
     """Appends many requests over one stream, without waiting for each.
@@ -92,7 +92,7 @@ class ProduceServiceServicer(metaclass=_abc_1.ABCMeta):
         """Appends the records of one request. Each partition's share of them is appended atomically: all of them, next to each
         other, or none. If they go to several partitions, the request succeeds only when every share did; after an error some
         shares may have been written. The trailer `grpc-retry-pushback-ms` is then -1, so that gRPC libraries do not repeat the
-        request by themselves.
+        request by themselves, unless it has an idempotency key: then a repeat writes only the missing shares.
         """
 
     @_abc_1.abstractmethod
