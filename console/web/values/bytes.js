@@ -9,7 +9,7 @@ const HIDDEN =
 
 /** Spells out control and format characters, except line feed and tab. @param {string} text */
 export function visible(text) {
-  return text.replace(HIDDEN, (character) => {
+  return text.replaceAll("\r", "␍").replace(HIDDEN, (character) => {
     const code = character.codePointAt(0) ?? 0;
     return `‹U+${code.toString(16).toUpperCase().padStart(4, "0")}›`;
   });

@@ -54,8 +54,8 @@ export async function copies(page, button, text) {
 }
 
 /** Starts a node that runs alone, until the scenario ends. */
-export async function loneNode(directory, { secure }) {
-  const port = await freePort();
+export async function loneNode(directory, { secure, port }) {
+  port ??= await freePort();
   const url = `${secure ? "https" : "http"}://127.0.0.1:${port}`;
   const flags = [
     `--port=${port}`,
@@ -67,8 +67,9 @@ export async function loneNode(directory, { secure }) {
     ["serve", ...flags, ...(secure ? ["--secrets=secrets"] : [])],
     cluster.bare,
   );
-  const cli = (args) => cluster.cli([...args, "--server", url], secure ? {} : cluster.bare);
+  const cli = (args, input) =>
+    cluster.cli([...args, "--server", url], { input, ...(!secure && cluster.bare) });
   await eventually(() => cli(["health"]));
   const call = cluster.call.bind({ ...cluster, nodes: [{ url }] });
-  return { process, cli, call, base: `${url}/` };
+  return { process, port, cli, call, base: `${url}/` };
 }

@@ -83,7 +83,7 @@ test("hex has offsets and printable characters", () => {
 test("invisible characters are spelled out, and scripts and emoji stay", () => {
   assert.equal(
     visible("\0\r\u202e\u2066\u200b\ufeff"),
-    "‹U+0000›‹U+000D›‹U+202E›‹U+2066›‹U+200B›‹U+FEFF›",
+    "‹U+0000›␍‹U+202E›‹U+2066›‹U+200B›‹U+FEFF›",
   );
   assert.match(visible(`e${"\u0301".repeat(5)}`), /\u0301‹U\+0301›$/);
   const plain = "שלום\tहिन्दी\n👩\u200d💻";

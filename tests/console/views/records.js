@@ -278,13 +278,20 @@ scenario(
 );
 
 scenario(
-  "tails give their connections back, of which plain HTTP has six",
+  "a tail frees its connection, one of six over plain HTTP, and outlasts its node",
   async ({ page, open }) => {
-    const { cli, base } = await loneNode("plain", { secure: false });
-    cli(["topic", "create", "plain"]);
-    await open("#/records/plain", { base, token: null });
+    const node = await loneNode("plain", { secure: false });
+    node.cli(["topic", "create", "plain"]);
+    await open("#/records/plain", { base: node.base, token: null });
     for (const _ of range(0, 7))
       await Promise.all([page.waitForResponse("**/Consume"), press(page, "Live")]);
+    node.cli(["produce", "plain"], "before");
+    await shows(page, "Value", ["before"]);
+    node.process.kill("SIGKILL");
+    await once(node.process, "exit");
+    await loneNode("plain", node);
+    node.cli(["produce", "plain"], "after");
+    await shows(page, "Value", ["after", "before"]);
     await page.getByRole("link", { name: "Access" }).click();
     await sees(page, "Authentication is off");
     await page.getByRole("link", { name: "Quotas" }).click();

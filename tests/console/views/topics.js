@@ -122,7 +122,7 @@ scenario(
     await audit();
 
     await press(page, "Trim");
-    const byTime = await submit({ Time: "2020-01-15T00:00" }, { confirm: "trimmed" });
+    const byTime = await submit({ "Local time": "2020-01-15T00:00" }, { confirm: "trimmed" });
     await shows(page, "Start offset", [2, 0]);
     cluster.shell(byTime);
 
@@ -139,5 +139,7 @@ scenario(
     await produce("trimmed", 0, ["later"]);
     await submit({}, { confirm: "trimmed" });
     assert.equal(cluster.cli(["consume", "trimmed"]), "later\n");
+    await press(page, "Delete");
+    await sees(page, "trim-readers loses 1 unprocessed record");
   },
 );

@@ -63,11 +63,16 @@ export function explorer(view, options) {
       fill(body, results.element);
       fill(
         command,
-        h("div.muted.small", "The command line reads oldest first, and does not search"),
+        h(
+          "div.muted.small",
+          "The command line reads oldest first, and does not search.",
+          position.start?.offset && " It needs the offset in each partition that it reads.",
+        ),
         codeBlock(options.command(position)),
       );
     } catch (error) {
       rows = () => [];
+      fill(command);
       fill(body, h("div.results", errorBox(error)));
     }
   }
@@ -110,7 +115,7 @@ function positionOf(query) {
   const mode = modeOf(query);
   if (mode === "offset") {
     const offset = String(parseWhole(query.get("offset") ?? "0", "offset"));
-    return { start: { offset }, word: offset };
+    return { start: { offset }, word: offset === "0" ? "earliest" : offset };
   }
   if (mode === "time") {
     const time = parseTime(query.get("time") ?? "");

@@ -3,6 +3,7 @@
 import { call, formDialog, kelda, navigate } from "../../kit.js";
 import { operand } from "./input.js";
 import { changes, keepsLess, SETTINGS, valuesOf } from "./settings.js";
+import { losses } from "./trim.js";
 
 /** These calls wait until every new partition has a leader. */
 const PATIENT = { timeoutMs: 120_000 };
@@ -76,12 +77,14 @@ export async function alterTopic({ name = "", id: topicId }) {
 }
 
 /** @param {v1.TopicJson} topic */
-export async function deleteTopic({ name = "", id: topicId }) {
+export async function deleteTopic({ name = "", id: topicId, partitions = [] }) {
+  const all = partitions.map(({ partition }) => ({ partition, all: true }));
   const isDone = await formDialog({
     title: `Delete ${name}`,
     intro: "This deletes the topic with all its records and quotas. It cannot be undone.",
     submit: "Delete",
     confirm: name,
+    preview: (_, signal) => losses({ topic: name, topicId, partitions: all }, signal),
     command: () => kelda("topic", "delete", operand(name)),
     async run() {
       await call("TopicService/DeleteTopic", { name, topicId });

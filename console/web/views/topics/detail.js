@@ -49,8 +49,6 @@ export function topicDetail(view, name) {
   let topic = {};
   /** @type {import("./rates.js").Measured | undefined} */
   let measured;
-  /** @type {Map<string | undefined, string | undefined>} */
-  let nodes = new Map();
   const [subtitle, actions, figures, cards] = [h("div.row"), h("div.row"), h("div"), h("div.grid")];
   const records = chart({
     title: "Records",
@@ -64,10 +62,7 @@ export function topicDetail(view, name) {
     format: format.byteRate,
     key: `topic/bytes/${name}`,
   });
-  const partitions = table({
-    label: "Partitions",
-    columns: partitionColumns(name, (id) => nodes.get(id) ?? `#${id}`),
-  });
+  const partitions = partitionTable(view, name, () => topic.partitions ?? []);
   const body = h(
     "div.stack",
     { hidden: true },
@@ -102,15 +97,6 @@ export function topicDetail(view, name) {
     partitions.set(topic.partitions ?? []);
     body.hidden = false;
   });
-  poll(
-    view.signal,
-    async (signal) => {
-      const answer = await call("ClusterService/ListNodes", {}, { signal });
-      nodes = new Map(answer.nodes?.map((it) => [it.id, it.name]));
-      partitions.set(topic.partitions ?? []);
-    },
-    { everyMs: NODES_MS },
-  );
 
   function refresh() {
     describedAt = -Infinity;
@@ -190,6 +176,20 @@ function groupsCard({ topics = [], groupsIncomplete }) {
       ? notice("warn", "Some may be missing: a coordinator has not answered")
       : !groupCount && h("p.muted", "No consumer group reads this topic."),
   );
+}
+
+/** @param {View} view @param {string} topic @param {() => v1.PartitionInfoJson[]} rows */
+function partitionTable(view, topic, rows) {
+  /** @type {v1.NodeJson[]} */
+  let nodes = [];
+  const nameOf = (id = "") => nodes.find((it) => it.id === id)?.name ?? `#${id}`;
+  const list = table({ label: "Partitions", columns: partitionColumns(topic, nameOf) });
+  const load = async (/** @type {AbortSignal} */ signal) => {
+    nodes = (await call("ClusterService/ListNodes", {}, { signal })).nodes ?? [];
+    list.set(rows());
+  };
+  poll(view.signal, load, { everyMs: NODES_MS });
+  return list;
 }
 
 /** @param {string} topic @param {(id?: string) => string} nameOf @returns {Column<v1.PartitionInfoJson>[]} */

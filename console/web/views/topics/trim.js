@@ -28,7 +28,7 @@ export function trimTopic({ name = "", id: topicId }) {
       { name: "partition", label: "Partition", placeholder: "all", half: true },
       {
         name: "time",
-        label: "Time",
+        label: "Local time",
         type: "datetime-local",
         value: format.time(Date.now() - 864e5),
         when: (it) => it.before === "time",
@@ -92,7 +92,7 @@ async function plan(target, values, signal) {
 }
 
 /** @param {v1.PreviewTrimRequestJson} request @param {AbortSignal} signal */
-async function losses(request, signal) {
+export async function losses(request, signal) {
   try {
     const { losses = [] } = await call("GroupService/PreviewTrim", request, { signal });
     if (!losses.length) return notice("ok", "No consumer group loses a record");
