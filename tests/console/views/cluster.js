@@ -5,7 +5,8 @@ import { Cluster } from "../harness/cluster.js";
 import { cluster, eventually, scenario } from "../harness/index.js";
 import { buttonOf, commit, createTopic, sees, shows, states } from "../queues.js";
 
-const nodeCard = (page, name) => page.getByRole("region", { name, exact: true });
+const nodeRow = (page, name) =>
+  page.getByRole("table", { name: "Nodes" }).getByRole("row", { name });
 
 const partitionsOf = async (on, name) =>
   (await on.call("TopicService/GetTopic", { name })).topic.partitions;
@@ -69,24 +70,24 @@ async function rebalance({ page, submit }, own) {
 }
 
 async function drain({ page, submit, audit }, own) {
-  const card = nodeCard(page, "kelda-1");
+  const row = nodeRow(page, "kelda-1");
   const node = async () =>
     (await own.call("ClusterService/ListNodes")).nodes.find((it) => it.name === "kelda-1");
-  await buttonOf(card, "Drain").click();
+  await buttonOf(row, "Drain").click();
   await assert.rejects(submit({}, { confirm: "kelda-1" }), /TOO_FEW_NODES_LEFT/);
   await own.addNode();
   assert((await node()).replicaCount > 0);
   const command = await submit();
-  await sees(card, "It is empty");
+  await sees(page, "kelda-1 is empty");
   assert.equal((await node()).replicaCount, undefined);
-  await states(card, { Replicas: 0, Leaders: 0 });
+  await shows(page, "Nodes", { Replicas: [0, ...Array(3).fill(/^[1-9]/)] });
   await agrees(page, own, "moved");
   await page.getByRole("row", { name: "moved/0 Replica kelda-1 → kelda-4 done" }).waitFor();
   await audit();
 
-  await buttonOf(card, "Cancel drain").click();
+  await buttonOf(row, "Cancel drain").click();
   const undo = await submit();
-  await buttonOf(card, "Drain").waitFor();
+  await buttonOf(row, "Drain").waitFor();
   own.shell(command);
   assert((await node()).draining);
   own.shell(undo);
@@ -104,7 +105,7 @@ scenario("a dead node leaves partial views with a next step", async ({ page, ope
   await agrees(page, cluster, "fragile");
   await cluster.kill(victim);
   await sees(page, `No answer from ${name}`);
-  await sees(nodeCard(page, name), "silent");
+  await sees(nodeRow(page, name), "silent");
   await page.getByRole("img", { name: "down: 1" }).waitFor();
 
   await page.evaluate("location.hash = '#/groups/fragile'");
@@ -121,7 +122,7 @@ scenario(
   "the picture of 10,000 topics is one page, and a slow move has its progress",
   async ({ page, open }) => {
     await open("#/dead-letters");
-    await page.locator("main h1").waitFor();
+    await page.getByRole("heading", { name: "Dead letters" }).waitFor();
     await page.evaluate(async () => {
       const load = (name) => import(new URL(`console/views/cluster/${name}.js`, location.href));
       const [{ Model }, { picture }, { progress }] = await Promise.all(
@@ -145,8 +146,10 @@ scenario(
         unwell: [{ nodeId: "3", state: "REPLICA_STATE_BEHIND", behindBytes: "3072" }],
       };
       const model = new Model();
+      // One missed call does not make a ready node silent.
+      model.missing = ["3"];
       model.apply({
-        nodes: replicaIds.map((id) => ({ id, name: `n${id}`, alive: true })),
+        nodes: replicaIds.map((id) => ({ id, name: `n${id}`, alive: true, ready: true })),
         topics,
         partitions: topics.flatMap((it, index) => [well(it.name), well("t10000", index)]),
       });

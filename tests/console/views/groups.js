@@ -232,7 +232,7 @@ scenario(
     await sees(page.getByRole("alert"), "--consume guarded.dlq");
     await page.evaluate("location.hash = '#/cluster'");
     await sees(page, "ask an administrator for describe on the cluster");
-    assert(await buttonOf(page.getByRole("region", { name: "kelda-1" }), "Drain").isDisabled());
+    assert(await buttonOf(page.getByRole("row", { name: "kelda-1" }), "Drain").isDisabled());
     assert(await buttonOf(page, "Rebalance").isDisabled());
     await sees(page, "No topics");
     assert.equal(await page.getByRole("alert").count(), 0);

@@ -3,6 +3,7 @@
 import {
   button,
   call,
+  card,
   follow,
   h,
   may,
@@ -16,7 +17,7 @@ import {
 import { needs } from "../groups/words.js";
 import { Model } from "./model.js";
 import { movesCard } from "./moves.js";
-import { nodeCards, troubles } from "./nodes.js";
+import { findings, nodesTable } from "./nodes.js";
 import { picture } from "./picture.js";
 import { rebalanceDialog } from "./plan.js";
 
@@ -29,13 +30,15 @@ export default function (view) {
   /** @type {v1.GetClusterStatsResponseJson} */
   let figures = {};
   const mayDescribe = may("describe", "cluster");
-  const [warnings, nodes] = [h("div.status.stack"), h("div.node-cards")];
+  const warnings = h("div.status.stack.findings");
+  const nodes = nodesTable(() => model);
   const replicas = picture(view, () => model);
   const moves = movesCard(view, () => model);
   const draw = throttled(view.signal, () => {
     model.missing = figures.missingNodeIds ?? [];
-    patch(warnings, troubles(model));
-    patch(nodes, nodeCards(model, figures));
+    patch(warnings, findings(model));
+    const disks = new Map(figures.nodes?.map((it) => [it.nodeId, it.storage]));
+    nodes.set(model.byRack().map((it) => ({ ...it, storage: disks.get(it.id) })));
     replicas.draw();
     moves.draw();
   });
@@ -80,7 +83,7 @@ export default function (view) {
     watch.status,
     status,
     warnings,
-    nodes,
+    card({ title: "Nodes", flush: true }, nodes.element),
     moves.element,
     replicas.element,
   );

@@ -68,7 +68,9 @@ export class Model {
   }
 
   isSilent(id = "") {
-    return !this.nodes.get(id)?.alive || this.missing.includes(id);
+    const { alive, ready } = this.nodes.get(id) ?? {};
+    // A ready node may miss a call, too: it is busy, has just joined, or has an older version.
+    return !alive || (!ready && this.missing.includes(id));
   }
 
   byRack() {

@@ -11,13 +11,17 @@ import {
   may,
   meter,
   notice,
+  table,
 } from "../../kit.js";
-import { command, needs } from "../groups/words.js";
+import { command, known, needs } from "../groups/words.js";
 
-/** @typedef {import("./model.js").Model} Model */
+/**
+ * @typedef {import("./model.js").Model} Model
+ * @typedef {v1.NodeJson & {storage?: v1.StorageStatusJson}} Row
+ */
 
 /** @param {Model} model */
-export function troubles(model) {
+export function findings(model) {
   /** @param {(node: v1.NodeJson) => unknown} test */
   const names = (test) =>
     model
@@ -63,42 +67,53 @@ export function troubles(model) {
         `Disk full on ${full}`,
         h("p", "Free disk space, trim a topic, or add a node."),
       ),
+    may("describe", "cluster") &&
+      model.byRack().map((it) => it.draining && drainProgress(model, it)),
   ];
 }
 
-/** @param {Model} model @param {v1.GetClusterStatsResponseJson} figures */
-export function nodeCards(model, figures) {
+/** @param {() => Model} current @returns {Table<Row>} */
+export function nodesTable(current) {
   const right = needs(may("manage", "cluster"), "manage on the cluster");
-  return model.byRack().map((node) => {
-    const name = model.name(node.id);
-    const storage = figures.nodes?.find((it) => it.nodeId === node.id)?.storage;
-    const numbers = Object.entries({
-      Replicas: format.count(node.replicaCount),
-      Leaders: format.count(node.leaderCount),
-      Stored: storage ? format.bytes(storage.usedBytes) : "–",
-      Free: storage?.freeBytes ? format.bytes(storage.freeBytes) : "–",
-    }).map(([label, value]) => h("div", h("dt.muted.small", label), h("dd", value)));
-    const role = node.leadsCatalog
-      ? " · leads the catalog"
-      : node.catalogVoter && " · catalog voter";
-    const verb = node.draining ? "Cancel drain" : "Drain";
-    return h(
-      "section.card.node-card",
-      { "aria-label": name },
-      h(
-        "div.row",
-        h("h2.wrap", name),
-        h("span.grow", stateOf(model, node)),
-        button(verb, () => drainDialog(model, node), { small: true, ...right }),
-      ),
-      h(
-        "div.muted.small.wrap",
-        h("div", node.rack && `${node.rack} · `, node.address),
-        h("div", `Version ${node.version}`, role),
-      ),
+  /** @type {Column<Row>[]} */
+  const figures = [
+    { title: "Replicas", cell: (it) => format.count(it.replicaCount), wide: false },
+    { title: "Leaders", cell: (it) => format.count(it.leaderCount) },
+    { title: "Stored", cell: (it) => known(it.storage?.usedBytes, format.bytes) },
+    { title: "Free", cell: (it) => known(it.storage?.freeBytes, format.bytes) },
+  ];
+  return table({
+    label: "Nodes",
+    pageSize: 12,
+    columns: [
+      {
+        title: "Node",
+        cell: (it) => h("strong", { title: `Version ${it.version}` }, current().name(it.id)),
+      },
+      { title: "State", cell: (it) => stateOf(current(), it) },
+      { title: "Rack", wide: true, cell: (it) => it.rack },
+      { title: "Address", wide: true, cell: (it) => it.address },
+      {
+        title: "Catalog",
+        wide: true,
+        cell: (it) => (it.leadsCatalog ? "leader" : it.catalogVoter && "voter"),
+      },
       // Without this right, the node reports all counts as 0.
-      may("describe", "cluster") && [h("dl", numbers), node.draining && drainProgress(model, node)],
-    );
+      ...(may("describe", "cluster") ? figures : []).map((it) => ({
+        numeric: true,
+        wide: true,
+        ...it,
+      })),
+      {
+        title: "",
+        numeric: true,
+        cell: (it) =>
+          button(it.draining ? "Cancel drain" : "Drain", () => drainDialog(current(), it), {
+            small: true,
+            ...right,
+          }),
+      },
+    ],
   });
 }
 
@@ -112,18 +127,20 @@ function stateOf(model, node) {
 
 /** @param {Model} model @param {v1.NodeJson} node */
 function drainProgress(model, node) {
-  const left = node.replicaCount ?? 0;
-  const fraction = 1 - left / (model.drains.get(node.id ?? "") || 1);
-  return [
-    meter(fraction, "Drain", left ? "info" : "ok"),
-    h(
-      "div.small",
-      left
-        ? `${format.plural(left, "replica")} left to move`
-        : "It is empty. Remove it, then stop it:",
-    ),
-    !left && codeBlock(command("cluster remove", [argument(model, node)])),
-  ];
+  const [name, left] = [model.name(node.id), node.replicaCount];
+  if (!left && [...model.topics.values()].some((it) => it.partitions.some((it) => !it.leaderId))) {
+    const advice = h(
+      "p",
+      "It may still have a replica of a partition without a leader. Keep it running.",
+    );
+    return notice("info", `Draining ${name}`, advice);
+  }
+  if (!left) {
+    const remove = codeBlock(command("cluster remove", [argument(model, node)]));
+    return notice("ok", `${name} is empty`, h("p", "Remove it, then stop it:"), remove);
+  }
+  const bar = meter(1 - left / (model.drains.get(node.id ?? "") || left), "Drain");
+  return notice("info", `Draining ${name}: ${format.plural(left, "replica")} left`, bar);
 }
 
 /** The name, or the id if two nodes share that. @param {Model} model @param {v1.NodeJson} node */

@@ -125,7 +125,11 @@ function columns(open) {
     {
       title: "Offset",
       cell: ({ offset = "0" }) =>
-        button(offset, () => open(offset), { small: true, label: `Open dead letter ${offset}` }),
+        button(offset, () => open(offset), {
+          small: true,
+          icon: "search",
+          label: `Open dead letter ${offset}`,
+        }),
     },
     {
       title: "Reason",

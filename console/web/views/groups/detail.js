@@ -1,6 +1,7 @@
 // One consumer group. It is only described and listed, so looking neither leases nor commits.
 
 import {
+  badge,
   button,
   call,
   card,
@@ -44,7 +45,8 @@ export function groupPage(view, name) {
         parts = sections(view, group, nodeName);
         fill(body, parts.elements);
       }
-      patch(subtitle, stateOf(group), h("span", `Mode: ${modeOf(group)}`), topicsOf(group, 8));
+      const reads = h("span", "Topics: ", topicsOf(group, 8));
+      patch(subtitle, stateOf(group), badge(`mode: ${modeOf(group)}`), reads);
       patch(actions, buttons(name, state, live.refresh));
       parts.show(state);
       alive();

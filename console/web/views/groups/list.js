@@ -53,7 +53,9 @@ export function groupList(view, { label, columns, rank, choices, empty: nothing 
     const figure = rank();
     const pageToken = figure ? undefined : grid.token;
     const key = JSON.stringify([prefix(), pageToken]);
-    const isDue = key !== listed.key || performance.now() - listed.at > LISTING_MS;
+    // A newcomer waits for the first consumer group, and before it there is no coordinator.
+    const isEmpty = !listing.rows.length && !prefix();
+    const isDue = isEmpty || key !== listed.key || performance.now() - listed.at > LISTING_MS;
     if (isDue) {
       listing = await list({ prefix: prefix(), pageToken }, listing.rows, signal);
       if (!figure) grid.set(listing.rows, listing.next);

@@ -134,6 +134,7 @@ function effects(resets, queue) {
       { title: "Dropped", numeric: true, cell: (it) => format.count(it.droppedRecords) },
     ],
   });
+  grid.element.classList.add("dense");
   grid.set(resets);
   const details = h(
     "p",
@@ -141,7 +142,7 @@ function effects(resets, queue) {
     // A queue stands at its oldest unsettled record, so the offsets do not tell how many are done.
     queue
       ? "All records from the new offsets on are delivered, even if they were acked. "
-      : `Reads ${format.plural(again, "record")} again. `,
+      : again > 0n && `Reads ${format.plural(again, "record")} again. `,
     kept > 0n && `Keeps ${format.plural(kept, "earlier unsettled record")}.`,
   );
   const title = dropped

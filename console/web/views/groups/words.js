@@ -20,6 +20,7 @@ export function topicsOf({ topics = {}, addedPrefixes = [] }, max) {
     ...(topics.names ?? []).map((it) => link(it, ["topics", it])),
     ...[topics.prefix, ...addedPrefixes].filter(Boolean).map((it) => `${it}*`),
   ];
+  if (!all.length) return h("span.muted", "not named");
   const shown = all.slice(0, max).map((it, index) => [index > 0 && ", ", it]);
   return h("span.wrap", shown, all.length > max && ` and ${all.length - max} more`);
 }
