@@ -221,15 +221,15 @@ scenario(
 scenario(
   "missing rights leave a part of a consumer group, and the next step",
   async ({ page, open }) => {
-    await createTopic("guarded");
-    await produce("guarded", blanks(1));
-    await work("guarded", 1, { action: "ACK" });
-    await open("#/groups/guarded", { token: cluster.token("guarded", "--group", "guarded") });
+    await createTopic("fenced");
+    await produce("fenced", blanks(1));
+    await work("fenced", 1, { action: "ACK" });
+    await open("#/groups/fenced", { token: cluster.token("fenced", "--group", "fenced") });
     await states(page, { Acked: 1, Lag: "≥ 0" });
     await sees(page, "you need a grant to describe them");
     for (const name of ["Pause", "Reset"]) assert(await buttonOf(page, name).isDisabled());
     await page.locator("main").getByRole("link", { name: "Dead letters" }).click();
-    await sees(page.getByRole("alert"), "--consume guarded.dlq");
+    await sees(page.getByRole("alert"), "--consume fenced.dlq");
     await page.evaluate("location.hash = '#/cluster'");
     await sees(page, "ask an administrator for describe on the cluster");
     assert(await buttonOf(page.getByRole("row", { name: "kelda-1" }), "Drain").isDisabled());

@@ -22,7 +22,8 @@ export function resetDialog(group, state) {
     fields: fields([...ids.keys()]),
     submit: "Reset",
     confirm: group,
-    command: (values) => command("group reset", [group], read(values).flags),
+    command: (values) =>
+      command("group reset", [group], { ...read(values).flags, "topic-id": ids.get(values.topic) }),
     async preview(values, signal) {
       const request = { ...read(values).request, group, topicId: ids.get(values.topic) };
       const { resets } = await call(
