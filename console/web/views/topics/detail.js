@@ -119,7 +119,8 @@ const signature = (it = {}) =>
 const buttons = (topic, refresh) => [
   button("Alter", () => alterTopic(topic).then(refresh), { icon: "edit" }),
   topic.name !== GROUPS_TOPIC && button("Trim", () => trimTopic(topic).then(refresh)),
-  button("Delete", () => deleteTopic(topic), { kind: "danger", icon: "trash" }),
+  topic.name !== GROUPS_TOPIC &&
+    button("Delete", () => deleteTopic(topic), { kind: "danger", icon: "trash" }),
 ];
 
 /** @param {v1.PartitionInfoJson} partition */

@@ -113,6 +113,10 @@ export async function losses(request, signal) {
     );
   } catch (error) {
     // A trim is the way out of a full disk, where coordinators may not answer.
-    return notice("warn", "The losses of consumer groups are not known", h("p", String(error)));
+    return notice(
+      "warn",
+      "The losses of consumer groups are not known",
+      h("p", /** @type {Error} */ (error).message),
+    );
   }
 }
