@@ -136,6 +136,18 @@ fn top_and_health_follow_a_cluster_whose_nodes_freeze_and_die() {
 }
 
 #[test]
+fn top_ends_with_its_terminal_although_sighup_is_ignored() {
+    let broker = Broker::ephemeral();
+    let directory = tempfile::tempdir().expect("a directory");
+    let ended = directory.path().join("ended");
+    let (server, mark) = (&broker.address, ended.display());
+    let line =
+        format!(r#"trap '' HUP; "$BINARY" top --interval 1h --server {server}; touch '{mark}'"#);
+    Terminal::shell(&line).first_frame();
+    eventually("top ends", || ended.exists());
+}
+
+#[test]
 fn top_prints_once_into_a_pipe_although_a_server_is_dead() {
     let broker = Broker::ephemeral();
     let ended = run(&format!("127.0.0.1:1,{}", broker.address), &["top"], b"");

@@ -1,7 +1,8 @@
 //! Takes the terminal, updates it until the user ends that, and gives it back as it was.
 
 use std::{
-    io, thread,
+    io::{self, IsTerminal as _},
+    thread,
     time::{Duration, Instant},
 };
 
@@ -10,7 +11,7 @@ use ratatui::crossterm::{cursor, execute};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::mpsc,
-    time::{MissedTickBehavior, timeout},
+    time::{MissedTickBehavior, sleep, timeout},
 };
 
 use super::{INTERVAL_MIN, poll::Poll, screen::Screen, snapshot::Snapshot};
@@ -38,6 +39,7 @@ async fn watch(mut poll: Poll, interval: Duration) -> io::Result<()> {
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut screen = Screen::default();
+    let mut hangup = std::pin::pin!(hangup());
     loop {
         let was_measured = poll.sources.are_measured();
         tokio::select! {
@@ -59,10 +61,18 @@ async fn watch(mut poll: Poll, interval: Duration) -> io::Result<()> {
                     _ => {}
                 }
             },
+            () = &mut hangup => return Ok(()),
             _ = terminate.recv() => return Ok(()),
             _ = interrupt.recv() => return Ok(()),
         }
         terminal.draw(|frame| screen.draw(frame, &Snapshot::of(&poll.sources)))?;
+    }
+}
+
+/// Waits until the terminal is gone. SIGHUP may be ignored, and then crossterm reads the end of the input in a busy loop.
+async fn hangup() {
+    while io::stdout().is_terminal() {
+        sleep(Duration::from_secs(1)).await;
     }
 }
 
