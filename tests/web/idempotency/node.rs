@@ -2,9 +2,11 @@
 
 use futures::{StreamExt as _, stream};
 use kelda_server::config::Config;
+use serde_json::json;
 use support::{TestNode, config, refusals::assert_invalid_fields, secure::SecureNode};
 
 use super::*;
+use crate::client::Http;
 
 #[tokio::test]
 async fn repeats_get_the_first_offsets_after_a_growth_a_trim_and_a_restart() {
@@ -92,16 +94,10 @@ async fn other_content_is_refused_wherever_it_would_go_but_times_and_traces_may_
 }
 
 #[tokio::test]
-async fn the_header_is_the_field_and_a_refused_request_leaves_its_key_unused() {
+async fn a_refused_request_leaves_its_key_unused() {
     let node = TestNode::ephemeral().await;
     node.create_topic(TOPIC, 1).await;
-    let send = async |request: ProduceRequest, headers: &[&str]| {
-        let mut request = tonic::Request::new(request);
-        for value in headers {
-            request
-                .metadata_mut()
-                .append("idempotency-key", value.parse().unwrap());
-        }
+    let send = async |request: ProduceRequest| {
         let response = node.produce().produce(request).await;
         response.map(|it| it.get_ref().partitions[0].duplicate)
     };
@@ -109,17 +105,13 @@ async fn the_header_is_the_field_and_a_refused_request_leaves_its_key_unused() {
         id: "till".to_owned(),
         ..Default::default()
     });
-    for (request, headers, field) in [
-        (plain(""), &[""][..], "idempotency_key"),
-        (plain(""), &["a", "b"], "idempotency_key"),
-        (plain("a"), &["b"], "idempotency_key"),
-        (plain(&"a".repeat(256)), &[], "idempotency_key"),
+    for (request, field) in [
+        (plain(&"a".repeat(256)), "idempotency_key"),
         (
             ProduceRequest {
                 acks: v1::Acks::None.into(),
                 ..plain("a")
             },
-            &[],
             "acks",
         ),
         (
@@ -128,11 +120,10 @@ async fn the_header_is_the_field_and_a_refused_request_leaves_its_key_unused() {
                 partition: Some(0),
                 ..plain("a")
             },
-            &[],
             "session",
         ),
     ] {
-        assert_invalid_fields(&send(request, headers).await.unwrap_err(), &[field]);
+        assert_invalid_fields(&send(request).await.unwrap_err(), &[field]);
     }
     // Only nodes send batches without records.
     let empty = ProduceRequest {
@@ -140,25 +131,49 @@ async fn the_header_is_the_field_and_a_refused_request_leaves_its_key_unused() {
         payload: payload::batch(v1::RecordBatch::default()),
         ..plain("a")
     };
-    assert_eq!(
-        send(empty, &[]).await.unwrap_err().code(),
-        Code::InvalidArgument
-    );
+    assert_eq!(send(empty).await.unwrap_err().code(), Code::InvalidArgument);
 
     let at = |offset, key| ProduceRequest {
         partition: Some(0),
         expected_offset: Some(offset),
         ..plain(key)
     };
-    assert_eq!(
-        send(at(5, "a"), &[]).await.unwrap_err().code(),
-        Code::Aborted
-    );
-    assert!(!send(at(0, "a"), &[]).await.unwrap());
-    for (field, header) in [("", "a"), ("", "\"a\""), ("a", "a")] {
-        assert!(send(at(0, field), &[header]).await.unwrap());
+    assert_eq!(send(at(5, "a")).await.unwrap_err().code(), Code::Aborted);
+    assert!(!send(at(0, "a")).await.unwrap());
+    assert!(send(at(0, "a")).await.unwrap());
+    assert!(!send(plain(&"a".repeat(255))).await.unwrap());
+}
+
+#[tokio::test]
+async fn the_header_is_the_field_over_http_and_means_nothing_over_grpc() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic(TOPIC, 1).await;
+    for value in ["a", "a", ""] {
+        let mut request = tonic::Request::new(plain(""));
+        request
+            .metadata_mut()
+            .append("idempotency-key", value.parse().unwrap());
+        node.produce().produce(request).await.unwrap();
     }
-    assert!(!send(plain(&"a".repeat(255)), &[]).await.unwrap());
+    assert_eq!(stored(&node.channel).await, 3);
+
+    for (field, headers, status) in [
+        ("a", &[][..], 200),
+        ("", &["a"], 200),
+        ("", &["\"a\""], 200),
+        ("a", &["a"], 200),
+        ("", &[""], 400),
+        ("", &["a", "b"], 400),
+        ("a", &["b"], 400),
+    ] {
+        let message = json!({"topic": TOPIC, "idempotencyKey": field, "recordSet": {"records": [{"value": "eA=="}]}});
+        let mut call = Http::rpc(node.address(), "ProduceService/Produce", &message);
+        for value in headers {
+            call = call.header("idempotency-key", value);
+        }
+        assert_eq!(call.send().await.status, status, "{field:?} {headers:?}");
+    }
+    assert_eq!(stored(&node.channel).await, 4);
 }
 
 #[tokio::test]
