@@ -72,6 +72,16 @@ impl Http {
         self
     }
 
+    /// Adds a header once for each value.
+    pub(crate) fn headers(mut self, name: &'static str, values: &[&str]) -> Self {
+        for value in values {
+            self.request
+                .headers_mut()
+                .append(name, value.parse().expect("a value"));
+        }
+        self
+    }
+
     pub(crate) fn body(mut self, body: impl Into<Bytes>) -> Self {
         *self.request.body_mut() = body.into();
         self

@@ -167,10 +167,8 @@ async fn the_header_is_the_field_over_http_and_means_nothing_over_grpc() {
         ("a", &["b"], 400),
     ] {
         let message = json!({"topic": TOPIC, "idempotencyKey": field, "recordSet": {"records": [{"value": "eA=="}]}});
-        let mut call = Http::rpc(node.address(), "ProduceService/Produce", &message);
-        for value in headers {
-            call = call.header("idempotency-key", value);
-        }
+        let call = Http::rpc(node.node.address(), "ProduceService/Produce", &message);
+        let call = call.headers("idempotency-key", headers);
         assert_eq!(call.send().await.status, status, "{field:?} {headers:?}");
     }
     assert_eq!(stored(&node.channel).await, 4);
