@@ -34,14 +34,15 @@ export default function (view) {
   const nodes = nodesTable(() => model);
   const replicas = picture(view, () => model);
   const moves = movesCard(view, () => model);
-  const draw = throttled(view.signal, () => {
+  function drawNow() {
     model.missing = figures.missingNodeIds ?? [];
     patch(warnings, findings(model));
     const disks = new Map(figures.nodes?.map((it) => [it.nodeId, it.storage]));
     nodes.set(model.byRack().map((it) => ({ ...it, storage: disks.get(it.id) })));
     replicas.draw();
     moves.draw();
-  });
+  }
+  const draw = throttled(view.signal, drawNow);
 
   const watch = follow(view.signal, async (signal, alive) => {
     const next = new Model();
@@ -57,7 +58,8 @@ export default function (view) {
       // The first state is drawn as it comes. After a break, the old one stays until the new is whole.
       if (next.isComplete || !model.isComplete) model = next;
       if (!update.more) moves.outdate();
-      draw();
+      if (state && !update.more) drawNow();
+      else draw();
     }
   });
   /** @param {AbortSignal} signal */
