@@ -175,12 +175,12 @@ type ProduceRequest struct {
 	// TOPIC_REPLACED. Absent: whichever topic has the name now.
 	TopicId *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	// Makes a repeat harmless without a session: at most 255 bytes that are unique to this request, such as a UUID. Empty: none.
-	// The metadata or HTTP header `idempotency-key` means the same. Not with `session` or ACKS_NONE.
+	// Over Connect, the header `Idempotency-Key` means the same; gRPC ignores it. Not with `session` or ACKS_NONE.
 	//
 	// For at least 2 minutes after the first attempt, a request of the same principal to the same topic with this key stores
 	// nothing twice, and gets the first offsets with duplicate = true. It MUST have the same `partition` and records, or it fails
 	// with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
-	// Fails with UNIMPLEMENTED until all nodes of the cluster know this field.
+	// During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
 	IdempotencyKey string `protobuf:"bytes,9,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

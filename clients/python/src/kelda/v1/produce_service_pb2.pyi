@@ -127,12 +127,12 @@ class ProduceRequest(_message.Message):
     """
     idempotency_key: _builtins.str
     """Makes a repeat harmless without a session: at most 255 bytes that are unique to this request, such as a UUID. Empty: none.
-    The metadata or HTTP header `idempotency-key` means the same. Not with `session` or ACKS_NONE.
+    Over Connect, the header `Idempotency-Key` means the same; gRPC ignores it. Not with `session` or ACKS_NONE.
 
     For at least 2 minutes after the first attempt, a request of the same principal to the same topic with this key stores
     nothing twice, and gets the first offsets with duplicate = true. It MUST have the same `partition` and records, or it fails
     with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
-    Fails with UNIMPLEMENTED until all nodes of the cluster know this field.
+    During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
     """
     @_builtins.property
     def record_set(self) -> _record_pb2.RecordSet:
