@@ -10,6 +10,7 @@ use kelda_proto::v1::{GroupMode, RecordState};
 use super::{
     ConsumerGroup, PartitionId, Refusal, TAKE_BYTES_MAX, TAKE_RECORDS_MAX,
     queue::{Record, State},
+    runs::Runs,
 };
 
 /// Ready records of all partitions at which reading pauses.
@@ -131,13 +132,17 @@ impl ConsumerGroup {
 
     /// Whether the window of a partition is full.
     pub(super) fn is_full(&self, id: PartitionId) -> bool {
+        self.window_left(id) <= 0
+    }
+
+    fn window_left(&self, id: PartitionId) -> i64 {
         let (tally, window) = (
             self.queue.tally(id),
             i64::from(self.config().window_records()),
         );
         // Users choose a window of 1 to keep a partition in order.
         let delayed = if window == 1 { tally.delayed } else { 0 };
-        tally.ready + tally.leased + tally.dead + delayed >= window
+        window - (tally.ready + tally.leased + tally.dead + delayed)
     }
 
     /// Adds the records from offset `from` on while they fit, if the queue is still there.
@@ -159,19 +164,20 @@ impl ConsumerGroup {
             return;
         }
         let is_by_key = self.settings.mode() == GroupMode::QueueByKey;
-        let mut next = from;
+        let (mut next, mut left, mut added) = (from, self.window_left(id), Runs::default());
+        let has_later = self.queue.range(id, from..i64::MAX).next().is_some();
         for found in found {
-            if self.is_full(id) || self.is_budget_full() {
+            if left <= 0 || self.is_budget_full() {
                 break;
             }
             let mut record = Record {
                 key: found.key.filter(|_| is_by_key),
                 ..found.record()
             };
-            if self.queue.state((id, next)) == Some(&State::Unread) {
+            if has_later && self.queue.state((id, next)) == Some(&State::Unread) {
                 record.past = self.queue.take((id, next)).past;
             }
-            match self.queue.state((id, next)) {
+            match has_later.then(|| self.queue.state((id, next))).flatten() {
                 Some(State::Cancelled) => self.end((id, next), RecordState::Cancelled),
                 // Its dead letter is back in the queue.
                 Some(_) => {}
@@ -183,11 +189,12 @@ impl ConsumerGroup {
                         record.past_mut().waited_until_ms =
                             record.past().waited_until_ms.max(Some(record.due_ms));
                     }
-                    self.queue.line_up((id, next), record);
+                    left -= i64::from(self.queue.line_up_with(&mut added, (id, next), record));
                 }
             }
             next += 1;
         }
+        self.queue.index_runs(&added, true);
         if next > from {
             self.forget_damage(id, from..next);
             self.position_mut(id).offset = Some(next);

@@ -110,7 +110,7 @@ impl ConsumerGroup {
                     },
                     bytes: left.bytes - size_bytes,
                 };
-                self.deliver(at, lease, until_ms);
+                self.deliver(at, lease, until_ms, &mut left);
                 if self.lease_id != lease.id {
                     self.lease_id = lease.id;
                     self.note_turn(choice, at.0);
@@ -125,11 +125,28 @@ impl ConsumerGroup {
         self.counts_mut().expired += 1;
     }
 
-    fn deliver(&mut self, at: At, lease: Lease, until_ms: i64) {
-        let record = self.queue.lease(at, lease, until_ms);
-        let (attempts, cause) = (record.attempts, record.past().cause);
+    /// Leases a record. Its neighbours that were never delivered need no routing, and join it as far as the credit goes.
+    fn deliver(&mut self, at: At, lease: Lease, until_ms: i64, credit: &mut Credit) {
+        let first = self.queue.record(at);
+        let (is_repeat, cause, needs_log) =
+            (first.attempts > 0, first.past().cause, first.needs_log());
+        let (mut window, wall_ms) = (self.leases_left(at.0) - 1, self.now.wall_ms);
+        self.queue.lease(at, lease, until_ms, |next| {
+            let size_bytes = i64::from(next.size_bytes);
+            let is_fresh = next.attempts == 0 && next.past.is_none() && !next.has_expired(wall_ms);
+            let joins = needs_log
+                && is_fresh
+                && window.min(credit.records) > 0
+                && size_bytes <= credit.bytes;
+            if joins {
+                window -= 1;
+                credit.records -= 1;
+                credit.bytes -= size_bytes;
+            }
+            joins
+        });
         let counts = self.counts_mut();
-        counts.redeliveries += i64::from(attempts > 1);
+        counts.redeliveries += i64::from(is_repeat);
         match cause {
             RedeliveryCause::Unspecified => {}
             RedeliveryCause::Nacked => counts.redeliveries_nacked += 1,
@@ -143,8 +160,7 @@ impl ConsumerGroup {
     /// The leases of a holder after the lease `after`: whole ones, until the credit is used.
     fn leases(&self, holder: u64, after: u64, mut credit: Credit) -> Vec<GroupLease> {
         let mut leases: Vec<GroupLease> = Vec::new();
-        for at in self.queue.held_by(holder, after) {
-            let record = self.queue.record(at);
+        for (at, record) in self.queue.held_records(holder, after) {
             let State::Leased { lease, until_ms } = record.state else {
                 continue;
             };

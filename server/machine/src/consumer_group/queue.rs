@@ -13,9 +13,14 @@ use std::{
     ops::Range,
 };
 
-use kelda_proto::{internal::v1::QueueSummary, v1::RedeliveryCause};
+use kelda_proto::internal::v1::QueueSummary;
 
-use super::{Death, PartitionId};
+pub(super) use super::record::{Class, Lease, Past, Record, State};
+use super::{
+    PartitionId,
+    offset_set::{OffsetSet, Offsets},
+    runs::{Run, Runs},
+};
 
 /// Offsets that share a row. A change rewrites its row, and a row costs as much as some records.
 pub(super) const CHUNK_RECORDS: i64 = 32;
@@ -31,12 +36,13 @@ pub(super) struct Queue {
     /// By when they are due.
     scheduled: BTreeSet<(i64, At)>,
     /// All that are neither scheduled nor cancelled.
-    due: BTreeSet<At>,
+    due: OffsetSet<PartitionId>,
     /// By key.
     blocked: BTreeSet<(u64, At)>,
     /// Only looked up, so its order decides nothing.
     held_keys: HashSet<(u64, PartitionId)>,
-    ready: BTreeSet<(PartitionId, Class, i64)>,
+    ready: OffsetSet<(PartitionId, Class)>,
+    ready_count: usize,
     /// Number of ready suspects.
     suspects: usize,
     /// Number of ready records outside the default class.
@@ -45,79 +51,15 @@ pub(super) struct Queue {
     ahead: usize,
     /// Those that were dead letters, by their offset in that topic.
     letters: BTreeSet<(i64, At)>,
-    leased: BTreeSet<(Lease, At)>,
+    leased: OffsetSet<(Lease, PartitionId)>,
     /// Ends of leases and delays.
-    timers: BTreeSet<(i64, At)>,
+    timers: OffsetSet<(i64, PartitionId)>,
     dead: BTreeSet<At>,
     tallies: BTreeMap<PartitionId, Tally>,
     /// Partitions whose log has records that the queue has not read.
     pub(super) unread: BTreeSet<PartitionId>,
     /// The first offsets of the rows that have changed.
     pub(super) changed: BTreeSet<At>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Record {
-    pub(super) state: State,
-    /// Hash of its key. Two keys with the same hash are only more ordered than they need to be.
-    pub(super) key: Option<u64>,
-    pub(super) size_bytes: u32,
-    pub(super) attempts: u32,
-    /// By the wall clock.
-    pub(super) due_ms: i64,
-    /// 0: none.
-    pub(super) ttl_ms: i64,
-    /// Boxed, as most records have none.
-    pub(super) past: Option<Box<Past>>,
-}
-
-/// What a record that has waited or come back carries along.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Past {
-    pub(super) cause: RedeliveryCause,
-    /// The holder that failed it last.
-    pub(super) failed_by: u64,
-    /// Whether it has failed together with others, and so is delivered alone.
-    pub(super) is_suspect: bool,
-    /// When its last wait ends, by the wall clock.
-    pub(super) waited_until_ms: Option<i64>,
-    /// Offset of the dead letter that has its bytes.
-    pub(super) letter: Option<i64>,
-}
-
-/// The ready records of one class may go to the same members.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Class {
-    pub(super) is_suspect: bool,
-    /// `None` if no delivery has failed.
-    pub(super) failed_by: Option<u64>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum State {
-    #[default]
-    Scheduled,
-    Blocked,
-    Ready,
-    Leased {
-        lease: Lease,
-        until_ms: i64,
-    },
-    Delayed {
-        until_ms: i64,
-    },
-    Dead(Box<Death>),
-    /// Before the queue came to it.
-    Cancelled,
-    /// It had waited, and a reset has moved the queue back before it. Retention must still spare it.
-    Unread,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Lease {
-    /// The epoch in which its member joined; 0: it has no member.
-    pub(super) holder: u64,
-    pub(super) id: u64,
 }
 
 /// The records of a partition by state.
@@ -136,45 +78,6 @@ impl Tally {
     /// Those that are neither scheduled nor cancelled.
     pub(super) fn due(&self) -> i64 {
         self.blocked + self.ready + self.leased + self.delayed + self.dead
-    }
-}
-
-impl Record {
-    pub(super) fn past(&self) -> Past {
-        self.past.as_deref().copied().unwrap_or_default()
-    }
-
-    pub(super) fn past_mut(&mut self) -> &mut Past {
-        self.past.get_or_insert_default()
-    }
-
-    /// When its last wait ends. `None`: the queue has not made it wait.
-    pub(super) fn waited_until_ms(&self) -> Option<i64> {
-        let scheduled = (self.state == State::Scheduled).then_some(self.due_ms);
-        scheduled.or(self.past().waited_until_ms)
-    }
-
-    /// Whether it is scheduled, or waits for a retry.
-    pub(super) fn is_waiting(&self) -> bool {
-        matches!(self.state, State::Scheduled | State::Delayed { .. })
-            || (self.state == State::Ready && self.attempts > 0)
-    }
-
-    pub(super) fn has_expired(&self, wall_ms: i64) -> bool {
-        self.ttl_ms > 0 && self.due_ms.saturating_add(self.ttl_ms) <= wall_ms
-    }
-
-    /// Whether its bytes may still be read from its partition.
-    pub(super) fn needs_log(&self) -> bool {
-        self.state != State::Cancelled && self.past().letter.is_none()
-    }
-
-    fn class(&self) -> Class {
-        let past = self.past();
-        Class {
-            is_suspect: past.is_suspect,
-            failed_by: (self.attempts > 0).then_some(past.failed_by),
-        }
     }
 }
 
@@ -206,56 +109,71 @@ impl Queue {
 
     fn index(&mut self, at: At, record: &Record, is_in: bool) {
         self.changed.insert(chunk_of(at));
+        self.index_record(at, record, is_in);
+        self.index_run(&Run::of(at, record), is_in);
+    }
+
+    /// Completes the addition or the removal of these records.
+    pub(super) fn index_runs(&mut self, runs: &Runs, is_in: bool) {
+        for run in &runs.0 {
+            self.changed.insert(run.chunk());
+            self.index_run(run, is_in);
+        }
+    }
+
+    /// The indexes in which neighbours have nothing in common.
+    fn index_record(&mut self, at: At, record: &Record, is_in: bool) {
         if let Some(letter) = record.past().letter {
             mark(&mut self.letters, (letter, at), is_in);
         }
-        let tally = self.tallies.entry(at.0).or_default();
-        let one = if is_in { 1 } else { -1 };
-        match record.state {
-            State::Cancelled | State::Unread => {
-                self.ahead = self.ahead.saturating_add_signed(one as isize);
+        if matches!(record.state, State::Dead(_)) {
+            mark(&mut self.dead, at, is_in);
+        }
+        match (&record.state, record.key) {
+            (State::Scheduled, _) => mark(&mut self.scheduled, (record.due_ms, at), is_in),
+            (State::Cancelled | State::Unread, _) | (_, None) => {}
+            (State::Blocked, Some(key)) => mark(&mut self.blocked, (key, at), is_in),
+            (_, Some(key)) if is_in => _ = self.held_keys.insert((key, at.0)),
+            (_, Some(key)) => _ = self.held_keys.remove(&(key, at.0)),
+        }
+    }
+
+    fn index_run(&mut self, run: &Run, is_in: bool) {
+        let (id, offsets, sign) = (run.id, &run.offsets, if is_in { 1 } else { -1 });
+        let count = sign * i64::from(offsets.bits.count_ones());
+        let add_count = |sum: &mut usize| *sum = sum.saturating_add_signed(count as isize);
+        let tally = self.tallies.entry(id).or_default();
+        match run.state {
+            State::Cancelled | State::Unread => return add_count(&mut self.ahead),
+            State::Scheduled => {
+                tally.scheduled += count;
                 return;
             }
-            State::Scheduled => {
-                tally.scheduled += one;
-                return mark(&mut self.scheduled, (record.due_ms, at), is_in);
-            }
-            State::Blocked => tally.blocked += one,
+            State::Blocked => tally.blocked += count,
             State::Ready => {
-                tally.ready += one;
-                tally.ready_bytes += one * i64::from(record.size_bytes);
-                let class = record.class();
-                mark(&mut self.ready, (at.0, class, at.1), is_in);
-                if class != Class::default() {
-                    self.retries = self.retries.saturating_add_signed(one as isize);
+                tally.ready += count;
+                tally.ready_bytes += sign * run.size_bytes;
+                self.ready.mark((id, run.class), offsets, is_in);
+                add_count(&mut self.ready_count);
+                if run.class != Class::default() {
+                    add_count(&mut self.retries);
                 }
-                if class.is_suspect {
-                    self.suspects = self.suspects.saturating_add_signed(one as isize);
+                if run.class.is_suspect {
+                    add_count(&mut self.suspects);
                 }
             }
             State::Leased { lease, until_ms } => {
-                tally.leased += one;
-                mark(&mut self.leased, (lease, at), is_in);
-                mark(&mut self.timers, (until_ms, at), is_in);
+                tally.leased += count;
+                self.leased.mark((lease, id), offsets, is_in);
+                self.timers.mark((until_ms, id), offsets, is_in);
             }
             State::Delayed { until_ms } => {
-                tally.delayed += one;
-                mark(&mut self.timers, (until_ms, at), is_in);
+                tally.delayed += count;
+                self.timers.mark((until_ms, id), offsets, is_in);
             }
-            State::Dead(_) => {
-                tally.dead += one;
-                mark(&mut self.dead, at, is_in);
-            }
+            State::Dead(_) => tally.dead += count,
         }
-        mark(&mut self.due, at, is_in);
-        match record.key {
-            Some(key) if record.state == State::Blocked => {
-                mark(&mut self.blocked, (key, at), is_in);
-            }
-            Some(key) if is_in => _ = self.held_keys.insert((key, at.0)),
-            Some(key) => _ = self.held_keys.remove(&(key, at.0)),
-            None => {}
-        }
+        self.due.mark(id, offsets, is_in);
     }
 
     pub(super) fn set_state(&mut self, at: At, state: State) {
@@ -263,29 +181,45 @@ impl Queue {
         self.insert(at, Record { state, ..record });
     }
 
-    /// Leases a ready record, and counts the attempt. Every record takes this step, so it spares the indexes that do not change.
-    pub(super) fn lease(&mut self, at: At, lease: Lease, until_ms: i64) -> &Record {
-        let record = self.records.get_mut(&at).expect("the caller has found it");
-        let class = record.class();
-        assert!(
-            self.ready.remove(&(at.0, class, at.1)),
-            "the record is ready"
+    /// Leases a ready record, and the ready ones after it in its chunk while `takes` agrees. Counts their attempts.
+    pub(super) fn lease(
+        &mut self,
+        first: At,
+        lease: Lease,
+        until_ms: i64,
+        mut takes: impl FnMut(&Record) -> bool,
+    ) {
+        let (end, mut runs) = (
+            (first.0, chunk_of(first).1 + CHUNK_RECORDS),
+            Runs::default(),
         );
-        self.suspects -= usize::from(class.is_suspect);
-        self.retries -= usize::from(class != Class::default());
-        let tally = self.tallies.entry(at.0).or_default();
-        (tally.ready, tally.leased) = (tally.ready - 1, tally.leased + 1);
-        tally.ready_bytes -= i64::from(record.size_bytes);
-        self.leased.insert((lease, at));
-        self.timers.insert((until_ms, at));
-        self.changed.insert(chunk_of(at));
-        record.state = State::Leased { lease, until_ms };
-        record.attempts = record.attempts.saturating_add(1);
-        record
+        let ready = self
+            .records
+            .range_mut(first..)
+            .take_while(|(at, _)| **at < end)
+            .filter(|(_, it)| it.state == State::Ready);
+        for (at, record) in ready.take_while(|(at, it)| **at == first || takes(it)) {
+            runs.add(*at, record);
+            record.state = State::Leased { lease, until_ms };
+            record.attempts = record.attempts.saturating_add(1);
+        }
+        assert!(!runs.0.is_empty(), "the record is ready");
+        self.index_runs(&runs, false);
+        for mut run in runs.0 {
+            run.state = State::Leased { lease, until_ms };
+            self.index_run(&run, true);
+        }
     }
 
     /// Adds a record that is due.
-    pub(super) fn line_up(&mut self, at: At, mut record: Record) {
+    pub(super) fn line_up(&mut self, at: At, record: Record) {
+        let mut added = Runs::default();
+        self.line_up_with(&mut added, at, record);
+        self.index_runs(&added, true);
+    }
+
+    /// As [`Queue::line_up`], but the caller MUST pass `added` to [`Queue::index_runs`]. Returns whether the record is ready.
+    pub(super) fn line_up_with(&mut self, added: &mut Runs, at: At, mut record: Record) -> bool {
         let is_held = record
             .key
             .is_some_and(|key| self.held_keys.contains(&(key, at.0)));
@@ -294,12 +228,30 @@ impl Queue {
         } else {
             State::Ready
         };
-        self.insert(at, record);
+        added.add(at, &record);
+        self.index_record(at, &record, true);
+        let old = self.records.insert(at, record);
+        assert!(old.is_none(), "a record is in the queue once");
+        !is_held
     }
 
     /// Removes a record for good. If it held its key, the next one of that key is ready.
     pub(super) fn finish(&mut self, at: At) -> Record {
         let finished = self.take(at);
+        self.unblock_next(at, &finished);
+        finished
+    }
+
+    /// As [`Queue::finish`], but the caller MUST pass `removed` to [`Queue::index_runs`].
+    pub(super) fn finish_with(&mut self, removed: &mut Runs, at: At) -> Record {
+        let finished = self.records.remove(&at).expect("the caller has found it");
+        removed.add(at, &finished);
+        self.index_record(at, &finished, false);
+        self.unblock_next(at, &finished);
+        finished
+    }
+
+    fn unblock_next(&mut self, at: At, finished: &Record) {
         if let Some(key) = finished.key
             && !self.held_keys.contains(&(key, at.0))
             && let Some(&(_, next)) = self
@@ -314,7 +266,6 @@ impl Queue {
             }
             self.line_up(next, record);
         }
-        finished
     }
 
     pub(super) fn clear(&mut self, id: PartitionId) {
@@ -377,17 +328,17 @@ impl Queue {
             .zip(self.range(id, 0..i64::MAX))
             .find(|(passed, (_, it))| it.needs_log() || *passed == SEARCH_RECORDS_MAX);
         let first_offset = first.map(|(_, (at, _))| at.1);
-        let due = self.due.range((id, 0)..(id, i64::MAX)).next();
+        let due = self.due.iter_from(id, 0).next().filter(|at| at.0 == id);
         Some(QueueSummary {
             first_offset,
             due_records: self.tally(id).due(),
             due_offset: due.map_or(0, |at| at.1),
-            due_ms: due.map_or(0, |at| self.records[at].due_ms),
+            due_ms: due.map_or(0, |at| self.records[&at].due_ms),
         })
     }
 
     pub(super) fn ready_count(&self) -> usize {
-        self.ready.len()
+        self.ready_count
     }
 
     pub(super) fn has_ready_suspects(&self) -> bool {
@@ -397,8 +348,8 @@ impl Queue {
     /// The offset of the first ready record of each class in a partition.
     pub(super) fn first_ready(&self, id: PartitionId) -> impl Iterator<Item = (Class, i64)> {
         let after = move |class, offset| {
-            let (partition, class, offset) = self.ready.range((id, class, offset)..).next()?;
-            (*partition == id).then_some((*class, *offset))
+            let ((partition, class), offset) = self.ready.iter_from((id, class), offset).next()?;
+            (partition == id).then_some((class, offset))
         };
         std::iter::successors(after(Class::default(), 0), move |(class, _)| {
             // Each lease of a record asks, and mostly there is no other class.
@@ -411,9 +362,9 @@ impl Queue {
         let next = |id: &PartitionId| {
             let following = PartitionId::new(id.topic.0, id.number.0.checked_add(1)?);
             self.ready
-                .range((following, Class::default(), 0)..)
+                .iter_from((following, Class::default()), 0)
                 .next()
-                .map(|it| it.0)
+                .map(|((id, _), _)| id)
         };
         std::iter::successors(next(&id), next)
     }
@@ -426,8 +377,8 @@ impl Queue {
     /// The records whose lease or delay ends by this time.
     pub(super) fn timers_until(&self, now_ms: i64) -> impl Iterator<Item = (i64, At)> {
         self.timers
-            .iter()
-            .copied()
+            .iter_from((i64::MIN, PartitionId::default()), 0)
+            .map(|((until_ms, id), offset)| (until_ms, (id, offset)))
             .take_while(move |it| it.0 <= now_ms)
     }
 
@@ -437,24 +388,45 @@ impl Queue {
 
     /// The records of a holder's leases after the lease `after`, in order of lease and offset.
     pub(super) fn held_by(&self, holder: u64, after: u64) -> impl Iterator<Item = At> {
+        self.held_chunks(holder, after)
+            .flat_map(|(id, offsets)| offsets.map(move |offset| (id, offset)))
+    }
+
+    /// As [`Queue::held_by`], with one search for each chunk.
+    pub(super) fn held_records(
+        &self,
+        holder: u64,
+        after: u64,
+    ) -> impl Iterator<Item = (At, &Record)> {
+        self.held_chunks(holder, after)
+            .flat_map(move |(id, offsets)| {
+                let mut records = self.records.range((id, offsets.base)..);
+                offsets.filter_map(move |offset| {
+                    let (at, record) = records.find(|(at, _)| at.1 == offset)?;
+                    Some((*at, record))
+                })
+            })
+    }
+
+    fn held_chunks(&self, holder: u64, after: u64) -> impl Iterator<Item = (PartitionId, Offsets)> {
         let first = Lease {
             holder,
             id: after.saturating_add(1),
         };
-        let later = self.leased.range((first, At::default())..);
-        later.map_while(move |(lease, at)| (lease.holder == holder).then_some(*at))
+        let later = self.leased.chunks_from((first, PartitionId::default()), 0);
+        later.map_while(move |((lease, id), offsets)| {
+            (lease.holder == holder).then_some((id, offsets))
+        })
     }
 
     pub(super) fn held_in(&self, lease: Lease, id: PartitionId, offsets: Range<i64>) -> Vec<At> {
-        let end = offsets.end.max(offsets.start);
-        let held = self
-            .leased
-            .range((lease, (id, offsets.start))..(lease, (id, end)));
-        held.map(|(_, at)| *at).collect()
+        let later = self.leased.iter_from((lease, id), offsets.start);
+        let held = later.take_while(|(key, offset)| *key == (lease, id) && *offset < offsets.end);
+        held.map(|(_, offset)| (id, offset)).collect()
     }
 
     pub(super) fn first_timer(&self) -> Option<(i64, At)> {
-        self.timers.first().copied()
+        self.timers_until(i64::MAX).next()
     }
 
     pub(super) fn first_scheduled(&self) -> Option<(i64, At)> {

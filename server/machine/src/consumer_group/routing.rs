@@ -294,6 +294,11 @@ impl ConsumerGroup {
 
     /// Records that were scheduled, blocked or delayed may be ready beyond the window.
     pub(super) fn is_window_open(&self, id: PartitionId) -> bool {
+        self.leases_left(id) > 0
+    }
+
+    /// Number of records that the window of a partition still allows to be leased.
+    pub(super) fn leases_left(&self, id: PartitionId) -> i64 {
         let tally = self.queue.tally(id);
         // The row of a record grows when it fails, and a full table must keep space for the other consumer groups.
         let delayed = if self.is_table_full() && self.is_budget_full() {
@@ -301,7 +306,7 @@ impl ConsumerGroup {
         } else {
             0
         };
-        tally.leased + delayed < self.config().window_records().into()
+        i64::from(self.config().window_records()) - tally.leased - delayed
     }
 
     /// Each call of Receive stands for a worker that holds nothing.

@@ -16,6 +16,7 @@ use super::{
     failures::Blame,
     queue::{At, Lease, State},
     rows::is_counter,
+    runs::Runs,
 };
 
 /// Bytes of a settlement's detail that are kept.
@@ -150,8 +151,10 @@ impl ConsumerGroup {
                 None if are_several => Blame::Unknown,
                 _ => Blame::Own,
             };
+            let mut acked = Runs::default();
             held.into_iter()
-                .for_each(|at| self.act(at, lease, settlement, blame));
+                .for_each(|at| self.act(at, lease, settlement, blame, &mut acked));
+            self.queue.index_runs(&acked, false);
         }
         settling.has_acked |= taken > 0 && settlement.action() == SettleAction::Ack;
         settling.has_nacked |= taken > 0 && settlement.action() == SettleAction::Nack;
@@ -167,7 +170,14 @@ impl ConsumerGroup {
             && self.queue.range(id, range).nth(unsettled).is_none()
     }
 
-    fn act(&mut self, at: At, lease: Lease, settlement: &Settlement, blame: Blame) {
+    fn act(
+        &mut self,
+        at: At,
+        lease: Lease,
+        settlement: &Settlement,
+        blame: Blame,
+        acked: &mut Runs,
+    ) {
         let duration_ms = settlement.duration_ms.map(|it| it.clamp(0, DELAY_MS_MAX));
         let death = |group: &Self, reason| {
             let is_kept = !group.is_budget_full() && group.queue.tally(at.0).dead < DETAILS_MAX;
@@ -181,7 +191,7 @@ impl ConsumerGroup {
         };
         match settlement.action() {
             SettleAction::Ack => {
-                if !self.queue.finish(at).needs_log() {
+                if !self.queue.finish_with(acked, at).needs_log() {
                     // The history has it as a dead letter.
                     self.remember(at.0, at.1..at.1 + 1, RecordState::Done);
                 }
