@@ -6,10 +6,11 @@
 //!                             delayed -+  +--> dead --> dead letter written
 //! ```
 //!
-//! From `ready` on, a record holds its key: all others of that key are scheduled or blocked.
+//! From `ready` on, a record holds its key: all others of that key are scheduled or blocked. A row may still call a ready
+//! record blocked, if it is the first of its key: see [`Queue::unblock_first`].
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     ops::Range,
 };
 
@@ -39,8 +40,8 @@ pub(super) struct Queue {
     due: OffsetSet<PartitionId>,
     /// By key.
     blocked: BTreeSet<(u64, At)>,
-    /// Only looked up, so its order decides nothing.
-    held_keys: HashSet<(u64, PartitionId)>,
+    /// With the offset of the record that holds each. Only looked up, so its order decides nothing.
+    held_keys: HashMap<(u64, PartitionId), i64>,
     ready: OffsetSet<(PartitionId, Class)>,
     ready_count: usize,
     /// Number of ready suspects.
@@ -60,6 +61,8 @@ pub(super) struct Queue {
     pub(super) unread: BTreeSet<PartitionId>,
     /// The first offsets of the rows that have changed.
     pub(super) changed: BTreeSet<At>,
+    /// The same for the rows in which records have only become ready. Protocol version 1 must write them too.
+    pub(super) unblocked: BTreeSet<At>,
 }
 
 /// The records of a partition by state.
@@ -133,7 +136,7 @@ impl Queue {
             (State::Scheduled, _) => mark(&mut self.scheduled, (record.due_ms, at), is_in),
             (State::Cancelled | State::Unread, _) | (_, None) => {}
             (State::Blocked, Some(key)) => mark(&mut self.blocked, (key, at), is_in),
-            (_, Some(key)) if is_in => _ = self.held_keys.insert((key, at.0)),
+            (_, Some(key)) if is_in => _ = self.held_keys.insert((key, at.0), at.1),
             (_, Some(key)) => _ = self.held_keys.remove(&(key, at.0)),
         }
     }
@@ -220,9 +223,14 @@ impl Queue {
 
     /// As [`Queue::line_up`], but the caller MUST pass `added` to [`Queue::index_runs`]. Returns whether the record is ready.
     pub(super) fn line_up_with(&mut self, added: &mut Runs, at: At, mut record: Record) -> bool {
-        let is_held = record
+        let holder = record
             .key
-            .is_some_and(|key| self.held_keys.contains(&(key, at.0)));
+            .and_then(|key| self.held_keys.get(&(key, at.0)).copied());
+        // The holder is no longer the first of its key, so its row must say that it is ready.
+        if let Some(later) = holder.filter(|offset| *offset > at.1) {
+            self.changed.insert(chunk_of((at.0, later)));
+        }
+        let is_held = holder.is_some();
         record.state = if is_held {
             State::Blocked
         } else {
@@ -253,19 +261,38 @@ impl Queue {
 
     fn unblock_next(&mut self, at: At, finished: &Record) {
         if let Some(key) = finished.key
-            && !self.held_keys.contains(&(key, at.0))
-            && let Some(&(_, next)) = self
-                .blocked
-                .range((key, (at.0, 0))..(key, (at.0, i64::MAX)))
-                .next()
+            && let Some(&(next_key, next)) = self.blocked.range((key, (at.0, 0))..).next()
+            && (next_key, next.0) == (key, at.0)
         {
-            let mut record = self.take(next);
-            // It has waited as long as the one before it.
-            if finished.waited_until_ms() > record.waited_until_ms() {
-                record.past_mut().waited_until_ms = finished.waited_until_ms();
-            }
-            self.line_up(next, record);
+            self.unblock(key, next, finished.waited_until_ms());
         }
+    }
+
+    /// After the rows are loaded: makes the first blocked record of each free key ready.
+    pub(super) fn unblock_first(&mut self) {
+        for (key, at) in self.blocked.clone() {
+            self.unblock(key, at, None);
+        }
+    }
+
+    /// Does nothing if another record holds the key.
+    fn unblock(&mut self, key: u64, at: At, waited_until_ms: Option<i64>) {
+        if *self.held_keys.entry((key, at.0)).or_insert(at.1) != at.1 {
+            return;
+        }
+        let record = self.records.get_mut(&at).expect("an index has it");
+        // It has waited as long as the one before it.
+        if waited_until_ms > record.waited_until_ms() {
+            record.past_mut().waited_until_ms = waited_until_ms;
+            self.changed.insert(chunk_of(at));
+        }
+        let mut run = Run::of(at, record);
+        record.state = State::Ready;
+        self.index_run(&run, false);
+        run.state = State::Ready;
+        self.index_run(&run, true);
+        self.blocked.remove(&(key, at));
+        self.unblocked.insert(run.chunk());
     }
 
     pub(super) fn clear(&mut self, id: PartitionId) {

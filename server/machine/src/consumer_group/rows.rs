@@ -172,6 +172,10 @@ impl ConsumerGroup {
     /// The rows that have changed since the last call, each once. They must be written together.
     pub fn changes(&mut self) -> Vec<TableRow> {
         self.revisions.progress += u64::from(self.has_changes());
+        let unblocked = std::mem::take(&mut self.queue.unblocked);
+        if !self.settings.is_version_2 {
+            self.queue.changed.extend(unblocked);
+        }
         let mut touched: Vec<_> = self.queue.changed.iter().map(|at| at.0).collect();
         touched.dedup();
         self.summarize(&touched);
@@ -305,6 +309,7 @@ impl ConsumerGroup {
             ensure(own_key.encode() == key, "a row has the key of another")?;
         }
         ensure(is_new || group.exists(), "the mode is not known")?;
+        group.queue.unblock_first();
         group.queue.changed.clear();
         group.usage.set_written_records(group.queue.len());
         Ok(group)

@@ -359,6 +359,7 @@ pub(super) fn check_indexes(group: &ConsumerGroup) {
     assert_eq!(queue.first_scheduled(), scheduled.into_iter().min());
     assert_eq!(Vec::from_iter(queue.dead()), dead);
     emptied.changed.clear();
+    emptied.unblocked.clear();
     assert_eq!(
         format!("{emptied:?}"),
         format!("{:?}", Queue::default()),

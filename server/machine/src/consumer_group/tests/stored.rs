@@ -144,3 +144,40 @@ fn a_cancellation_is_kept_in_a_partition_that_was_never_read() {
     rig.feed(Found::default(), 2);
     assert_eq!(rig.receive(2).offsets, [1]);
 }
+
+/// Offsets 0 (scheduled), 1 and 32 have one key, and 1 is acked. Returns whether that has written the row of 32.
+fn unblock_in_second_row(rig: &mut Rig) -> bool {
+    let keyed = |found| Found {
+        key: Some(7),
+        ..found
+    };
+    rig.feed(keyed(rig.scheduled(100)), 1);
+    rig.feed(keyed(Found::default()), 1);
+    rig.feed(Found::default(), 30);
+    rig.feed(keyed(Found::default()), 1);
+    rig.commit();
+    let (key, before) = (Key::Chunk((partition(0), 32)).encode(), rig.rows());
+    rig.work(31, SettleAction::Ack);
+    rig.commit();
+    rig.rows()[&key] != before[&key]
+}
+
+#[test]
+fn a_record_whose_key_becomes_free_is_written_again_only_for_older_nodes() {
+    for (protocol, is_written) in [(protocol::FIRST, true), (protocol::SECOND, false)] {
+        let mut rig = Rig::speaking(protocol, GroupMode::QueueByKey, 1);
+        assert_eq!(unblock_in_second_row(&mut rig), is_written);
+        rig.take_over(0);
+        assert_eq!(rig.receive(9).offsets, [32]);
+    }
+}
+
+#[test]
+fn an_earlier_record_that_becomes_due_does_not_take_the_key_in_a_takeover() {
+    let mut rig = Rig::new(GroupMode::QueueByKey, 1);
+    unblock_in_second_row(&mut rig);
+    rig.pass(100);
+    rig.commit();
+    rig.take_over(0);
+    assert_eq!(rig.receive(9).offsets, [32]);
+}
