@@ -30,6 +30,7 @@ mod suite_tests;
 mod times;
 mod timing;
 mod tracestates;
+mod watch;
 mod wire;
 
 use std::fmt;
