@@ -197,9 +197,22 @@ impl Group {
         metrics.vote.leader_id().term
     }
 
+    /// Whether this node leads the group, and is its only member.
+    pub fn leads_alone(&self) -> bool {
+        let server = self.raft.server_metrics();
+        let server = server.borrow_watched();
+        let members = server.membership_config.membership().nodes();
+        members.map(|(node, _)| *node).eq([server.id])
+            && server.state == ServerState::Leader
+            && !self.has_ended()
+    }
+
     /// Waits until this node has not led the group for so long that another has been elected, or that there is no
     /// quorum: who waits for a command then had better ask elsewhere.
     pub async fn left_alone(&self) {
+        // Nobody can depose the only member, and a timer would cost each of its entries a system call.
+        let mut server = self.raft.server_metrics();
+        while self.leads_alone() && server.changed().await.is_ok() {}
         let mut led = Instant::now();
         while led.elapsed() < ELECTION_MAX {
             sleep(LOOK_AGAIN).await;

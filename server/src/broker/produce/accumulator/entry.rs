@@ -179,6 +179,7 @@ impl Open {
 /// Waits for what becomes of an entry, and answers its batches unless it is refused.
 pub(super) async fn respond(raft_group: &Group, proposal: Proposal, batches: Vec<Proposed>) -> End {
     let outcome = tokio::select! {
+        biased;
         outcome = proposal.wait() => outcome,
         // Whether it is carried out after all is known once the others can be reached. Nobody should wait for that.
         () = raft_group.left_alone() => Err(ProposeError::Indefinite),
