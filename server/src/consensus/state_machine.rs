@@ -76,11 +76,7 @@ impl StateMachine {
 
     /// What is stored of the state, with that of the machine.
     fn encoded(&self, machine: Bytes) -> Bytes {
-        encode::encode_applied(&AppliedState {
-            applied: self.applied,
-            membership: self.membership.clone(),
-            machine,
-        })
+        encode::encode_applied_parts(self.applied.as_ref(), &self.membership, machine)
     }
 
     async fn apply_chunk(
@@ -139,7 +135,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut chunks = entries.ready_chunks(APPLY_CHUNK);
+        // Each chunk is allocated in full, and most calls bring one entry.
+        let (_, most) = entries.size_hint();
+        let chunk = most.unwrap_or(APPLY_CHUNK).clamp(1, APPLY_CHUNK);
+        let mut chunks = entries.ready_chunks(chunk);
         while let Some(chunk) = chunks.next().await {
             self.apply_chunk(chunk).await?;
         }

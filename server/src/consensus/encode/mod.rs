@@ -255,13 +255,25 @@ pub(super) struct AppliedState {
 }
 
 pub(super) fn encode_applied(state: &AppliedState) -> Bytes {
+    encode_applied_parts(
+        state.applied.as_ref(),
+        &state.membership,
+        state.machine.clone(),
+    )
+}
+
+pub(super) fn encode_applied_parts(
+    applied: Option<&LogId>,
+    membership: &StoredMembership,
+    machine: Bytes,
+) -> Bytes {
     stored::AppliedState {
-        applied: state.applied.as_ref().map(stored_log_id),
+        applied: applied.map(stored_log_id),
         membership: Some(stored_membership(
-            state.membership.membership(),
-            state.membership.log_id().as_ref(),
+            membership.membership(),
+            membership.log_id().as_ref(),
         )),
-        machine: state.machine.clone(),
+        machine,
     }
     .encode_to_vec()
     .into()
