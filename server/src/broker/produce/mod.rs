@@ -199,7 +199,8 @@ impl Producer {
         let trace = span.trace();
         let queued = match idempotency {
             Some(stamp) => {
-                self.queue_once(&topic, batches, (stamp, &conditions), origin, trace)
+                // Boxed, so that it does not make every produce larger.
+                Box::pin(self.queue_once(&topic, batches, (stamp, &conditions), origin, trace))
                     .await
             }
             None => {
