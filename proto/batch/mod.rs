@@ -329,7 +329,10 @@ pub fn unpack(batch: &RecordBatch, decompressed_bytes_max: usize) -> Result<Vec<
     // Decoding allocates many times the encoded size for tiny records, so they are counted first.
     let summary = scan(&records, &reading_rules(decompressed_bytes_max))?;
     check_count(batch, summary.record_count)?;
-    let decoded = RecordSet::decode(records).map_err(|_| Error::Malformed {
+    let mut decoded = RecordSet {
+        records: Vec::with_capacity(summary.record_count as usize),
+    };
+    decoded.merge(records).map_err(|_| Error::Malformed {
         detail: "not an encoded RecordSet",
     })?;
     Ok(decoded.records)
