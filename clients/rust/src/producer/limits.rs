@@ -41,12 +41,13 @@ impl Limits {
     /// The batches that `options` ask for, as far as the topic takes them.
     pub(super) fn bounds(&self, options: &ProducerOptions) -> Bounds {
         let batch_bytes = options.batch_bytes.clamp(1, self.rules.batch_bytes_max);
-        let in_flight_bytes = batch_bytes.saturating_mul(options.in_flight);
+        let in_flight_bytes = batch_bytes.saturating_mul(options.batches_max());
         Bounds {
             batch_bytes,
             batch_records: options.batch_records.clamp(1, self.rules.batch_records_max),
             linger: options.linger,
-            batches_max: options.in_flight,
+            batches_max: options.batches_max(),
+            window: options.window(),
             buffer_bytes_max: options
                 .buffer_bytes
                 .unwrap_or(in_flight_bytes.saturating_mul(2)),

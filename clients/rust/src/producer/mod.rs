@@ -39,8 +39,6 @@ use stream::Session;
 
 /// Brokers forget a session after 24 hours: a batch must be settled well before.
 const DELIVERY_TIMEOUT_MAX: Duration = Duration::from_secs(12 * 60 * 60);
-/// Far beyond the window of any broker.
-const IN_FLIGHT_MAX: usize = 1 << 16;
 
 /// What a producer has done so far, in records.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -87,7 +85,6 @@ impl Client {
         options.linger = options.linger.min(options.delivery_timeout);
         let ack_timeout_max = self.options().request_timeout.min(DELIVERY_TIMEOUT_MAX);
         options.ack_timeout = options.ack_timeout.min(ack_timeout_max);
-        options.in_flight = options.in_flight.clamp(1, IN_FLIGHT_MAX);
         let session = Session::new(&options);
         let (stream, welcome) = stream::open_first(self, topic, &options, session).await?;
         // Later streams are of the same topic, whatever is created under its name.

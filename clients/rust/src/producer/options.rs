@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
+use kelda_proto::limits::STREAM_WINDOW;
 use kelda_proto::v1::{Acks, Compression};
+
+/// So many full batches keep a stream busy.
+const IN_FLIGHT_DEFAULT: usize = 8;
+/// Far beyond the window of any broker.
+const IN_FLIGHT_MAX: usize = 1 << 16;
 
 /// How a producer writes.
 #[derive(Clone, Debug)]
@@ -20,7 +26,7 @@ pub struct ProducerOptions {
     /// How long a batch waits for more records. Zero: it is sent at once, and batches fill while `in_flight`
     /// others are on their way. The default is [`ProducerOptions::LINGER_AUTO`].
     pub linger: Duration,
-    /// Most batches without an ack.
+    /// Most batches without an ack. The default is [`ProducerOptions::IN_FLIGHT_AUTO`].
     pub in_flight: usize,
     /// Most bytes that the producer holds; then a send waits. None: twice those of `in_flight` full batches.
     pub buffer_bytes: Option<usize>,
@@ -43,6 +49,27 @@ impl ProducerOptions {
     /// As `linger`: a batch is sent at once, unless one of its partition is on its way. Then it fills until that one has its ack.
     // The struct can gain no field, so a time that no timer resolves stands for it.
     pub const LINGER_AUTO: Duration = Duration::from_nanos(1);
+
+    /// As `in_flight`: 8 batches. With [`ProducerOptions::LINGER_AUTO`], a partition that has no batch on its way may send one
+    /// beyond those, up to 256 in all.
+    pub const IN_FLIGHT_AUTO: usize = 0;
+
+    /// How many batches may be without an ack, whatever their partitions.
+    pub(super) fn batches_max(&self) -> usize {
+        match self.in_flight {
+            Self::IN_FLIGHT_AUTO => IN_FLIGHT_DEFAULT,
+            given => given.min(IN_FLIGHT_MAX),
+        }
+    }
+
+    /// Most batches without an ack, if each further one is alone in its partition.
+    pub(super) fn window(&self) -> usize {
+        if self.in_flight == Self::IN_FLIGHT_AUTO && self.linger == Self::LINGER_AUTO {
+            STREAM_WINDOW
+        } else {
+            self.batches_max()
+        }
+    }
 }
 
 impl Default for ProducerOptions {
@@ -54,7 +81,7 @@ impl Default for ProducerOptions {
             batch_bytes: 256 << 10,
             batch_records: 10_000,
             linger: ProducerOptions::LINGER_AUTO,
-            in_flight: 8,
+            in_flight: ProducerOptions::IN_FLIGHT_AUTO,
             buffer_bytes: None,
             ack_timeout: Duration::from_secs(10),
             session: None,

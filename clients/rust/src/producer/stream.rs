@@ -97,7 +97,7 @@ impl Stream {
         options: &ProducerOptions,
         session: Session,
     ) -> Result<(Stream, Welcome), Error> {
-        let (in_flight, channel) = (options.in_flight, pool.stream_channel());
+        let (in_flight, channel) = (options.window(), pool.stream_channel());
         // Room for all that may be without an ack, so handing over never waits.
         let (appends, requests) = mpsc::channel(in_flight + 1);
         let hello = ProduceHello {

@@ -1,9 +1,9 @@
 //! Collects records into one open batch a partition and seals batches when they are full or due.
 //!
-//! Pure bookkeeping: time is an argument. What it holds is bounded by `batches_max` sealed batches without a result
+//! Pure bookkeeping: time is an argument. What it holds is bounded by `window` sealed batches without a result
 //! and by `buffer_bytes_max` bytes in all; a record that does not fit is refused, and its sender waits.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -23,13 +23,19 @@ pub(super) struct Bounds {
     pub(super) batch_records: usize,
     /// Age at which a batch is sealed though it is not full.
     pub(super) linger: Duration,
-    /// Most sealed batches without a result.
+    /// With so many sealed batches without a result, only a partition that has none may seal one.
     pub(super) batches_max: usize,
+    /// Most sealed batches without a result.
+    pub(super) window: usize,
     /// Most bytes held, open batches included.
     pub(super) buffer_bytes_max: usize,
 }
 
 impl Bounds {
+    fn lingers_for_acks(&self) -> bool {
+        self.linger == ProducerOptions::LINGER_AUTO
+    }
+
     fn is_full(&self, open: &Open) -> bool {
         open.encoded.len() >= self.batch_bytes || open.record_count as usize >= self.batch_records
     }
@@ -72,11 +78,13 @@ pub(super) struct Accumulator {
     open: HashMap<u32, Open>,
     /// Partitions of the open batches by their id, which is by age.
     by_age: BTreeMap<u64, u32>,
+    /// Those of them that wait for no ack.
+    ready: BTreeMap<u64, u32>,
     sealed: VecDeque<Sealed>,
-    /// Every batch without a result.
-    unresolved: BTreeSet<u64>,
+    /// Partitions of all batches without a result, by their id.
+    unresolved: BTreeMap<u64, u32>,
     sealed_count: usize,
-    /// Id of the last sealed batch of each partition.
+    /// Id of the last sealed batch of each partition, until it has its result.
     last_sealed: HashMap<u32, u64>,
     buffered_bytes: usize,
     next_id: u64,
@@ -96,8 +104,9 @@ impl Accumulator {
             bounds,
             open: HashMap::new(),
             by_age: BTreeMap::new(),
+            ready: BTreeMap::new(),
             sealed: VecDeque::new(),
-            unresolved: BTreeSet::new(),
+            unresolved: BTreeMap::new(),
             sealed_count: 0,
             last_sealed: HashMap::new(),
             buffered_bytes: 0,
@@ -171,8 +180,7 @@ impl Accumulator {
 
     /// When [`Accumulator::seal_due`] has something to do, if it is not results that it waits for.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let (due, _) = self.first_due()?;
-        (self.sealed_count < self.bounds.batches_max).then_some(due)
+        self.first_due().map(|(due, _)| due)
     }
 
     /// The partition of the sealed batch that [`Accumulator::take_sealed`] takes next.
@@ -187,7 +195,13 @@ impl Accumulator {
 
     /// The batch `id`, of `bytes` not compressed bytes, has got its result.
     pub(super) fn resolve(&mut self, id: u64, bytes: usize) {
-        assert!(self.unresolved.remove(&id), "a batch gets one result");
+        let partition = self.unresolved.remove(&id);
+        let partition = partition.expect("a batch gets one result");
+        if self.last_sealed.get(&partition) == Some(&id) {
+            self.last_sealed.remove(&partition);
+            let next = self.open.get(&partition);
+            self.ready.extend(next.map(|open| (open.id, partition)));
+        }
         self.sealed_count -= 1;
         self.buffered_bytes -= bytes;
     }
@@ -201,7 +215,10 @@ impl Accumulator {
 
     /// Whether every batch opened before `id` has its result.
     pub(super) fn resolved_below(&self, id: u64) -> bool {
-        self.unresolved.first().is_none_or(|first| *first >= id)
+        self.unresolved
+            .keys()
+            .next()
+            .is_none_or(|first| *first >= id)
     }
 
     /// Whether nothing is held.
@@ -245,9 +262,12 @@ impl Accumulator {
         let id = self.next_id;
         self.next_id += 1;
         self.by_age.insert(id, partition);
-        self.unresolved.insert(id);
+        self.unresolved.insert(id, partition);
+        if !self.bounds.lingers_for_acks() || !self.last_sealed.contains_key(&partition) {
+            self.ready.insert(id, partition);
+        }
         // Many partitions must not reserve a full batch each.
-        let share = self.bounds.buffer_bytes_max / self.by_age.len();
+        let share = self.bounds.buffer_bytes_max / self.unresolved.len();
         let open = Open {
             id,
             encoded: BytesMut::with_capacity(self.size_hint.min(share).max(size)),
@@ -266,32 +286,32 @@ impl Accumulator {
 
     /// The time and partition of the oldest open batch that waits for no ack.
     fn first_due(&self) -> Option<(Instant, u32)> {
-        let mut open = self.by_age.iter();
-        open.find_map(|(id, partition)| Some((self.due_at(*id, *partition)?, *partition)))
+        let pressed = self.by_age.range(..self.due_below).take(1);
+        let mut oldest = pressed.chain(self.ready.first_key_value());
+        let (id, partition) = oldest.find(|(_, partition)| self.has_room(**partition))?;
+        let mut due = self.open.get(partition)?.born;
+        if *id >= self.due_below && !self.bounds.lingers_for_acks() {
+            due += self.bounds.linger;
+        }
+        Some((due, *partition))
     }
 
-    fn due_at(&self, id: u64, partition: u32) -> Option<Instant> {
-        let open = self.open.get(&partition)?;
-        if id < self.due_below {
-            return Some(open.born);
-        }
-        if self.bounds.linger == ProducerOptions::LINGER_AUTO {
-            let last = self.last_sealed.get(&partition);
-            let is_in_flight = last.is_some_and(|id| self.unresolved.contains(id));
-            return (!is_in_flight).then_some(open.born);
-        }
-        Some(open.born + self.bounds.linger)
+    fn has_room(&self, partition: u32) -> bool {
+        self.sealed_count < self.bounds.batches_max
+            || (self.sealed_count < self.bounds.window
+                && !self.last_sealed.contains_key(&partition))
     }
 
     /// Seals the open batch of `partition`, unless there is no room for it.
     fn seal(&mut self, partition: u32) -> bool {
-        if self.sealed_count >= self.bounds.batches_max {
+        if !self.has_room(partition) {
             return false;
         }
         let Some(open) = self.open.remove(&partition) else {
             return false;
         };
         self.by_age.remove(&open.id);
+        self.ready.remove(&open.id);
         self.sealed_count += 1;
         self.last_sealed.insert(partition, open.id);
         self.size_hint = open.encoded.len();

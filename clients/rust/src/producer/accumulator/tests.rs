@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use prost::Message;
 
 use super::super::delivery::RecordPosition;
+use super::super::limits::Limits;
 use super::*;
 
 const LINGER: Duration = Duration::from_millis(10);
@@ -18,6 +19,7 @@ fn bounds() -> Bounds {
         batch_records: 4,
         linger: LINGER,
         batches_max: 2,
+        window: 2,
         buffer_bytes_max: 400,
     }
 }
@@ -257,4 +259,35 @@ fn by_default_a_batch_waits_only_while_another_of_its_partition_is_on_its_way() 
     accumulator.resolve(first.id, first.records.len());
     accumulator.seal_due(now);
     assert_eq!(take_all(&mut accumulator), [(0, 2)]);
+}
+
+#[test]
+fn by_default_each_partition_may_have_a_batch_on_its_way_up_to_the_window() {
+    let (auto, now) = (ProducerOptions::default(), Instant::now());
+    for (in_flight, linger, partition_count, sent) in [
+        (auto.in_flight, auto.linger, 1, 8),
+        (auto.in_flight, auto.linger, 100, 100),
+        (auto.in_flight, auto.linger, 300, 256),
+        (auto.in_flight, Duration::ZERO, 100, 8),
+        (8, auto.linger, 100, 8),
+    ] {
+        let options = ProducerOptions {
+            in_flight,
+            linger,
+            ..ProducerOptions::default()
+        };
+        let bounds = Limits::new(&Default::default(), &options).bounds(&options);
+        let mut accumulator = Accumulator::new(bounds, partition_count, None);
+        for number in 0..300 {
+            let partition = Some(number % partition_count);
+            accumulator.push(&LogRecord::default(), partition, 0, false, now);
+            accumulator.press();
+            accumulator.seal_due(now);
+        }
+        assert_eq!(take_all(&mut accumulator).len(), sent);
+        assert_eq!(accumulator.next_due(), None);
+        accumulator.resolve(sent as u64 - 1, 2);
+        accumulator.seal_due(now);
+        assert_eq!(take_all(&mut accumulator).len(), 1);
+    }
 }
