@@ -93,7 +93,7 @@ impl Credits {
     }
 
     /// Credit for the room that is free, if that is worth a message. Handlers will take `records_left` more at most.
-    pub(super) fn grant(&mut self, backlog: &Backlog, records_left: usize) -> Option<Credit> {
+    pub(super) fn due(&self, backlog: &Backlog, records_left: usize) -> Option<Credit> {
         let wanted = bounded(records_left.saturating_sub(backlog.waiting_records()));
         let held_max = self.window.records + self.prefetch_records;
         let free_records = wanted.min(held_max - bounded(backlog.records()));
@@ -109,9 +109,12 @@ impl Credits {
         if !is_starved && records <= self.prefetch_records / 2 && bytes <= self.window.bytes / 2 {
             return None;
         }
-        self.open.records += records;
-        self.open.bytes += bytes;
         Some(Credit { records, bytes })
+    }
+
+    pub(super) fn grant(&mut self, credit: Credit) {
+        self.open.records += credit.records;
+        self.open.bytes += credit.bytes;
     }
 }
 

@@ -17,7 +17,7 @@ use kelda_proto::limits::DELAY_MS_MAX;
 use kelda_proto::v1::subscribe_request::Message;
 use kelda_proto::v1::subscribe_response::Event;
 use kelda_proto::v1::{
-    GroupMode, GroupRecords, RecordFormat, SettleAction, SubscribeCommit, SubscribeConfirm,
+    Credit, GroupMode, GroupRecords, RecordFormat, SettleAction, SubscribeCommit, SubscribeConfirm,
     SubscribeHello, SubscribeSettle, SubscribeWelcome,
 };
 use tokio::time::Instant;
@@ -190,6 +190,9 @@ impl Session {
                 let may_pass = self.partitions.has_commits();
                 return may_pass.then(|| self.credit()).flatten();
             }
+            if self.gathers_acks() {
+                return None;
+            }
             self.seal();
         }
         if let Some((_, message)) = self.unconfirmed.get(self.sent_count) {
@@ -202,17 +205,32 @@ impl Session {
         self.credit()
     }
 
+    /// Whether acks wait for the next confirm or credit, because more will follow. Otherwise quick handlers would use up the
+    /// unconfirmed messages with one record each, and the credit would wait a round trip behind them.
+    fn gathers_acks(&self) -> bool {
+        let mut settlements = self.leases.settlements.iter();
+        self.hello.mode() == GroupMode::Queue
+            && !self.unconfirmed.is_empty()
+            && self.backlog.waiting_records() > 0
+            && settlements.all(|it| it.action() == SettleAction::Ack)
+            && self.due_credit().is_none()
+    }
+
     fn credit(&mut self) -> Option<Message> {
+        let credit = self.due_credit()?;
+        self.credits.grant(credit);
+        Some(Message::Credit(credit))
+    }
+
+    fn due_credit(&self) -> Option<Credit> {
         let free_handlers = self.options.concurrency - self.backlog.running().len();
         let wanted = match self.hung_count {
             0 => usize::MAX,
             // No record should wait behind a handler that hangs.
             _ => free_handlers.saturating_mul(self.options.job_records_max),
         };
-        let credit = self
-            .credits
-            .grant(&self.backlog, wanted.min(self.records_left));
-        credit.map(Message::Credit)
+        self.credits
+            .due(&self.backlog, wanted.min(self.records_left))
     }
 
     pub(super) fn notices(&mut self) -> impl Iterator<Item = Notice> {

@@ -89,7 +89,7 @@ impl Stage {
             epoch: under,
             lease_id: under,
             lease_left_ms: LEASE_MS.into(),
-            credit: Some(v1::Credit {
+            credit: Some(Credit {
                 records,
                 bytes: 10 * records,
             }),

@@ -196,3 +196,32 @@ fn prefetched_records_are_released_when_handlers_turn_slow() {
     assert_eq!(sent, ["Release [21..31]", "Extend [20..21]"]);
     assert_eq!(stage.credit(), None);
 }
+
+#[test]
+fn acks_of_prefetched_records_gather_until_a_confirm_a_nack_or_the_next_credit() {
+    let mut stage = Stage::prefetching(1, 20);
+    stage.credit();
+    stage.deliver(1, 0..21);
+    let mut sent = Vec::new();
+    for offset in 0..11 {
+        stage.start();
+        match offset {
+            5 => stage.finish(offset, Verdict::nack("no")),
+            _ => stage.finish(offset, Verdict::Ack),
+        }
+        if offset == 3 {
+            stage.confirm(1, &[]);
+        }
+        sent.extend(stage.session.message().map(|it| words(it).join(", ")));
+    }
+    assert_eq!(
+        sent,
+        [
+            "Ack [0..1]",
+            "Ack [1..4]",
+            "Ack [4..5], Nack [5..6]",
+            "Ack [6..11]"
+        ]
+    );
+    assert_eq!(stage.credit().unwrap().0, 11);
+}
