@@ -13,7 +13,7 @@ const IN_FLIGHT_MAX: usize = 1 << 16;
 /// How a producer writes.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
-    /// Write to this partition only. None: by key; records without one stay together for a batch at a time.
+    /// Write to this partition only. None: by key; records without one stay together for a full batch, or for 10 ms.
     pub partition: Option<u32>,
     /// What acks wait for.
     pub acks: Acks,

@@ -3,6 +3,8 @@
 //! Pure bookkeeping: time is an argument. What it holds is bounded by `window` sealed batches without a result
 //! and by `buffer_bytes_max` bytes in all; a record that does not fit is refused, and its sender waits.
 
+mod sticky;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use tokio::time::Instant;
 
 use super::ProducerOptions;
 use super::delivery::{Completion, Delivery};
+use sticky::Sticky;
 
 /// When a batch is full or due, and how much may be held.
 #[derive(Clone, Copy, Debug)]
@@ -92,8 +95,7 @@ pub(super) struct Accumulator {
     due_below: u64,
     partition_count: u32,
     fixed_partition: Option<u32>,
-    /// Where records without a key go, until that batch is sealed.
-    sticky_partition: u32,
+    sticky: Sticky,
     /// Size of the batch sealed last: spares the next one most of its growing.
     size_hint: usize,
 }
@@ -114,7 +116,7 @@ impl Accumulator {
             due_below: 0,
             partition_count,
             fixed_partition,
-            sticky_partition: (crate::random::number() % u64::from(partition_count.max(1))) as u32,
+            sticky: Sticky::new(partition_count),
             size_hint: 0,
         }
     }
@@ -131,7 +133,7 @@ impl Accumulator {
     ) -> Option<Taken> {
         let size = batch::framed_len(record_bytes);
         let partition = loop {
-            let partition = chosen.unwrap_or_else(|| self.partition_for(record));
+            let partition = chosen.unwrap_or_else(|| self.partition_for(record, now));
             let full = self.open.get(&partition).is_some_and(|open| {
                 open.encoded.len() + size > self.bounds.batch_bytes || self.bounds.is_full(open)
             });
@@ -139,7 +141,7 @@ impl Accumulator {
                 break partition;
             }
             // Behind a sealed batch, a record without a key goes on to the next partition.
-            if !self.seal(partition) {
+            if !self.seal(partition, true) {
                 return None;
             }
         };
@@ -162,7 +164,7 @@ impl Accumulator {
         });
         self.buffered_bytes += size;
         let full = self.bounds.is_full(open);
-        let sealed = full && self.seal(partition);
+        let sealed = full && self.seal(partition, true);
         Some(Taken {
             delivery,
             news: opened || sealed,
@@ -172,7 +174,7 @@ impl Accumulator {
     /// Seals the batches that are due, as far as there is room for them.
     pub(super) fn seal_due(&mut self, now: Instant) {
         while let Some((due, partition)) = self.first_due() {
-            if due > now || !self.seal(partition) {
+            if due > now || !self.seal(partition, false) {
                 return;
             }
         }
@@ -246,15 +248,15 @@ impl Accumulator {
     pub(super) fn seal_all(&mut self) {
         self.bounds.batches_max = usize::MAX;
         while let Some((_, partition)) = self.oldest_open() {
-            self.seal(partition);
+            self.seal(partition, false);
         }
     }
 
-    fn partition_for(&self, record: &LogRecord) -> u32 {
+    fn partition_for(&mut self, record: &LogRecord, now: Instant) -> u32 {
         match (self.fixed_partition, &record.key) {
             (Some(partition), _) => partition,
             (None, Some(key)) => partitioner::partition_for_key(key, self.partition_count),
-            (None, None) => self.sticky_partition,
+            (None, None) => self.sticky.choose(self.partition_count, now),
         }
     }
 
@@ -303,7 +305,7 @@ impl Accumulator {
     }
 
     /// Seals the open batch of `partition`, unless there is no room for it.
-    fn seal(&mut self, partition: u32) -> bool {
+    fn seal(&mut self, partition: u32, is_full: bool) -> bool {
         if !self.has_room(partition) {
             return false;
         }
@@ -315,9 +317,8 @@ impl Accumulator {
         self.sealed_count += 1;
         self.last_sealed.insert(partition, open.id);
         self.size_hint = open.encoded.len();
-        if partition == self.sticky_partition {
-            self.sticky_partition = (partition + 1) % self.partition_count.max(1);
-        }
+        self.sticky
+            .note_sealed(partition, is_full || self.bounds.is_full(&open));
         self.sealed.push_back(Sealed {
             id: open.id,
             partition,

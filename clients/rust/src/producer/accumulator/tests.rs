@@ -116,7 +116,7 @@ fn pressing_makes_what_is_open_due_and_not_what_comes_later() {
 }
 
 #[test]
-fn records_without_a_key_change_partition_with_every_batch() {
+fn records_without_a_key_change_partition_with_every_full_batch() {
     let now = Instant::now();
     let mut accumulator = Accumulator::new(bounds(), 3, None);
     let mut partitions = Vec::new();
@@ -290,4 +290,25 @@ fn by_default_each_partition_may_have_a_batch_on_its_way_up_to_the_window() {
         accumulator.seal_due(now);
         assert_eq!(take_all(&mut accumulator).len(), 1);
     }
+}
+
+#[test]
+fn records_without_a_key_stay_for_a_moment_and_while_their_batch_is_open() {
+    let start = Instant::now();
+    let mut accumulator = Accumulator::new(bounds(), 100, None);
+    let partitions = [&[0][..], &[9], &[10], &[19, 30], &[31]].map(|times_ms| {
+        for ms in times_ms {
+            push(
+                &mut accumulator,
+                &record(None, 1),
+                start + Duration::from_millis(*ms),
+            );
+        }
+        accumulator.seal_all();
+        take_all(&mut accumulator).pop().unwrap().0
+    });
+    assert_eq!(
+        partitions.map(|it| (it + 100 - partitions[0]) % 100),
+        [0, 0, 1, 1, 2]
+    );
 }
