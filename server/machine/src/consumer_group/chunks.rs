@@ -14,15 +14,15 @@ use crate::{Invalid, ensure};
 
 impl ConsumerGroup {
     pub(super) fn chunk(&self, (id, base_offset): At) -> Option<QueueChunk> {
-        let records = self
-            .queue
-            .range(id, base_offset..base_offset + CHUNK_RECORDS);
-        let records = records.map(|(at, record)| QueueRecord {
+        let offsets = base_offset..base_offset + CHUNK_RECORDS;
+        let mut unsettled = self.queue.range(id, offsets).peekable();
+        unsettled.peek()?;
+        let mut records = Vec::with_capacity(CHUNK_RECORDS as usize);
+        records.extend(unsettled.map(|(at, record)| QueueRecord {
             index: (at.1 - base_offset) as u32,
             ..self.stored(record)
-        });
-        let records: Vec<_> = records.collect();
-        (!records.is_empty()).then_some(QueueChunk {
+        }));
+        Some(QueueChunk {
             topic_id: id.topic.0,
             partition: id.number.0,
             base_offset,

@@ -10,7 +10,7 @@ use kelda_proto::{
     v1,
 };
 use kelda_types::COUNTER_MAX;
-use prost::Message as _;
+use prost::{Message as _, encoding};
 
 use super::{
     Balance, ConsumerGroup, GRACE_MS, Member, Now, Partition, PartitionId, Revisions, queue::At,
@@ -58,6 +58,26 @@ pub fn summary(rows: &Rows) -> v1::ConsumerGroup {
     let members =
         Key::Member(String::new()).encode()..Key::Position(PartitionId::default()).encode();
     views::summary(&settings, rows.range(members).count())
+}
+
+/// An encoded `GroupRow`. The generated code would measure each record of a chunk three times.
+fn encode(row: Row) -> Bytes {
+    const CHUNK_FIELD: u32 = 5;
+    const RECORDS_FIELD: u32 = 5;
+    const LEASED_RECORD_BYTES: usize = 56;
+
+    let Row::Chunk(mut chunk) = row else {
+        return GroupRow { row: Some(row) }.encode_to_vec().into();
+    };
+    let records = std::mem::take(&mut chunk.records);
+    let mut body: Vec<u8> = Vec::with_capacity((records.len() + 1) * LEASED_RECORD_BYTES);
+    chunk.encode_raw(&mut body);
+    for record in &records {
+        encoding::message::encode(RECORDS_FIELD, record, &mut body);
+    }
+    let mut value: Vec<u8> = Vec::with_capacity(encoding::bytes::encoded_len(CHUNK_FIELD, &body));
+    encoding::bytes::encode(CHUNK_FIELD, &body, &mut value);
+    value.into()
 }
 
 pub(super) fn decode(value: &Bytes) -> Result<Row, Invalid> {
@@ -183,7 +203,6 @@ impl ConsumerGroup {
             .into_iter()
             .map(Key::Chunk);
         let keys = std::mem::take(&mut self.changed).into_iter().chain(chunks);
-        let encode = |row| GroupRow { row: Some(row) }.encode_to_vec().into();
         self.usage.set_written_records(self.queue.len());
         keys.map(|key| {
             let row = self.row(&key).or_else(|| self.staged.row(&key));
