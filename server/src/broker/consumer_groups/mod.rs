@@ -111,7 +111,6 @@ impl ConsumerGroups {
             reader,
             Arc::clone(&dead_letters),
             Arc::clone(&metrics),
-            runtime.clone(),
         );
         Self {
             catalog,

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
-use tokio::{runtime::Handle, time::timeout};
+use tokio::time::timeout;
 
 use crate::{
     broker::{
@@ -22,8 +22,6 @@ pub(in crate::broker) struct CoordinatorContext {
     pub(super) reader: Reader,
     pub(super) dead_letters: Arc<DeadLetterWriter>,
     pub(super) metrics: Arc<Metrics>,
-    /// Runs the drivers, which outlive the call that starts them.
-    pub(super) runtime: Handle,
     /// Number of partitions of the consumer groups that run on this node.
     pub(super) partitions: AtomicUsize,
 }
@@ -36,7 +34,6 @@ impl CoordinatorContext {
         reader: Reader,
         dead_letters: Arc<DeadLetterWriter>,
         metrics: Arc<Metrics>,
-        runtime: Handle,
     ) -> Self {
         Self {
             partitions: AtomicUsize::new(0),
@@ -46,7 +43,6 @@ impl CoordinatorContext {
             reader,
             dead_letters,
             metrics,
-            runtime,
         }
     }
 

@@ -216,6 +216,8 @@ pub(super) async fn find(
 }
 
 async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (PartitionId, bool) {
+    // Pages from the cache never wait, and Raft runs on the same thread. A write that has just begun goes first.
+    yield_now().await;
     let found = find(running, id, &topic, from).await;
     let has_succeeded = tell(running, |group| {
         if let Some(damaged) = found.as_ref().err().and_then(Error::damaged) {
@@ -233,8 +235,6 @@ async fn read(running: &Running, id: PartitionId, topic: String, from: i64) -> (
         group.set_failure(id, failure.clone());
         failure.is_none()
     });
-    // Pages from the cache never wait, and Raft runs on the same threads.
-    yield_now().await;
     (id, has_succeeded)
 }
 

@@ -201,7 +201,8 @@ impl Tenure {
         drop(all);
         self.drivers.spawn_on(
             driver::drive(Arc::clone(self), Arc::clone(&running)),
-            &context.runtime,
+            // There a commit wakes no thread but the writer.
+            self.table.group().runtime(),
         );
         Ok(running)
     }
