@@ -2,6 +2,7 @@
 
 use std::{future::ready, pin::pin, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::{GroupLeave, GroupNews, GroupWatch},
     v1::{
@@ -37,6 +38,8 @@ use crate::{
 const DRAIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a member that has lost its right keeps its partitions and leases, to resume with new credentials.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Messages of a member that are read in one turn of the loop.
+const REQUESTS_AT_ONCE: usize = 64;
 
 pub(super) struct Stream {
     context: Context,
@@ -165,7 +168,10 @@ impl Stream {
                     permit.map_err(|_| End::Gone)?.send(Ok(self.outbox.pop().expect("it had one")));
                     self.has_sent = true;
                 }
-                request = self.requests.message(), if is_reading => self.take(request)?,
+                request = self.requests.message(), if is_reading => {
+                    self.take(request)?;
+                    self.take_arrived()?;
+                }
                 confirms = self.inbox.call.done() => {
                     // Later messages must not take effect without these.
                     confirm(confirms.inspect_err(|_| self.inbox = Inbox::default())?, &mut self.outbox);
@@ -220,6 +226,20 @@ impl Stream {
             if told.iter().all(|told| told.reason != throttle.reason) {
                 self.outbox.add(Event::Throttled(throttle.clone()));
             }
+        }
+        Ok(())
+    }
+
+    /// A settle and the credit that follows it then share a commit, and many small credits make one lease.
+    fn take_arrived(&mut self) -> Result<(), End> {
+        for _ in 1..REQUESTS_AT_ONCE {
+            let arrived = self
+                .is_reading()
+                .then(|| self.requests.message().now_or_never());
+            let Some(request) = arrived.flatten() else {
+                break;
+            };
+            self.take(request)?;
         }
         Ok(())
     }

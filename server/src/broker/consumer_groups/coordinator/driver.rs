@@ -12,6 +12,7 @@ use super::{
     ASK_AGAIN, Tenure,
     feed::Feed,
     running::{Running, State},
+    takers::Served,
     warnings::Warnings,
 };
 use crate::{
@@ -36,6 +37,8 @@ struct Driver<'a> {
     running: &'a Arc<Running>,
     /// At most one.
     writing: FuturesUnordered<BoxFuture<'a, Result<(), Error>>>,
+    /// The takes that wait for that write.
+    served: Vec<Served>,
     /// When the changes that nobody waits for are written.
     lazy_write: Option<Instant>,
     feed: Feed<'a>,
@@ -91,6 +94,7 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
         tenure,
         running,
         writing: FuturesUnordered::new(),
+        served: Vec::new(),
         lazy_write: None,
         feed: Feed::new(running),
         warnings: Warnings::new(&group),
@@ -125,6 +129,9 @@ impl Driver<'_> {
         loop {
             let (due, exists) =
                 running.with_state(|state, _| (self.step(state), state.group.exists()));
+            if self.writing.is_empty() {
+                self.respond();
+            }
             if !exists {
                 // Refused calls with ever new names must not keep others from running.
                 idle_at = idle_at.min(Instant::now() + LAZY);
@@ -134,9 +141,14 @@ impl Driver<'_> {
             if due < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(due);
             }
-            // What each waits for is kept in `self` or `running`.
+            // What each waits for is kept in `self` or `running`. Biased: callers wait for the write.
             tokio::select! {
-                Some(written) = self.writing.next() => written?,
+                biased;
+                Some(written) = self.writing.next() => {
+                    written?;
+                    self.respond();
+                    running.committed.send_modify(|writes| *writes += 1);
+                }
                 () = self.feed.next() => {}
                 () = running.work.notified() => idle_at = Instant::now() + IDLE,
                 Ok(()) = catalog.changed() => {}
@@ -160,10 +172,13 @@ impl Driver<'_> {
         state
             .group
             .tick(|topic, number| running.context.rack_of(topic, number));
+        if self.writing.is_empty() {
+            self.served = state.takers.serve(&mut state.group);
+        }
         self.feed.start(state);
         if self.writing.is_empty() && state.group.has_changes() {
             let lazy_write = *self.lazy_write.get_or_insert(now + LAZY);
-            if state.awaited > state.writes || now >= lazy_write {
+            if state.awaited > state.writes || !self.served.is_empty() || now >= lazy_write {
                 self.write(state);
             }
         }
@@ -179,6 +194,12 @@ impl Driver<'_> {
             .chain(next_warning)
             .chain(is_held_back.then(|| now + RECONSIDER))
             .min()
+    }
+
+    fn respond(&mut self) {
+        for served in std::mem::take(&mut self.served) {
+            served.send(self.running);
+        }
     }
 
     fn write(&mut self, state: &mut State) {
@@ -203,7 +224,6 @@ impl Driver<'_> {
             })?;
             let metrics = running.context.metrics.consumer_groups();
             metrics.count(&running.name, &counts);
-            running.committed.send_modify(|writes| *writes += 1);
             Ok(())
         };
         self.writing.push(writing.boxed());

@@ -16,6 +16,7 @@ mod operations;
 mod polls;
 mod running;
 pub(super) mod survey;
+mod takers;
 mod warnings;
 
 use std::{

@@ -101,10 +101,7 @@ impl Running {
 
     pub(super) async fn delete(&self) -> Result<(), Error> {
         self.wait_for_dead_letters().await;
-        self.call(|group, _| group.delete()).await?;
-        // Calls that wait for records must not get those of the next consumer group of this name.
-        self.with_state(|state, _| state.takers.iter().for_each(|it| it.offer.notify_one()));
-        Ok(())
+        self.call(|group, _| group.delete()).await
     }
 
     /// A reject is confirmed before its dead letter is written, so the caller's next call could be refused for it.

@@ -1,19 +1,17 @@
 //! A consumer group that runs on this node: its machine, and what its callers wait for.
 
-use std::{
-    collections::VecDeque,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 use tokio::{
     sync::{Notify, watch},
+    task::yield_now,
     time::Instant,
 };
 
-use super::{ASK_AGAIN, context::CoordinatorContext, polls::Taker};
+use super::{ASK_AGAIN, context::CoordinatorContext, takers::Takers};
 use crate::{
     broker::{Error, Reader, consumer_groups::dead_letters::topic_name},
     consensus::TableGroup,
@@ -58,8 +56,7 @@ pub(super) struct State {
     pub(super) writes: u64,
     /// The last write that a caller waits for.
     pub(super) awaited: u64,
-    /// Callers that wait for records, the longest first.
-    pub(super) takers: VecDeque<Arc<Taker>>,
+    pub(super) takers: Takers,
     /// Whether anybody has asked for records or joined: a queue that is only looked at reads nothing.
     pub(super) is_consumed: bool,
     /// Whether its counts have just come from a backup. Then they are no news for metrics and warnings.
@@ -67,6 +64,12 @@ pub(super) struct State {
     /// Its part of the node's count of partitions.
     counted: usize,
 }
+
+/// Changes the state when a call ends, however it does.
+pub(super) struct OnEnd<'a, F: Fn(&mut State)>(pub(super) &'a Running, pub(super) F);
+
+/// Wakes the driver when it is dropped.
+struct Wake<'a>(&'a Notify);
 
 impl Running {
     pub(super) fn new(
@@ -132,12 +135,6 @@ impl Running {
         ] {
             sender.send_if_modified(|old| std::mem::replace(old, now) != now);
         }
-        if !state.takers.is_empty()
-            && state.group.has_offer()
-            && let Some(taker) = state.takers.iter().find(|it| it.has_offer(&state.group))
-        {
-            taker.offer.notify_one();
-        }
         let count = state.group.partitions().len() + PARTITIONS_EXTRA;
         self.partitions().fetch_add(count, Relaxed);
         self.partitions()
@@ -159,8 +156,19 @@ impl Running {
             state.awaited = state.writes + u64::from(state.group.has_changes());
             state.awaited
         };
-        self.work.notify_one();
+        self.wake_soon().await;
         self.wait_for_write(write).await;
+    }
+
+    /// Makes sure that the driver sees all changes up to now, also if this is cancelled.
+    pub(super) async fn wake_soon(&self) {
+        let writes = self.state.locked().writes;
+        // Otherwise the end of its write wakes it.
+        if writes <= *self.committed.borrow() {
+            let _wake = Wake(&self.work);
+            // The other calls that are ready on this thread get into the same write, such as the take that follows an ack.
+            yield_now().await;
+        }
     }
 
     async fn wait_for_write(&self, write: u64) {
@@ -226,5 +234,17 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.partitions()
             .fetch_sub(self.state.locked().counted, Relaxed);
+    }
+}
+
+impl<F: Fn(&mut State)> Drop for OnEnd<'_, F> {
+    fn drop(&mut self) {
+        self.0.change(|state, _| self.1(state));
+    }
+}
+
+impl Drop for Wake<'_> {
+    fn drop(&mut self) {
+        self.0.notify_one();
     }
 }
