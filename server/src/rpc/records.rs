@@ -7,14 +7,11 @@ use kelda_proto::{
     batch::{Records, Rules, framed_len},
     v1::{self, Compression},
 };
-use prost::{
-    Message as _,
-    encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
-};
+use prost::Message as _;
 
 use super::convert::{self, Format};
 use crate::{
-    broker::{Page, ReadBatch, Reader},
+    broker::{Page, PageRecord, ReadBatch, Reader},
     types::{Amount, Offset},
 };
 
@@ -127,14 +124,15 @@ fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
         let passed = next_offset.0.saturating_sub(batch.base_offset.0);
         stored.pass_over(usize::try_from(passed).ok()?).ok()?;
         while let Some((record, timestamp_ms)) = stored.next_record().ok()? {
-            let consumed = Consumed {
-                offset: next_offset.0,
-                record,
-                append_time_ms: timestamp_ms
-                    .is_none()
-                    .then_some(batch.append_time_ms.cast_unsigned()),
+            let consumed = PageRecord {
+                offset: next_offset.into(),
+                encoded: record,
+                append_time_ms: batch.append_time_ms,
+                has_timestamp: timestamp_ms.is_some(),
             };
-            if records.len() + framed_len(consumed.len()) > bytes_max && !records.is_empty() {
+            if records.len() + framed_len(consumed.consumed_len()) > bytes_max
+                && !records.is_empty()
+            {
                 in_all += records.len();
                 messages.push(plain(
                     std::mem::take(&mut records),
@@ -145,7 +143,7 @@ fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
                     break 'batches;
                 }
             }
-            consumed.append_to(wanted.field, &mut records);
+            consumed.append_consumed(wanted.field, &[], &mut records);
             next_offset.0 += 1;
             amount.records += 1;
             amount.bytes += framed_len(record.len()) as u64;
@@ -162,29 +160,22 @@ fn unpacked(batches: &[ReadBatch], wanted: Wanted) -> Option<Vec<Outgoing>> {
 
 /// One message of plain records.
 pub(super) fn of_page(page: &Page, wanted: Wanted) -> Outgoing {
-    let consumed = || {
-        page.records_from(wanted.from.into())
-            .map(|record| Consumed {
-                offset: record.offset.cast_unsigned(),
-                record: record.encoded,
-                append_time_ms: (!record.has_timestamp)
-                    .then_some(record.append_time_ms.cast_unsigned()),
-            })
-    };
+    let consumed = || page.records_from(wanted.from.into());
     let (mut bytes, mut amount) = (0, Amount::default());
     for record in consumed() {
-        let fits = bytes + framed_len(record.len()) + MESSAGE_BYTES_MAX <= wanted.bytes_max;
+        let fits =
+            bytes + framed_len(record.consumed_len()) + MESSAGE_BYTES_MAX <= wanted.bytes_max;
         if amount.records >= wanted.records_max || (!fits && amount.records > 0) {
             break;
         }
-        bytes += framed_len(record.len());
+        bytes += framed_len(record.consumed_len());
         amount.records += 1;
-        amount.bytes += framed_len(record.record.len()) as u64;
+        amount.bytes += framed_len(record.encoded.len()) as u64;
     }
     let mut records = Vec::with_capacity(bytes);
     consumed()
         .take(amount.records as usize)
-        .for_each(|it| it.append_to(wanted.field, &mut records));
+        .for_each(|it| it.append_consumed(wanted.field, &[], &mut records));
     plain(records, amount, Offset(wanted.from.0 + amount.records))
 }
 
@@ -195,45 +186,6 @@ fn plain(records: Vec<u8>, amount: Amount, next_offset: Offset) -> Outgoing {
         batches: Vec::new(),
         amount,
         next_offset,
-    }
-}
-
-/// A `ConsumedRecord` to encode.
-struct Consumed<'a> {
-    offset: u64,
-    record: &'a [u8],
-    /// Stands in for a timestamp that is not given.
-    append_time_ms: Option<u64>,
-}
-
-impl Consumed<'_> {
-    const OFFSET: u32 = 1;
-    const RECORD: u32 = 2;
-    const RECORD_TIMESTAMP: u32 = 4;
-
-    fn record_len(&self) -> usize {
-        let timestamp = self
-            .append_time_ms
-            .map_or(0, |it| 1 + encoded_len_varint(it));
-        self.record.len() + timestamp
-    }
-
-    fn len(&self) -> usize {
-        1 + encoded_len_varint(self.offset) + framed_len(self.record_len())
-    }
-
-    fn append_to(&self, field: u32, message: &mut Vec<u8>) {
-        encode_key(field, WireType::LengthDelimited, message);
-        encode_varint(self.len() as u64, message);
-        encode_key(Self::OFFSET, WireType::Varint, message);
-        encode_varint(self.offset, message);
-        encode_key(Self::RECORD, WireType::LengthDelimited, message);
-        encode_varint(self.record_len() as u64, message);
-        message.extend_from_slice(self.record);
-        if let Some(append_time_ms) = self.append_time_ms {
-            encode_key(Self::RECORD_TIMESTAMP, WireType::Varint, message);
-            encode_varint(append_time_ms, message);
-        }
     }
 }
 

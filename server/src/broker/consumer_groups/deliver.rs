@@ -1,11 +1,15 @@
 //! Delivers from a queue: leases records at the coordinator, reads them, and gives back those that cannot be sent.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_proto::{
     internal::v1::{GroupLease, GroupLeases, GroupSubmit, GroupTake},
-    v1::{ConsumedRecord, Credit, GroupRecords, LogRecord, ReceiveResponse},
+    v1::{ConsumedRecord, Credit, GroupRecords, ReceiveResponse},
 };
 use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
@@ -13,19 +17,25 @@ use tokio::time::{Instant, timeout_at};
 use super::{ConsumerGroupCaller, dead_letters::read_letter, is_unreached, release::Release};
 use crate::{
     broker::{Error, PageRecord},
-    machine::consumer_group::PartitionId,
+    machine::consumer_group::{PartitionId, TAKE_BYTES_MAX},
     middleware::{Answer, Exceeded},
     types::Amount,
 };
 
 /// Leases whose records are read at a time.
 const READS_AT_ONCE: usize = 4;
+/// Field of `GroupRecords` that has the records.
+const RECORDS_FIELD: u32 = 2;
+/// Bytes that its offset, its time, its attempts and their framing add to a record, about.
+const RECORD_EXTRA_BYTES: usize = 32;
 
 /// What a queue has for a client.
 #[derive(Debug, Default)]
 pub struct Delivery {
-    /// The records have reserved memory for the response, and are counted for quotas.
+    /// Its leases lack their records.
     pub response: ReceiveResponse,
+    /// The encoded field `records` of each lease, by its id. They have reserved memory, and are counted for quotas.
+    pub records: BTreeMap<u64, Bytes>,
     /// Id and topic of the last lease, whether it is in the response or was given back.
     pub last_lease: Option<(u64, String)>,
     /// The quota for which records were given back.
@@ -76,7 +86,7 @@ impl ConsumerGroupCaller {
                 throttles: taken.throttles,
             },
             last_lease: taken.leases.last().map(|it| (it.id, it.topic.clone())),
-            exceeded: None,
+            ..Delivery::default()
         };
         let mut cancelled = Cancelled(
             self,
@@ -122,14 +132,15 @@ impl ConsumerGroupCaller {
         let reads: Vec<_> = reads.buffered(READS_AT_ONCE).collect().await;
         let (mut unsent, response) = (Release::default(), &mut delivery.response);
         for (read, lease) in reads {
-            match read
-                .map(|(records, amount)| (records, self.throttle.deliver(&lease.topic, amount)))
-            {
-                Ok((records, Ok(()))) => {
-                    unsent.add(&lease, records.records.len(), 0);
-                    response.leases.push(records);
+            match read.map(|(records, amount)| {
+                (records, amount, self.throttle.deliver(&lease.topic, amount))
+            }) {
+                Ok((records, amount, Ok(()))) => {
+                    unsent.add(&lease, amount.records as usize, 0);
+                    response.leases.push(without_records(&lease, amount));
+                    delivery.records.insert(lease.id, records);
                 }
-                Ok((_, Err(exceeded))) => {
+                Ok((.., Err(exceeded))) => {
                     unsent.add(&lease, 0, 0);
                     delivery.exceeded = Some(exceeded);
                 }
@@ -146,83 +157,67 @@ impl ConsumerGroupCaller {
             records.lease_left_ms -= leased.elapsed().as_millis() as i64;
             records.lease_left_ms > 0
         });
-        budget.shrink_to(response.leases.iter().map(GroupRecords::encoded_len).sum());
+        let bytes = |it: &GroupRecords| it.encoded_len() + delivery.records[&it.lease_id].len();
+        budget.shrink_to(response.leases.iter().map(bytes).sum());
     }
 
-    /// The first records of a lease with their offsets and sizes: at least one, and as many as are read in time. Records that
-    /// are retried or were scheduled may be spread over many pages.
+    /// Shows the records of a lease to `take`, in order.
     async fn find(
         &self,
         lease: &GroupLease,
-        deadline: Instant,
-    ) -> Result<Vec<(i64, usize, LogRecord)>, Error> {
-        let id = PartitionId::new(lease.topic_id, lease.partition);
-        let mut found = Vec::with_capacity(lease.offsets.len());
-        let picking = async {
-            if lease.letter_offsets.is_empty() {
-                let take =
-                    |it: PageRecord<'_>| found.push((it.offset, it.encoded.len(), it.decode()));
-                return self
-                    .reader
-                    .pick_each(&lease.topic, id, &lease.offsets, take)
-                    .await;
-            }
-            let letters = PartitionId::new(lease.letter_topic_id, 0);
-            for (offset, letter) in lease.offsets.iter().zip(&lease.letter_offsets) {
-                let record = read_letter(&self.reader, self.group(), (letters, *letter)).await?;
-                found.push((*offset, record.encoded_len(), record));
-            }
-            Ok(())
-        };
-        match timeout_at(deadline, picking)
-            .await
-            .unwrap_or(Err(Error::DeadlineExceeded))
-        {
-            Err(error) if found.is_empty() => Err(error),
-            _ => Ok(found),
+        mut take: impl FnMut(PageRecord<'_>),
+    ) -> Result<(), Error> {
+        if lease.letter_offsets.is_empty() {
+            let id = PartitionId::new(lease.topic_id, lease.partition);
+            return self
+                .reader
+                .pick_each(&lease.topic, id, &lease.offsets, take)
+                .await;
         }
+        let letters = PartitionId::new(lease.letter_topic_id, 0);
+        for (offset, letter) in lease.offsets.iter().zip(&lease.letter_offsets) {
+            let record = read_letter(&self.reader, self.group(), (letters, *letter)).await?;
+            take(PageRecord {
+                offset: *offset,
+                encoded: &record.encode_to_vec(),
+                append_time_ms: 0,
+                has_timestamp: true,
+            });
+        }
+        Ok(())
     }
 
-    /// The first records of a lease: no more than a portion of the quotas allows.
-    async fn read(
-        &self,
-        lease: &GroupLease,
-        deadline: Instant,
-    ) -> Result<(GroupRecords, Amount), Error> {
-        let found = self
-            .find(lease, deadline)
-            .await?
-            .into_iter()
-            .zip(&lease.attempts);
+    /// The first records of a lease, encoded: at least one, and as many as are read in time and as a portion of the quotas
+    /// allows. Records that are retried or were scheduled may be spread over many pages.
+    async fn read(&self, lease: &GroupLease, deadline: Instant) -> Result<(Bytes, Amount), Error> {
         let (portion, mut amount) = (self.throttle.portion(&lease.topic), Amount::default());
-        let mut records = Vec::with_capacity(lease.offsets.len());
-        for ((offset, bytes, record), attempts) in found {
-            records.push(ConsumedRecord {
-                offset,
-                record: Some(record),
+        let bytes = lease.size_bytes.clamp(0, TAKE_BYTES_MAX) as usize;
+        let mut records: Vec<u8> =
+            Vec::with_capacity(bytes + lease.offsets.len() * RECORD_EXTRA_BYTES);
+        let mut fields: Vec<u8> = Vec::new();
+        let finding = self.find(lease, |record: PageRecord<'_>| {
+            let index = amount.records as usize;
+            let fits =
+                index == 0 || (amount.records < portion.records && amount.bytes < portion.bytes);
+            let Some(attempts) = lease.attempts.get(index).filter(|_| fits) else {
+                return;
+            };
+            let consumed = ConsumedRecord {
                 delivery_count: attempts.cast_signed(),
-                last_cause: lease.causes.get(records.len()).copied().unwrap_or_default(),
-            });
+                last_cause: lease.causes.get(index).copied().unwrap_or_default(),
+                ..ConsumedRecord::default()
+            };
+            fields.clear();
+            consumed.encode_raw(&mut fields);
+            record.append_consumed(RECORDS_FIELD, &fields, &mut records);
             amount.records += 1;
-            amount.bytes += bytes as u64;
-            if amount.records >= portion.records || amount.bytes >= portion.bytes {
-                break;
-            }
+            amount.bytes += record.encoded.len() as u64;
+        });
+        let found = timeout_at(deadline, finding).await;
+        match found.unwrap_or(Err(Error::DeadlineExceeded)) {
+            Err(error) if records.is_empty() => Err(error),
+            _ => Ok((records.into(), amount)),
         }
-        let records = GroupRecords {
-            topic: lease.topic.clone(),
-            partition: lease.partition,
-            first_offset: lease.offsets.first().copied().unwrap_or_default(),
-            records,
-            lease_id: lease.id,
-            lease_left_ms: lease.left_ms,
-            credit: Some(Credit {
-                records: amount.records.cast_signed(),
-                bytes: amount.bytes.cast_signed(),
-            }),
-            ..GroupRecords::default()
-        };
-        Ok((records, amount))
     }
 
     /// Returns whether the coordinator has confirmed it.
@@ -232,5 +227,20 @@ impl ConsumerGroupCaller {
             tracing::debug!(consumer_group = self.group(), %error, "records that were not sent stay leased until their lease ends");
         }
         released.is_ok()
+    }
+}
+
+fn without_records(lease: &GroupLease, amount: Amount) -> GroupRecords {
+    GroupRecords {
+        topic: lease.topic.clone(),
+        partition: lease.partition,
+        first_offset: lease.offsets.first().copied().unwrap_or_default(),
+        lease_id: lease.id,
+        lease_left_ms: lease.left_ms,
+        credit: Some(Credit {
+            records: amount.records.cast_signed(),
+            bytes: amount.bytes.cast_signed(),
+        }),
+        ..GroupRecords::default()
     }
 }

@@ -10,10 +10,11 @@ use std::{
 
 use futures::FutureExt as _;
 use kelda_proto::{
-    batch::{Records, Rules},
+    batch::{Records, Rules, framed_len},
     internal::v1::ReadResponse,
     v1::{Compression, LogRecord, RecordBatch, StoredBatch},
 };
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use super::{Reader, remote::offset};
 use crate::{
@@ -39,7 +40,7 @@ pub struct Page {
     log_start: (i64, Instant),
 }
 
-/// A record of a page.
+/// A record of a page, or of a batch that is being unpacked.
 #[derive(Clone, Copy, Debug)]
 pub struct PageRecord<'a> {
     /// Offset.
@@ -262,6 +263,37 @@ fn out_of_range(at: i64, read: &ReadResponse) -> Error {
 }
 
 impl PageRecord<'_> {
+    /// Its size as a `ConsumedRecord`.
+    pub fn consumed_len(&self) -> usize {
+        1 + encoded_len_varint(self.offset.cast_unsigned()) + framed_len(self.record_len())
+    }
+
+    /// Adds it to a field of a message as a `ConsumedRecord`, without decoding it. `more` has further encoded fields of that.
+    pub fn append_consumed(&self, field: u32, more: &[u8], message: &mut Vec<u8>) {
+        const OFFSET: u32 = 1;
+        const RECORD: u32 = 2;
+        const RECORD_TIMESTAMP: u32 = 4;
+
+        encode_key(field, WireType::LengthDelimited, message);
+        encode_varint((self.consumed_len() + more.len()) as u64, message);
+        encode_key(OFFSET, WireType::Varint, message);
+        encode_varint(self.offset.cast_unsigned(), message);
+        encode_key(RECORD, WireType::LengthDelimited, message);
+        encode_varint(self.record_len() as u64, message);
+        message.extend_from_slice(self.encoded);
+        if !self.has_timestamp {
+            encode_key(RECORD_TIMESTAMP, WireType::Varint, message);
+            encode_varint(self.append_time_ms.cast_unsigned(), message);
+        }
+        message.extend_from_slice(more);
+    }
+
+    /// The append time stands in for a missing timestamp.
+    fn record_len(&self) -> usize {
+        let timestamp = 1 + encoded_len_varint(self.append_time_ms.cast_unsigned());
+        self.encoded.len() + if self.has_timestamp { 0 } else { timestamp }
+    }
+
     /// A copy, with the append time if it has no timestamp.
     pub(in crate::broker) fn decode(self) -> LogRecord {
         let decoded: Result<LogRecord, _> = prost::Message::decode(self.encoded);

@@ -9,10 +9,11 @@ use kelda_proto::{
         SettleResponse, SubscribeSettle, subscribe_request::Message,
     },
 };
+use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::{
-    broker::{ConsumerGroupCaller, Cost, Error, Outcome, Submitted},
+    broker::{ConsumerGroupCaller, Cost, Delivery, Error, Outcome, Submitted},
     machine::consumer_group::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX},
     middleware::Answer,
     rpc::{
@@ -86,9 +87,19 @@ pub(super) async fn receive(
         match delivery.exceeded {
             Some(exceeded) if is_empty => return Err(caller.throttle().refusal(exceeded)),
             _ if is_empty && Instant::now() < deadline => {}
-            _ => return Ok(delivery.response),
+            _ => return decoded(delivery),
         }
     }
+}
+
+fn decoded(mut delivery: Delivery) -> Result<ReceiveResponse, Error> {
+    for lease in &mut delivery.response.leases {
+        let records = delivery.records.remove(&lease.lease_id).unwrap_or_default();
+        lease.merge(records).map_err(|error| Error::Internal {
+            detail: format!("leased records cannot be decoded: {error}"),
+        })?;
+    }
+    Ok(delivery.response)
 }
 
 /// The topic whose quota of requests a call counts for; empty: none.

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use kelda_proto::{
     internal::v1::GroupTake,
     v1::{Credit, GroupThrottle, SubscribeHeartbeat, subscribe_response::Event},
@@ -76,6 +75,7 @@ impl QueueFeed {
     pub(super) async fn next(&mut self, outbox: &mut Outbox) -> Result<(), Error> {
         let Delivery {
             mut response,
+            mut records,
             last_lease,
             ..
         } = self.taking.done().await?;
@@ -92,10 +92,10 @@ impl QueueFeed {
             .gaps
             .into_iter()
             .for_each(|gap| outbox.add(Event::Gap(gap)));
-        response
-            .leases
-            .into_iter()
-            .for_each(|records| outbox.add_records(records, Bytes::new()));
+        for lease in response.leases {
+            let encoded = records.remove(&lease.lease_id).unwrap_or_default();
+            outbox.add_records(lease, encoded);
+        }
         Ok(())
     }
 
