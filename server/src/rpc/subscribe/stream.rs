@@ -173,10 +173,15 @@ impl Stream {
                     self.take_arrived()?;
                 }
                 confirms = self.inbox.call.done() => {
-                    // Later messages must not take effect without these.
-                    confirm(confirms.inspect_err(|_| self.inbox = Inbox::default())?, &mut self.outbox);
+                    self.add_confirms(confirms)?;
+                    // A commit often brings both, and they then share a write.
+                    self.feed.next(&mut self.outbox).now_or_never().transpose()?;
                 }
-                fed = self.feed.next(&mut self.outbox) => fed?,
+                fed = self.feed.next(&mut self.outbox) => {
+                    fed?;
+                    let confirms = self.inbox.call.done().now_or_never();
+                    confirms.map_or(Ok(()), |it| self.add_confirms(it))?;
+                }
                 news = self.watching.done() => self.watch.revision = self.news.insert(news?).revision,
                 heartbeat = self.heartbeat.done() => self.send_heartbeat(heartbeat),
                 () = &mut timer => {
@@ -185,6 +190,16 @@ impl Stream {
                 }
             }
         }
+    }
+
+    fn add_confirms(
+        &mut self,
+        confirms: Result<Vec<SubscribeConfirm>, Error>,
+    ) -> Result<(), Error> {
+        // Later messages must not take effect without these.
+        let confirms = confirms.inspect_err(|_| self.inbox = Inbox::default())?;
+        confirm(confirms, &mut self.outbox);
+        Ok(())
     }
 
     fn is_reading(&self) -> bool {
