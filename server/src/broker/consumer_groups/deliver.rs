@@ -209,7 +209,7 @@ impl ConsumerGroupCaller {
             };
             fields.clear();
             consumed.encode_raw(&mut fields);
-            record.append_consumed(RECORDS_FIELD, &fields, &mut records);
+            record.flattened(|it| it.append_consumed(RECORDS_FIELD, &fields, &mut records));
             amount.records += 1;
             amount.bytes += record.encoded.len() as u64;
         });

@@ -14,7 +14,9 @@ use kelda_proto::{
     internal::v1::ReadResponse,
     v1::{Compression, LogRecord, RecordBatch, StoredBatch},
 };
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use prost::encoding::{
+    WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
+};
 
 use super::{Reader, remote::offset};
 use crate::{
@@ -288,6 +290,22 @@ impl PageRecord<'_> {
         message.extend_from_slice(more);
     }
 
+    /// Shows it to `take`, without unknown groups. These may be nested too deeply for the decoder of a larger message, and
+    /// one such record would fail its whole lease.
+    pub(in crate::broker) fn flattened(self, take: impl FnOnce(PageRecord<'_>)) {
+        const HEADERS: u32 = 3;
+
+        if check_flat(self.encoded, Some(HEADERS)).is_some() {
+            return take(self);
+        }
+        take(PageRecord {
+            offset: self.offset,
+            encoded: &prost::Message::encode_to_vec(&self.decode()),
+            append_time_ms: self.append_time_ms,
+            has_timestamp: true,
+        });
+    }
+
     /// The append time stands in for a missing timestamp.
     fn record_len(&self) -> usize {
         let timestamp = 1 + encoded_len_varint(self.append_time_ms.cast_unsigned());
@@ -302,6 +320,23 @@ impl PageRecord<'_> {
         record.timestamp_ms.get_or_insert(self.append_time_ms);
         record
     }
+}
+
+/// `Some` if a message, and those in its field `nested`, have only varints and bytes.
+fn check_flat(mut message: &[u8], nested: Option<u32>) -> Option<()> {
+    while !message.is_empty() {
+        let (field, wire_type) = decode_key(&mut message).ok()?;
+        let number = decode_varint(&mut message).ok()?;
+        let content = match wire_type {
+            WireType::Varint => continue,
+            WireType::LengthDelimited => message.split_off(..usize::try_from(number).ok()?)?,
+            _ => return None,
+        };
+        if nested == Some(field) {
+            check_flat(content, None)?;
+        }
+    }
+    Some(())
 }
 
 #[cfg(test)]
@@ -354,6 +389,30 @@ mod tests {
             added.map(|page| Arc::strong_count(&page) > 1),
             [false, false, true, true, true]
         );
+    }
+
+    #[test]
+    fn only_a_record_with_unknown_groups_is_encoded_anew() {
+        // A value or a header, then the timestamp. 0x4b and 0x4c are the ends of a group.
+        let cases: [(&[u8], &[u8]); 3] = [
+            (
+                b"\x12\x02\x4b\x4c\x1a\x00\x30\x01",
+                b"\x12\x02\x4b\x4c\x1a\x00\x30\x01",
+            ),
+            (b"\x12\x01v\x4b\x4c", b"\x12\x01v\x20\x07"),
+            (b"\x1a\x02\x4b\x4c", b"\x1a\x00\x20\x07"),
+        ];
+        for (encoded, expected) in cases {
+            let record = PageRecord {
+                offset: 0,
+                encoded,
+                append_time_ms: 7,
+                has_timestamp: false,
+            };
+            let mut seen = Vec::new();
+            record.flattened(|it| seen.extend_from_slice(it.encoded));
+            assert_eq!(seen, expected);
+        }
     }
 
     #[test]
