@@ -22,6 +22,9 @@ impl ConsumerGroup {
             index: (at.1 - base_offset) as u32,
             ..self.stored(record)
         }));
+        if self.settings.is_version_2 {
+            omit_repeated_leases(&mut records);
+        }
         Some(QueueChunk {
             topic_id: id.topic.0,
             partition: id.number.0,
@@ -83,6 +86,7 @@ impl ConsumerGroup {
         ensure(!chunk.records.is_empty(), "a row has no records")?;
         // A wall clock that is behind makes no lease longer than it was when it was written.
         let passed_ms = self.now.wall_ms.saturating_sub(chunk.time_ms).max(0);
+        let mut last_leased: Option<&QueueRecord> = None;
         for stored in &chunk.records {
             let at = (id, chunk.base_offset + i64::from(stored.index));
             let is_free = i64::from(stored.index) < CHUNK_RECORDS && self.queue.state(at).is_none();
@@ -91,8 +95,13 @@ impl ConsumerGroup {
                 stored.letter_offset.is_none_or(is_counter),
                 "an offset is out of range",
             )?;
+            let with_state = match (stored.state(), stored.lease_id) {
+                (QueueState::Leased, 0) => last_leased.ok_or(Invalid("a lease has no id"))?,
+                (QueueState::Leased, _) => *last_leased.insert(stored),
+                _ => stored,
+            };
             let record = Record {
-                state: self.restored_state(stored, passed_ms)?,
+                state: self.restored_state(with_state, passed_ms)?,
                 key: stored.key,
                 size_bytes: stored.size_bytes,
                 attempts: stored.attempts,
@@ -133,6 +142,17 @@ impl ConsumerGroup {
                 detail: stored.detail.clone(),
             })),
         })
+    }
+}
+
+/// A lease takes more than half of a record's bytes, and most neighbours share it.
+fn omit_repeated_leases(records: &mut [QueueRecord]) {
+    let mut last = None;
+    for record in records.iter_mut().filter(|it| it.lease_id != 0) {
+        let lease = (record.lease_id, record.holder, record.left_ms);
+        if last.replace(lease) == Some(lease) {
+            (record.lease_id, record.holder, record.left_ms) = (0, 0, 0);
+        }
     }
 }
 

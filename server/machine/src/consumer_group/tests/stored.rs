@@ -1,7 +1,7 @@
 //! The rows: their keys, the times that they keep, and those that are refused.
 
 use bytes::Bytes;
-use kelda_proto::internal::v1::{GroupRow, group_row::Row};
+use kelda_proto::internal::v1::{GroupRow, QueueState, group_row::Row};
 use prost::Message as _;
 
 use super::{queue_examples::queue_of, *};
@@ -78,6 +78,7 @@ fn rows_that_no_coordinator_writes_are_refused() {
         "a row has no records",
         "a record has the offset of another",
         "a record has no known state",
+        "a lease has no id",
     ] {
         let mut rows = some_rows();
         for value in rows.values_mut() {
@@ -96,6 +97,9 @@ fn rows_that_no_coordinator_writes_are_refused() {
                     it.records.extend_from_within(..);
                 }
                 ("a record has no known state", Row::Chunk(it)) => it.records[0].state = 99,
+                ("a lease has no id", Row::Chunk(it)) => {
+                    it.records[0].set_state(QueueState::Leased)
+                }
                 _ => {}
             }
             *value = row.encode_to_vec().into();
@@ -180,4 +184,28 @@ fn an_earlier_record_that_becomes_due_does_not_take_the_key_in_a_takeover() {
     rig.commit();
     rig.take_over(0);
     assert_eq!(rig.receive(9).offsets, [32]);
+}
+
+#[test]
+fn neighbours_share_a_lease_in_their_row_unless_its_end_differs_or_older_nodes_read_it() {
+    for (protocol, expected) in [
+        (protocol::FIRST, &[0, 1, 2, 3, 4][..]),
+        (protocol::SECOND, &[0, 2, 3]),
+    ] {
+        let mut rig = Rig::speaking(protocol, GroupMode::Queue, 1);
+        rig.feed(Found::default(), 5);
+        rig.receive(5);
+        let longer = Settlement {
+            duration_ms: Some(HOUR_MS),
+            ..settlement(0, SettleAction::Extend)
+        };
+        rig.answer(None, &[2], &longer);
+        rig.commit();
+        let chunk = rig.group.chunk((partition(0), 0)).unwrap();
+        let with_lease = chunk.records.iter().filter(|it| it.lease_id != 0);
+        assert_eq!(Vec::from_iter(with_lease.map(|it| it.index)), expected);
+        let before = rig::records(&rig.group);
+        rig.take_over(0);
+        assert_eq!(rig::records(&rig.group), before);
+    }
 }
