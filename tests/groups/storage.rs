@@ -220,3 +220,33 @@ async fn an_idle_consumer_group_writes_nothing() {
         .unwrap();
     assert_eq!(entries().await, before);
 }
+
+#[tokio::test]
+async fn an_ack_and_the_lease_that_it_makes_possible_are_one_entry() {
+    const RECORDS: u8 = 20;
+
+    let (node, group) = start(1, 0).await;
+    produce(&node.channel, TOPIC, 0, vec![keyed("a"); RECORDS.into()]).await;
+    let mut worker = Member::join(&node.channel, hello(QueueByKey)).await;
+    worker.credit(RECORDS.into()).await;
+    let mut lease = worker.records().await;
+    // Every partition of `__groups` has answered, so it has written its first entries.
+    group
+        .service()
+        .list_groups(v1::ListGroupsRequest::default())
+        .await
+        .unwrap();
+    let entries = async || {
+        node.metric("kelda_storage_commit_entries_total")
+            .await
+            .unwrap()
+    };
+    let before = entries().await;
+    for offset in 1..RECORDS {
+        worker.settle(vec![whole(&lease, Ack)]).await;
+        lease = worker.records().await;
+        assert_eq!(lease.first_offset, i64::from(offset));
+    }
+    let written = entries().await - before;
+    assert!(written <= f64::from(RECORDS), "{written}");
+}
