@@ -48,12 +48,16 @@ func (r *memberRun) startCallback() {
 		}
 		r.running++
 		r.handlers.Go(func() {
-			guard(func() error { return callback(r.life, partitions) }, func(err error) { r.results <- result{err: err} })
+			guard(func() error { return callback(r.life, partitions) }, r.finishCallback)
 		})
 	}
 }
 
 func (r *memberRun) finishCallback(err error) {
+	defer r.wake()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.running--
 	r.session.FinishChange()
 	if err == nil {
 		return

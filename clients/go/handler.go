@@ -1,10 +1,10 @@
 package kelda
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kelda-io/kelda/clients/go/internal/session"
@@ -46,32 +46,59 @@ func StopContext(ctx context.Context) context.Context {
 	if !ok {
 		return ctx
 	}
-	signal.isWatched.Store(true)
-	if ctx == signal.handler {
-		// A loop may call this for each of its rounds.
-		return signal.own()
-	}
-	return signal.follow(ctx)
+	return signal.watch(ctx)
 }
 
 type stopSignalKey struct{}
 
-// stopSignal is that of one call of a handler.
+// stopSignal is the context of one call of a handler. Most handlers never ask for a StopContext, so that is made on demand.
 type stopSignal struct {
-	// fired also ends after the handler, which frees the contexts that follow it.
-	fired     context.Context
-	fire      context.CancelCauseFunc
-	isWatched atomic.Bool
-	// handler is the context of the handler, and own returns its StopContext.
-	handler context.Context
-	own     func() context.Context
+	context.Context
+
+	mu sync.Mutex
+	// cause is that of the first signal. The end of the handler is one too, which frees the contexts that follow it.
+	cause error
+	// fired ends with the cause, and own is the StopContext of this context. They are nil until the handler asks.
+	fired, own context.Context
+	cancel     context.CancelCauseFunc
 }
 
-// attach returns the context for the handler.
-func (s *stopSignal) attach(ctx context.Context) context.Context {
-	s.handler = context.WithValue(ctx, stopSignalKey{}, s)
-	s.own = sync.OnceValue(func() context.Context { return s.follow(s.handler) })
-	return s.handler
+func (s *stopSignal) Value(key any) any {
+	if key == (stopSignalKey{}) {
+		return s
+	}
+	return s.Context.Value(key)
+}
+
+// String keeps a handler that prints its context from reading the fields without the mutex.
+func (*stopSignal) String() string { return "kelda.Handler" }
+
+// fire reports whether the handler has asked for a StopContext.
+func (s *stopSignal) fire(cause error) (isWatched bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.cause = cmp.Or(s.cause, cause); s.fired != nil {
+		s.cancel(s.cause)
+	}
+	return s.fired != nil
+}
+
+func (s *stopSignal) watch(ctx context.Context) context.Context {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.fired == nil {
+		if s.fired, s.cancel = context.WithCancelCause(context.Background()); s.cause != nil {
+			s.cancel(s.cause)
+		}
+	}
+	if ctx != s {
+		return s.follow(ctx)
+	}
+	// A loop may call this for each of its rounds.
+	if s.own == nil {
+		s.own = s.follow(s)
+	}
+	return s.own
 }
 
 func (s *stopSignal) follow(ctx context.Context) context.Context {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime"
 	"testing"
 	"time"
 
@@ -105,4 +106,41 @@ func TestANackHasItsDelayAndSaysWhetherABatchHasFailed(t *testing.T) {
 	s := await(t, streams).welcome()
 	equal(t, s.deliver(0, 1).next(), "NACK batch=true ms=1000")
 	equal(t, s.deliver(2).next(), "NACK batch=false ms=0")
+}
+
+func TestAResultGoesOutWhileTheNextHandlerRunsEvenIfItsGoroutineHasEnded(t *testing.T) {
+	for want, end := range map[string]func(){"ACK": func() {}, "NACK batch=false": runtime.Goexit} {
+		client, streams := subscriptions(t)
+		contexts, proceed := make(chan context.Context, 2), make(chan bool)
+		runMember(t, client, ModeQueue, func(ctx context.Context, record ConsumedRecord) error {
+			if contexts <- ctx; record.Offset == 0 {
+				end()
+			} else {
+				<-proceed
+			}
+			return nil
+		}, WithPrefetch(1))
+		s := await(t, streams).welcome()
+		equal(t, s.deliver(0, 1).next(), want)
+		is(t, StopContext(await(t, contexts)).Err(), context.Canceled)
+		is(t, StopContext(await(t, contexts)).Err(), nil)
+		close(proceed)
+		equal(t, s.next(), "ACK")
+	}
+}
+
+func TestNoHandlerFollowsAnotherWithoutAStream(t *testing.T) {
+	client, streams := subscriptions(t)
+	started, proceed := make(chan int64, 2), make(chan bool)
+	_, result := runMember(t, client, ModeLog, func(_ context.Context, record ConsumedRecord) error {
+		started <- record.Offset
+		<-proceed
+		return nil
+	})
+	await(t, streams).welcome().deliver(0, 1).end <- errCut
+	s := await(t, streams)
+	close(proceed)
+	s.end <- refusal(codes.FailedPrecondition, ErrMemberFenced, 0).Err()
+	is(t, await(t, result), ErrMemberFenced)
+	equal(t, len(started), 1)
 }

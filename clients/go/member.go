@@ -29,7 +29,7 @@ func (c *Client) NewMember(group string, topics []string, mode Mode, options ...
 	return &Member{client: c, config: newMemberConfig(hello, options)}
 }
 
-// Run gives records to the handler, each in a goroutine, until ctx ends. Then it waits for the running handlers and for the
+// Run gives records to the handler, in other goroutines, until ctx ends. Then it waits for the running handlers and for the
 // broker to confirm their results, leaves the consumer group, and returns nil. It never returns while a handler runs, so give
 // a handler that can hang a timeout. If the broker cannot check a commit, Run repeats it for up to 10 seconds before it leaves or
 // gives the partition up. Without a stream, it tries to leave for 5 seconds, or 10 if it has results to send. Each call is a

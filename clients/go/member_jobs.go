@@ -16,7 +16,7 @@ import (
 
 var errHandlerExited = errors.New("the handler ended its goroutine")
 
-// result is what a handler has made of a job. That of a callback has no job.
+// result is what a handler has made of a job.
 type result struct {
 	job *session.Job
 	err error
@@ -24,26 +24,51 @@ type result struct {
 	isWatched bool
 }
 
+// invocation is one call of the handler.
+type invocation struct {
+	job    *session.Job
+	signal stopSignal
+	span   *spanTemplate
+}
+
+// spanTemplate is common to the spans of one topic.
+type spanTemplate struct {
+	topic, name string
+	options     []trace.SpanStartOption
+}
+
 // startHandlers starts all jobs that may run, and reports whether there were any.
 func (r *memberRun) startHandlers() bool {
 	before := r.running
 	for job := r.session.Start(); job != nil; job = r.session.Start() {
-		signal := &stopSignal{}
-		signal.fired, signal.fire = context.WithCancelCause(context.Background())
-		job.OnSignal = func(why session.Signal) {
-			if why == session.Overdue {
-				r.logger.Warn("kelda: a handler has reached the extension limit, so its lease runs out", "record", describeJob(job))
+		call := r.prepare(job)
+		r.handlers.Go(func() {
+			for call != nil {
+				call = r.handle(call)
 			}
-			signal.fire(why)
-		}
-		r.running++
-		r.handlers.Go(func() { r.handle(job, signal) })
+		})
 	}
 	return r.running > before
 }
 
-// handle runs the handler within its span.
-func (r *memberRun) handle(job *session.Job, signal *stopSignal) {
+func (r *memberRun) prepare(job *session.Job) *invocation {
+	if topic := job.Items[0].Topic(); r.span == nil || r.span.topic != topic {
+		r.span = &spanTemplate{topic, "process " + topic, spanOptions(trace.SpanKindConsumer, "process", topic)}
+	}
+	call := &invocation{job: job, span: r.span}
+	job.OnSignal = func(why session.Signal) {
+		if why == session.Overdue {
+			r.logger.Warn("kelda: a handler has reached the extension limit, so its lease runs out", "record", describeJob(job))
+		}
+		call.signal.fire(why)
+	}
+	r.running++
+	return call
+}
+
+// handle runs the handler within its span, and returns the next call for this goroutine, or nil.
+func (r *memberRun) handle(call *invocation) (next *invocation) {
+	job := call.job
 	records := make([]ConsumedRecord, len(job.Items))
 	for i, item := range job.Items {
 		records[i] = ConsumedRecord{
@@ -56,21 +81,37 @@ func (r *memberRun) handle(job *session.Job, signal *stopSignal) {
 			Epoch:     job.Epoch,
 		}
 	}
-	ctx, span := r.startSpan(records)
+	ctx, span := r.startSpan(call.span, records)
+	call.signal.Context = ctx
 	start := time.Now()
-	guard(func() error { return r.handler(signal.attach(ctx), records) }, func(err error) {
+	guard(func() error { return r.handler(&call.signal, records) }, func(err error) {
 		job.Took = time.Since(start)
-		signal.fire(nil)
+		isWatched := call.signal.fire(context.Canceled)
 		endSpan(span, err)
-		r.results <- result{job, err, signal.isWatched.Load()}
+		next = r.proceed(result{job, err, isWatched})
 	})
+	return next
+}
+
+// proceed takes a result, and returns the next call, or nil. It does not wait for the loop, which sends all results that it finds.
+func (r *memberRun) proceed(ended result) *invocation {
+	defer r.wake()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.finish(ended)
+	r.startCallback()
+	if now := time.Now(); ended.err != errHandlerExited && r.client.life.Err() == nil && r.link.isAlive(now) {
+		if job := r.session.Continue(now); job != nil {
+			return r.prepare(job)
+		}
+	}
+	return nil
 }
 
 // startSpan starts a span below that of the first record, with links to those of the others.
-func (r *memberRun) startSpan(records []ConsumedRecord) (context.Context, trace.Span) {
+func (r *memberRun) startSpan(template *spanTemplate, records []ConsumedRecord) (context.Context, trace.Span) {
 	first := &records[0]
-	options := spanOptions(trace.SpanKindConsumer, "process", first.Topic)
-	ctx, span := r.client.tracer.Start(first.TraceContext(r.life), "process "+first.Topic, options...)
+	ctx, span := r.client.tracer.Start(first.TraceContext(r.life), template.name, template.options...)
 	if span.IsRecording() {
 		span.SetAttributes(placeAttributes(first.Partition, first.Offset)...)
 		span.SetAttributes(attribute.String("messaging.consumer.group.name", r.config.hello.Group))
@@ -95,10 +136,6 @@ func guard(f func() error, report func(error)) {
 
 func (r *memberRun) finish(ended result) {
 	r.running--
-	if ended.job == nil {
-		r.finishCallback(ended.err)
-		return
-	}
 	// The handler may have seen the end of the context before the loop did.
 	r.noteStop()
 	verdict := ended.verdict(r.config.isLog())

@@ -13,12 +13,14 @@ import (
 	"github.com/kelda-io/kelda/clients/go/internal/session"
 )
 
-// memberRun joins the session, which decides, with the link and the handlers. One goroutine owns it; the client uses only
-// stop, abort and done.
+// memberRun joins the session, which decides, with the link and the handlers. The client uses only stop, abort and done.
 type memberRun struct {
 	*Member
 	handler BatchHandler
 	logger  *slog.Logger
+
+	// mu guards all that changes. The loop holds it unless it waits, and a handler takes it between two jobs.
+	mu      sync.Mutex
 	session *session.Session
 	link    link
 
@@ -34,7 +36,10 @@ type memberRun struct {
 	handlers sync.WaitGroup
 	// running counts handlers and callbacks.
 	running int
-	results chan result
+	// finished wakes the loop after some of them have ended.
+	finished chan struct{}
+	// span is that of the last job.
+	span *spanTemplate
 	// failure is that of the handler or callback that has ended a member in LOG mode.
 	failure error
 }
@@ -42,13 +47,13 @@ type memberRun struct {
 func (m *Member) newRun(ctx context.Context, limits session.Limits, handler BatchHandler) *memberRun {
 	logger := m.client.logger.With("group", m.config.hello.Group)
 	r := &memberRun{
-		Member:  m,
-		handler: handler,
-		logger:  logger,
-		session: session.New(m.config.hello, limits),
-		link:    link{client: m.client, logger: logger, reconnectTimeout: m.config.reconnectTimeout, opened: make(chan opening, 1)},
-		done:    make(chan struct{}),
-		results: make(chan result, min(limits.Concurrency, 1024)),
+		Member:   m,
+		handler:  handler,
+		logger:   logger,
+		session:  session.New(m.config.hello, limits),
+		link:     link{client: m.client, logger: logger, reconnectTimeout: m.config.reconnectTimeout, opened: make(chan opening, 1)},
+		done:     make(chan struct{}),
+		finished: make(chan struct{}, 1),
 	}
 	r.stopped, r.stop = context.WithCancelCause(ctx)
 	r.life, r.abort = context.WithCancelCause(context.WithoutCancel(ctx))
@@ -59,6 +64,8 @@ func (m *Member) newRun(ctx context.Context, limits session.Limits, handler Batc
 }
 
 func (r *memberRun) run() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	// The streams outlive cancelled handlers, to release their records and leave.
 	streams, endStreams := context.WithCancel(context.WithoutCancel(r.life))
 	r.link.open(streams, r.session.Hello(), nil)
@@ -69,7 +76,9 @@ func (r *memberRun) run() error {
 	r.session.Lose()
 	r.session.Stop()
 	for r.startCallback(); r.running > 0; r.startCallback() {
-		r.finish(<-r.results)
+		r.mu.Unlock()
+		<-r.finished
+		r.mu.Lock()
 	}
 	r.handlers.Wait()
 	closed, _ := context.Cause(r.stopped).(ending)
@@ -83,6 +92,7 @@ func (r *memberRun) loop(streams context.Context) (err *Error) {
 	stop := r.stopped.Done()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	var timerAt time.Time
 	for err == nil {
 		// Before any handler starts, whichever case the select has chosen.
 		if r.client.life.Err() != nil {
@@ -98,21 +108,30 @@ func (r *memberRun) loop(streams context.Context) (err *Error) {
 		} else if r.link.stream != nil && r.session.NeedsRewind() {
 			r.link.open(streams, r.session.Hello(), &Error{Code: codes.Aborted, Message: "a handler was interrupted", Retryable: true})
 		}
-		if timer.Stop(); !wakeAt.IsZero() {
-			timer.Reset(time.Until(wakeAt))
+		// To set a timer may wake a thread of the runtime, and one that fires early does no harm.
+		if at := session.Earliest(timerAt, wakeAt); !at.Equal(timerAt) {
+			timerAt = at
+			timer.Reset(time.Until(at))
 		}
+		var opened opening
+		var heard received
+		incoming := r.link.incoming()
+		r.mu.Unlock()
 		select {
 		case <-stop:
 			stop = nil
 		case <-r.client.life.Done():
-		case ended := <-r.results:
-			r.finish(ended)
-		case opened := <-r.link.opened:
-			err = r.adopt(streams, opened)
-		case heard := <-r.link.incoming():
-			err = r.hear(streams, heard)
+		case <-r.finished:
+		case opened = <-r.link.opened:
+		case heard = <-incoming:
 		case <-timer.C:
-			err = r.hear(streams, received{})
+			timerAt = time.Time{}
+		}
+		r.mu.Lock()
+		if opened != (opening{}) {
+			err = r.adopt(streams, opened)
+		} else {
+			err = r.hear(streams, heard)
 		}
 	}
 	if r.session.IsFinished() {
@@ -124,9 +143,6 @@ func (r *memberRun) loop(streams context.Context) (err *Error) {
 
 // advance does all that needs no waiting, and returns when it has something to do again, or zero.
 func (r *memberRun) advance() time.Time {
-	for len(r.results) > 0 {
-		r.finish(<-r.results)
-	}
 	r.noteStop()
 	r.startCallback()
 	now := time.Now()
@@ -143,6 +159,13 @@ func (r *memberRun) advance() time.Time {
 		r.session.Doubt()
 	}
 	return session.Earliest(wakeAt, r.link.send(now, r.session.Message))
+}
+
+func (r *memberRun) wake() {
+	select {
+	case r.finished <- struct{}{}:
+	default:
+	}
 }
 
 func (r *memberRun) noteStop() {

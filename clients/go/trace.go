@@ -14,6 +14,9 @@ import (
 // TraceContext returns ctx with the span that has sent the record as its remote parent, or ctx itself if the record has no
 // valid header "traceparent". The context of a [Handler] has that already.
 func (r Record) TraceContext(ctx context.Context) context.Context {
+	if len(r.Headers) == 0 {
+		return ctx
+	}
 	return propagation.TraceContext{}.Extract(ctx, &headerCarrier{r.Headers})
 }
 

@@ -50,7 +50,7 @@ func (s *Session) releaseWaiting() (next time.Time) {
 	isHopeless = isHopeless || isBusy && s.pace.isSlow() && b.waiting >= s.limits.BatchRecords
 	s.leases.release(b, func(c *chunk) bool {
 		// A record that an abandoned job blocks waits a little, since it may come straight back to this member.
-		return isHopeless || !s.now.Before(c.lease.endsAt) ||
+		return isHopeless || s.hasCome(c.lease.endsAt, &next) ||
 			abandoned > 0 && b.isBehindAbandoned(c) && s.hasCome(c.cameAt.Add(waitMax), &next)
 	})
 	return next

@@ -124,3 +124,16 @@ func TestABatchWaitsBrieflyAndHasOneRecordOfEachKey(t *testing.T) {
 	r.Finish(r.starts(0), ack)
 	r.sends("ACK 0..1 2..3")
 }
+
+func TestAJobFollowsAnotherWithoutATickUnlessItsLeaseHasEnded(t *testing.T) {
+	r := queueRig(t, 1, "a", "b")
+	r.now = r.Tick(r.now)
+	r.sends("EXTEND 0..2")
+	r.passes(time.Second)
+	job := r.Continue(r.now)
+	r.check(job.startedAt.Equal(r.now) && r.Continue(r.now) == nil)
+	r.Finish(job, ack)
+	r.passes(19 * time.Second)
+	r.check(r.Continue(r.now) == nil)
+	r.sends("ACK 0..1, RELEASE 1..2")
+}

@@ -50,8 +50,8 @@ type Session struct {
 	credits    credits
 	changes    changes
 	pace       pace
-	// now is the time of the last tick.
-	now time.Time
+	// now is the time of the last tick or job, and tickAt that of the next tick, or zero.
+	now, tickAt time.Time
 	// unconfirmed has commits and settles, oldest first. The first sentCount of them were sent on this stream.
 	unconfirmed   []*keldav1.SubscribeRequest
 	sentCount     int
@@ -109,7 +109,8 @@ func (s *Session) Tick(now time.Time) (next time.Time) {
 	} else {
 		next = s.tickQueue()
 	}
-	return Earliest(next, s.fillsUntil())
+	s.tickAt = Earliest(next, s.fillsUntil())
+	return s.tickAt
 }
 
 // fillsUntil returns the end of the wait for a fuller batch, or zero if there is no such wait.
@@ -133,6 +134,16 @@ func (s *Session) Start() *Job {
 		s.partitions.start(job)
 	}
 	return job
+}
+
+// Continue is like [Session.Start] without a tick, whose cost grows with the jobs and leases. It returns nil if a tick is due.
+// The session must have taken no message since the last one.
+func (s *Session) Continue(now time.Time) *Job {
+	if !s.tickAt.IsZero() && !now.Before(s.tickAt) {
+		return nil
+	}
+	s.now = now
+	return s.Start()
 }
 
 // Finish takes the verdict of a job.
