@@ -44,7 +44,7 @@ func (a *accumulator) add(partition int32, r *Record, size int, now time.Time) *
 	}
 	framed := fieldSize(size)
 	b := a.batchFor(partition, framed, now)
-	b.encoded = appendRecord(b.encoded, r, size)
+	b.encoded = appendRecord(buffers.grow(b.encoded, len(b.encoded)+framed), r, size)
 	b.count++
 	a.bytes += framed
 	if len(b.encoded) >= a.batchBytes || b.count >= a.batchRecords {
@@ -67,20 +67,21 @@ func (a *accumulator) batchFor(partition int32, bytes int, now time.Time) *batch
 		return a.batchFor(partition, bytes, now)
 	}
 	a.lastID++
-	// The spare room of all partitions together stays within the size of the buffer.
-	room := max(bytes, min(a.sizeHint, a.bufferBytes/int(a.partitionCount)))
-	b := &batch{id: a.lastID, partition: chosen, bornAt: now, encoded: make([]byte, 0, room), done: make(chan struct{})}
+	// The spare room of all partitions together stays within the size of the buffer, although the pool rounds up.
+	room := max(bytes, min(a.sizeHint, a.bufferBytes/2/int(a.partitionCount)))
+	b := &batch{id: a.lastID, partition: chosen, bornAt: now, isOpen: true, encoded: buffers.grow(nil, room), done: make(chan struct{})}
 	a.open[chosen] = b
 	a.waiting = append(a.waiting, b)
 	return b
 }
 
 func (a *accumulator) seal(b *batch) {
-	if a.open[b.partition] != b {
+	if !b.isOpen {
 		return
 	}
+	b.isOpen = false
 	delete(a.open, b.partition)
-	a.sizeHint = min(2*len(b.encoded), a.batchBytes)
+	a.sizeHint = min(len(b.encoded), a.batchBytes)
 	if b.partition == a.sticky {
 		a.sticky = (a.sticky + 1) % a.partitionCount
 	}
@@ -89,16 +90,16 @@ func (a *accumulator) seal(b *batch) {
 // press makes all present batches due.
 func (a *accumulator) press() { a.pressedID = a.lastID }
 
-func (a *accumulator) mayLinger(b *batch) bool { return b.id > a.pressedID && a.open[b.partition] == b }
+func (a *accumulator) mayLinger(b *batch) bool { return b.id > a.pressedID && b.isOpen }
 
 // takeDue removes the oldest batch that is due and allowed. Without one, it returns when the next is due, or zero. The batches
 // of a partition leave in their order, because all but the newest are sealed.
 func (a *accumulator) takeDue(now time.Time, isAllowed func(*batch) bool) (b *batch, dueAt time.Time) {
+	bornBy := now.Add(-a.linger)
 	for i, b := range a.waiting {
-		at := b.bornAt.Add(a.linger)
-		if at.After(now) && a.mayLinger(b) {
+		if a.mayLinger(b) && b.bornAt.After(bornBy) {
 			if dueAt.IsZero() {
-				dueAt = at
+				dueAt = b.bornAt.Add(a.linger)
 			}
 		} else if isAllowed(b) {
 			a.seal(b)

@@ -48,7 +48,7 @@ func call[Response any](ctx context.Context, c *Client, method string, request p
 		}
 		defer r.cancel(nil)
 		if isRepeatable {
-			defer r.doubt()()
+			defer r.doubt(doubtAfter)()
 		}
 		var reached peer.Peer
 		err := r.conn.Invoke(r.ctx, method, request, response, grpc.Peer(&reached))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/mem"
 )
 
 // Receipt says where a record is stored. A majority of the partition's replicas has it on disk.
@@ -59,8 +60,11 @@ type batch struct {
 	id        uint64
 	partition int32
 	bornAt    time.Time
-	// encoded is a RecordSet.
+	// isOpen is set while the batch takes records.
+	isOpen bool
+	// encoded is a RecordSet in memory of the pool. From the first send on, shared counts the references to it.
 	encoded []byte
+	shared  mem.Buffer
 	count   int
 	spans   []recordSpan
 
@@ -99,6 +103,16 @@ func (b *batch) wait(ctx context.Context) *Error {
 	}
 }
 
+// lend returns a copy of a sealed batch with a reference of its own, since the batch may get its result while it is being sent.
+func (b *batch) lend() batch {
+	if b.shared == nil {
+		encoded := b.encoded
+		b.shared = mem.NewBuffer(&encoded, &buffers)
+	}
+	b.shared.Ref()
+	return *b
+}
+
 func (b *batch) hasResult() bool { return isClosed(b.done) }
 
 func isClosed(done <-chan struct{}) bool {
@@ -117,6 +131,9 @@ func (b *batch) resolve(baseOffset int64, err *Error) {
 		}
 		endSpan(span, err.orNil())
 	}
-	b.baseOffset, b.err, b.encoded, b.spans = baseOffset, err, nil, nil
+	if b.shared != nil {
+		b.shared.Free()
+	}
+	b.baseOffset, b.err, b.encoded, b.shared, b.spans = baseOffset, err, nil, nil, nil
 	close(b.done)
 }

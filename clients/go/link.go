@@ -90,7 +90,7 @@ func (l *link) open(ctx context.Context, hello *keldav1.SubscribeHello, failure 
 }
 
 func (o *opening) greet(r *route, hello *keldav1.SubscribeHello) error {
-	rpc, err := keldav1.NewConsumeServiceClient(r.conn).Subscribe(r.ctx)
+	rpc, err := keldav1.NewConsumeServiceClient(r.conn).Subscribe(r.ctx, withStreamCodec)
 	if err != nil {
 		return err
 	}

@@ -31,8 +31,9 @@ type outbox struct {
 	deliveryTimeout time.Duration
 	isEager         bool
 
-	// flying has the batches that have a sequence, in the order of sending.
+	// flying has the batches that have a sequence, in the order of sending. flyingTo has them by partition.
 	flying    []*batch
+	flyingTo  map[int32][]*batch
 	sequences map[int32]int64
 	epoch     int32
 	hasHole   bool
@@ -62,6 +63,9 @@ func (o *outbox) restart() int32 {
 
 // isEpochOver reports whether further batches need a new stream.
 func (o *outbox) isEpochOver() bool { return o.hasHole && len(o.flying) == 0 }
+
+// hasWork reports whether a batch has to be sent, or the epoch has to end.
+func (o *outbox) hasWork() bool { return len(o.waiting) > 0 || o.unacked < len(o.flying) || o.hasHole }
 
 func (o *outbox) batches() []*batch { return slices.Concat(o.flying, o.waiting) }
 
@@ -96,6 +100,7 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 	b.sequence = o.sequences[b.partition]
 	o.sequences[b.partition]++
 	o.flying = append(o.flying, b)
+	o.flyingTo[b.partition] = append(o.flyingTo[b.partition], b)
 	return o.send(b), time.Time{}
 }
 
@@ -108,10 +113,17 @@ func (o *outbox) send(b *batch) *batch {
 }
 
 func (o *outbox) oldestFlying(partition int32) *batch {
-	if i := slices.IndexFunc(o.flying, func(b *batch) bool { return b.partition == partition }); i >= 0 {
-		return o.flying[i]
+	if flying := o.flyingTo[partition]; len(flying) > 0 {
+		return flying[0]
 	}
 	return nil
+}
+
+// land removes a batch from the flying ones.
+func (o *outbox) land(b *batch) {
+	isIt := func(other *batch) bool { return other == b }
+	o.flying = slices.DeleteFunc(o.flying, isIt)
+	o.flyingTo[b.partition] = slices.DeleteFunc(o.flyingTo[b.partition], isIt)
 }
 
 // ack takes an ack of the present stream. After an error, the stream must be given up; unless that error is retryable, the
@@ -128,20 +140,19 @@ func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 	}
 	b := o.flying[i]
 	if ack.GetError() != nil {
-		return o.refuse(i, fromStatus(ack.GetError()))
+		return o.refuse(b, fromStatus(ack.GetError()))
 	}
 	stored := ack.GetOk().GetPartitions()
 	if len(stored) != 1 || stored[0].BaseOffset == nil || stored[0].GetPartition() != b.partition || int(stored[0].GetRecordCount()) != b.count {
 		return protocolError("an ack is not about the batch that was sent")
 	}
-	o.flying = slices.Delete(o.flying, i, i+1)
+	o.land(b)
 	o.resolve(b, stored[0].GetBaseOffset(), nil)
 	return nil
 }
 
-// refuse takes the error of the flying batch at index i.
-func (o *outbox) refuse(i int, err *Error) *Error {
-	b := o.flying[i]
+// refuse takes the error of a flying batch.
+func (o *outbox) refuse(b *batch, err *Error) *Error {
 	b.refusals++
 	if err.Retryable || err.Reason == ErrProducerFenced {
 		return err
@@ -153,7 +164,7 @@ func (o *outbox) refuse(i int, err *Error) *Error {
 			return newError(codes.Unavailable, "the broker misses an earlier batch").because(err)
 		}
 	}
-	o.flying = slices.Delete(o.flying, i, i+1)
+	o.land(b)
 	o.hasHole = true
 	switch {
 	case !isOutOfOrder:
@@ -198,9 +209,12 @@ func (o *outbox) fail(err *Error, matches func(*batch) bool) {
 		o.resolve(b, 0, err)
 		return true
 	}
-	before := len(o.flying)
-	o.flying = slices.DeleteFunc(o.flying, failed)
-	o.hasHole = o.hasHole || len(o.flying) < before
+	for _, b := range slices.Clone(o.flying) {
+		if failed(b) {
+			o.land(b)
+			o.hasHole = true
+		}
+	}
 	o.waiting = slices.DeleteFunc(o.waiting, failed)
 }
 

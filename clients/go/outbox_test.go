@@ -22,6 +22,7 @@ func newOutbox() *outbox {
 		},
 		deliveryTimeout: time.Minute,
 		sequences:       map[int32]int64{},
+		flyingTo:        map[int32][]*batch{},
 		window:          100,
 	}
 }

@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"hash/crc32"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 
@@ -34,7 +35,7 @@ func Pack(records []Record, compression Compression) (*keldav1.RecordBatch, erro
 // It fails with the code DataLoss if the checksum or the count is wrong, if the batch is malformed, or if it decompresses to
 // more than 16 MiB.
 func Unpack(batch *keldav1.RecordBatch) ([]Record, error) {
-	records, err := unpack(batch)
+	records, err := unpack(batch, nil)
 	return records, err.orNil()
 }
 
@@ -47,15 +48,8 @@ func newBatch(content []byte, count int, compression Compression) *keldav1.Recor
 	}
 }
 
-// packSmallest compresses only if that saves bytes, so that the batch stays within the limit that its records kept.
-func packSmallest(encoded []byte, count int, compression Compression) *keldav1.RecordBatch {
-	if compressed := compress(encoded, compression); len(compressed) < len(encoded) {
-		return newBatch(compressed, count, compression)
-	}
-	return newBatch(encoded, count, CompressionNone)
-}
-
-func unpack(batch *keldav1.RecordBatch) ([]Record, *Error) {
+// unpack reuses the memory of spare, which is nil or an earlier result.
+func unpack(batch *keldav1.RecordBatch, spare []Record) ([]Record, *Error) {
 	count := int(batch.GetRecordCount())
 	if count < 1 || count > batchRecordsMax {
 		return nil, newError(codes.DataLoss, "a batch claims %d records", count)
@@ -67,7 +61,8 @@ func unpack(batch *keldav1.RecordBatch) ([]Record, *Error) {
 	if err != nil {
 		return nil, newError(codes.DataLoss, "cannot decompress a batch: %v", err)
 	}
-	records := make([]Record, count)
+	clear(spare)
+	records := slices.Grow(spare[:0], count)[:count]
 	found := 0
 	f := fields{rest: encoded}
 	for f.next() {

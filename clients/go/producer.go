@@ -72,6 +72,7 @@ func (c *Client) NewProducer(ctx context.Context, topic string, options ...Produ
 			deliveryTimeout: config.deliveryTimeout,
 			isEager:         config.isEager,
 			sequences:       map[int32]int64{},
+			flyingTo:        map[int32][]*batch{},
 		},
 	}
 	var stream *produceStream
@@ -172,7 +173,7 @@ func (p *Producer) offer(partition int32, record *Record, span trace.Span) (Deli
 		return Delivery{}, nil, p.trouble
 	}
 	b := p.outbox.add(partition, record, size, now)
-	if b == nil || b.count == 1 || p.outbox.open[b.partition] != b {
+	if b == nil || b.count == 1 || !b.isOpen {
 		p.wake()
 	}
 	if b == nil {
@@ -217,7 +218,9 @@ func (p *Producer) wake() {
 
 // announce wakes all that wait for a change of the outbox. The caller holds mu.
 func (p *Producer) announce() {
-	p.wake()
+	if p.outbox.hasWork() {
+		p.wake()
+	}
 	if p.room != nil {
 		close(p.room)
 		p.room = nil

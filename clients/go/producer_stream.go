@@ -11,24 +11,8 @@ import (
 // produceStream is one stream of a producer.
 type produceStream struct {
 	*route
-	rpc keldav1.ProduceService_ProduceStreamClient
-	// unwatch is set while the node owes an ack. The producer's mutex guards it.
-	unwatch func()
-}
-
-// watch restarts the time in which the node must answer, or stops it.
-func (s *produceStream) watch(isOwed bool) {
-	if s.unwatch != nil {
-		s.unwatch()
-		s.unwatch = nil
-	}
-	if isOwed {
-		stopSilence, stopDoubt := s.limitSilence(answerTimeout), s.doubt()
-		s.unwatch = func() {
-			stopSilence()
-			stopDoubt()
-		}
-	}
+	rpc      keldav1.ProduceService_ProduceStreamClient
+	watchdog watchdog
 }
 
 // open makes one attempt to open a stream.
@@ -46,7 +30,7 @@ func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 	p.mu.Unlock()
 	var rpc keldav1.ProduceService_ProduceStreamClient
 	r, err := p.client.openStream(ctx, appendLane, func(r *route) (err error) {
-		if rpc, err = keldav1.NewProduceServiceClient(r.conn).ProduceStream(r.ctx); err != nil {
+		if rpc, err = keldav1.NewProduceServiceClient(r.conn).ProduceStream(r.ctx, withStreamCodec); err != nil {
 			return err
 		}
 		// If this fails, Recv says why.
@@ -60,7 +44,7 @@ func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 	if err != nil {
 		return nil, err
 	}
-	return &produceStream{route: r, rpc: rpc}, nil
+	return &produceStream{route: r, rpc: rpc, watchdog: watchdog{route: r}}, nil
 }
 
 func (p *Producer) welcome(welcome *keldav1.ProduceWelcome) *Error {
@@ -169,7 +153,7 @@ func (p *Producer) serve(ctx context.Context, s *produceStream, pauses *backoff)
 		s.cancel(nil)
 	}
 	receiver.Wait()
-	s.watch(false)
+	s.watchdog.restart(false)
 	if time.Since(openedAt) > backoffMax && p.isIdle() {
 		// It had no acks to prove itself by. A proxy that cuts idle streams is no outage.
 		*pauses = backoff{}
@@ -198,19 +182,12 @@ func (p *Producer) transmit(s *produceStream) (isEpochOver bool) {
 			}
 			continue
 		}
-		if s.unwatch == nil {
-			s.watch(true)
+		if p.outbox.unacked == 1 {
+			s.watchdog.restart(true)
 		}
-		// The batch may get its result while it is being packed.
-		sent := *b
+		sent := b.lend()
 		p.mu.Unlock()
-		request := &keldav1.ProduceStreamRequest_Append{Append: &keldav1.ProduceAppend{
-			CorrelationId: sent.correlationID,
-			Partition:     &sent.partition,
-			Sequence:      sent.sequence,
-			Payload:       &keldav1.ProduceAppend_Batch{Batch: packSmallest(sent.encoded, sent.count, p.config.compression)},
-		}}
-		if s.rpc.Send(&keldav1.ProduceStreamRequest{Message: request}) != nil {
+		if s.rpc.SendMsg(encodeAppend(&sent, p.config.compression)) != nil {
 			// The receiver gets the remaining acks, and the reason.
 			break
 		}
@@ -241,7 +218,7 @@ func (p *Producer) receive(s *produceStream, pauses *backoff) error {
 			p.horizon.isStale.Store(true)
 			failure = p.update(update.PartitionCount, update.Limits)
 		} else {
-			s.watch(p.outbox.unacked > 0)
+			s.watchdog.restart(p.outbox.unacked > 0)
 		}
 		if failure != nil {
 			// No further batch may go out behind one that is refused.

@@ -27,6 +27,8 @@ type progress struct {
 	cursors map[int32]*cursor
 	// emit hands a step to the program. It reports false if the reader is closed.
 	emit func(step) bool
+	// lent has the records that the program reads. It takes a step only after those of the last, so two slices can take turns.
+	lent, spare []Record
 }
 
 // cursor has the offsets [next, stop) that are still to be read. A later stream may end later than the first.
@@ -99,10 +101,11 @@ func (p *progress) records(message *keldav1.ConsumeRecords) *Error {
 		return protocolError("records are of a partition that the stream does not read")
 	}
 	for _, stored := range message.GetBatches() {
-		records, err := unpack(stored.GetBatch())
+		records, err := unpack(stored.GetBatch(), p.spare)
 		if err != nil {
 			return err
 		}
+		p.spare = records
 		base := stored.GetBaseOffset()
 		if base < 0 || base > math.MaxInt64-batchRecordsMax {
 			return protocolError("an offset is out of range")
@@ -120,7 +123,7 @@ func (p *progress) records(message *keldav1.ConsumeRecords) *Error {
 				records[i].Timestamp = time.UnixMilli(stored.GetAppendTimeMs())
 			}
 		}
-		c.next = to
+		c.next, p.lent, p.spare = to, p.spare, p.lent
 		if !p.emit(step{partition: message.GetPartition(), records: records, nextOffset: to}) {
 			return closedError("reader")
 		}

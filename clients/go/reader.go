@@ -157,7 +157,7 @@ type feed struct {
 // open makes one attempt to open a stream.
 func (f *feed) open(ctx context.Context) (failure *Error) {
 	f.route, failure = f.client.openStream(ctx, mainLane, func(r *route) (err error) {
-		if f.rpc, err = keldav1.NewConsumeServiceClient(r.conn).Consume(r.ctx, f.request()); err != nil {
+		if f.rpc, err = keldav1.NewConsumeServiceClient(r.conn).Consume(r.ctx, f.request(), withStreamCodec); err != nil {
 			return err
 		}
 		first, err := f.rpc.Recv()

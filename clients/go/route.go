@@ -56,7 +56,7 @@ func (c *Client) openStream(ctx context.Context, l lane, greet func(*route) erro
 	}
 	unlink := context.AfterFunc(ctx, func() { r.cancel(ending{contextError(ctx)}) })
 	defer r.limitSilence(answerTimeout)()
-	defer r.doubt()()
+	defer r.doubt(doubtAfter)()
 	err := greet(r)
 	if !unlink() && err == nil {
 		// The end of ctx cancels the route, which would be a final error of the stream.
@@ -74,8 +74,9 @@ func (r *route) limitSilence(silence time.Duration) (stop func() bool) {
 	return time.AfterFunc(silence, func() { r.cancel(ending{silenceError(silence)}) }).Stop
 }
 
-// doubt cancels the route if, before stop is called, it turns out that its node cannot serve while another one can.
-func (r *route) doubt() (stop func()) {
+// doubt cancels the route if, before stop is called, it turns out that its node cannot serve while another one can. The first
+// probe comes after delay.
+func (r *route) doubt(delay time.Duration) (stop func()) {
 	c := r.client
 	if len(c.nodes.all) == 1 {
 		return func() {}
@@ -91,7 +92,7 @@ func (r *route) doubt() (stop func()) {
 			r.cancel(ending{newError(codes.Unavailable, "the node cannot serve")})
 		}
 	}
-	timer := time.AfterFunc(doubtAfter, func() { c.spawn(check) })
+	timer := time.AfterFunc(delay, func() { c.spawn(check) })
 	return func() {
 		timer.Stop()
 		cancel()

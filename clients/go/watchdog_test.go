@@ -1,0 +1,30 @@
+package kelda
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestTheWatchdogCountsFromTheLastAnswerAndOnlyWhileOneIsOwed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
+		w := watchdog{route: &route{client: &Client{nodes: &nodes{all: []*node{{}}}}, ctx: ctx, cancel: cancel}}
+		for _, wait := range []time.Duration{doubtAfter / 3, answerTimeout - 1} {
+			for range 4 {
+				w.restart(true)
+				time.Sleep(wait)
+			}
+			w.restart(false)
+			time.Sleep(2 * answerTimeout)
+		}
+		w.restart(true)
+		time.Sleep(doubtAfter / 3)
+		w.restart(true)
+		start := time.Now()
+		<-ctx.Done()
+		equal(t, time.Since(start), answerTimeout)
+	})
+}
