@@ -4,7 +4,7 @@ PROGRAMS := rust-kelda go-kelda go-kafka go-nats java-kelda java-kafka python-ke
 CLIENTS := ../../clients
 PIP := bin/pip install --quiet --disable-pip-version-check
 
-.PHONY: all clean $(PROGRAMS)
+.PHONY: all clean go-peers $(PROGRAMS)
 .DELETE_ON_ERROR:
 
 all: $(PROGRAMS)
@@ -23,13 +23,21 @@ target/kafka/installed: java/pom.xml
 target/nats-server:
 	GOBIN=$(abspath target) go install github.com/nats-io/nats-server/v2@v2.15.3
 
+# These two and go-peers are for bench/peers.
+target/redis/installed: PACKAGE := redis-server=8.8.0
+target/rabbitmq/installed: PACKAGE := rabbitmq-server=4.2.5
+target/redis/installed target/rabbitmq/installed:
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix $(abspath $(@D)) --channel conda-forge $(PACKAGE)
+	touch $@
+
 # The workspace's lock file pins the versions.
 rust-kelda:
 	cp ../../Cargo.lock rust/
 	cargo build --release --manifest-path rust/Cargo.toml --target-dir target/rust
 
 # With -mod=mod, go.mod follows when the client needs newer modules.
-go-kelda go-kafka go-nats: go-%:
+go-kelda go-kafka go-nats go-peers: go-%:
 	go build -C go -mod=mod -buildvcs=false -o ../target/$@ ./$*
 
 # Without its optional libraries, as a user has it.

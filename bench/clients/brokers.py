@@ -46,7 +46,7 @@ def wait_until(condition, what):
 
 @contextlib.contextmanager
 def listening(command, port):
-    """Runs a broker, and enters when its port is open."""
+    """Runs a broker, and gives its process when its port is open."""
     with running(command) as (process, log):
 
         def is_open():
@@ -56,7 +56,7 @@ def listening(command, port):
                 return probe.connect_ex(("127.0.0.1", port)) == 0
 
         wait_until(is_open, "the broker listens")
-        yield
+        yield process
 
 
 @contextlib.contextmanager
@@ -96,14 +96,14 @@ def create_stream(port):
 class Kafka:
     """One broker in KRaft mode. It serves all runs, so that its JVM stays warm."""
 
-    def __init__(self, stack, disk):
+    def __init__(self, stack, disk, settings=""):
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=disk)))
         self.port, self.data, self.numbers = free_port(), directory / "data", itertools.count()
         config = directory / "server.properties"
-        config.write_text(KAFKA_CONFIG.format(port=self.port, controller=free_port(), directory=directory))
+        config.write_text(KAFKA_CONFIG.format(port=self.port, controller=free_port(), directory=directory) + settings)
         storage = ["kafka.tools.StorageTool", "format", "--cluster-id", "a2VsZGEtYmVuY2htYXJrcw", "--config", config]
         subprocess.run(KAFKA + storage, check=True, capture_output=True)
-        stack.enter_context(listening([*KAFKA, "kafka.Kafka", config], self.port))
+        self.process = stack.enter_context(listening([*KAFKA, "kafka.Kafka", config], self.port))
 
     @contextlib.contextmanager
     def topic(self, fsync):
@@ -116,9 +116,12 @@ class Kafka:
         try:
             yield f"127.0.0.1:{self.port}", topic
         finally:
-            # DeleteTopics, version 1.
-            self.call(20, 1, topic, struct.pack(">i", 60_000))
-            wait_until(lambda: not any(self.data.glob(f"{topic}-0*")), "Kafka has deleted the partition")
+            self.delete(topic)
+
+    def delete(self, topic):
+        # DeleteTopics, version 1.
+        self.call(20, 1, topic, struct.pack(">i", 60_000))
+        wait_until(lambda: not any(self.data.glob(f"{topic}-*")), "Kafka has deleted the partitions")
 
     def call(self, key, version, topic, rest):
         """Sends a request about one topic. Kafka's own tool would start a JVM for each."""

@@ -16,6 +16,12 @@ const InFlight = 4096
 
 var pool [1021][1024]byte
 
+func init() {
+	for i := range pool {
+		Must(rand.Read(pool[i][:]))
+	}
+}
+
 // Value is the value of the record with this number.
 func Value(number int) []byte { return pool[number%len(pool)][:] }
 
@@ -72,9 +78,6 @@ type Commands map[string]func(address, topic string, amount float64) []any
 
 // Serve answers commands until the input ends.
 func Serve(commands Commands) {
-	for i := range pool {
-		Must(rand.Read(pool[i][:]))
-	}
 	for {
 		var name, address, topic string
 		var amount float64

@@ -1,0 +1,123 @@
+"""Starts the brokers: one node each, on loopback, with an fsync before each ack."""
+
+import contextlib
+import os
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from brokers import TOPIC, Kafka, free_port, listening
+from programs import TARGET
+
+# In the Makefile of bench/clients.
+MAKE_TARGETS = {
+    "nats": "target/nats-server",
+    "kafka": "target/kafka/installed",
+    "redis": "target/redis/installed",
+    "rabbitmq": "target/rabbitmq/installed",
+}
+# The first is `flush.messages=1` for all topics, so also for that with the acks of share groups. The heartbeats
+# shorten the time to join.
+KAFKA_SETTINGS = """
+log.flush.interval.messages=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+group.share.min.heartbeat.interval.ms=500
+group.share.heartbeat.interval.ms=500
+"""
+
+Command = list[str | Path]
+
+
+@dataclass(frozen=True)
+class Server:
+    """A running broker, and the name of a topic that it does not have yet."""
+
+    address: str
+    pid: int
+    topic: str = TOPIC
+
+
+class Servers(contextlib.ExitStack):
+    """Gives each run a new broker. Only Kafka stays, so that its JVM stays warm."""
+
+    def __init__(self, binary: Path, disk: Path) -> None:
+        super().__init__()
+        self.binary, self.disk = binary, disk
+        self.kafka: Kafka | None = None
+
+    def start(self, system: str) -> contextlib.AbstractContextManager[Server]:
+        # Nothing that an earlier run left in the page cache is written during this one.
+        os.sync()
+        return self._kafka() if system == "kafka" else self._new(system)
+
+    @contextlib.contextmanager
+    def _kafka(self) -> Iterator[Server]:
+        try:
+            self.kafka = self.kafka or Kafka(self, self.disk, KAFKA_SETTINGS)
+            topic = f"{TOPIC}{next(self.kafka.numbers)}"
+            yield Server(f"127.0.0.1:{self.kafka.port}", self.kafka.process.pid, topic)
+            self.kafka.delete(topic)
+        except Exception:
+            # The remains of a failed run must not slow the others down.
+            self.kafka = None
+            self.close()
+            raise
+
+    @contextlib.contextmanager
+    def _new(self, system: str) -> Iterator[Server]:
+        with contextlib.ExitStack() as stack:
+            directory, port = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=self.disk))), free_port()
+            if system == "nats":
+                command = nats(directory, port)
+            elif system == "redis":
+                command = redis(directory, port)
+            elif system == "rabbitmq":
+                command = rabbitmq(directory, port, stack.enter_context(port_mapper()))
+            else:
+                command = [self.binary, "dev", "--port", str(port), "--data-dir", directory]
+            yield Server(f"127.0.0.1:{port}", stack.enter_context(listening(command, port)).pid)
+
+
+def nats(directory: Path, port: int) -> Command:
+    config = directory / "nats.conf"
+    config.write_text(f'listen: "127.0.0.1:{port}"\njetstream {{ store_dir: "{directory}", sync_interval: always }}\n')
+    return [TARGET / "nats-server", "--config", config]
+
+
+def redis(directory: Path, port: int) -> Command:
+    # No snapshot and no rewrite of the log take a core away.
+    settings = f"--bind 127.0.0.1 --port {port} --appendonly yes --appendfsync always --auto-aof-rewrite-percentage 0"
+    return [TARGET / "redis/bin/redis-server", *settings.split(), "--save", "", "--dir", directory]
+
+
+@contextlib.contextmanager
+def port_mapper() -> Iterator[int]:
+    """Gives the port of an epmd. Erlang would start a daemon that listens on all addresses, and outlives the run."""
+    port = free_port()
+    with listening([TARGET / "rabbitmq/bin/epmd", "-address", "127.0.0.1", "-port", str(port)], port):
+        yield port
+
+
+def rabbitmq(directory: Path, port: int, mapper_port: int) -> Command:
+    config = directory / "rabbitmq.conf"
+    config.write_text(f"listeners.tcp.1 = 127.0.0.1:{port}\ndistribution.listener.interface = 127.0.0.1\n")
+    environment = {
+        "PATH": f"{TARGET}/rabbitmq/bin:{os.environ['PATH']}",
+        "HOME": directory,
+        "ERL_AFLAGS": "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
+        "ERL_CRASH_DUMP": directory / "crash",
+        "ERL_EPMD_ADDRESS": "127.0.0.1",
+        "ERL_EPMD_PORT": mapper_port,
+        "RABBITMQ_CONFIG_FILE": config,
+        "RABBITMQ_DIST_PORT": free_port(),
+        "RABBITMQ_ENABLED_PLUGINS_FILE": directory / "plugins",
+        "RABBITMQ_LOG_BASE": directory,
+        "RABBITMQ_MNESIA_BASE": directory,
+        "RABBITMQ_NODENAME": "bench@localhost",
+        # The script then replaces itself with the broker, so that this process is the one to measure and to kill.
+        "RUNNING_UNDER_SYSTEMD": "true",
+    }
+    variables = (f"{name}={value}" for name, value in environment.items())
+    return ["env", *variables, TARGET / "rabbitmq/lib/rabbitmq/sbin/rabbitmq-server"]
