@@ -17,11 +17,33 @@ class Case:
     also: str = "^$"
     # Options of kelda-bench that it reads and most other cases ignore.
     options: tuple[str, ...] = ()
+    # The columns of one table whose rows differ in their unit. Its figures are named `row: system` or `row: ratio`.
+    systems: tuple[str, ...] = ()
 
 
 IDLE = ("--idle-seconds",)
 BATCHES = r"^(?P<row>batches of \d+ \w+), (?:one core busy, )?(?P<column>rate|ack p\d+)"
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
+
+COMPARISONS = (
+    Case(
+        "peers",
+        "One node of Kelda beside NATS JetStream, Kafka, Redis Streams and RabbitMQ's quorum queues, each through its "
+        "Go client, and all with an fsync before the ack of a record. Kelda's client has its default options, except "
+        "for the workers that hold 1 and the batches of 1 MiB. Records have 1 KiB unless the row says otherwise. "
+        "In 1 and 2, each caller waits for the ack of its record; `kelda bench` makes unary calls there. Rows 3 and 4 "
+        "are at 1,000 records/s. In 5 and 6 the workers settle a backlog, on Kafka as a share group. A ratio is that "
+        "of Kelda's Go client to the peer in the same round.",
+        systems=("Kelda", "`kelda bench`", "NATS", "Kafka", "Redis", "RabbitMQ"),
+    ),
+    Case(
+        "regression",
+        "The figures that tuning must not make worse, in turns with an earlier broker under the same client. A gain "
+        "above 1 is an improvement. The node is killed right after a write to each partition.",
+        grids=(BY_COLON,),
+        options=IDLE,
+    ),
+)
 
 ONE_NODE = (
     Case(
@@ -139,6 +161,13 @@ MANY = (
         also="records/s",
     ),
     Case(
+        "scaling",
+        "One node with ten times the partitions, consumer groups, members or backlog, and ten times the work. Each "
+        "figure is the cost of one unit, so a ratio of 1 is linear growth. Memory is the node's growth, which "
+        "includes caches of a fixed size.",
+        grids=(r"^(?P<row>each of .+?): (?P<column>.+) \[", BY_COLON),
+    ),
+    Case(
         "topics",
         "Creating 10,000 topics with the default settings.",
         "the disk. One at a time, a topic waits for a dozen syncs in a row.",
@@ -189,6 +218,14 @@ REPLICATION = (
         "a record. The time includes the start of 16 clients.",
         "in part the processor, as the same writes without a fault show.",
         also="undisturbed",
+    ),
+    Case(
+        "nodes",
+        "25 nodes beside 5 on one machine, each with 20 partitions of three replicas to lead. Every partition gets a "
+        "record a second, a node is killed, and all records are read and compared. Costs are those of the mean node.",
+        "each pair of nodes exchanges heartbeats, so the idle cost of a node grows with their number; see "
+        "[scaling.md](scaling.md).",
+        grids=(BY_COLON,),
     ),
     Case(
         "storm",
@@ -308,9 +345,16 @@ FAULTS = (
         "write or sync; any part of what was not synced is lost or torn.",
         also=".",
     ),
+    Case(
+        "simulation-large",
+        "100 simulated nodes with 100 partitions of three replicas. Ten lose their power, then ten are cut off. "
+        "Gossip and placement are not simulated.",
+        also=".",
+    ),
 )
 
 CHAPTERS = {
+    "Comparisons": COMPARISONS,
     "One node": ONE_NODE,
     "Storage": STORAGE,
     "Many partitions": MANY,

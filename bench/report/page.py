@@ -85,6 +85,9 @@ def section(case: Case, result: Result, machines: Machines) -> list[str]:
     blocks = [f"### {case.name}", wrap(case.measures)]
     blocks += [wrap(_origin(case, run, machines)) for run in result.runs] or ["**Not measured yet.**"]
     rest = result.figures
+    if case.systems and (matched := [it for it in rest if it.name.partition(": ")[2] in (*case.systems, "ratio")]):
+        blocks.append(_comparison(case.systems, matched))
+        rest = [it for it in rest if it not in matched]
     for pattern in case.grids:
         if matched := [it for it in rest if re.search(pattern, it.key)]:
             blocks.append(_grid(pattern, matched))
@@ -134,15 +137,30 @@ def _list(figures: Sequence[Figure]) -> str:
     shared = figures[0].name.rpartition(", ")[0]
     while shared and not all(it.name.startswith(f"{shared}, ") for it in figures):
         shared = shared.rpartition(", ")[0]
-    rows = []
-    for figure in figures:
-        value = f"{figure.value} {figure.unit}".replace(" 1/s", "/s").strip()
-        if figure.spread:
-            value += f" ({' to '.join(map(number, figure.spread))})"
-        verdict = "**missed**" if figure.missed else "met"
-        goal = f"{figure.goal}: {verdict}" if figure.goal else ""
-        rows.append([figure.name.removeprefix(shared).removeprefix(", "), value, goal])
+    rows = [[it.name.removeprefix(shared).removeprefix(", "), *_result_and_goal(it)] for it in figures]
     return table([shared, "result", "goal"], rows)
+
+
+def _result_and_goal(figure: Figure) -> list[str]:
+    value = f"{figure.value} {figure.unit}".replace(" 1/s", "/s").strip()
+    if figure.spread:
+        value += f" ({' to '.join(map(number, figure.spread))})"
+    verdict = "**missed**" if figure.missed else "met"
+    return [value, f"{figure.goal}: {verdict}" if figure.goal else ""]
+
+
+def _comparison(systems: Sequence[str], figures: Sequence[Figure]) -> str:
+    rows: dict[str, dict[str, Figure]] = {}
+    for figure in figures:
+        row, _, column = figure.name.partition(": ")
+        rows.setdefault(row, {})[column] = figure
+    lines = []
+    for row, cells in rows.items():
+        unit = next(cells[it].unit for it in systems if it in cells)
+        values = [cells[it].value if it in cells else "" for it in systems]
+        ratio = _result_and_goal(cells["ratio"]) if "ratio" in cells else ["", ""]
+        lines.append([f"{row}, {unit}", *values, *ratio])
+    return table(["", *systems, "result", "goal"], lines)
 
 
 def _grid(pattern: str, figures: Sequence[Figure]) -> str:

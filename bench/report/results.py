@@ -108,7 +108,7 @@ def parse(case: str, whole: Json) -> Result:
         return Result([whole], _chaos(whole))
     if case == "chaos-groups":
         return Result([whole], _chaos_groups(whole))
-    if case == "simulation":
+    if case in ("simulation", "simulation-large"):
         options = "SEEDS={seeds} FAULTS={faults} FROM={from}".format_map(whole)
         return Result([{"command": f"make simulation {options}"}], _simulation(whole))
     runs = [whole, *whole.get("earlier", [])]
@@ -181,8 +181,10 @@ def _chaos_groups(whole: Json) -> list[Figure]:
 
 def _simulation(whole: Json) -> list[Figure]:
     counts = ("power_cuts", "kills", "network_cuts", "acknowledged_records")
+    of_large = {"node_messages_per_s": ("messages of a node", "1/s"), "failover_ms": ("failover", "ms")}
     return [
         Figure("simulated time", "s", whole["simulated_s"]),
         *(Figure(it.replace("_", " "), "", whole[it]) for it in counts if whole[it]),
+        *(Figure(name, unit, whole[key]) for key, (name, unit) in of_large.items() if whole.get(key)),
         Figure("violating seeds", "", whole["violating_seeds"], _at_most(0)),
     ]

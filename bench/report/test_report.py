@@ -58,6 +58,15 @@ class Page(unittest.TestCase):
         with self.assertRaises(ReportError):
             section(case, {"command": "run", "measures": [*measures, measure("a: x", [5])]})
 
+    def test_a_comparison_has_a_column_for_each_system_and_names_a_failure(self) -> None:
+        ratio = measure("a: ratio", [2, 3, 4], {"at_most": 1}) | {"unit": "x Y"}
+        measures = [measure("a: Y", [2]), measure("a: X", [6]), ratio, measure("b: Y", [5]), measure("b: Y, CPU", [7])]
+        whole = {"command": "run", "measures": measures, "faults": ["X in b"]}
+        text = section(Case("case", "", systems=("X", "Y")), whole)
+        self.assertIn("| a, ms | 6 | 2 | 3 x Y (2 to 4) | ≤ 1: **missed** |\n| b, ms |  | 5 |  |  |", text)
+        self.assertIn("**Failed:** X in b.", text)
+        self.assertNotIn("CPU", text)
+
     def test_the_parts_of_an_earlier_run_keep_their_command(self) -> None:
         old = {"command": "old", "measures": [measure("rest", [5], {"at_most": 9}) | {"part": "idle"}]}
         text = section(Case("groups", ""), {"command": "new", "measures": [], "earlier": [old]})
