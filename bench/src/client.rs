@@ -213,6 +213,12 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
+    /// All records, in a format of `kelda consume`.
+    pub(crate) fn consume(&self, topic: &str, format: &str) -> Result<String> {
+        let output = self.run(&["consume", topic, "--format", format])?;
+        Ok(String::from_utf8(output)?)
+    }
+
     /// `kelda bench produce`, for `run` long, with more options in `options`.
     pub(crate) fn load(&self, topic: &str, run: Duration, options: &[&str]) -> Result<Load> {
         let seconds = run.as_secs().to_string();

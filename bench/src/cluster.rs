@@ -1,4 +1,4 @@
-//! A cluster under test: three processes of the real binary on one machine and disk.
+//! A cluster under test: three or more processes of the real binary on one machine and disk.
 
 use std::{
     fs::{self, File},
@@ -13,7 +13,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::{client::Client, page, process, workspace::Workspace};
 
-/// Nodes of a cluster.
+/// Nodes that found a cluster. Most cases have no others.
 pub(crate) const NODES: usize = 3;
 /// How far the port of calls between nodes is from the cluster's port.
 const RAFT_PORT_OFFSET: u16 = 1000;
@@ -28,6 +28,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
+    started: Instant,
 }
 
 /// A node of it.
@@ -51,15 +52,32 @@ impl Cluster {
         options: &[&str],
         prepare: impl Fn(u16) -> Result<()>,
     ) -> Result<Self> {
-        let ports = cluster_ports()?;
+        let ports = cluster_ports(NODES)?;
         for (_, port) in &ports {
             prepare(port + RAFT_PORT_OFFSET)?;
         }
-        let seeds: Vec<String> = ports
+        Self::start_on(workspace, directory, options, &ports)
+    }
+
+    /// Starts so many nodes at once. Those beyond [`NODES`] join the others.
+    pub(crate) fn start_many(workspace: &Workspace, directory: &Path, size: usize) -> Result<Self> {
+        Self::start_on(workspace, directory, &[], &cluster_ports(size)?)
+    }
+
+    fn start_on(
+        workspace: &Workspace,
+        directory: &Path,
+        options: &[&str],
+        ports: &[(SocketAddr, u16)],
+    ) -> Result<Self> {
+        let started = Instant::now();
+        let founders = NODES.to_string();
+        let founding = [&["--bootstrap-expect", founders.as_str()], options].concat();
+        let seeds: Vec<String> = ports[..NODES]
             .iter()
             .map(|(_, port)| format!("127.0.0.1:{port}"))
             .collect();
-        let nodes = (1..).zip(&ports).map(|(number, (address, port))| {
+        let nodes = (1..).zip(ports).map(|(number, (address, port))| {
             Node::spawn(
                 workspace,
                 &directory.join(format!("node{number}")),
@@ -72,11 +90,12 @@ impl Cluster {
                     "--seeds",
                     &seeds.join(","),
                 ],
-                options,
+                if number <= NODES { &founding } else { options },
             )
         });
         let mut cluster = Self {
             nodes: nodes.collect::<Result<Vec<_>>>()?,
+            started,
         };
         cluster.wait_until_ready()?;
         Ok(cluster)
@@ -120,14 +139,38 @@ impl Cluster {
 
     /// Waits until all partitions, this many, have nothing to do on each node, and were balanced.
     pub(crate) fn wait_until_quiet(&self, partitions: u32, patience: Duration) -> Result<()> {
-        let quiet = || {
-            let mut nodes = self.nodes.iter();
-            let name = "kelda_quiesced_partitions";
-            nodes.try_for_each(|node| node.wait_for(name, partitions.into(), patience))
-        };
-        quiet()?;
+        self.wait_until_quiesced(partitions, patience)?;
         thread::sleep(FIRST_BALANCE);
-        quiet()
+        self.wait_until_quiesced(partitions, patience)
+    }
+
+    /// The same, but sooner, for partitions that were created right after the start.
+    pub(crate) fn wait_until_balanced(&self, partitions: u32, patience: Duration) -> Result<()> {
+        thread::sleep(FIRST_BALANCE.saturating_sub(self.age()));
+        self.wait_until_quiesced(partitions, patience)
+    }
+
+    /// Each partition has three replicas.
+    fn wait_until_quiesced(&self, partitions: u32, patience: Duration) -> Result<()> {
+        let (since, replicas) = (Instant::now(), f64::from(partitions * 3));
+        let of_node = |node: &Node| Ok(node.metric("kelda_quiesced_partitions")?.unwrap_or(0.0));
+        loop {
+            match self.nodes.iter().map(of_node).sum::<Result<f64>>() {
+                Ok(quiet) if quiet >= replicas => return Ok(()),
+                quiet if since.elapsed() > patience => {
+                    bail!(
+                        "{} of {replicas} replicas are quiet after {patience:?}",
+                        quiet?
+                    );
+                }
+                _ => thread::sleep(LOOK_AGAIN),
+            }
+        }
+    }
+
+    /// Time since the first process was started.
+    pub(crate) fn age(&self) -> Duration {
+        self.started.elapsed()
     }
 
     /// Lets all nodes share one core, and says which.
@@ -171,7 +214,7 @@ impl Node {
         let output = File::create(&log).context("cannot write the node's log")?;
         let child = Command::new(workspace.kelda())
             .args(["serve", "--port", &address.port().to_string()])
-            .args(["--bootstrap-expect", &NODES.to_string(), "--data-dir"])
+            .arg("--data-dir")
             .arg(directory.join("data"))
             .args(place)
             .args(options)
@@ -190,6 +233,11 @@ impl Node {
     /// Where it listens for clients.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Its process.
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     /// CPU time of the process.
@@ -213,26 +261,6 @@ impl Node {
         Ok(page::sum(&page, name))
     }
 
-    /// Waits until a metric has this value.
-    fn wait_for(&self, name: &str, value: f64, patience: Duration) -> Result<()> {
-        let since = Instant::now();
-        loop {
-            let now = self.metric(name);
-            if let Ok(Some(now)) = now
-                && now.to_bits() == value.to_bits()
-            {
-                return Ok(());
-            }
-            if since.elapsed() > patience {
-                bail!(
-                    "{name} is {now:?} and not {value} after {patience:?}: {}",
-                    self.last_words()
-                );
-            }
-            thread::sleep(LOOK_AGAIN);
-        }
-    }
-
     fn last_words(&self) -> String {
         let log = fs::read_to_string(&self.log).unwrap_or_default();
         log.lines().last().unwrap_or("it wrote nothing").to_owned()
@@ -249,7 +277,7 @@ impl Drop for Node {
 
 /// For each node the address for clients and the cluster port. Nobody used them a moment ago, nor the ports that go with
 /// them. All are held until the last is found, so that no two are the same.
-fn cluster_ports() -> Result<Vec<(SocketAddr, u16)>> {
+fn cluster_ports(size: usize) -> Result<Vec<(SocketAddr, u16)>> {
     let mut ports = Vec::new();
     let mut held = Vec::new();
     for _ in 0..1000 {
@@ -264,9 +292,9 @@ fn cluster_ports() -> Result<Vec<(SocketAddr, u16)>> {
             ports.push((client.local_addr()?, port));
             held.push((listener, raft, gossip, client));
         }
-        if ports.len() == NODES {
+        if ports.len() == size {
             return Ok(ports);
         }
     }
-    bail!("no three free ports with free ports {RAFT_PORT_OFFSET} above them")
+    bail!("no {size} free ports with free ports {RAFT_PORT_OFFSET} above them")
 }

@@ -39,7 +39,7 @@ struct Arguments {
     /// The binary to measure [default: `kelda` beside this program]
     #[arg(long)]
     kelda: Option<PathBuf>,
-    /// An earlier binary, with whose gRPC `http` compares that of --kelda
+    /// An earlier binary, with which `regression` and `http` compare --kelda
     #[arg(long)]
     earlier: Option<PathBuf>,
     /// Where data is written: a directory on the disk that is to be measured
@@ -118,6 +118,9 @@ fn main() -> Result<()> {
     };
     let machine = machine::describe(&arguments.disk).context("cannot describe this machine")?;
     for case in arguments.case.each() {
+        if arguments.case == Case::All && case == Case::Regression && plan.earlier.is_none() {
+            continue;
+        }
         eprintln!("== {}", case.name());
         let measures = case
             .measure(&plan)
@@ -144,7 +147,7 @@ impl Arguments {
             .filter(|_| case == Case::Groups)
             .map(|part| format!(" --part {}", part.name()));
         // Its path would mean nothing on another machine.
-        let earlier = if case == Case::Http && self.earlier.is_some() {
+        let earlier = if matches!(case, Case::Http | Case::Regression) && self.earlier.is_some() {
             " --earlier BINARY"
         } else {
             ""

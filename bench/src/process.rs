@@ -1,6 +1,13 @@
 //! What the kernel counts about processes: CPU time and memory, from `/proc`.
 
-use std::{fs, sync::Arc, thread, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::PathBuf,
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result};
 use rustix::thread::{CpuSet, Pid, sched_getaffinity, sched_setaffinity};
@@ -12,6 +19,51 @@ pub(crate) struct Memory {
     pub(crate) resident: u64,
     /// Most that was ever resident.
     pub(crate) resident_peak: u64,
+}
+
+/// Measures the CPU time of a process more finely than [`cpu`], whose ticks are too long for an idle node.
+pub(crate) struct CpuTimer {
+    pid: u32,
+    started: Instant,
+    process: Duration,
+    threads: BTreeMap<PathBuf, Duration>,
+}
+
+impl CpuTimer {
+    pub(crate) fn start(pid: u32) -> Result<Self> {
+        Ok(Self {
+            pid,
+            started: Instant::now(),
+            process: cpu(pid)?,
+            threads: cpu_by_thread(pid)?,
+        })
+    }
+
+    /// CPU time since the start.
+    pub(crate) fn elapsed(&self) -> Result<Duration> {
+        let mut living = Duration::ZERO;
+        for (thread, now) in cpu_by_thread(self.pid)? {
+            living += now.saturating_sub(self.threads.get(&thread).copied().unwrap_or_default());
+        }
+        // Only the ticks include threads that have ended. User and system time may each be one too high.
+        let error = Duration::from_nanos(2_000_000_000 / rustix::param::clock_ticks_per_second());
+        Ok(living.max(cpu(self.pid)?.saturating_sub(self.process + error)))
+    }
+
+    /// Percent of a core that the mean process has used.
+    pub(crate) fn mean_percent(timers: &[Self]) -> Result<f64> {
+        let share = |it: &Self| Ok(it.elapsed()?.div_duration_f64(it.started.elapsed()));
+        Ok(timers.iter().map(share).sum::<Result<f64>>()? * 100.0 / timers.len() as f64)
+    }
+}
+
+/// Open sockets of the process `pid`.
+pub(crate) fn sockets(pid: u32) -> Result<usize> {
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).context("the process has ended")?;
+    let targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+    Ok(targets
+        .filter(|it| it.to_string_lossy().starts_with("socket:"))
+        .count())
 }
 
 /// Memory of the process `pid`.
@@ -41,25 +93,30 @@ pub(crate) fn cpu(pid: u32) -> Result<Duration> {
 /// CPU time that threads of this name in the process `pid` have used. Exact where `schedstat` is, unlike the ticks of
 /// `stat`: a quiet thread runs for less than a tick at a time.
 pub(crate) fn cpu_of_threads(pid: u32, name: &str) -> Result<Duration> {
+    let mut threads = cpu_by_thread(pid)?;
+    threads.retain(|thread, _| {
+        fs::read_to_string(thread.join("comm")).is_ok_and(|it| it.trim_end() == name)
+    });
+    Ok(threads.values().sum())
+}
+
+/// By the thread's directory in `/proc`.
+fn cpu_by_thread(pid: u32) -> Result<BTreeMap<PathBuf, Duration>> {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).context("the process has ended")?;
-    let mut sum = Duration::ZERO;
+    let mut times = BTreeMap::new();
     for thread in threads {
         let thread = thread?.path();
         // A thread may end while its files are read.
-        let Ok(comm) = fs::read_to_string(thread.join("comm")) else {
-            continue;
-        };
-        if comm.trim_end() == name
-            && let Ok(stat) = fs::read_to_string(thread.join("schedstat"))
-        {
+        if let Ok(stat) = fs::read_to_string(thread.join("schedstat")) {
             let nanoseconds = stat
                 .split_whitespace()
                 .next()
                 .and_then(|it| it.parse().ok());
-            sum += Duration::from_nanos(nanoseconds.context("no CPU time in schedstat")?);
+            let nanoseconds = nanoseconds.context("no CPU time in schedstat")?;
+            times.insert(thread, Duration::from_nanos(nanoseconds));
         }
     }
-    Ok(sum)
+    Ok(times)
 }
 
 /// The first core that this process may use.

@@ -23,6 +23,7 @@ use crate::{
 };
 
 const TOPIC: &str = "awake";
+pub(super) const RECORD_BYTES: usize = 100;
 const AWAKE: u32 = 1_000;
 const ASLEEP: u32 = 9_000;
 /// How long the nodes may take to fall quiet.
@@ -38,7 +39,7 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     client.create_placed(TOPIC, AWAKE, 3)?;
     cluster.wait_until_quiet(AWAKE + ASLEEP, PATIENCE)?;
     let leaders = client.leaders(TOPIC)?;
-    let write = |spread| block_on(write(&cluster, &leaders, plan.run, spread));
+    let write = |spread| block_on(write(&cluster, TOPIC, &leaders, plan.run, spread));
     // The partitions wake up.
     write(SECOND)?;
     let mut figures = Figures::default();
@@ -93,8 +94,9 @@ fn run(
 }
 
 /// Writes to each partition at its leader, within the first `spread` of each second. Gives the time of the slowest ack.
-async fn write(
+pub(super) async fn write(
     cluster: &Cluster,
+    topic: &str,
     leaders: &[SocketAddr],
     time: Duration,
     spread: Duration,
@@ -106,14 +108,16 @@ async fn write(
         .into_iter()
         .collect();
     let started = Instant::now();
-    let writers = (0..AWAKE).zip(leaders).map(|(partition, leader)| {
+    let partitions = u32::try_from(leaders.len())?;
+    let writers = (0..partitions).zip(leaders).map(|(partition, leader)| {
         let connection = connections[leader].clone();
         let request = ProduceRequest {
             partition: Some(partition.cast_signed()),
-            ..grpc::append(TOPIC, vec![grpc::record(None, 100)])
+            ..grpc::append(topic, vec![grpc::record(None, RECORD_BYTES)])
         };
         tokio::spawn(async move {
-            let (mut due, mut slowest) = (started + spread * partition / AWAKE, Duration::ZERO);
+            let (mut due, mut slowest) =
+                (started + spread * partition / partitions, Duration::ZERO);
             while due < started + time {
                 sleep_until(due.into()).await;
                 connection.unary::<()>(grpc::PRODUCE, &request).await?;

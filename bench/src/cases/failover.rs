@@ -15,6 +15,7 @@ use crate::{
     report::{Goal, Measure},
 };
 
+pub(super) const TOPIC: &str = "all";
 /// Clients that share the partitions: one alone has 8 batches under way, so that a thousand would wait for each other.
 const CLIENTS: usize = 16;
 
@@ -27,9 +28,9 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
         let directory = plan.workspace.directory()?;
         let mut cluster = Cluster::start(&plan.workspace, directory.path(), &[])?;
         let client = cluster.client(&plan.workspace);
-        client.create_placed("all", PARTITIONS, 3)?;
+        client.create_placed(TOPIC, PARTITIONS, 3)?;
         cluster.wait_until_quiet(PARTITIONS, PATIENCE)?;
-        let lines = one_for_each();
+        let lines = one_for_each(PARTITIONS);
         for undisturbed in [&mut quiet, &mut awake] {
             let started = Instant::now();
             to_each(&client, &lines)?;
@@ -37,13 +38,10 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
         }
         cluster.wait_until_quiet(PARTITIONS, PATIENCE)?;
 
-        let doomed = client.led_by("node3", "all")?;
+        let doomed = client.led_by("node3", TOPIC)?;
         led.push(doomed as f64);
-        let started = Instant::now();
-        cluster.kill_last()?;
-        to_each(&cluster.client(&plan.workspace), &lines)?;
-        seconds.push(started.elapsed().as_secs_f64());
-        let partitions = cluster.client(&plan.workspace).partitions("all")?;
+        seconds.push(kill_and_write(plan, &mut cluster, &lines)?);
+        let partitions = cluster.client(&plan.workspace).partitions(TOPIC)?;
         ensure!(
             partitions.iter().all(|it| it.end_offset == Some(3)),
             "a partition does not have the three records that it was given"
@@ -71,12 +69,27 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
     ])
 }
 
+/// Seconds of a failover right after a write to each partition. The node was just heard then, so the figure does not depend on
+/// when its last heartbeat came.
+pub(super) fn under_load(plan: &Plan, cluster: &mut Cluster, partitions: u32) -> Result<f64> {
+    let lines = one_for_each(partitions);
+    to_each(&cluster.client(&plan.workspace), &lines)?;
+    kill_and_write(plan, cluster, &lines)
+}
+
+fn kill_and_write(plan: &Plan, cluster: &mut Cluster, lines: &[String]) -> Result<f64> {
+    let started = Instant::now();
+    cluster.kill_last()?;
+    to_each(&cluster.client(&plan.workspace), lines)?;
+    Ok(started.elapsed().as_secs_f64())
+}
+
 /// Writes all lines, by several clients at a time.
 fn to_each(client: &Client<'_>, lines: &[String]) -> Result<()> {
     thread::scope(|scope| {
         let shares = lines.chunks(lines.len().div_ceil(CLIENTS));
         let runs: Vec<_> = shares
-            .map(|share| scope.spawn(move || client.produce_keyed("all", &share.concat())))
+            .map(|share| scope.spawn(move || client.produce_keyed(TOPIC, &share.concat())))
             .collect();
         runs.into_iter()
             .try_for_each(|run| run.join().map_err(|_| anyhow!("a client panicked"))?)
@@ -84,8 +97,8 @@ fn to_each(client: &Client<'_>, lines: &[String]) -> Result<()> {
 }
 
 /// A line for `kelda produce` for each partition, with a key that belongs there.
-fn one_for_each() -> Vec<String> {
-    let keys = super::key_for_each(PARTITIONS);
+fn one_for_each(partitions: u32) -> Vec<String> {
+    let keys = super::key_for_each(partitions);
     keys.iter().map(|key| format!("{key} x\n")).collect()
 }
 
@@ -97,7 +110,7 @@ mod tests {
 
     #[test]
     fn every_partition_gets_a_line() {
-        let lines = one_for_each();
+        let lines = one_for_each(PARTITIONS);
         let places = lines
             .iter()
             .filter_map(|line| line.split_once(' '))

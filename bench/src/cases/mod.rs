@@ -12,11 +12,14 @@ mod failover;
 mod groups;
 mod idle;
 mod latency;
+mod nodes;
 mod overload;
 mod partitions;
 mod raw;
+mod regression;
 mod replicas;
 mod restart;
+mod scaling;
 mod security;
 mod size;
 mod space;
@@ -36,10 +39,15 @@ pub(crate) use delay::enter_namespace;
 pub(crate) use groups::Part;
 use kelda_proto::partitioner::partition_for_key;
 
-use crate::{Plan, report::Measure};
+use crate::{
+    Plan,
+    report::{Goal, Measure},
+};
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
+/// Runs of one build differ by more than this, so a closer goal would judge the noise.
+const UNCHANGED: Goal = Goal::AtLeast(0.95);
 
 /// A case, or all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -104,6 +112,12 @@ pub(crate) enum Case {
     Security,
     /// Consumer groups and queues: see --part.
     Groups,
+    /// CPU and memory of a unit with ten times the partitions, consumer groups, members and backlog.
+    Scaling,
+    /// 25 nodes beside 5: their start, idle cost and failover.
+    Nodes,
+    /// Batches, replicas, failover and idle cost beside --earlier; `all` skips it without that.
+    Regression,
 }
 
 impl Case {
@@ -140,6 +154,9 @@ impl Case {
             Self::Awake => "awake",
             Self::Delay => "delay",
             Self::Groups => "groups",
+            Self::Scaling => "scaling",
+            Self::Nodes => "nodes",
+            Self::Regression => "regression",
         }
     }
 
@@ -191,6 +208,9 @@ impl Case {
             Self::Awake => awake::measure(plan),
             Self::Delay => delay::measure(plan),
             Self::Groups => Ok(groups::measure(plan)),
+            Self::Scaling => scaling::measure(plan),
+            Self::Nodes => nodes::measure(plan),
+            Self::Regression => regression::measure(plan),
         }
     }
 }

@@ -10,12 +10,10 @@ use super::{
 use crate::{
     Plan,
     broker::Broker,
+    cases::UNCHANGED,
     report::{Figures, Goal, Measure},
     workspace::Workspace,
 };
-
-/// Runs of one build differ by more than this, so a closer goal would judge the noise.
-const UNCHANGED: Goal = Goal::AtLeast(0.95);
 
 /// Every other turn is gRPC, and a ratio is to the mean of the turns before and after.
 pub(crate) fn measure(plan: &Plan) -> Result<Vec<Measure>> {

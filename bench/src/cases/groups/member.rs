@@ -8,11 +8,11 @@ use kelda_proto::v1::{
 use crate::grpc::{Call, Connection};
 
 /// A member that has been welcomed.
-pub(super) struct Member(Call);
+pub(crate) struct Member(Call);
 
 impl Member {
     /// Joins without credit. In LOG mode it asks for packed batches.
-    pub(super) async fn join(
+    pub(crate) async fn join(
         connection: &Connection,
         group: &str,
         topic: &str,
@@ -46,7 +46,7 @@ impl Member {
     }
 
     /// The next event. It answers heartbeats, gives used credit back, and fails at a refusal. Safe to cancel.
-    pub(super) async fn next(&mut self) -> Result<Event> {
+    pub(crate) async fn next(&mut self) -> Result<Event> {
         let response: Option<v1::SubscribeResponse> = self.0.next().await?;
         let event = response
             .and_then(|it| it.event)
@@ -68,7 +68,7 @@ impl Member {
     }
 
     /// The next records.
-    pub(super) async fn records(&mut self) -> Result<v1::GroupRecords> {
+    pub(crate) async fn records(&mut self) -> Result<v1::GroupRecords> {
         loop {
             if let Event::Records(records) = self.next().await? {
                 return Ok(records);
@@ -76,12 +76,12 @@ impl Member {
         }
     }
 
-    pub(super) fn credit(&mut self, records: i64) {
+    pub(crate) fn credit(&mut self, records: i64) {
         self.send(Message::Credit(v1::Credit { records, bytes: 0 }));
     }
 
     /// Commits the offset after these records.
-    pub(super) fn commit(&mut self, records: &v1::GroupRecords) {
+    pub(crate) fn commit(&mut self, records: &v1::GroupRecords) {
         let offsets = vec![v1::GroupOffset {
             topic_id: None,
             topic: records.topic.clone(),
@@ -97,7 +97,7 @@ impl Member {
     }
 
     /// Acks the whole lease.
-    pub(super) fn ack(&mut self, records: &v1::GroupRecords) {
+    pub(crate) fn ack(&mut self, records: &v1::GroupRecords) {
         let settlements = vec![v1::Settlement {
             topic: records.topic.clone(),
             partition: records.partition,
@@ -111,13 +111,13 @@ impl Member {
         }));
     }
 
-    pub(super) fn send(&mut self, message: Message) {
+    pub(crate) fn send(&mut self, message: Message) {
         self.0.send(&v1::SubscribeRequest {
             message: Some(message),
         });
     }
 
-    pub(super) async fn leave(self) -> Result<()> {
+    pub(crate) async fn leave(self) -> Result<()> {
         self.0.finish().await
     }
 }

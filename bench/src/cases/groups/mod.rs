@@ -7,10 +7,10 @@ mod commits;
 mod gateway;
 mod idle;
 mod latency;
-mod member;
+pub(super) mod member;
 mod queue;
 mod rebalance;
-mod rig;
+pub(super) mod rig;
 mod takeover;
 
 use std::time::Duration;

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use super::member::Member;
-pub(super) use crate::grpc::record;
+pub(crate) use crate::grpc::record;
 use crate::{
     Plan,
     broker::Broker,
@@ -22,9 +22,9 @@ use crate::{
 };
 
 /// Sizes of the rigs of a part that runs on both.
-pub(super) const SIZES: [usize; 2] = [1, NODES];
+pub(crate) const SIZES: [usize; 2] = [1, NODES];
 /// Partitions of the topic that stores consumer groups.
-pub(super) const COORDINATORS: u32 = 16;
+pub(crate) const COORDINATORS: u32 = 16;
 /// One client address gets only a part of a node's streams, and all members have the same.
 const STREAMS_MAX: &str = "4096";
 /// How long a call is retried.
@@ -33,9 +33,9 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Running nodes, numbered from 0.
-pub(super) struct Rig {
+pub(crate) struct Rig {
     nodes: Nodes,
-    pub(super) addresses: Vec<SocketAddr>,
+    pub(crate) addresses: Vec<SocketAddr>,
     // After the nodes, which must end first.
     _directory: TempDir,
 }
@@ -46,7 +46,7 @@ enum Nodes {
 }
 
 impl Rig {
-    pub(super) async fn start(plan: &Plan, size: usize) -> Result<Self> {
+    pub(crate) async fn start(plan: &Plan, size: usize) -> Result<Self> {
         let directory = plan.workspace.directory()?;
         let (addresses, nodes) = if size == 1 {
             let variables = [("KELDA_STREAMS_MAX", STREAMS_MAX.to_owned())];
@@ -71,7 +71,7 @@ impl Rig {
     }
 
     /// For the names of figures.
-    pub(super) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self.nodes {
             Nodes::One(_) => "1 node",
             Nodes::Three(_) => "3 nodes",
@@ -79,18 +79,18 @@ impl Rig {
     }
 
     /// A new connection. Higher numbers go round the nodes.
-    pub(super) async fn connect(&self, node: usize) -> Result<Connection> {
+    pub(crate) async fn connect(&self, node: usize) -> Result<Connection> {
         Connection::open(self.addresses[node % self.addresses.len()]).await
     }
 
-    pub(super) async fn status(&self, node: usize) -> Result<v1::GetStatusResponse> {
+    pub(crate) async fn status(&self, node: usize) -> Result<v1::GetStatusResponse> {
         self.connect(node)
             .await?
             .unary("ClusterService/GetStatus", &())
             .await
     }
 
-    pub(super) async fn create(&self, topic: &str, partitions: u32, replicas: usize) -> Result<()> {
+    pub(crate) async fn create(&self, topic: &str, partitions: u32, replicas: usize) -> Result<()> {
         let request = v1::CreateTopicRequest {
             name: topic.to_owned(),
             partition_count: partitions.try_into()?,
@@ -104,7 +104,7 @@ impl Rig {
     }
 
     /// Hands all partitions of a topic over to one node.
-    pub(super) async fn lead(&self, topic: &str, partitions: u32, node: usize) -> Result<()> {
+    pub(crate) async fn lead(&self, topic: &str, partitions: u32, node: usize) -> Result<()> {
         let node_id = self
             .status(node)
             .await?
@@ -127,11 +127,11 @@ impl Rig {
     }
 
     /// Makes one node the coordinator of all consumer groups.
-    pub(super) async fn coordinate(&self, node: usize) -> Result<()> {
+    pub(crate) async fn coordinate(&self, node: usize) -> Result<()> {
         self.lead(GROUPS_TOPIC, COORDINATORS, node).await
     }
 
-    pub(super) fn kill_last(&mut self) -> Result<()> {
+    pub(crate) fn kill_last(&mut self) -> Result<()> {
         let Nodes::Three(cluster) = &mut self.nodes else {
             anyhow::bail!("no node would be left");
         };
@@ -139,8 +139,15 @@ impl Rig {
         cluster.kill_last()
     }
 
+    pub(crate) fn pid(&self, node: usize) -> u32 {
+        match &self.nodes {
+            Nodes::One(broker) => broker.pid(),
+            Nodes::Three(cluster) => cluster.nodes()[node].pid(),
+        }
+    }
+
     /// CPU time and resident bytes of each node.
-    pub(super) fn usage(&self) -> Result<Vec<(Duration, u64)>> {
+    pub(crate) fn usage(&self) -> Result<Vec<(Duration, u64)>> {
         let of_node = |node: &Node| Ok((node.cpu()?, node.memory()?.resident));
         match &self.nodes {
             Nodes::One(broker) => Ok(vec![(broker.cpu()?, broker.memory()?.resident)]),
@@ -149,7 +156,7 @@ impl Rig {
     }
 
     /// Storage commits of all nodes.
-    pub(super) fn storage_commits(&self) -> Result<f64> {
+    pub(crate) fn storage_commits(&self) -> Result<f64> {
         metric(
             &self.addresses,
             "kelda_storage_commit_duration_seconds_count",
@@ -158,7 +165,7 @@ impl Rig {
 }
 
 /// Sum of a metric over these nodes.
-pub(super) fn metric(nodes: &[SocketAddr], name: &str) -> Result<f64> {
+pub(crate) fn metric(nodes: &[SocketAddr], name: &str) -> Result<f64> {
     let of_node = |node: &SocketAddr| {
         page::sum(&page::metrics(*node)?, name).with_context(|| format!("a node has no {name}"))
     };
@@ -166,7 +173,7 @@ pub(super) fn metric(nodes: &[SocketAddr], name: &str) -> Result<f64> {
 }
 
 /// Repeats a call until it succeeds.
-pub(super) async fn retry<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Result<T> {
+pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F) -> Result<T> {
     let started = Instant::now();
     loop {
         match call().await {
@@ -177,7 +184,7 @@ pub(super) async fn retry<T, F: Future<Output = Result<T>>>(call: impl Fn() -> F
 }
 
 /// Produces records, and waits for their ack.
-pub(super) async fn produce(
+pub(crate) async fn produce(
     connection: &Connection,
     topic: &str,
     records: Vec<v1::LogRecord>,

@@ -1,0 +1,113 @@
+//! 25 nodes beside 5, with the same number of partitions for each: what a node costs as its cluster grows.
+
+use std::{
+    collections::BTreeSet,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+
+use super::{
+    awake, block_on,
+    cluster_idle::{PATIENCE, each, messages},
+    failover::{self, TOPIC},
+};
+use crate::{
+    Plan,
+    cluster::{Cluster, Node},
+    process::{self, CpuTimer},
+    report::{Figures, Goal, Measure},
+};
+
+const SIZES: [u32; 2] = [5, 25];
+/// Partitions of three replicas that each node leads.
+const NODE_PARTITIONS: u32 = 20;
+
+/// Each cluster is formed once, since that and its first balancing take most of the time.
+pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
+    let mut figures = Figures::default();
+    for size in SIZES {
+        // The rows of the table differ in their units, so these are part of the names.
+        let name = |what: &str| format!("{what}: {size} nodes");
+        let partitions = size * NODE_PARTITIONS;
+        let directory = plan.workspace.directory()?;
+        let mut cluster = Cluster::start_many(&plan.workspace, directory.path(), size as usize)?;
+        figures.note(
+            &name("start until all are ready, s"),
+            "",
+            cluster.age().as_secs_f64(),
+        );
+        let client = cluster.client(&plan.workspace);
+        client.create_placed(TOPIC, partitions, 3)?;
+        cluster.wait_until_balanced(partitions, PATIENCE)?;
+        for _ in 0..plan.repeat {
+            for (what, value) in idle(&cluster, plan.run)? {
+                figures.note(&name(what), "", value);
+            }
+        }
+
+        let (leaders, before) = (client.leaders(TOPIC)?, cluster.cpu()?);
+        let spread = Duration::from_secs(1);
+        block_on(awake::write(&cluster, TOPIC, &leaders, plan.run, spread))?;
+        let cpu = (cluster.cpu()? - before).div_duration_f64(plan.run * partitions);
+        figures.note(&name("CPU of all nodes for a record, ms"), "", cpu * 1e3);
+        let silences = |node: &Node| Ok(node.metric("kelda_peer_silences_total")?.unwrap_or(0.0));
+        figures.note(
+            &name("false suspicions of a node"),
+            "",
+            mean(&cluster, silences)?,
+        );
+
+        let seconds = failover::under_load(plan, &mut cluster, partitions)?;
+        figures.judge(&name("failover, s"), "", seconds, Goal::AtMost(2.0));
+        verify(plan, &cluster, partitions)?;
+    }
+    Ok(figures.into())
+}
+
+/// Name and value of each cost of the mean node.
+fn idle(cluster: &Cluster, time: Duration) -> Result<[(&'static str, f64); 4]> {
+    let (started, before) = (Instant::now(), mean(cluster, messages)?);
+    // The scrapes are outside of the time whose CPU counts.
+    let timers = each(cluster, |node| CpuTimer::start(node.pid()))?;
+    thread::sleep(time);
+    let cpu = CpuTimer::mean_percent(&timers)?;
+    let seconds = started.elapsed().as_secs_f64();
+    let sent = (mean(cluster, messages)? - before) / seconds;
+    let memory = mean(cluster, |node| Ok(node.memory()?.resident as f64 / 1e6))?;
+    let sockets = mean(cluster, |node| Ok(process::sockets(node.pid())? as f64))?;
+    Ok([
+        ("CPU of an idle node, % of a core", cpu),
+        ("its memory, MB", memory),
+        ("its sockets", sockets),
+        ("its messages a second", sent),
+    ])
+}
+
+fn mean(cluster: &Cluster, of: impl Fn(&Node) -> Result<f64>) -> Result<f64> {
+    let values = each(cluster, of)?;
+    Ok(values.iter().sum::<f64>() / values.len() as f64)
+}
+
+/// Each partition has a record for each second of the run, then the two of the failover, and no other.
+fn verify(plan: &Plan, cluster: &Cluster, partitions: u32) -> Result<()> {
+    let seconds = plan.run.as_secs();
+    let mut missing = BTreeSet::new();
+    for offset in 0..seconds + 2 {
+        let value = "x".repeat(if offset < seconds {
+            awake::RECORD_BYTES
+        } else {
+            1
+        });
+        missing.extend((0..partitions).map(|partition| format!("{partition} {offset} {value}")));
+    }
+    let records = cluster
+        .client(&plan.workspace)
+        .consume(TOPIC, r"%p %o %v\n")?;
+    for record in records.lines() {
+        ensure!(missing.remove(record), "an unexpected record: {record}");
+    }
+    ensure!(missing.is_empty(), "{} records are missing", missing.len());
+    Ok(())
+}
