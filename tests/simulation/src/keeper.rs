@@ -19,6 +19,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How long a deletion waits for its answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// How many of so many nodes vote on the catalog: an odd number, and at most five.
+pub(crate) fn catalog_voters(nodes: usize) -> usize {
+    nodes.saturating_sub((nodes + 1) % 2).min(5)
+}
+
 /// Makes every node a member of the catalog's group.
 pub(crate) async fn keep_catalog(world: Arc<World>, life: Arc<Life>) {
     let Some(catalog) = life.catalog() else {
@@ -26,8 +31,7 @@ pub(crate) async fn keep_catalog(world: Arc<World>, life: Arc<Life>) {
     };
     while life.pulse.beats() {
         let nodes: BTreeSet<NodeId> = catalog.view().nodes().map(|node| node.id).collect();
-        // An odd number votes.
-        let voters = nodes.len().saturating_sub((nodes.len() + 1) % 2);
+        let voters = catalog_voters(nodes.len());
         let members = Members {
             voters: nodes.iter().copied().take(voters).collect(),
             learners: nodes.iter().copied().skip(voters).collect(),
@@ -43,7 +47,7 @@ pub(crate) async fn keep_partition(world: Arc<World>, life: Arc<Life>, number: i
     while life.pulse.beats() {
         if let Some(partition) = life.partition(number) {
             let members = Members {
-                voters: world.replicas(),
+                voters: world.replicas(number),
                 ..Members::default()
             };
             approach(&world, &life, partition.group(), &members).await;

@@ -239,7 +239,8 @@ async fn live(world: Arc<World>, life: Arc<Life>) {
     life.keep(&tokio::spawn(life.groups.clone().watch_quiet()));
     let mut view = catalog.watch();
     let partitions = loop {
-        let placed = placed(&view.borrow_and_update());
+        let mut placed = placed(&view.borrow_and_update());
+        placed.retain(|it| it.founders.contains(&life.node));
         if !placed.is_empty() {
             break placed;
         }

@@ -43,6 +43,7 @@ impl Options {
                 ("--faults", "far") => faults = Faults::Far,
                 ("--faults", "rows") => faults = Faults::Rows,
                 ("--faults", "storm") => faults = Faults::Storm,
+                ("--faults", "large") => faults = Faults::Large,
                 ("--from", seed) => {
                     from = seed
                         .parse()

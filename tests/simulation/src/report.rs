@@ -17,6 +17,7 @@ use std::{
 use serde_json::json;
 
 use crate::{
+    large,
     run::{self, Outcome},
     schedule::Faults,
 };
@@ -80,8 +81,8 @@ impl Report {
         self.outcomes.iter().map(count).sum()
     }
 
-    fn numbers(&self) -> [(&'static str, u64); 19] {
-        [
+    fn numbers(&self) -> Vec<(&'static str, u64)> {
+        let mut numbers = vec![
             ("seeds", self.outcomes.len() as u64),
             ("steps", self.sum(|it| it.steps)),
             ("simulated_s", self.sum(|it| it.simulated_ms) / 1000),
@@ -101,7 +102,19 @@ impl Report {
             ("acknowledged_records", self.sum(|it| it.acknowledged)),
             ("violating_seeds", self.violating().count() as u64),
             ("took_s", self.took.as_secs()),
-        ]
+        ];
+        if self.faults == Faults::Large {
+            let most = |of: fn(&Outcome) -> u64| self.outcomes.iter().map(of).max().unwrap_or(0);
+            numbers.extend([
+                ("nodes", large::NODES),
+                (
+                    "node_messages_per_s",
+                    most(|it| it.counts.node_messages_per_second),
+                ),
+                ("failover_ms", most(|it| it.counts.failover_ms)),
+            ]);
+        }
+        numbers
     }
 
     fn name(&self) -> &'static str {
@@ -112,6 +125,7 @@ impl Report {
             Faults::Far => "far",
             Faults::Rows => "rows",
             Faults::Storm => "storm",
+            Faults::Large => "large",
         }
     }
 

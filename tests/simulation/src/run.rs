@@ -29,6 +29,7 @@ use crate::{
     },
     client::{self, Reader},
     disk::Random,
+    keeper, large,
     network::Weather,
     node::{Life, TOPIC},
     panics,
@@ -118,6 +119,7 @@ async fn life_of_a_cluster(world: &Arc<World>) {
     let mut random = Random::new(world.seed ^ (1 << 52));
     let (nodes, replicas) = match world.plan.faults {
         Faults::Power | Faults::Busy | Faults::Far | Faults::Rows | Faults::Storm => (3, 3),
+        Faults::Large => (large::NODES, 3),
         Faults::Mixed => [
             (1, 1),
             (3, 3),
@@ -192,7 +194,7 @@ async fn form(world: &Arc<World>, nodes: u64, replicas: u64) -> bool {
     }
     let knows_all = async || {
         let lives = world.lives();
-        let voters = (nodes - (nodes + 1) % 2) as usize;
+        let voters = keeper::catalog_voters(all.len());
         lives.len() == all.len()
             && lives.iter().all(|life| {
                 life.catalog()
@@ -202,14 +204,20 @@ async fn form(world: &Arc<World>, nodes: u64, replicas: u64) -> bool {
     if !eventually(knows_all).await {
         return false;
     }
-    // All found the group, and those who are too many leave it again: a node that has missed how the members changed
-    // believes the catalog, which nothing here changes.
-    let set = ReplicaSet {
-        nodes: all.iter().map(|node| node.0).collect(),
+    let founders = |partition| {
+        let nodes = match world.plan.faults {
+            Faults::Large => Vec::from_iter(world.replicas(partition)),
+            // All found the group, and those who are too many leave it again: a node that has missed how the members changed
+            // believes the catalog, which nothing here changes.
+            _ => all.clone(),
+        };
+        ReplicaSet {
+            nodes: nodes.iter().map(|node| node.0).collect(),
+        }
     };
     let create = CreateTopic {
         name: TOPIC.to_owned(),
-        partitions: world.partitions().map(|_| set.clone()).collect(),
+        partitions: world.partitions().map(founders).collect(),
         ..CreateTopic::default()
     };
     change(world, Command::CreateTopic(create)).await && eventually(async || world.are_led()).await
@@ -248,19 +256,17 @@ async fn heal(world: &Arc<World>) {
 /// Waits until all replicas have everything.
 async fn settle(world: &Arc<World>) {
     let settled = async || {
-        let replicas = world.replicas();
         world.lives().iter().all(|life| {
             let has_all = |group: &Group| {
                 let said = group.observations().now();
                 world.invariants().has_all(group.id(), &said)
             };
             let catalog = life.catalog().is_some_and(|it| has_all(it.group()));
-            let is_replica = replicas.contains(&life.node);
             let mut partitions = world
                 .partitions()
+                .filter(|partition| world.replicas(*partition).contains(&life.node))
                 .map(|partition| life.partition(partition));
-            catalog
-                && (!is_replica || partitions.all(|it| it.is_some_and(|it| has_all(it.group()))))
+            catalog && partitions.all(|it| it.is_some_and(|it| has_all(it.group())))
         })
     };
     if !eventually(settled).await {
@@ -308,7 +314,7 @@ async fn drain(world: &Arc<World>, partition: i32) -> bool {
 
 /// All replicas of a partition have the same.
 async fn compare(world: &Arc<World>, partition: i32) {
-    let replicas = world.replicas();
+    let replicas = world.replicas(partition);
     let mut dumps = Vec::new();
     for life in world.lives() {
         if replicas.contains(&life.node) {

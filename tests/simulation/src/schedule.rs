@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use crate::{
     disk::{Fault, Random},
+    large,
     network::Weather,
     node::{DISK_MS, End},
     rows, storm,
@@ -28,6 +29,8 @@ pub(crate) enum Faults {
     Rows,
     /// Hundreds of groups on nodes that get a tenth of their time, then the death of the node that leads most.
     Storm,
+    /// 100 nodes, of which a tenth loses its power and a tenth is cut off.
+    Large,
 }
 
 impl Faults {
@@ -39,6 +42,7 @@ impl Faults {
             Self::Rows => 2,
             // For each survivor several times as many as it may elect leaders for at a time.
             Self::Storm => 200,
+            Self::Large => large::NODES as i32,
         }
     }
 }
@@ -91,6 +95,7 @@ impl Schedule {
                     self.starve().await;
                     return storm::strike(&self.world).await;
                 }
+                Faults::Large => return large::strike(&self.world).await,
                 Faults::Mixed => self.something().await,
             }
         }
@@ -372,7 +377,7 @@ impl Schedule {
     /// Wants other replicas; the group comes to have them while other faults go on.
     async fn change_members(&mut self) {
         let mut nodes = self.shuffled();
-        let count = self.world.replicas().len().min(nodes.len());
+        let count = self.world.replicas(0).len().min(nodes.len());
         nodes.truncate(count);
         let replicas: BTreeSet<NodeId> = nodes.into_iter().collect();
         self.world
@@ -404,7 +409,7 @@ impl Schedule {
 }
 
 /// All ways between some nodes and the others.
-fn between(some: &[NodeId], all: &[NodeId]) -> BTreeSet<(NodeId, NodeId)> {
+pub(crate) fn between(some: &[NodeId], all: &[NodeId]) -> BTreeSet<(NodeId, NodeId)> {
     let others = all.iter().filter(|node| !some.contains(node));
     let ways = others.flat_map(|other| some.iter().map(move |node| (*node, *other)));
     ways.flat_map(|(one, other)| [(one, other), (other, one)])

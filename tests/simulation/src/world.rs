@@ -15,6 +15,7 @@ use crate::{
     checker::Recorder,
     disk::{Disk, Fault, Image, Random},
     invariants::Invariants,
+    large,
     network::Network,
     node::{End, Life},
     rows,
@@ -49,6 +50,10 @@ pub(crate) struct Counts {
     pub(crate) damaged_rows: u64,
     /// Replicas whose volumes were ruined.
     pub(crate) ruined_replicas: u64,
+    /// Messages that a node of a large cluster sends without faults.
+    pub(crate) node_messages_per_second: u64,
+    /// Time until all groups of a large cluster had leaders again.
+    pub(crate) failover_ms: u64,
 }
 
 /// A node and its machine.
@@ -159,9 +164,12 @@ impl World {
         0..self.plan.faults.partitions().min(WRITTEN_MAX)
     }
 
-    /// The members that the groups of the partitions are to have.
-    pub(crate) fn replicas(&self) -> BTreeSet<NodeId> {
-        locked(&self.replicas).clone()
+    /// The members that the group of a partition is to have.
+    pub(crate) fn replicas(&self, partition: i32) -> BTreeSet<NodeId> {
+        match self.plan.faults {
+            Faults::Large => large::replicas(partition),
+            _ => locked(&self.replicas).clone(),
+        }
     }
 
     pub(crate) fn set_replicas(&self, replicas: BTreeSet<NodeId>) {
