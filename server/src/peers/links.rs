@@ -33,19 +33,15 @@ impl Links {
     /// Those of these living nodes of which a majority is much further than of most others. Of two, neither is further than
     /// the other.
     pub fn far(&self, living: &[NodeId]) -> Vec<NodeId> {
-        let far = living.iter().filter(|node| self.is_far(**node, living));
-        far.copied().collect()
-    }
-
-    fn is_far(&self, node: NodeId, living: &[NodeId]) -> bool {
-        let own = self.told(node);
-        let others = living.iter().filter(|other| **other != node);
-        let mut others: Vec<u32> = others.map(|other| self.told(*other)).collect();
-        others.sort_unstable();
-        let Some(usual) = others.get(others.len() / 2).filter(|_| others.len() > 1) else {
-            return false;
-        };
-        own >= FAR_MS && own / FAR_TIMES >= *usual
+        if living.len() < 3 {
+            return Vec::new();
+        }
+        let told: Vec<u32> = living.iter().map(|node| self.told(*node)).collect();
+        // A far node is above the median, so the median of the others is the same for each.
+        let usual = *told.clone().select_nth_unstable((living.len() - 1) / 2).1;
+        let nodes = living.iter().zip(told);
+        let far = nodes.filter(|(_, own)| *own >= FAR_MS && own / FAR_TIMES >= usual);
+        far.map(|(node, _)| *node).collect()
     }
 }
 
@@ -68,6 +64,8 @@ mod tests {
     fn a_node_is_far_if_others_are_much_nearer_to_each_other() {
         assert_eq!(far(&[300, 1, 1]), [1]);
         assert_eq!(far(&[1, 2, 150, 30, 3]), [3]);
+        assert_eq!(far(&[300, 1, 400, 2]), [1, 3]);
+        assert_eq!(far(&[300, 1, 400, 2, 300]), [0; 0], "most are");
         assert_eq!(far(&[140, 1, 1]), [0; 0], "near enough");
         assert_eq!(far(&[300, 300, 300]), [0; 0], "all are");
         assert_eq!(
