@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    future::pending,
     time::Duration,
 };
 
@@ -82,22 +83,34 @@ impl Pulse {
             let wake = deaths.min().map_or(beat, |death| death.min(beat));
             // All only watch, or hand out what has ended.
             tokio::select! {
-                () = tokio::time::sleep_until(wake) => {
-                    let late = wake.elapsed();
-                    if late > LATE {
-                        self.signs().excuse(late);
-                    }
-                }
-                Some(answered) = self.answers.join_next() => match answered {
-                    Ok(node) => {
-                        self.asked.remove(&node);
-                    }
-                    Err(_) => self.asked.clear(),
-                },
+                // Answers come first, or a late beat would skip the nodes that have answered meanwhile.
+                biased;
+                () = self.silent_node_answers() => {}
+                () = tokio::time::sleep_until(wake) => {}
                 // A node that joins is not silent because nobody has looked yet.
                 Ok(()) = catalog.changed() => {}
             }
+            let late = wake.elapsed();
+            if late > LATE {
+                self.signs().excuse(late);
+            }
         }
+    }
+
+    /// Takes answers until one is from a node that was silent. The others can wait for the next beat: a look at all nodes
+    /// after each would grow with the square of their number. Safe to cancel.
+    async fn silent_node_answers(&mut self) {
+        while let Some(answered) = self.answers.join_next().await {
+            let Ok(node) = answered else {
+                self.asked.clear();
+                continue;
+            };
+            self.asked.remove(&node);
+            if self.dead.contains(&node) && self.signs().lives(node) {
+                return;
+            }
+        }
+        pending::<()>().await;
     }
 
     fn signs(&self) -> &Signs {
