@@ -70,12 +70,14 @@ impl Clocks {
     fn correct(&self, own_ms: i64) -> i64 {
         let mut told = self.0.locked();
         let elapsed = told.elapsed_ms();
-        let fresh = told.nodes.values().filter(|(at, _)| at.elapsed() < COUNTS);
+        // Every append comes here, so the clock is not read once for each node.
+        let now = Instant::now();
+        let fresh = told.nodes.values().filter(|(at, _)| now - *at < COUNTS);
         let others = fresh.map(|(_, ahead)| elapsed.saturating_add(*ahead));
         let mut times: Vec<i64> = others.chain([own_ms]).collect();
-        times.sort_unstable();
         // Of two in the middle the earlier one: it deletes less.
-        let most_ms = times[(times.len() - 1) / 2];
+        let middle = (times.len() - 1) / 2;
+        let most_ms = *times.select_nth_unstable(middle).1;
         let is_wrong = most_ms.abs_diff(own_ms) > TOLERANCE_MS;
         if is_wrong != told.is_wrong {
             told.is_wrong = is_wrong;
