@@ -60,6 +60,8 @@ struct Case {
 struct Office {
     home: Home,
     cases: BTreeMap<RaftGroupId, Case>,
+    /// Due cases that wait for room, the most overdue last. It saves a scan of all cases after each election.
+    waiting: Vec<(Instant, RaftGroupId)>,
     under_way: BTreeSet<RaftGroupId>,
     work: JoinSet<RaftGroupId>,
 }
@@ -71,6 +73,7 @@ impl Groups {
         let mut office = Office {
             home: self.home,
             cases: BTreeMap::new(),
+            waiting: Vec::new(),
             under_way: BTreeSet::new(),
             work: JoinSet::new(),
         };
@@ -163,6 +166,7 @@ impl Office {
             });
             self.cases.insert(seat.id, case);
         }
+        self.waiting.clear();
         self.begin_due();
         self.cases.values().map(|case| case.due).min()
     }
@@ -171,12 +175,17 @@ impl Office {
     fn begin_due(&mut self) {
         let now = Instant::now();
         let room = AT_ONCE.saturating_sub(self.work.len());
-        let free = |group: &RaftGroupId| !self.under_way.contains(group);
-        let due = self.cases.iter().filter(|(_, case)| case.due <= now);
-        let due = due.map(|(group, case)| (case.due, *group));
-        let mut due: Vec<(Instant, RaftGroupId)> = due.filter(|(_, group)| free(group)).collect();
-        due.sort_unstable();
-        for (_, group) in due.into_iter().take(room) {
+        if self.waiting.len() < room {
+            let free = |group: &RaftGroupId| !self.under_way.contains(group);
+            let due = self.cases.iter().filter(|(_, case)| case.due <= now);
+            let due = due.map(|(group, case)| (case.due, *group));
+            self.waiting = due.filter(|(_, group)| free(group)).collect();
+            self.waiting.sort_unstable_by(|one, other| other.cmp(one));
+        }
+        for _ in 0..room {
+            let Some((_, group)) = self.waiting.pop() else {
+                break;
+            };
             let seat = self.home.inbox.seat(group);
             let needs = |seat: &Arc<Seat>| need(seat, self.home.inbox.signs());
             // It may need something else since it was looked at.
