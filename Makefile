@@ -145,6 +145,7 @@ tool-tests:
 	python3 -B tools/linting/test_lint.py
 	python3 -B -m unittest discover -s tools/runner
 	python3 -B -m unittest discover -s bench/report
+	python3 -B -m unittest discover -s bench/peers
 
 figures-check:
 	python3 -B bench/report --check
@@ -348,6 +349,11 @@ fuzz-build: tools
 bench: tools ## Measures Kelda beside the raw disk, and writes bench/results/ and docs/benchmarks.md (BENCH=name for one of them).
 	$(RELEASE)
 	target/release/kelda-bench $(BENCH)
+	python3 -B bench/report
+
+bench-peers: tools ## Measures nine cases beside NATS, Kafka, Redis and RabbitMQ, and writes bench/results/ and docs/benchmarks.md.
+	$(RELEASE)
+	python3 -B bench/peers --kelda target/release/kelda
 	python3 -B bench/report
 
 bench-console: console-tools ## Measures the console in Chromium, and writes bench/results/ and docs/benchmarks.md.
