@@ -4,18 +4,15 @@
 //! new directory, so whoever finds a partition can use it.
 
 pub(super) mod lookup;
+pub(super) mod unkeyed;
 
-use std::{
-    ops::Deref,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::Duration,
-};
+#[cfg(test)]
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use rpds::HashTrieMapSync;
 use tokio::{sync::watch, time::sleep};
+use unkeyed::Unkeyed;
 
 use crate::{
     broker::{Error, partition::Partition},
@@ -46,10 +43,10 @@ pub(in crate::broker) struct TopicHandle {
     pub(in crate::broker) config: Effective,
     /// By number.
     partitions: Vec<Slot>,
-    next_unkeyed: AtomicU32,
+    pub(in crate::broker) unkeyed: Arc<Unkeyed>,
     /// Number of reads of a slot: the work of calls about many of them.
     #[cfg(test)]
-    pub(super) slot_reads: std::sync::atomic::AtomicUsize,
+    pub(super) slot_reads: AtomicUsize,
 }
 
 /// A partition that runs, or why it does not.
@@ -160,12 +157,11 @@ impl TopicHandle {
         partitions: Vec<Slot>,
         old: Option<&Self>,
     ) -> Self {
-        let next_unkeyed = old.map_or(0, |old| old.next_unkeyed.load(Ordering::Relaxed));
         Self {
             config: Effective::of(&topic.config),
             topic,
             partitions,
-            next_unkeyed: AtomicU32::new(next_unkeyed),
+            unkeyed: old.map_or_else(Arc::default, |old| Arc::clone(&old.unkeyed)),
             #[cfg(test)]
             slot_reads: Default::default(),
         }
@@ -253,12 +249,6 @@ impl TopicHandle {
         self.slot_reads
             .fetch_add(self.partitions.len(), Ordering::Relaxed);
         &self.partitions
-    }
-
-    /// A partition for records without a key: another one each time.
-    pub(in crate::broker) fn next_unkeyed(&self) -> PartitionNumber {
-        let next = self.next_unkeyed.fetch_add(1, Ordering::Relaxed);
-        PartitionNumber((next % self.partition_count().max(1)).cast_signed())
     }
 }
 

@@ -37,6 +37,7 @@ use crate::{
         directory::{
             NotOpen, TopicHandle,
             lookup::{TopicLookup, undemanded},
+            unkeyed::InFlight,
         },
         log::Log,
         may,
@@ -68,6 +69,7 @@ pub struct PendingProduce {
     metrics: Arc<Metrics>,
     origin: Origin,
     span: Span,
+    _in_flight: Option<InFlight>,
 }
 
 /// Where a batch is queued.
@@ -172,6 +174,8 @@ impl Producer {
         if let Some(number) = call.partition {
             topic.slot(number)?;
         }
+        let unplaced = call.partition.is_none();
+        let in_flight = unplaced.then(|| topic.unkeyed.begin_produce());
         let conditions = Conditions::take(&mut call, session_owner, idempotency);
         let mut contexts = Contexts::new(&self.metrics, origin);
         let is_empty = matches!(&call.content, Content::Batch(it) if it.record_count == 0);
@@ -217,6 +221,7 @@ impl Producer {
             started,
             origin,
             span,
+            _in_flight: in_flight,
             metrics: Arc::clone(&self.metrics),
         })
     }

@@ -44,6 +44,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         metrics: Metrics::new("1"),
         origin: Origin::Client,
         span: Span::default(),
+        _in_flight: None,
     }
 }
 

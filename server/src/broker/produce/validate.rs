@@ -49,10 +49,11 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    fn unkeyed(&self, topic: &TopicHandle) -> PartitionNumber {
-        self.stamp
-            .as_ref()
-            .map_or_else(|| topic.next_unkeyed(), home)
+    fn unkeyed(&self, topic: &TopicHandle, bytes: usize) -> PartitionNumber {
+        self.stamp.as_ref().map_or_else(
+            || topic.unkeyed.choose(topic.partition_count(), bytes),
+            home,
+        )
     }
 }
 
@@ -76,7 +77,9 @@ pub(super) async fn partition_batches(
     let rules = rules(&topic.config);
     match content {
         Content::Batch(packed) => {
-            let partition = spread.partition.unwrap_or_else(|| spread.unkeyed(topic));
+            let partition = spread
+                .partition
+                .unwrap_or_else(|| spread.unkeyed(topic, packed.records.len()));
             let batch = check_packed(packed, rules, decompression, client, contexts).await?;
             Ok(vec![PartitionBatch {
                 partition,
@@ -87,9 +90,13 @@ pub(super) async fn partition_batches(
         Content::Records(records) => {
             contexts.see(&records);
             let topic = Arc::clone(topic);
-            let takes_long = take_long(&records);
-            let split = move || split(records.iter(), placement(&topic, spread), &rules);
-            if takes_long {
+            // To measure very many records would itself take long.
+            let bytes = match records.len() {
+                0..=INLINE_RECORDS_MAX => records.iter().map(Message::encoded_len).sum(),
+                _ => usize::MAX,
+            };
+            let split = move || split(records.iter(), placement(&topic, spread, bytes), &rules);
+            if bytes > INLINE_CHECK_BYTES_MAX {
                 run_blocking(split).await?
             } else {
                 split()
@@ -127,13 +134,12 @@ pub(super) fn check_queue_times(
     Err(Error::invalid("records.deliver_at_ms", advice))
 }
 
-fn take_long(records: &[v1::LogRecord]) -> bool {
-    let bytes = || records.iter().map(Message::encoded_len).sum::<usize>();
-    records.len() > INLINE_RECORDS_MAX || bytes() > INLINE_CHECK_BYTES_MAX
-}
-
-/// Says where a record goes.
-fn placement(topic: &TopicHandle, spread: Spread) -> impl FnMut(&v1::LogRecord) -> PartitionNumber {
+/// Says where each record of a produce of so many bytes goes.
+fn placement(
+    topic: &TopicHandle,
+    spread: Spread,
+    bytes: usize,
+) -> impl FnMut(&v1::LogRecord) -> PartitionNumber {
     // Records without a key stay together: larger batches, and their order among each other.
     let mut unkeyed = None;
     let count = spread
@@ -142,7 +148,7 @@ fn placement(topic: &TopicHandle, spread: Spread) -> impl FnMut(&v1::LogRecord) 
     move |record| match (spread.partition, &record.key) {
         (Some(partition), _) => partition,
         (None, Some(key)) => PartitionNumber(partition_for_key(key, count).cast_signed()),
-        (None, None) => *unkeyed.get_or_insert_with(|| spread.unkeyed(topic)),
+        (None, None) => *unkeyed.get_or_insert_with(|| spread.unkeyed(topic, bytes)),
     }
 }
 
