@@ -87,9 +87,9 @@ impl Head {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fixed {
     header: usize,
-    parts: usize,
+    pub(super) parts: usize,
     list: usize,
-    payload: usize,
+    pub(super) payload: usize,
 }
 
 impl Fixed {

@@ -8,13 +8,15 @@ use kelda_types::{LogIndex, Offset, OffsetRow};
 use super::{Bounds, bounds, corrupt, corrupt_row, log, missing, up_to_damage};
 use crate::Error;
 use crate::backend::{self, Order, Read, Visit};
-use crate::codec::{self, Head, Malformed};
+use crate::codec::{self, Fixed, Head, Malformed};
 use crate::keys::{self, Place, Table};
 use crate::rows;
 use crate::types::{BatchRead, Bracket, Search};
 
 /// Most offset rows fetched by one scan.
 const ROWS_MAX: usize = 8192;
+/// An entry with so many bytes is worth a shorter result, if that saves reading it twice.
+const LARGE_ENTRY_BYTES: usize = 64 << 10;
 
 /// Batches from the one that contains `from`, or the first behind it, with bases below `to`; at least one if there is
 /// one, at most about `bytes_max`.
@@ -89,32 +91,49 @@ pub(crate) fn batches_of(
     let mut open: Option<(Head, Bytes)> = None;
     // Purged since the row was read: what is found so far still holds.
     let there = rows.iter().take_while(|row| bounds.holds(row.index));
+    // Bytes so far; `None` before the first batch.
+    let mut taken: Option<usize> = None;
     let read = there.map(|row| {
         let (head, encoded) = match open.take() {
             Some((head, encoded)) if head.id.index == row.index => (head, encoded),
-            _ => entry_of(view, place, row.index)?,
+            _ => {
+                let front = backend::get(view, Table::Heads, &keys::head(place, row.index))?;
+                let front = front.ok_or_else(|| missing(place, row.index))?;
+                if taken.is_some_and(|taken| is_for_next_read(&front, taken, bytes_max)) {
+                    return Ok(None);
+                }
+                entry_of(view, place, row.index, front)?
+            }
         };
         let part = head.part(&encoded, row.part as usize);
         let part = part.map_err(|Malformed(_)| corrupt(place, row.index))?;
+        let bytes = taken.unwrap_or_default() + part.bytes.len();
+        let fits = taken.replace(bytes).is_none() || bytes <= bytes_max;
         let batch = BatchRead {
             row: *row,
             header: head.header.clone(),
             part,
         };
         open = Some((head, encoded));
-        Ok(batch)
+        Ok(fits.then_some(batch))
     });
-    let (mut is_next, mut bytes) = (false, 0);
-    up_to_damage(read.take_while(|batch| {
-        let is_first = !std::mem::replace(&mut is_next, true);
-        bytes += batch.as_ref().map_or(0, |batch| batch.part.bytes.len());
-        is_first || bytes <= bytes_max
-    }))
+    up_to_damage(read.map_while(Result::transpose))
 }
 
-fn entry_of(view: &dyn Read, place: Place, index: LogIndex) -> Result<(Head, Bytes), Error> {
-    let front = backend::get(view, Table::Heads, &keys::head(place, index))?;
-    let front = front.ok_or_else(|| missing(place, index))?;
+/// Whether a read that has `taken` bytes ends before this entry. An entry is read whole, however little of it fits.
+fn is_for_next_read(front: &[u8], taken: usize, bytes_max: usize) -> bool {
+    Fixed::decode(front).is_ok_and(|Fixed { parts, payload, .. }| {
+        taken + payload > bytes_max
+            && (parts == 1 || payload >= LARGE_ENTRY_BYTES && taken >= bytes_max / 2)
+    })
+}
+
+fn entry_of(
+    view: &dyn Read,
+    place: Place,
+    index: LogIndex,
+    front: Vec<u8>,
+) -> Result<(Head, Bytes), Error> {
     let encoded = log::whole(view, place, index, front)?;
     let head = codec::decode_head(place.group(), index, &encoded);
     let head = head.map_err(|Malformed(_)| corrupt(place, index))?;

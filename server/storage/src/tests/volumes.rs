@@ -1,7 +1,7 @@
 //! Volumes: what a commit costs, and how space comes back.
 
 use bytes::Bytes;
-use kelda_types::{CATALOG_GROUP, RaftGroupId};
+use kelda_types::{CATALOG_GROUP, Offset, RaftGroupId};
 
 use super::disk::{Disk, Fault, Image, Random};
 use super::support::*;
@@ -39,6 +39,26 @@ async fn a_small_commit_takes_one_sync_and_the_same_bytes_whatever_is_stored() {
     assert_eq!(empty.0, 1);
     for group in [GROUP, CATALOG_GROUP] {
         assert_eq!(cost_of_a_commit(&storage, &disk, group).await, empty);
+    }
+}
+
+#[tokio::test]
+async fn a_read_leaves_a_large_entry_that_does_not_fit_on_the_disk() {
+    for (parts, bytes_max, batches, entries_read) in [
+        (&[520_000][..], 1_039_999, 1, 1),
+        (&[520_000], 1_040_000, 2, 2),
+        (&[130_000; 4], 1_000_000, 4, 1),
+    ] {
+        let disk = Disk::default();
+        let storage = open_on(&disk, 4 << 20);
+        let group = storage.group(LONG);
+        fill(&group, &entries(1, 0..3, parts)).await;
+        storage.reclaimed().await;
+        group.forget();
+        let before = disk.counts().read_bytes;
+        let read = group.read_batches(Offset(0), Offset(u64::MAX), bytes_max);
+        assert_eq!(read.await.unwrap().len(), batches);
+        assert_eq!((disk.counts().read_bytes - before) / 520_000, entries_read);
     }
 }
 
