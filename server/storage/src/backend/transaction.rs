@@ -29,6 +29,8 @@ pub(crate) struct Transaction {
     /// New chunks by key, each in pieces. They are not copied to the memtable if they go straight to the volume.
     chunks: BTreeMap<Vec<u8>, Vec<Bytes>>,
     truncates: bool,
+    /// Whether it truncates, purges or deletes.
+    pub(super) cuts_a_log: bool,
     /// Rows of [`Table::Volumes`] that it has changed and not put yet: a checkpoint changes one for each of its extents.
     usage: BTreeMap<VolumeId, Option<Usage>>,
     /// Whether rows of a volume became dead.
@@ -44,6 +46,7 @@ impl Transaction {
             changed: Vec::new(),
             chunks: BTreeMap::new(),
             truncates: false,
+            cuts_a_log: false,
             usage: BTreeMap::new(),
             frees: false,
         }
@@ -280,6 +283,7 @@ impl Transaction {
         range: (&[u8], &[u8]),
         goes: impl Fn(&[u8], &[u8]) -> bool,
     ) -> Result<(), Error> {
+        self.cuts_a_log = true;
         let mut going = Vec::new();
         self.view
             .scan_unrouted(table, range, Order::Ascending, &mut |key, value| {

@@ -261,6 +261,7 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     );
     // The log takes this without any read. The checkpoint after it cannot do without.
     group.save_vote(payload(1, 5 << 20).into()).await.unwrap();
+    storage.reclaimed().await;
     for index in 3..5 {
         let refused = append(&group, entries(1, index..index + 1, &[10])).await;
         assert!(matches!(refused, Err(Error::Failed(_))), "{refused:?}");

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Error;
-use super::backend::{Engine, Transaction, guarded};
+use super::backend::{Engine, Transaction, guarded, take_sync_time};
 use super::handle::Shared;
 use super::keys::{COMMIT_SEQUENCES_KEY, NOTES_KEY, Table};
 use super::queue::{Change, Operation, Taken};
@@ -151,7 +151,7 @@ impl Writer {
             }
         }
         self.recency.evict(&self.shared);
-        retry::write(&self.shared, || self.engine.tidy())?;
+        retry::write(&self.shared, || self.engine.tidy(!self.shared.stepped))?;
         if self.reclaims_in() == Some(Duration::ZERO) {
             self.engine.reclaim(self.pace.step_bytes())?;
             self.pace.stepped();
@@ -174,7 +174,7 @@ impl Writer {
     ) -> Result<(), Error> {
         let (common, mut report) = (&self.shared.common, CommitReport::default());
         // What nobody waited for syncs too.
-        self.engine.take_sync_time();
+        take_sync_time();
         let started = Instant::now();
         let mut work = |write: &mut Transaction| {
             report = CommitReport::default();
@@ -197,7 +197,7 @@ impl Writer {
         };
         retry::write(&self.shared, || self.engine.write(&mut work))?;
         report.duration = started.elapsed();
-        report.sync_duration = self.engine.take_sync_time();
+        report.sync_duration = take_sync_time();
         common.set_commit_sequence(self.number, self.shared.backend.commit_sequence());
         report.commit_sequence = common.commit_sequence();
         self.pace.wrote(report.bytes);

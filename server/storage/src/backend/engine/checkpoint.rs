@@ -3,7 +3,7 @@
 //! The commit of the metadata database decides. Until then no extent covers what went into the volume, and a start reads the
 //! write-ahead log again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use crate::Error;
 use crate::backend::Transaction;
 use crate::backend::transaction::LogRow;
 use crate::backend::view::View;
-use crate::backend::wal::Change;
+use crate::backend::wal::{Change, WAL_FILE};
 use crate::directory::PAGE_BYTES;
 use crate::keys::{Place, Table};
 
@@ -29,7 +29,9 @@ const FIXED_BYTES: u64 = 256 << 10;
 pub(super) struct Pending {
     bytes: u64,
     places: BTreeSet<Place>,
-    /// A frame has used up its parity, so the next damage would lose it.
+    /// The places with new records.
+    partitions: BTreeSet<Place>,
+    /// Commits wait for the next checkpoint: a frame has used up its parity, or the last checkpoint hit damage.
     pub(super) is_urgent: bool,
 }
 
@@ -37,8 +39,11 @@ impl Pending {
     pub(super) fn count(&mut self, changes: &[Change]) {
         for (table, key, value) in changes {
             self.bytes += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64;
-            self.places
-                .extend(Place::of_key(key).filter(|_| *table == Table::Meta));
+            match table {
+                Table::Meta => self.places.extend(Place::of_key(key)),
+                Table::Offsets if value.is_some() => self.partitions.extend(Place::of_key(key)),
+                _ => {}
+            }
         }
     }
 
@@ -49,8 +54,27 @@ impl Pending {
 }
 
 impl Engine {
+    /// Deals with a log that is half full, if possible without making commits wait.
+    pub(super) fn relieve_log(&mut self, may_spawn: bool) -> Result<(), Error> {
+        let free_bytes = self.backend.databases.reserve.free_bytes();
+        let is_short = free_bytes.saturating_sub(self.config.free_floor_bytes)
+            < self.pending.checkpoint_bytes();
+        if is_short || !self.metadata.is_mirrored() || !self.has_room_for_checkpoint() {
+            self.checkpoint_if_room()
+        } else if self.wal.grow_for(self.pending.partitions.len())? {
+            // As at a start: the zeros are in large folios.
+            self.backend.databases.directory.evict(WAL_FILE);
+            Ok(())
+        } else if self.wal.is_nearly_full() {
+            self.checkpoint_if_room()
+        } else {
+            self.begin_checkpoint(may_spawn)
+        }
+    }
+
     /// Without room the log goes on, since a writer that waits for space could not take the deletion that frees it.
     pub(super) fn checkpoint_if_room(&mut self) -> Result<(), Error> {
+        self.finish_checkpoint()?;
         let has_changes = self.view.version > self.metadata.ledger.commit_sequence;
         if !has_changes || !self.has_room_for_checkpoint() {
             return Ok(());
@@ -89,19 +113,47 @@ impl Engine {
     /// `transaction` has the extents of the rows of logs, which are in their volume.
     pub(super) fn end_checkpoint(&mut self, mut transaction: Transaction) -> Result<(), Error> {
         transaction.settle();
-        let rows = changed(&transaction.view, &Table::METADATA);
-        let rows = rows.filter(|(table, key, _)| table.place_in_volumes(key).is_none());
         self.metadata
-            .write(self.view.version, &rows.collect::<Vec<_>>())?;
+            .write(self.view.version, &metadata_rows(&transaction.view))?;
         // Readers of the old memtable never see the transaction: their version is older.
         transaction.keep();
+        self.wal.freeze();
+        self.resume_after_checkpoint(BTreeMap::new())
+    }
+
+    /// Keeps only the transactions that came after the checkpoint, in memory and in the log.
+    pub(super) fn resume_after_checkpoint(
+        &mut self,
+        later: BTreeMap<u64, Vec<Change>>,
+    ) -> Result<(), Error> {
+        let partitions = self.pending.partitions.len();
         self.view.memtable = Arc::default();
-        self.pending = Pending::default();
+        self.pending = fill_memtable(&mut self.view, later);
         self.publish();
         // It may have filled the disk.
         self.backend.set_reclaims(true);
-        self.wal.rewind()
+        self.wal.release(partitions)
     }
+}
+
+/// Applies transactions that are durable already.
+pub(super) fn fill_memtable(view: &mut View, transactions: BTreeMap<u64, Vec<Change>>) -> Pending {
+    let mut pending = Pending::default();
+    for (version, changes) in transactions {
+        pending.count(&changes);
+        for (table, key, value) in changes {
+            view.memtable.set(version, table, &key, value);
+        }
+        view.version = version;
+    }
+    pending
+}
+
+/// The rows of the memtable that belong in the metadata database.
+pub(super) fn metadata_rows(view: &View) -> Vec<Change> {
+    let rows = changed(view, &Table::METADATA);
+    rows.filter(|(table, key, _)| table.place_in_volumes(key).is_none())
+        .collect()
 }
 
 /// The rows of the memtable that belong in a volume. Deleted ones do not: their extents were cut.

@@ -55,18 +55,21 @@ impl Ledger {
 }
 
 /// The file that is not read.
+#[derive(Clone)]
 pub(super) enum Mirror {
-    Current(Database),
+    Current(Arc<Database>),
     /// The file of this name is to be written anew.
     Stale(&'static str),
     /// The other file is damaged too, so it is left alone until the next start.
     Failed,
 }
 
+/// Clones share the databases.
+#[derive(Clone)]
 pub(super) struct Metadata {
     /// What was committed last. Before the database, which it must not outlive.
     snapshot: Arc<Snapshot>,
-    database: Database,
+    database: Arc<Database>,
     pub(super) mirror: Mirror,
     pub(super) ledger: Ledger,
     census: Census,
@@ -76,7 +79,7 @@ impl Metadata {
     pub(super) fn new(database: Database, ledger: Ledger, census: Census) -> Result<Self, Error> {
         Ok(Self {
             snapshot: database.snapshot()?,
-            database,
+            database: Arc::new(database),
             mirror: Mirror::Stale(MIRROR_FILE),
             ledger,
             census,
@@ -101,6 +104,10 @@ impl Metadata {
 
     pub(super) fn into_mirror(self) -> Mirror {
         Mirror::Current(self.database)
+    }
+
+    pub(super) fn is_mirrored(&self) -> bool {
+        matches!(self.mirror, Mirror::Current(_))
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
@@ -154,7 +161,7 @@ impl Metadata {
             .reserve
             .without_waiting(|| self.copy_to(databases, name))
         {
-            Ok(mirror) => self.mirror = Mirror::Current(mirror),
+            Ok(mirror) => self.mirror = Mirror::Current(Arc::new(mirror)),
             Err(Error::NoDescriptor) => {}
             Err(error) if error.is_out_of_space() => {}
             Err(error) if error.spares_others() => {

@@ -1,5 +1,6 @@
-//! Everything that writes to the files. One thread owns it.
+//! Everything that writes to the files. One thread owns it, and lends the databases to another for a checkpoint.
 
+mod background;
 mod checkpoint;
 mod commit_marker;
 mod format_6;
@@ -14,7 +15,6 @@ mod start;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use kelda_types::lock::{Locked as _, Shared as _};
 
@@ -24,6 +24,7 @@ use super::wal::Wal;
 use super::{Backend, Transaction, guarded};
 use crate::keys::Place;
 use crate::{Config, Error};
+use background::{Background, Checkpointer};
 use checkpoint::Pending;
 pub(crate) use commit_marker::COMMIT_MARKER_FILE;
 use commit_marker::{CommitMarker, Reached};
@@ -46,6 +47,8 @@ pub(crate) struct Engine {
     /// The volume that rewritten rows go to. They have outlived their neighbours, so they are kept apart from new ones.
     cold: Option<Open>,
     pending: Pending,
+    background: Option<Background>,
+    checkpointer: Checkpointer,
     commit_marker: CommitMarker,
     rewrite: Option<Rewrite>,
     /// Volumes that could not be rewritten, with the usage that they had then.
@@ -82,6 +85,7 @@ impl Engine {
         &mut self,
         work: impl FnOnce(&mut Transaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
+        assert!(self.background.is_none(), "a checkpoint owns the volumes");
         let mut transaction = Transaction::after(&self.view);
         guarded(|| work(&mut transaction)).map_err(Error::into_failed)?;
         self.commit(transaction)
@@ -90,10 +94,14 @@ impl Engine {
     fn commit(&mut self, mut transaction: Transaction) -> Result<(), Error> {
         transaction.settle();
         let (version, changes) = (transaction.view.version, transaction.changes());
-        self.wal
-            .append(self.metadata.ledger.identity.storage, version, &changes)?;
+        let ledger = self.metadata.ledger;
+        let checkpoint = (ledger.identity.storage, ledger.commit_sequence);
+        self.wal.append(checkpoint, version, &changes)?;
         self.view.version = version;
         self.pending.count(&changes);
+        if let Some(background) = &mut self.background {
+            background.later.insert(version, changes);
+        }
         if transaction.frees {
             self.backend.set_reclaims(true);
         }
@@ -111,7 +119,10 @@ impl Engine {
         self.view.active = self.active.as_ref().map(Open::snapshot);
         self.view.cold = self.cold.as_ref().map(Open::snapshot);
         self.view.metadata = self.metadata.snapshot();
-        self.view.mirror = self.metadata.mirror_snapshot();
+        // A checkpoint may have moved the mirror ahead of this view.
+        if self.background.is_none() {
+            self.view.mirror = self.metadata.mirror_snapshot();
+        }
         let backend = &self.backend;
         *backend.view.locked() = Some(Arc::new(self.view.clone()));
         backend
@@ -123,7 +134,11 @@ impl Engine {
     }
 
     /// Makes a checkpoint and seals the active volume, if that is due. The writer calls this after the callbacks.
-    pub(crate) fn tidy(&mut self) -> Result<(), Error> {
+    pub(crate) fn tidy(&mut self, may_spawn: bool) -> Result<(), Error> {
+        if self.background.as_mut().is_some_and(|it| !it.poll()) && !self.wal.is_nearly_full() {
+            return Ok(());
+        }
+        self.finish_checkpoint()?;
         let volume_bytes = self.config.volume_bytes;
         let is_full = |engine: &Self| {
             engine
@@ -132,18 +147,15 @@ impl Engine {
                 .is_some_and(|it| it.written >= volume_bytes)
         };
         // Before a seal, so that offset rows are in the volume of their entries.
-        if is_full(self) || self.wal.is_half_full() || self.pending.is_urgent {
+        if is_full(self) || self.pending.is_urgent {
             self.checkpoint_if_room()?;
+        } else if self.wal.is_half_full() {
+            self.relieve_log(may_spawn)?;
         }
         match is_full(self) {
             true => self.seal(Role::Active),
             false => Ok(()),
         }
-    }
-
-    /// Time spent in fsync since this was last asked.
-    pub(crate) fn take_sync_time(&self) -> Duration {
-        self.backend.databases.take_sync_time()
     }
 
     /// The places that were found damaged since this was last asked.
@@ -176,6 +188,9 @@ impl Drop for Engine {
     fn drop(&mut self) {
         // redb writes when its databases are dropped.
         self.backend.stop_waiting();
+        if let Some(background) = self.background.take() {
+            background.abandon();
+        }
         self.end_reads();
     }
 }

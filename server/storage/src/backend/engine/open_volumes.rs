@@ -23,12 +23,13 @@ pub(super) enum Role {
     Cold,
 }
 
-/// A volume that is written to.
+/// A volume that is written to. Clones share its database.
+#[derive(Clone)]
 pub(super) struct Open {
     pub(super) id: VolumeId,
     /// What was committed last. Before the database, which it must not outlive.
     snapshot: Arc<Snapshot>,
-    database: Database,
+    database: Arc<Database>,
     /// See [`Usage::written`].
     pub(super) written: u64,
 }
@@ -38,7 +39,7 @@ impl Open {
         Ok(Self {
             id,
             snapshot: database.snapshot()?,
-            database,
+            database: Arc::new(database),
             written,
         })
     }
@@ -89,7 +90,15 @@ impl Engine {
         let mut is_new = false;
         loop {
             let mut transaction = Transaction::after(&self.view);
-            let rows = guarded(|| work(&mut transaction))?;
+            let rows = guarded(|| work(&mut transaction));
+            // An error may only be the echo of a checkpoint that has failed.
+            let fits_beside = rows.as_ref().is_ok_and(Vec::is_empty) && !transaction.cuts_a_log;
+            if self.background.is_some() && !fits_beside {
+                drop(transaction);
+                self.finish_checkpoint()?;
+                continue;
+            }
+            let rows = rows?;
             if rows.is_empty() {
                 return Ok(transaction);
             }

@@ -68,6 +68,7 @@ impl Engine {
         let volumes = self.survey()?;
         let empty: Vec<_> = self.empty(&volumes).take(REMOVED_MAX).collect();
         if !empty.is_empty() {
+            self.finish_checkpoint()?;
             return self.remove(&empty);
         }
         let begun = self.rewrite.as_ref().map(Rewrite::volume);
@@ -83,9 +84,14 @@ impl Engine {
             begun.or_else(|| fitting.find(|id| !pressure.is_short && damaged.contains_key(id)));
         let Some(id) = chosen.or_else(|| choose(&candidates, self.config.volume_bytes, pressure))
         else {
-            self.backend.set_reclaims(false);
+            self.backend.set_reclaims(self.background.is_some());
             return Ok(());
         };
+        if self.background.is_some() {
+            // It changes the figures that the choice was made by.
+            self.finish_checkpoint()?;
+            return self.reclaim(bytes_max);
+        }
         match self.role_of(id) {
             Some(role) => self.seal(role),
             None => self.rewrite(id, bytes_max, pressure.spare_bytes),

@@ -5,6 +5,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::background::Checkpointer;
+use super::checkpoint::fill_memtable;
 use super::metadata::{Ledger, Metadata};
 use super::mirror::{self, Chosen};
 use super::repair::{Checked, check_volumes};
@@ -15,8 +17,8 @@ use crate::backend::redb::Databases;
 use crate::backend::sealed::Sealed;
 use crate::backend::view::View;
 use crate::backend::volumes::VolumeId;
-use crate::backend::wal::{Change, Replay, WAL_FILE, Wal};
-use crate::backend::{Backend, Read, Transaction};
+use crate::backend::wal::{Replay, WAL_FILE, Wal};
+use crate::backend::{Backend, Read};
 use crate::directory::{Directory, File};
 use crate::findings::{Findings, Problem, Tolerance};
 use crate::{Config, Error, OpenError};
@@ -106,7 +108,7 @@ impl Engine {
                 .map_err(Error::failed)?;
         }
         let wal = match found.wal {
-            Some(file) => Wal::resume(databases.wrap(file), config, &found.replay)?,
+            Some(file) => Wal::resume(databases.wrap(file), config, found.replay)?,
             None => Wal::create(databases.wrap(databases.empty(WAL_FILE)?), config)?,
         };
         // Long reads and writes leave large folios in the page cache, and a small frame would dirty a whole one.
@@ -120,6 +122,8 @@ impl Engine {
             cold: None,
             pending: found.pending,
             commit_marker: CommitMarker::open(&*databases.directory),
+            background: None,
+            checkpointer: Checkpointer::default(),
             rewrite: None,
             stuck: BTreeMap::new(),
             suspects: Vec::new(),
@@ -235,20 +239,6 @@ fn read(
         pending,
         volumes,
     })
-}
-
-fn fill_memtable(view: &mut View, transactions: BTreeMap<u64, Vec<Change>>) -> Pending {
-    let mut pending = Pending::default();
-    for (version, changes) in transactions {
-        pending.count(&changes);
-        let mut transaction = Transaction::after(view);
-        for (table, key, value) in changes {
-            transaction.set(table, key, value);
-        }
-        transaction.keep();
-        view.version = version;
-    }
-    pending
 }
 
 /// Stands an empty database in for a ruined one. Only an inspection does that, whose writes stay in memory.

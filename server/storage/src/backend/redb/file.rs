@@ -8,11 +8,10 @@
 use std::any::Any;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use kelda_types::lock::Locked as _;
 use redb::StorageBackend;
 
 use crate::Error;
@@ -22,6 +21,12 @@ use crate::reserve::Reserve;
 thread_local! {
     /// Whether the transaction that this thread works on only reads.
     static READS: Cell<bool> = const { Cell::new(false) };
+    static SYNC_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Time that this thread has spent in fsync since it last asked.
+pub(crate) fn take_sync_time() -> Duration {
+    SYNC_TIME.take()
 }
 
 /// What unwinds.
@@ -61,8 +66,6 @@ struct Shared {
     file: File,
     /// The first error of a write or a sync.
     failed: OnceLock<Error>,
-    /// Shared with other files.
-    sync_time: Arc<Mutex<Duration>>,
     reserve: Arc<Reserve>,
 }
 
@@ -73,11 +76,10 @@ impl fmt::Debug for DatabaseFile {
 }
 
 impl DatabaseFile {
-    pub(super) fn new(file: File, sync_time: Arc<Mutex<Duration>>, reserve: Arc<Reserve>) -> Self {
+    pub(super) fn new(file: File, reserve: Arc<Reserve>) -> Self {
         Self(Arc::new(Shared {
             file,
             failed: OnceLock::new(),
-            sync_time,
             reserve,
         }))
     }
@@ -117,7 +119,7 @@ impl StorageBackend for DatabaseFile {
     fn sync_data(&self) -> io::Result<()> {
         let began = Instant::now();
         let synced = self.0.file.sync_data();
-        *self.0.sync_time.locked() += began.elapsed();
+        SYNC_TIME.set(SYNC_TIME.get() + began.elapsed());
         self.written(synced)
     }
 

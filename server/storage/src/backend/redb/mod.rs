@@ -6,7 +6,6 @@ mod transactions;
 
 use std::io;
 use std::sync::{Arc, Mutex, RwLock, Weak};
-use std::time::Duration;
 
 use kelda_types::lock::{Locked as _, Shared as _};
 use redb::{
@@ -19,8 +18,8 @@ use crate::keys::Table;
 use crate::reserve::Reserve;
 use crate::{Config, Error};
 pub(super) use file::DatabaseFile;
-pub(crate) use file::guarded;
 use file::reading;
+pub(crate) use file::{guarded, take_sync_time};
 pub(super) use transactions::{Changes, Snapshot};
 
 type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -67,7 +66,6 @@ type Slot = RwLock<Option<Handle>>;
 pub(super) struct Databases {
     pub(super) directory: Arc<dyn Directory>,
     pub(super) reserve: Arc<Reserve>,
-    sync_time: Arc<Mutex<Duration>>,
     caches: Arc<Mutex<Caches>>,
 }
 
@@ -88,7 +86,6 @@ impl Databases {
         Self {
             reserve: Arc::new(Reserve::new(directory.clone(), config)),
             directory,
-            sync_time: Arc::default(),
             caches: Arc::default(),
         }
     }
@@ -112,7 +109,7 @@ impl Databases {
     }
 
     pub(super) fn wrap(&self, file: File) -> DatabaseFile {
-        DatabaseFile::new(file, self.sync_time.clone(), self.reserve.clone())
+        DatabaseFile::new(file, self.reserve.clone())
     }
 
     /// Makes a database in an empty file.
@@ -180,11 +177,6 @@ impl Databases {
     /// Bytes of the disk that a file takes; 0 if the disk does not say.
     pub(super) fn size(&self, name: &str) -> u64 {
         self.directory.size(name).unwrap_or_default()
-    }
-
-    /// Time spent in fsync since this was last asked.
-    pub(super) fn take_sync_time(&self) -> Duration {
-        std::mem::take(&mut *self.sync_time.locked())
     }
 
     /// Reads of pages that were in a cache, and of those that were not.

@@ -1,13 +1,15 @@
 //! The write-ahead log: one frame for each transaction since the last checkpoint.
 //!
 //! The file is written in advance, so a commit needs no free space, and its sync changes no metadata of the file system.
-//! After a checkpoint the frames begin at its start again.
+//! A frame takes the first gap that it fits in, and a checkpoint frees the frames that it covers.
 
 pub(super) mod changes;
 mod frame;
+mod space;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
 use redb::StorageBackend as _;
 
@@ -16,17 +18,23 @@ use crate::directory::{File, read_pages};
 use crate::{Config, Error};
 pub(super) use changes::Change;
 use frame::{BLOCK_BYTES, Block, Header};
+use space::Space;
 
 /// Name of the file.
 pub(crate) const WAL_FILE: &str = "kelda.wal";
 const BYTES_MIN: u64 = 64 << 10;
 const BYTES_MAX: u64 = 8 << 20;
+/// Bytes of the file for each partition with new records. A checkpoint copies some leaves for each, however few records it has.
+const PARTITION_BYTES: u64 = 32 << 10;
+/// The memtable grows with the file, and so does a start after a crash.
+const GROWN_BYTES_MAX: u64 = 32 << 20;
 /// The part of a small volume that the file takes.
 const VOLUME_PART: u64 = 8;
 /// Bytes that are read or zeroed with one call.
 const STEP_BYTES: usize = 256 << 10;
 
-/// Bytes of the file. It is longer only while a transaction does not fit, or a checkpoint waits for free space.
+/// Bytes of the file. It is longer only while many partitions write, a transaction does not fit, or a checkpoint waits for
+/// free space.
 pub(crate) fn wal_bytes(config: &Config) -> u64 {
     let bytes = (config.volume_bytes / VOLUME_PART).clamp(BYTES_MIN, BYTES_MAX);
     bytes.next_multiple_of(BLOCK_BYTES as u64)
@@ -45,16 +53,17 @@ pub(super) struct Replay {
     /// The file is shorter than any that is made.
     pub(super) is_cut: bool,
     pub(super) read_error: Option<io::Error>,
-    /// Where the last transaction ends.
-    end: u64,
+    space: Space,
     /// Where the last block ends, whichever frame it is of.
     written: u64,
 }
 
 impl Replay {
     /// Reads the frames after a checkpoint, given as the id of its storage and its commit sequence number. Without one, it
-    /// reads those since the log last began at its start.
-    pub(super) fn read(file: &File, mut checkpoint: Option<(u64, u64)>) -> io::Result<Self> {
+    /// reads those after the newest checkpoint that a frame names.
+    pub(super) fn read(file: &File, checkpoint: Option<(u64, u64)>) -> io::Result<Self> {
+        let (mut storage, after) = checkpoint.unzip();
+        let mut after = after.unwrap_or_default();
         let mut replay = Self::default();
         let mut frames: BTreeMap<(Header, u64), Vec<Block>> = BTreeMap::new();
         let length = file.len()?;
@@ -71,23 +80,27 @@ impl Replay {
                 };
                 let (header, before) =
                     (block.header, block.header.commit_sequence.saturating_sub(1));
-                let (storage, after) = *checkpoint.get_or_insert((header.storage, before));
                 replay.written = at + BLOCK_BYTES as u64;
-                if header.storage != storage {
+                if header.storage != *storage.get_or_insert(header.storage) {
                     replay.is_foreign = true;
                 } else if header.commit_sequence > after {
+                    if checkpoint.is_none() {
+                        after = after.max(header.checkpoint);
+                    }
                     replay.durable = replay.durable.max(before);
                     let end = at + ((header.blocks() - block.number) * BLOCK_BYTES) as u64;
                     frames.entry((header, end)).or_default().push(block);
                 }
             }
         }
+        frames.retain(|(header, _), _| header.commit_sequence > after);
         for ((header, end), blocks) in frames {
             let body = frame::decode(header, &blocks);
             if let Some(changes) = body.as_deref().and_then(changes::decode) {
                 replay.transactions.insert(header.commit_sequence, changes);
                 replay.repaired += usize::from(blocks.len() < header.blocks());
-                replay.end = end;
+                let start = end.saturating_sub((header.blocks() * BLOCK_BYTES) as u64);
+                replay.space.occupy(start..end);
             }
         }
         Ok(replay)
@@ -97,87 +110,153 @@ impl Replay {
 /// Any error of it is final.
 pub(super) struct Wal {
     file: DatabaseFile,
-    /// See [`wal_bytes`].
+    /// The size that checkpoints go by.
     bytes: u64,
-    /// Where the next frame goes.
-    end: u64,
+    /// Its limits. See [`wal_bytes`].
+    bytes_min: u64,
+    bytes_max: u64,
+    /// Of the file.
+    length: u64,
+    space: Space,
     /// No frame lies behind this.
     written: u64,
 }
 
 impl Wal {
-    /// Fills a new file.
-    pub(super) fn create(file: DatabaseFile, config: &Config) -> Result<Self, Error> {
-        let bytes = wal_bytes(config);
-        let mut wal = Self {
-            file,
-            bytes,
-            end: 0,
-            written: bytes,
-        };
-        wal.erase().map(|()| wal)
-    }
-
-    /// Goes on behind the frames that a start has read.
+    /// Goes on beside the frames that a start has read.
     pub(super) fn resume(
         file: DatabaseFile,
         config: &Config,
-        replay: &Replay,
+        replay: Replay,
     ) -> Result<Self, Error> {
+        let bytes = wal_bytes(config);
+        let grown = (config.volume_bytes / VOLUME_PART).clamp(bytes, GROWN_BYTES_MAX);
         // A process that was killed may have left its last frame in the page cache alone.
         file.sync_data().map_err(Error::failed)?;
         Ok(Self {
+            length: file.len().map_err(Error::failed)?,
             file,
-            bytes: wal_bytes(config),
-            end: replay.end,
+            bytes,
+            bytes_min: bytes,
+            bytes_max: grown.next_multiple_of(BLOCK_BYTES as u64),
+            space: replay.space,
             written: replay.written,
         })
     }
 
-    /// Makes a transaction durable, with one write and one sync.
+    /// Fills a new file.
+    pub(super) fn create(file: DatabaseFile, config: &Config) -> Result<Self, Error> {
+        zero(&file, 0..wal_bytes(config))?;
+        Self::resume(file, config, Replay::default())
+    }
+
+    /// Makes a transaction durable, with one write and one sync. `checkpoint` is as for [`Replay::read`].
     pub(super) fn append(
         &mut self,
-        storage: u64,
+        checkpoint: (u64, u64),
         commit_sequence: u64,
         changes: &[Change],
     ) -> Result<(), Error> {
-        let frame = frame::encode(storage, commit_sequence, &changes::encode(changes));
-        self.file.write(self.end, &frame).map_err(Error::failed)?;
-        self.end += frame.len() as u64;
-        self.written = self.written.max(self.end);
+        let frame = frame::encode(checkpoint, commit_sequence, &changes::encode(changes));
+        let bytes = self.space.find(frame.len() as u64);
+        self.file
+            .write(bytes.start, &frame)
+            .map_err(Error::failed)?;
+        self.written = self.written.max(bytes.end);
+        self.length = self.length.max(bytes.end);
+        self.space.occupy(bytes);
         self.file.sync_data().map_err(Error::failed)
     }
 
-    /// Whether a checkpoint is due. The other half is for a full disk, on which none can be made.
+    /// Whether a checkpoint is due. The other half is for the commits beside it, or for a full disk, on which none can be made.
     pub(super) fn is_half_full(&self) -> bool {
-        self.end >= self.bytes / 2
+        self.space.used() >= self.bytes / 2
+    }
+
+    /// Whether commits have to wait for a checkpoint.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.space.used() >= self.bytes / 8 * 7
     }
 
     /// Whether the next frame needs free space.
     pub(super) fn is_full(&self) -> bool {
-        self.end + 2 * BLOCK_BYTES as u64 > self.bytes
+        self.space.find(2 * BLOCK_BYTES as u64).end > self.bytes.max(self.length)
     }
 
-    /// Begins at the start again, after a checkpoint.
-    pub(super) fn rewind(&mut self) -> Result<(), Error> {
-        self.end = 0;
-        if self.written > self.bytes {
-            self.written = self.bytes;
-            self.file.set_len(self.bytes).map_err(Error::failed)?;
+    fn bytes_for(&self, partitions: usize) -> u64 {
+        (partitions as u64 * PARTITION_BYTES).clamp(self.bytes_min, self.bytes_max)
+    }
+
+    /// Grows until it is less than half full, if so many partitions with new records are worth that. Says whether it did.
+    pub(super) fn grow_for(&mut self, partitions: usize) -> Result<bool, Error> {
+        let bytes = 2 * self.space.used() + STEP_BYTES as u64;
+        if bytes > self.bytes_for(partitions) {
+            return Ok(false);
+        }
+        zero(&self.file, self.length.max(self.space.end())..bytes)?;
+        self.file.sync_data().map_err(Error::failed)?;
+        (self.bytes, self.length) = (bytes, self.length.max(bytes));
+        Ok(true)
+    }
+
+    /// Notes that a checkpoint of all frames so far begins.
+    pub(super) fn freeze(&mut self) {
+        self.space.freeze();
+    }
+
+    /// Frees the frames of that checkpoint, which had records of so many partitions.
+    pub(super) fn release(&mut self, partitions: usize) -> Result<(), Error> {
+        self.space.release_frozen();
+        let wanted = self.bytes_for(partitions);
+        // Growing costs writes, so it does not follow every small change.
+        if wanted == self.bytes_min || wanted < self.bytes / 2 {
+            self.bytes = wanted;
+        }
+        let needed = self.bytes.max(self.space.end());
+        if self.length > needed {
+            (self.length, self.written) = (needed, self.written.min(needed));
+            self.file.set_len(needed).map_err(Error::failed)?;
         }
         Ok(())
     }
 
     /// Overwrites the frames that a checkpoint has made needless.
     pub(super) fn erase(&mut self) -> Result<(), Error> {
-        let zeros = vec![0; STEP_BYTES];
-        for at in (self.end..self.written).step_by(STEP_BYTES) {
-            let bytes = (self.written - at).min(STEP_BYTES as u64) as usize;
-            self.file
-                .write(at, &zeros[..bytes])
-                .map_err(Error::failed)?;
+        for gap in self.space.gaps() {
+            zero(&self.file, gap.start..gap.end.min(self.written))?;
         }
-        self.written = self.end;
+        self.written = self.space.end();
         self.file.sync_data().map_err(Error::failed)
+    }
+}
+
+fn zero(file: &DatabaseFile, range: Range<u64>) -> Result<(), Error> {
+    let zeros = vec![0; STEP_BYTES];
+    range.clone().step_by(STEP_BYTES).try_for_each(|at| {
+        let bytes = (range.end - at).min(STEP_BYTES as u64) as usize;
+        file.write(at, &zeros[..bytes]).map_err(Error::failed)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::directory::{Directory as _, Memory};
+
+    #[test]
+    fn without_metadata_the_frames_after_the_newest_checkpoint_count() {
+        let frames = [(5, 8), (2, 4), (2, 5), (2, 6), (2, 7)];
+        let frames =
+            frames.map(|(checkpoint, sequence)| frame::encode((1, checkpoint), sequence, &[]));
+        for bytes in [
+            frames.concat(),
+            [&frames[1..], &frames[..1]].concat().concat(),
+        ] {
+            let file = Memory::default().create(WAL_FILE).unwrap();
+            file.set_len(BYTES_MIN).unwrap();
+            file.write(0, &bytes).unwrap();
+            let replay = Replay::read(&file, None).unwrap();
+            assert!(replay.transactions.into_keys().eq(6..=8));
+        }
     }
 }

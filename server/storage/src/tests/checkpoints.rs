@@ -1,0 +1,273 @@
+//! Commits go on beside a checkpoint, and a crash may come at any point of both.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kelda_types::{CATALOG_GROUP, RaftGroupId};
+use redb::StorageBackend;
+use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
+
+use super::disk::{Disk, Fault, Image, Random};
+use super::support::*;
+use super::{Directory, File};
+use crate::backend::{METADATA_FILE, MIRROR_FILE, WAL_FILE};
+use crate::{Config, Entry, Hooks, Storage};
+
+const VOLUME_BYTES: u64 = 2 << 20;
+const WAL_BYTES: usize = 256 << 10;
+/// The entries that the checkpoint covers, and those with the ones beside it.
+const BEFORE: u64 = 3;
+const ALL: u64 = 6;
+const VOLUME: &str = "volume-00000001.redb";
+
+/// Stops a checkpoint's thread before it syncs a file.
+#[derive(Debug, Default)]
+struct Gate {
+    file: &'static str,
+    passage: Arc<Mutex<()>>,
+    reached: Notify,
+}
+
+#[derive(Debug)]
+struct Gated<T>(T, Arc<Gate>);
+
+impl Directory for Gated<Disk> {
+    fn create(&self, name: &str) -> io::Result<File> {
+        self.0.create(name).and_then(|_| self.open(name))
+    }
+
+    fn open(&self, name: &str) -> io::Result<File> {
+        let file = self.0.open(name)?;
+        match name == self.1.file {
+            true => Ok(Box::new(Gated(file, self.1.clone()))),
+            false => Ok(file),
+        }
+    }
+
+    fn remove(&self, names: &[String]) -> io::Result<()> {
+        self.0.remove(names)
+    }
+
+    fn size(&self, name: &str) -> io::Result<u64> {
+        self.0.size(name)
+    }
+}
+
+impl StorageBackend for Gated<File> {
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read(offset, out)
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.0.set_len(length)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        if std::thread::current().name() == Some("kelda-checkpoint") {
+            self.1.reached.notify_one();
+            drop(self.1.passage.blocking_lock());
+        }
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.0.write(offset, bytes)
+    }
+}
+
+fn small(indexes: std::ops::Range<u64>) -> Vec<Entry> {
+    entries(1, indexes, &[300])
+}
+
+/// Fills half of the log, in one transaction with what waits.
+async fn make_checkpoint_due(storage: &Storage) {
+    let vote = payload(1, WAL_BYTES / 2).into();
+    storage.group(CATALOG_GROUP).save_vote(vote).await.unwrap();
+}
+
+/// Writes the entries up to `end`. A checkpoint of the first ones is stuck at `file` until the guard is dropped.
+async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGuard<()>) {
+    let (disk, gate) = (
+        Disk::default(),
+        Arc::new(Gate {
+            file,
+            ..Gate::default()
+        }),
+    );
+    let stuck = gate.passage.clone().lock_owned().await;
+    let config = Config {
+        volume_bytes: VOLUME_BYTES,
+        ..config(None)
+    };
+    let hooks = Hooks {
+        on_fatal: Arc::new(|_| {}),
+        ..hooks()
+    };
+    let storage = Storage::open_on(Gated(disk.clone(), gate.clone()), config, hooks).unwrap();
+    let (group, before) = (storage.group(GROUP), small(0..BEFORE));
+    append(&group, before.clone()).await.unwrap();
+    group.apply(applied("a", rows(0, &before))).await.unwrap();
+    make_checkpoint_due(&storage).await;
+    let beside = async {
+        gate.reached.notified().await;
+        fill(&group, &small(BEFORE..end)).await;
+        storage.flush().await.unwrap();
+    };
+    let beside = tokio::time::timeout(Duration::from_secs(60), beside);
+    beside.await.expect("commits do not wait for a checkpoint");
+    (disk, storage, stuck)
+}
+
+async fn assert_starts_with(image: Image, written: &[Entry]) {
+    let storage = open_on(&Disk::new(image, None), VOLUME_BYTES);
+    assert_holds(&storage.group(GROUP), written).await;
+}
+
+#[tokio::test]
+async fn commits_and_reads_go_on_at_each_step_of_a_checkpoint() {
+    for file in [VOLUME, METADATA_FILE, MIRROR_FILE] {
+        let (disk, storage, stuck) = stuck_at(file, ALL).await;
+        assert_holds(&storage.group(GROUP), &small(0..ALL)).await;
+        assert_starts_with(disk.after_kill(), &small(0..ALL)).await;
+        drop(stuck);
+        storage.reclaimed().await;
+        assert_holds(&storage.group(GROUP), &small(0..ALL)).await;
+        storage.close().await.unwrap();
+        assert_eq!(used_pages(&disk.after_kill()[WAL_FILE]), []);
+    }
+}
+
+#[tokio::test]
+async fn the_commits_beside_a_checkpoint_survive_a_power_loss_at_any_later_write() {
+    for call in 1.. {
+        let (disk, storage, stuck) = stuck_at(VOLUME, ALL).await;
+        disk.plan(Fault::Power(call));
+        drop(stuck);
+        storage.reclaimed().await;
+        let image = disk.after_power_loss(&mut Random::new(call));
+        assert_starts_with(image, &small(0..ALL)).await;
+        if !disk.failed() {
+            assert!(call > 10, "only {call} writes");
+            break;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_long_frame_does_not_overwrite_those_from_beside_the_last_checkpoint() {
+    for restarts in [false, true] {
+        let (mut disk, mut storage, stuck) = stuck_at(VOLUME, ALL).await;
+        drop(stuck);
+        storage.reclaimed().await;
+        if restarts {
+            disk = Disk::new(disk.after_kill(), None);
+            storage = open_on(&disk, VOLUME_BYTES);
+        }
+        let catalog = storage.group(CATALOG_GROUP);
+        let vote = catalog.save_vote(payload(2, WAL_BYTES).into());
+        // The writer stops after the frame, and before the checkpoint that would hide the loss.
+        let both = futures::future::join(vote, hold_writer(&storage));
+        let (voted, _held) = in_one_transaction(&storage, both).await;
+        voted.unwrap();
+        assert_starts_with(disk.after_kill(), &small(0..ALL)).await;
+    }
+}
+
+#[tokio::test]
+async fn what_changes_extents_comes_after_the_checkpoint() {
+    for case in 0..3 {
+        let (disk, storage, stuck) = stuck_at(VOLUME, BEFORE).await;
+        let (group, large) = (
+            storage.group(GROUP),
+            entries(1, BEFORE..BEFORE + 1, &[200_000]),
+        );
+        let change = async {
+            match case {
+                0 => group.purge(id(1, BEFORE - 1), Bytes::new()).await.unwrap(),
+                1 => storage.delete_group(GROUP).await.unwrap(),
+                _ => fill(&group, &large).await,
+            }
+        };
+        let mut change = std::pin::pin!(change);
+        // On a slow machine this proves less, but it never fails.
+        let early = tokio::time::timeout(Duration::from_millis(50), &mut change);
+        assert!(early.await.is_err(), "case {case}");
+        drop(stuck);
+        change.await;
+        storage.reclaimed().await;
+        let left = match case {
+            2 => [small(0..BEFORE), large.clone()].concat(),
+            _ => Vec::new(),
+        };
+        assert_starts_with(disk.after_kill(), &left).await;
+    }
+}
+
+#[tokio::test]
+async fn commits_wait_for_a_checkpoint_before_the_log_overflows() {
+    let (disk, storage, stuck) = stuck_at(VOLUME, BEFORE).await;
+    let (group, more) = (storage.group(GROUP), small(BEFORE..20));
+    let mut filling = std::pin::pin!(fill(&group, &more));
+    let early = tokio::time::timeout(Duration::from_millis(200), &mut filling);
+    assert!(early.await.is_err());
+    assert_eq!(disk.size(WAL_FILE).unwrap(), WAL_BYTES as u64);
+    drop(stuck);
+    filling.await;
+    assert_holds(&group, &small(0..20)).await;
+}
+
+#[tokio::test]
+async fn a_checkpoint_that_hits_damage_in_its_volume_goes_to_a_new_one() {
+    let disk = Disk::default();
+    let storage = open_on(&disk, VOLUME_BYTES);
+    for round in 0..2 {
+        fill(&storage.group(GROUP), &small(round..round + 1)).await;
+        make_checkpoint_due(&storage).await;
+        storage.reclaimed().await;
+        disk.spoil(VOLUME, 0..u64::MAX);
+    }
+    assert_eq!(
+        find(&disk.after_kill(), &small(1..2)[0])[0].0,
+        "volume-00000002.redb"
+    );
+    assert_starts_with(disk.after_kill(), &small(0..2)).await;
+}
+
+#[tokio::test]
+async fn the_log_grows_while_many_partitions_write_and_the_disk_has_room() {
+    for (partitions, free_bytes, grows) in [
+        (400, 1 << 30, true),
+        (4, 1 << 30, false),
+        (400, 1 << 20, false),
+    ] {
+        let disk = Disk::default();
+        disk.leave_free(1 << 30);
+        let storage = Storage::open_on(disk.clone(), config(None), hooks()).unwrap();
+        let bytes = disk.size(WAL_FILE).unwrap();
+        disk.leave_free(free_bytes);
+        let held = hold_writer(&storage).await;
+        for group in (1..=partitions).map(|id| storage.group(RaftGroupId(id))) {
+            group.append(small(0..1), done().0).await.unwrap();
+            group
+                .apply(applied("a", rows(0, &small(0..1))))
+                .await
+                .unwrap();
+        }
+        drop(held);
+        let vote = payload(1, bytes as usize / 2).into();
+        storage.group(CATALOG_GROUP).save_vote(vote).await.unwrap();
+        storage.reclaimed().await;
+        assert_eq!(disk.size(WAL_FILE).unwrap() > bytes, grows);
+        if grows {
+            assert_eq!(disk.volumes(), [""; 0], "no checkpoint was due");
+            storage.close().await.unwrap();
+            assert_eq!(disk.size(WAL_FILE).unwrap(), bytes);
+        }
+    }
+}
