@@ -322,3 +322,34 @@ async fn sessions_keep_to_the_memory_of_their_node_and_the_newest_are_kept() {
     let newest = produce(&node, repeat(SESSIONS - 1)).await.expect("known");
     assert!(newest.duplicate);
 }
+
+#[tokio::test]
+async fn a_wide_window_of_appends_to_several_partitions_can_be_repeated() {
+    let node = TestNode::ephemeral().await;
+    node.create_topic("orders", 8).await;
+    for is_repeat in [false, true] {
+        let wide = ProduceHello {
+            wide_window: true,
+            ..of_session()
+        };
+        let mut stream = Appender::open(&node, wide).await.expect("opened");
+        assert_eq!(stream.welcome.window, 256);
+        for number in 0..=u8::MAX {
+            let append = ProduceAppend {
+                correlation_id: number.into(),
+                partition: Some((number % 8).into()),
+                payload: payload::records(vec![record("a")]),
+                sequence: (number / 8).into(),
+                ..Default::default()
+            };
+            stream.send(append).await;
+        }
+        for _ in 0..256 {
+            let ack = stream.ack().await.expect("open").expect("an ack");
+            let Some(kelda_proto::v1::produce_ack::Result::Ok(stored)) = &ack.result else {
+                panic!("{ack:?}");
+            };
+            assert_eq!(stored.partitions[0].duplicate, is_repeat);
+        }
+    }
+}

@@ -108,6 +108,8 @@ pub struct OpenStream {
     pub session_epoch: i32,
     /// Whether to ask what its session has done.
     pub with_sequences: bool,
+    /// Whether the client itself limits the unacknowledged appends of each partition.
+    pub wide_window: bool,
 }
 
 /// What a produce stream may do.

@@ -1,6 +1,6 @@
 //! The messages of `kelda.v1.ProduceService` as the broker's calls, and its answers as messages.
 
-use kelda_connect::Translated;
+use http::HeaderMap;
 use kelda_legacy::old_form;
 use kelda_proto::v1::{self, ProduceAppend, ProduceHello, produce_request::Payload};
 
@@ -60,14 +60,15 @@ pub(super) fn request(request: v1::ProduceRequest) -> Result<Produce, Error> {
 /// The key in the field or in the HTTP header, which must agree. An empty header is a key, and is refused later: its sender expects
 /// that repeats are harmless.
 pub(super) fn idempotency_key(
-    request: &tonic::Request<v1::ProduceRequest>,
+    request: &v1::ProduceRequest,
+    http: Option<&HeaderMap>,
 ) -> Result<Option<Vec<u8>>, Error> {
-    let field = Some(request.get_ref().idempotency_key.as_bytes()).filter(|it| !it.is_empty());
+    let field = Some(request.idempotency_key.as_bytes()).filter(|it| !it.is_empty());
     // Programs may send such metadata for purposes of their own, since the first releases ignored it.
-    if request.extensions().get::<Translated>().is_none() {
+    let Some(headers) = http else {
         return Ok(field.map(<[u8]>::to_vec));
-    }
-    let headers = request.metadata().get_all("idempotency-key");
+    };
+    let headers = headers.get_all("idempotency-key");
     let headers = headers.iter().map(|value| match value.as_bytes() {
         // The IETF's draft puts the key in quotes, and most senders do not.
         [b'"', key @ .., b'"'] | key => key,
@@ -90,6 +91,7 @@ pub(super) fn open_stream(hello: ProduceHello) -> Result<OpenStream, Error> {
         session_id: hello.session_id,
         session_epoch: hello.session_epoch,
         with_sequences: !hello.without_sequences,
+        wide_window: hello.wide_window,
     };
     checks.done_with(|| call.violations())?;
     Ok(call)

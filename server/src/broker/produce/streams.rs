@@ -42,7 +42,7 @@ impl Producer {
             Vec::new()
         };
         Ok(StreamTerms {
-            window: if has_session {
+            window: if has_session && !call.wide_window {
                 SESSION_RECENT_MAX
             } else {
                 STREAM_WINDOW
