@@ -98,7 +98,7 @@ fn rows_that_no_coordinator_writes_are_refused() {
                 }
                 ("a record has no known state", Row::Chunk(it)) => it.records[0].state = 99,
                 ("a lease has no id", Row::Chunk(it)) => {
-                    it.records[0].set_state(QueueState::Leased)
+                    it.records[0].set_state(QueueState::Leased);
                 }
                 _ => {}
             }
