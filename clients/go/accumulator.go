@@ -17,9 +17,12 @@ type accumulator struct {
 	waiting []*batch
 	// open has those of them that take records, by partition.
 	open map[int32]*batch
-	// sticky is the partition for records without a key, until its batch is sealed.
-	sticky int32
-	lastID uint64
+	// sticky is the partition for records without a key. They move on after a full batch, or when their stay is over and
+	// their batch is sent. stickyBatch has the last of them, or is nil.
+	sticky      int32
+	stickyBatch *batch
+	stayEndsAt  time.Time
+	lastID      uint64
 	// Batches up to pressedID do not linger.
 	pressedID uint64
 	// bytes is the size of all batches without a result.
@@ -27,6 +30,9 @@ type accumulator struct {
 	// sizeHint spares a batch most of its growing.
 	sizeHint int
 }
+
+// stay is how long records without a key keep their partition. Each partition that is written costs the broker work of its own.
+const stay = 10 * time.Millisecond
 
 // anyPartition leaves the choice to the accumulator.
 const anyPartition = -1
@@ -45,10 +51,13 @@ func (a *accumulator) add(partition int32, r *Record, size int, now time.Time) *
 	framed := fieldSize(size)
 	b := a.batchFor(partition, framed, now)
 	b.encoded = appendRecord(buffers.grow(b.encoded, len(b.encoded)+framed), r, size)
+	if partition == anyPartition {
+		a.stickyBatch = b
+	}
 	b.count++
 	a.bytes += framed
 	if len(b.encoded) >= a.batchBytes || b.count >= a.batchRecords {
-		a.seal(b)
+		a.sealFull(b)
 	}
 	return b
 }
@@ -57,13 +66,13 @@ func (a *accumulator) add(partition int32, r *Record, size int, now time.Time) *
 func (a *accumulator) batchFor(partition int32, bytes int, now time.Time) *batch {
 	chosen := partition
 	if partition == anyPartition {
-		chosen = a.sticky
+		chosen = a.stick(now)
 	}
 	if b := a.open[chosen]; b != nil {
 		if len(b.encoded)+bytes <= a.batchBytes {
 			return b
 		}
-		a.seal(b)
+		a.sealFull(b)
 		return a.batchFor(partition, bytes, now)
 	}
 	a.lastID++
@@ -75,6 +84,25 @@ func (a *accumulator) batchFor(partition int32, bytes int, now time.Time) *batch
 	return b
 }
 
+// stick returns the partition for a record without a key.
+func (a *accumulator) stick(now time.Time) int32 {
+	if a.stickyBatch != nil && !a.stickyBatch.isOpen && !now.Before(a.stayEndsAt) {
+		a.moveOn()
+	}
+	if a.stickyBatch == nil {
+		a.stayEndsAt = now.Add(stay)
+	}
+	return a.sticky
+}
+
+func (a *accumulator) moveOn() { a.sticky, a.stickyBatch = (a.sticky+1)%a.partitionCount, nil }
+
+func (a *accumulator) sealFull(b *batch) {
+	if a.seal(b); b.partition == a.sticky {
+		a.moveOn()
+	}
+}
+
 func (a *accumulator) seal(b *batch) {
 	if !b.isOpen {
 		return
@@ -82,9 +110,6 @@ func (a *accumulator) seal(b *batch) {
 	b.isOpen = false
 	delete(a.open, b.partition)
 	a.sizeHint = min(len(b.encoded), a.batchBytes)
-	if b.partition == a.sticky {
-		a.sticky = (a.sticky + 1) % a.partitionCount
-	}
 }
 
 // press makes all present batches due.

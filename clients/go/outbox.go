@@ -89,7 +89,9 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 	}
 	b, dueAt = o.takeDue(now, func(b *batch) bool {
 		oldest := o.oldestFlying(b.partition)
-		if oldest != nil && o.isEager && o.mayLinger(b) {
+		// Records without a key would not have waited for this ack in another partition.
+		hasStayed := b == o.stickyBatch && o.partitionCount > 1
+		if oldest != nil && o.isEager && o.mayLinger(b) && !hasStayed {
 			return false
 		}
 		return oldest == nil || o.sequences[b.partition]-oldest.sequence < recentSequences

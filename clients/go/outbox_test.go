@@ -212,3 +212,27 @@ func TestByDefaultABatchWaitsOnlyWhileAnotherIsInFlight(t *testing.T) {
 	o.press()
 	equal(t, o.sent(later), "0/3")
 }
+
+func TestRecordsWithoutAKeyStayForAMomentAndWhileTheirBatchIsOpen(t *testing.T) {
+	o := newOutbox()
+	o.linger = 0
+	var sent []string
+	for _, after := range []time.Duration{0, stay - 1, stay, 2*stay - 1, time.Second, 2 * time.Second} {
+		o.put(anyPartition, t0.Add(after))
+		sent = append(sent, o.sent(t0.Add(after)))
+	}
+	equal(t, strings.Join(sent, " "), "0/0 0/1 1/0 1/1 2/0 0/2")
+	equal(t, o.put(anyPartition, t0.Add(time.Minute)), o.put(anyPartition, t0.Add(time.Hour)))
+}
+
+func TestRecordsWithoutAKeyWaitForTheAckOfTheirPartitionOnlyIfThereIsNoOther(t *testing.T) {
+	for partitions, want := range map[int32]string{1: "", 2: "0/1"} {
+		o := newOutbox()
+		o.isEager, o.partitionCount = true, partitions
+		o.put(anyPartition, t0)
+		equal(t, o.sent(t0), "0/0")
+		o.put(anyPartition, t0)
+		equal(t, o.sent(t0), "")
+		equal(t, o.sent(t0.Add(o.linger)), want)
+	}
+}

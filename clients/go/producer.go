@@ -106,7 +106,8 @@ func (p *Producer) Produce(ctx context.Context, record Record) (Receipt, error) 
 }
 
 // Send copies a record into a batch, and waits only while the buffer is full. The key chooses the partition; records without
-// a key fill a batch of one partition and then go to the next. The context limits the wait, and is the parent of the span.
+// a key go to the next partition after a full batch, or after about 10 ms. The context limits the wait, and is
+// the parent of the span.
 //
 // After an error, the record is not sent. One that breaks a limit fails with the code InvalidArgument; if it is too large,
 // the error matches [ErrRecordTooLarge]. If the broker has asked for a pause beyond the delivery timeout, Send fails at once.
