@@ -65,6 +65,7 @@ func (b *backlog) remove(matches func(*chunk) bool) {
 // start makes a job of the oldest records that may run, or returns nil.
 func (b *backlog) start(recordsMax int, isPrepared func(place) bool) *Job {
 	job := &Job{}
+	job.Items = job.single[:0]
 	for i := 0; i < len(b.chunks) && len(job.Items) < recordsMax; i++ {
 		c := b.chunks[i]
 		if b.isLog() && (!isPrepared(c.place) || len(job.Items) > 0 && job.Items[0].place != c.place) {
@@ -99,7 +100,7 @@ func (b *backlog) fill(job *Job, c *chunk, recordsMax int) {
 			c.records[0] = nil
 			c.records = c.records[1:]
 			b.busy[seq] = job
-			job.Items = append(job.Items, Item{record, c.place, c.lease, seq, proto.Size(record)})
+			job.Items = append(job.Items, Item{record, c.place, c.lease, seq, sizeOf(record)})
 		}
 	}
 }
@@ -152,4 +153,9 @@ func (c *chunk) size() (bytes int) {
 		bytes += proto.Size(record)
 	}
 	return bytes
+}
+
+// sizeOf returns the size that push has measured. A record does not change while it waits.
+func sizeOf(record *keldav1.ConsumedRecord) int {
+	return proto.MarshalOptions{UseCachedSize: true}.Size(record)
 }

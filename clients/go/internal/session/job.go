@@ -31,6 +31,8 @@ type Job struct {
 	// Took is how long the handler ran. The caller sets it.
 	Took time.Duration
 
+	// single is the memory of Items while that has one record.
+	single    [1]Item
 	startedAt time.Time
 	signals   []Signal
 	// owned is its partition in LOG mode, also after that is lost.
