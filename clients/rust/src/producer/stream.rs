@@ -108,6 +108,8 @@ impl Stream {
             without_sequences: !session.may_be_known,
             topic_id: options.topic_id,
             with_updates: true,
+            // Only then does the accumulator limit the batches of each partition.
+            wide_window: in_flight > options.batches_max(),
         };
         hand_over(&appends, Request::Hello(hello))?;
         let (after, credentials) = (options.ack_timeout, client.credentials_version());
