@@ -155,6 +155,11 @@ impl Accumulator {
             self.open_batch(partition, size, now);
         }
         let open = self.open.get_mut(&partition)?;
+        // The record would not wait for an ack on another partition, so staying must not make it wait.
+        let is_sticky = chosen.or(self.fixed_partition).is_none() && record.key.is_none();
+        if opened && is_sticky && self.partition_count > 1 {
+            self.ready.insert(open.id, partition);
+        }
         batch::append_record(&mut open.encoded, record);
         let index = open.record_count;
         open.record_count += 1;
@@ -288,8 +293,11 @@ impl Accumulator {
 
     /// The time and partition of the oldest open batch that waits for no ack.
     fn first_due(&self) -> Option<(Instant, u32)> {
+        if self.sealed_count >= self.bounds.window {
+            return None;
+        }
         let pressed = self.by_age.range(..self.due_below).take(1);
-        let mut oldest = pressed.chain(self.ready.first_key_value());
+        let mut oldest = pressed.chain(&self.ready);
         let (id, partition) = oldest.find(|(_, partition)| self.has_room(**partition))?;
         let mut due = self.open.get(partition)?.born;
         if *id >= self.due_below && !self.bounds.lingers_for_acks() {

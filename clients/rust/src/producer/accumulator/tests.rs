@@ -312,3 +312,17 @@ fn records_without_a_key_stay_for_a_moment_and_while_their_batch_is_open() {
         [0, 0, 1, 1, 2]
     );
 }
+
+#[test]
+fn a_batch_that_only_stays_on_its_partition_waits_for_no_ack() {
+    let (now, linger) = (Instant::now(), ProducerOptions::LINGER_AUTO);
+    for (partition_count, key, sent) in [(2, None, 2), (1, None, 1), (2, Some(0), 1)] {
+        let mut accumulator =
+            Accumulator::new(Bounds { linger, ..bounds() }, partition_count, None);
+        for _ in 0..3 {
+            push(&mut accumulator, &record(key, 1), now);
+            accumulator.seal_due(now);
+        }
+        assert_eq!(take_all(&mut accumulator).len(), sent);
+    }
+}
