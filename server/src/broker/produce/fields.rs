@@ -133,6 +133,7 @@ mod tests {
             session_id: session_id.to_owned(),
             session_epoch,
             with_sequences: true,
+            wide_window: false,
         };
         for (opened, expected) in [
             (open("", 0, Acks::None), &[][..]),
