@@ -13,8 +13,8 @@ import (
 const (
 	// recentSequences is how many appends to a partition the broker recognises when they are repeated.
 	recentSequences = 32
-	// flyingMax keeps the batches of a slow broker large.
-	flyingMax = 64
+	// flyingMax keeps the batches of a slow broker large, and still lets many partitions share a sync.
+	flyingMax = 256
 	// flyingBytesMax keeps appends that wait for a quota from holding up the other calls of their connection.
 	flyingBytesMax = 8 << 20
 	// refusalsMax is the number of errors after which a batch is not late for a quota, although its repeats may use one up.

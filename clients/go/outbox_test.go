@@ -236,3 +236,12 @@ func TestRecordsWithoutAKeyWaitForTheAckOfTheirPartitionOnlyIfThereIsNoOther(t *
 		equal(t, o.sent(t0.Add(o.linger)), want)
 	}
 }
+
+func TestManyPartitionsFillAWideWindow(t *testing.T) {
+	o := newOutbox()
+	o.window, o.bufferBytes = 1000, 1<<20
+	for partition := range int32(300) {
+		o.putFull(partition, t0)
+	}
+	equal(t, len(strings.Fields(o.sent(t0))), 256)
+}

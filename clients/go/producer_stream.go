@@ -25,6 +25,7 @@ func (p *Producer) open(ctx context.Context) (*produceStream, *Error) {
 		SessionEpoch:     p.outbox.restart(),
 		WithoutSequences: true,
 		WithUpdates:      true,
+		WideWindow:       true,
 		TopicId:          p.topicID,
 	}
 	p.mu.Unlock()

@@ -15,6 +15,7 @@ func TestAnIdleProducerObeysAnUpdateAndTheWelcomeOfItsNextStream(t *testing.T) {
 		var streams atomic.Int32
 		client := (&broker{produce: func(s keldav1.ProduceService_ProduceStreamServer) error {
 			hello := must(s.Recv()).GetHello()
+			equal(t, hello.WideWindow, true)
 			welcome, isFirst := &keldav1.ProduceWelcome{Window: 1, PartitionCount: 1, Limits: limits(10)}, streams.Add(1) == 1
 			if !isFirst {
 				welcome.PartitionCount, welcome.Limits = 3, limits(1000)

@@ -784,7 +784,10 @@ type ProduceHello struct {
 	// first welcome.
 	TopicId *uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	// Send a ProduceUpdate whenever the topic changes.
-	WithUpdates   bool `protobuf:"varint,7,opt,name=with_updates,json=withUpdates,proto3" json:"with_updates,omitempty"`
+	WithUpdates bool `protobuf:"varint,7,opt,name=with_updates,json=withUpdates,proto3" json:"with_updates,omitempty"`
+	// Give a session the window of a stream without one, and not only 32. The client then MUST NOT send a sequence that is 32 or
+	// more above the oldest unacknowledged one of its partition, or a repeat of that one could be refused.
+	WideWindow    bool `protobuf:"varint,8,opt,name=wide_window,json=wideWindow,proto3" json:"wide_window,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -864,6 +867,13 @@ func (x *ProduceHello) GetTopicId() uint64 {
 func (x *ProduceHello) GetWithUpdates() bool {
 	if x != nil {
 		return x.WithUpdates
+	}
+	return false
+}
+
+func (x *ProduceHello) GetWideWindow() bool {
+	if x != nil {
+		return x.WideWindow
 	}
 	return false
 }
@@ -1288,7 +1298,7 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\x10ProduceThrottled\"b\n" +
 	"\rProduceUpdate\x12(\n" +
 	"\x06limits\x18\x01 \x01(\v2\x10.kelda.v1.LimitsR\x06limits\x12'\n" +
-	"\x0fpartition_count\x18\x02 \x01(\x05R\x0epartitionCount\"\x89\x02\n" +
+	"\x0fpartition_count\x18\x02 \x01(\x05R\x0epartitionCount\"\xaa\x02\n" +
 	"\fProduceHello\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\"\n" +
 	"\x04acks\x18\x02 \x01(\x0e2\x0e.kelda.v1.AcksR\x04acks\x12\x1d\n" +
@@ -1297,7 +1307,9 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\rsession_epoch\x18\x04 \x01(\x05R\fsessionEpoch\x12+\n" +
 	"\x11without_sequences\x18\x05 \x01(\bR\x10withoutSequences\x12\x1e\n" +
 	"\btopic_id\x18\x06 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12!\n" +
-	"\fwith_updates\x18\a \x01(\bR\vwithUpdatesB\v\n" +
+	"\fwith_updates\x18\a \x01(\bR\vwithUpdates\x12\x1f\n" +
+	"\vwide_window\x18\b \x01(\bR\n" +
+	"wideWindowB\v\n" +
 	"\t_topic_id\"\xda\x01\n" +
 	"\x0eProduceWelcome\x12\x16\n" +
 	"\x06window\x18\x01 \x01(\x05R\x06window\x12(\n" +
