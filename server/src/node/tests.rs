@@ -74,6 +74,7 @@ async fn no_call_about_many_partitions_looks_at_all_of_them_for_each() {
         session_id: "producer".to_owned(),
         session_epoch: 0,
         with_sequences: true,
+        wide_window: false,
     };
     broker
         .producer()
