@@ -16,11 +16,13 @@ use crate::types::lock::Locked as _;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// How the names of threads begin, and the component that each belongs to.
-const COMPONENTS: [(&str, &str); 10] = [
+const COMPONENTS: [(&str, &str); 11] = [
     ("kelda-rpc", "workers"),
     ("kelda-peer", "peers"),
     ("kelda-raft", "raft"),
     ("kelda-writer", "storage"),
+    // Linux cuts a name after 15 bytes.
+    ("kelda-checkpoin", "storage"),
     ("metadata", "metadata"),
     ("gossip", "gossip"),
     ("background", "background"),
