@@ -9,18 +9,19 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
+use http::{HeaderMap, HeaderValue, Response, header::CONTENT_TYPE};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
-use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX};
+use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX, v1::ErrorReason};
 use tonic::{Status, body::Body, codec::Codec, server::Grpc};
 
 use super::{checked::Check, status::trailers};
-use crate::middleware::{too_large, undecodable};
+use crate::middleware::{reply::Reply, too_large, undecodable};
 
 /// Bytes before each message: a flag and the length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -122,6 +123,44 @@ pub(super) fn responses(messages: BoxStream<'static, Result<Bytes, Status>>) -> 
     Body::new(StreamBody::new(frames.map(Ok::<_, Status>).fuse()))
 }
 
+/// The response of a unary call, in a buffer of its own size. tonic would allocate 8 KiB for it.
+pub(super) fn single_response(message: &impl prost::Message) -> Response<Body> {
+    let length = message.encoded_len();
+    let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
+    bytes.put_u8(0);
+    bytes.put_u32(u32::try_from(length).expect("responses are far smaller than 4 GiB"));
+    message.encode(&mut bytes).expect("a vector grows");
+    let frames = [
+        Frame::data(Bytes::from(bytes)),
+        Frame::trailers(trailers(None)),
+    ];
+    let mut response = Response::new(Body::new(StreamBody::new(stream::iter(
+        frames.map(Ok::<_, Status>),
+    ))));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
+}
+
+/// The refusal of a call that announces compressed messages, as the generated servers make it.
+pub(super) fn refuse_compression(request: &HeaderMap) -> Option<Response<Body>> {
+    let encoding = request
+        .get("grpc-encoding")
+        .filter(|it| *it != "identity")?;
+    let encoding = String::from_utf8_lossy(encoding.as_bytes());
+    let message = format!(
+        "Content is compressed with `{encoding}` which isn't supported: send it without compression"
+    );
+    let mut response = Reply::new(ErrorReason::Unimplemented, message)
+        .into_status()
+        .into_http();
+    response
+        .headers_mut()
+        .insert("grpc-accept-encoding", HeaderValue::from_static("identity"));
+    Some(response)
+}
+
 /// The body of a call with a single request, whose last bytes come only after the client has ended it. Decoded, a request
 /// can take sixty times its bytes, and a client could make it wait.
 pub(super) struct Single<B> {
@@ -218,6 +257,18 @@ mod tests {
             let refused = requests.message::<ProduceRequest>().now_or_never().unwrap();
             assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
         }
+    }
+
+    #[test]
+    fn only_a_call_with_compression_is_refused_and_told_what_to_send() {
+        let mut headers = HeaderMap::new();
+        assert!(refuse_compression(&headers).is_none());
+        headers.insert("grpc-encoding", HeaderValue::from_static("identity"));
+        assert!(refuse_compression(&headers).is_none());
+        headers.insert("grpc-encoding", HeaderValue::from_static("gzip"));
+        let refusal = refuse_compression(&headers).unwrap();
+        assert_eq!(refusal.headers()["grpc-status"], "12");
+        assert_eq!(refusal.headers()["grpc-accept-encoding"], "identity");
     }
 
     #[test]

@@ -3,25 +3,25 @@
 use std::{convert::Infallible, future, sync::Arc};
 
 use futures::{FutureExt as _, future::BoxFuture};
+use kelda_connect::Translated;
 use kelda_legacy::old_form;
 use kelda_proto::{
     codec::GuardedCodec,
-    v1::{Acks, ProduceRequest, ProduceResponse, ProduceStreamRequest, ProduceStreamResponse},
+    v1::{Acks, ProduceRequest, ProduceStreamRequest, ProduceStreamResponse},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, body::Body};
+use tonic::{Response, Status, body::Body};
 use tower::service_fn;
 
 use super::{
-    checked::Checked,
-    framing::{Requests, Single, grpc},
+    framing::{Requests, Single, grpc, refuse_compression, single_response},
     produce_messages,
     produce_stream::{self, Context},
     status::{status, unimplemented},
 };
 use crate::{
     broker::{Cost, Producer, Proof, Quotas, Throttle},
-    middleware::{Client, ReceiveBody, Received, auth::Authorizer},
+    middleware::{Client, ReceiveBody, Received, auth::Authorizer, undecodable},
 };
 
 /// Appends records.
@@ -46,13 +46,7 @@ impl Produce {
             authorizer,
         };
         match request.uri().path() {
-            "/kelda.v1.ProduceService/Produce" => {
-                let service = service_fn(move |request| produce(context.clone(), request));
-                let codec = GuardedCodec::<ProduceResponse, ProduceRequest>::default();
-                let codec = Checked(codec, old_form::produce);
-                async move { Ok(grpc(codec).unary(service, request.map(Single::new)).await) }
-                    .boxed()
-            }
+            "/kelda.v1.ProduceService/Produce" => unary(context, request),
             "/kelda.v1.ProduceService/ProduceStream" => self.stream(context, request),
             _ => future::ready(Ok(unimplemented().into_http())).boxed(),
         }
@@ -81,24 +75,40 @@ impl Produce {
     }
 }
 
-async fn produce(
-    context: Context,
-    mut request: Request<ProduceRequest>,
-) -> Result<Response<ProduceResponse>, Status> {
-    let proof = Proof::for_name(&context.authorizer, &request.get_ref().topic).await;
-    let proof = proof.map_err(|error| status(&error))?;
-    let received = request.extensions_mut().remove::<Arc<Received>>();
-    // Callers over plain HTTP take 2xx for stored.
-    if request.get_ref().acks() == Acks::None
-        && request
-            .extensions()
-            .get::<kelda_connect::Translated>()
-            .is_some()
-    {
-        request.get_mut().set_acks(Acks::Quorum);
+fn unary(context: Context, request: http::Request<ReceiveBody<Body>>) -> Answering {
+    let (head, body) = request.into_parts();
+    if let Some(refusal) = refuse_compression(&head.headers) {
+        return future::ready(Ok(refusal)).boxed();
     }
-    let key = produce_messages::idempotency_key(&request).map_err(|error| status(&error))?;
-    let call = produce_messages::request(request.into_inner()).map_err(|error| status(&error))?;
+    let http = head.extensions.get::<Translated>().map(|_| head.headers);
+    // Not that of the body, which the legacy port replaces.
+    let received = head.extensions.get::<Arc<Received>>().cloned();
+    let body = Body::new(Single::new(body));
+    Box::pin(async move {
+        let response = produce(&context, body, received, http.as_ref()).await;
+        Ok(response.unwrap_or_else(Status::into_http))
+    })
+}
+
+/// `http` has the headers of a caller over plain HTTP.
+async fn produce(
+    context: &Context,
+    body: Body,
+    received: Option<Arc<Received>>,
+    http: Option<&http::HeaderMap>,
+) -> Result<http::Response<Body>, Status> {
+    let request = Requests::new(body)
+        .checked_message::<ProduceRequest>(old_form::produce)
+        .await?;
+    let mut request = request.ok_or_else(|| undecodable("it has no message").into_status())?;
+    let proof = Proof::for_name(&context.authorizer, &request.topic).await;
+    let proof = proof.map_err(|error| status(&error))?;
+    // Callers over plain HTTP take 2xx for stored.
+    if request.acks() == Acks::None && http.is_some() {
+        request.set_acks(Acks::Quorum);
+    }
+    let key = produce_messages::idempotency_key(&request, http).map_err(|error| status(&error))?;
+    let call = produce_messages::request(request).map_err(|error| status(&error))?;
     let admitted = context
         .throttle
         .admit(&call.topic, Cost::Produce(&call.content));
@@ -106,11 +116,15 @@ async fn produce(
     let failed = |error| status(&proof.visibility().redact(error));
     if let Some(key) = key {
         // It keeps the request for a second attempt, so `received` stays until the end.
-        let producing = context
-            .producer
-            .produce_once(&proof, call, &key, &context.client);
+        // Boxed, so that it does not make every call larger.
+        let producing = Box::pin(context.producer.produce_once(
+            &proof,
+            call,
+            &key,
+            &context.client,
+        ));
         let produced = producing.await.map_err(failed)?;
-        return Ok(Response::new(produce_messages::produced(produced)));
+        return Ok(single_response(&produce_messages::produced(produced)));
     }
     let pending = context
         .producer
@@ -119,5 +133,5 @@ async fn produce(
     // From here on the broker's own limit bounds the records.
     drop(received);
     let produced = pending.map_err(failed)?.wait().await.map_err(failed)?;
-    Ok(Response::new(produce_messages::produced(produced)))
+    Ok(single_response(&produce_messages::produced(produced)))
 }
