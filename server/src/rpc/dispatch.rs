@@ -13,10 +13,11 @@ use http::{Method, Request, Response, StatusCode, Version, header};
 use kelda_proto::v1::ErrorReason;
 use pin_project_lite::pin_project;
 use tonic::body::Body;
-use tower::{Service, ServiceExt as _, util::BoxCloneSyncService};
+use tower::{Service, ServiceExt as _, service_fn, util::BoxCloneSyncService};
 
 use super::{
     http::{Refusal, forbidden, refused},
+    reused::Reused,
     tls::LacksTls,
     web::{ConsoleFiles, Responding, Site, drained},
 };
@@ -58,7 +59,7 @@ pub(super) struct Dispatch<S> {
 struct Shared<S> {
     stack: ClientStack,
     browsers: BrowserConfig,
-    grpc: Client<S>,
+    grpc: Arc<Reused<Client<S>>>,
     web: Web<S>,
     pages: Pages<axum::Router>,
     site: Option<Site>,
@@ -86,8 +87,9 @@ impl<S: Grpc> Dispatch<S> {
         console: ConsoleFiles,
     ) -> Self {
         let mut shared = Shared::new(stack, browsers, services, pages);
-        let grpc =
-            BoxCloneSyncService::new(shared.grpc.clone().map_response(|it| it.map(Body::new)));
+        let reused = Arc::clone(&shared.grpc);
+        let grpc = service_fn(move |request: Request<Body>| reused.call(request));
+        let grpc = BoxCloneSyncService::new(grpc.map_response(|it| it.map(Body::new)));
         shared.site = Some(Site::new(
             &shared.stack,
             grpc,
@@ -106,7 +108,7 @@ impl<S: Grpc> Shared<S> {
         let cors = cors(&browsers);
         Self {
             web: stack.grpc_web(grpc.clone(), &cors),
-            grpc,
+            grpc: Arc::new(Reused::new(grpc)),
             pages: stack.pages(pages.layer(cors)),
             site: None,
             stack,
@@ -177,13 +179,13 @@ impl<S: Grpc> Service<Request<Body>> for Dispatch<S> {
         }
         match target {
             Target::Stack(Kind::Grpc) => DispatchFuture::Grpc {
-                inner: shared.grpc.clone().call(request),
+                inner: shared.grpc.call(request),
             },
             Target::Stack(Kind::Web) => DispatchFuture::Web {
-                inner: shared.web.clone().call(request),
+                inner: Box::pin(shared.web.clone().call(request)),
             },
             Target::Stack(Kind::Page) => DispatchFuture::Page {
-                inner: shared.pages.clone().call(request),
+                inner: Box::pin(shared.pages.clone().call(request)),
             },
             Target::Translated(site) => DispatchFuture::Site {
                 inner: site.call(request),
@@ -211,7 +213,7 @@ where
         + 'static,
     B: http_body::Body<Data = bytes::Bytes, Error: Into<tower::BoxError>> + Send + 'static,
 {
-    tower::service_fn(move |request: Request<Body>| {
+    service_fn(move |request: Request<Body>| {
         let mut service = service.clone();
         async move {
             let kind = kind(&request, |_| true);
@@ -280,8 +282,9 @@ pin_project! {
     #[project = DispatchFutureProj]
     pub(super) enum DispatchFuture<S: Grpc> {
         Grpc { #[pin] inner: FutureOf<Client<S>> },
-        Web { #[pin] inner: FutureOf<Web<S>> },
-        Page { #[pin] inner: FutureOf<Pages<axum::Router>> },
+        // Boxed, so that they do not make the task of every call larger.
+        Web { #[pin] inner: Pin<Box<FutureOf<Web<S>>>> },
+        Page { #[pin] inner: Pin<Box<FutureOf<Pages<axum::Router>>>> },
         Site { inner: Responding },
         Refused { response: Option<Response<Body>> },
     }

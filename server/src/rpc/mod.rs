@@ -34,6 +34,7 @@ mod profiles;
 mod proofs;
 mod records;
 mod reflection;
+mod reused;
 mod routes;
 mod serve;
 mod server;

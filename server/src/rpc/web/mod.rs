@@ -15,13 +15,13 @@ use futures::future::BoxFuture;
 use http::{HeaderName, HeaderValue, Method, Request, Response};
 use kelda_connect::{Backend, Connect, Grpc, Room};
 use tonic::body::Body;
-use tower::{Service as _, ServiceExt as _, service_fn, util::BoxCloneSyncService};
+use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
 use tower_http::cors::CorsLayer;
 
 pub(super) use self::drain::drained;
 pub use self::files::ConsoleFiles;
 use self::files::Files;
-use super::http::refused;
+use super::{http::refused, reused::Reused};
 use crate::{middleware::stacks::ClientStack, telemetry::clock};
 
 /// A browser must neither keep records, nor run them as the script of another origin's page.
@@ -35,7 +35,7 @@ pub(super) type Responding = BoxFuture<'static, Result<Response<Body>, Infallibl
 
 /// See the module.
 pub(super) struct Site {
-    calls: BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>,
+    calls: Reused<BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>>,
     pub(super) files: Files,
 }
 
@@ -70,14 +70,16 @@ impl Site {
         let exposed: Vec<_> = exposed.copied().map(HeaderName::from_static).collect();
         let calls = stack.translated(calls, &cors.clone().expose_headers(exposed));
         Self {
-            calls: BoxCloneSyncService::new(calls.map_response(|it| it.map(Body::new))),
+            calls: Reused::new(BoxCloneSyncService::new(
+                calls.map_response(|it| it.map(Body::new)),
+            )),
             files: Files::new(console),
         }
     }
 
     /// Serves a Connect call or a route.
     pub(super) fn call(&self, request: Request<Body>) -> Responding {
-        self.calls.clone().call(request)
+        self.calls.call(request)
     }
 }
 
