@@ -277,7 +277,10 @@ impl Taken {
 
     /// Gives some of it back, or all there is.
     pub fn give_back(&self, amount: usize) {
-        drop(self.split(amount));
+        // Small messages take nothing, and so touch nothing that other threads share.
+        if self.amount() > 0 {
+            drop(self.split(amount));
+        }
     }
 
     /// Makes some of it, or all there is, a thing of its own.

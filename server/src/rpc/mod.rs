@@ -36,6 +36,7 @@ mod records;
 mod reflection;
 mod reused;
 mod routes;
+mod seldom;
 mod serve;
 mod server;
 mod socket;

@@ -27,6 +27,7 @@ use tower::Service;
 use super::{
     greeting::Greeting,
     listener::Accepted,
+    seldom::Seldom,
     socket::Socket,
     tls::{Stream, Transport, Turns},
 };
@@ -130,6 +131,14 @@ async fn serve_one<S>(
     });
     let io = TokioIo::new(Greeting::new(stream));
     let mut serving = pin!(protocol.serve_connection(io, answer));
+    let leaving = pin!(async {
+        // The first of them decides.
+        tokio::select! {
+            // Whoever stops the server decides how long it waits.
+            () = stopping.cancelled() => Duration::MAX,
+            () = connection.leave.notified() => LEAVE_MAX,
+        }
+    });
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {
         served = &mut serving => {
@@ -138,9 +147,7 @@ async fn serve_one<S>(
             }
             return;
         }
-        // Whoever stops the server decides how long it waits.
-        () = stopping.cancelled() => Duration::MAX,
-        () = connection.leave.notified() => LEAVE_MAX,
+        leave_max = Seldom::new(leaving) => leave_max,
     };
     serving.as_mut().graceful_shutdown();
     // A call may have come at the same moment.
