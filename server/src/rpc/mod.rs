@@ -34,6 +34,7 @@ mod profiles;
 mod proofs;
 mod records;
 mod reflection;
+mod relay;
 mod reused;
 mod routes;
 mod seldom;

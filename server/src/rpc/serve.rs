@@ -4,7 +4,7 @@ use std::{
     convert::Infallible,
     pin::{Pin, pin},
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -27,6 +27,7 @@ use tower::Service;
 use super::{
     greeting::Greeting,
     listener::Accepted,
+    relay::Relay,
     seldom::Seldom,
     socket::Socket,
     tls::{Stream, Transport, Turns},
@@ -157,7 +158,7 @@ async fn serve_one<S>(
 /// HTTP/1.1 and HTTP/2 as measured: large windows and frames together make packed batches two to three times as
 /// fast, windows alone make them slower.
 fn protocol(streams_max: u32) -> auto::Builder<Answering> {
-    let mut protocol = auto::Builder::new(Answering);
+    let mut protocol = auto::Builder::new(Answering(Relay::start()));
     protocol
         .http1()
         .timer(TokioTimer::new())
@@ -176,13 +177,15 @@ fn protocol(streams_max: u32) -> auto::Builder<Answering> {
 }
 
 /// Runs the answers of HTTP/2, each with a task of its own, and resets those that their clients do not read.
-#[derive(Clone, Copy)]
-struct Answering;
+#[derive(Clone)]
+struct Answering(Arc<Relay>);
 
 impl<F: Future<Output: Send> + Send + 'static> Executor<F> for Answering {
     fn execute(&self, answer: F) {
         tokio::spawn(UntilUnread {
             answer,
+            relay: Arc::clone(&self.0),
+            waker: None,
             patience: None,
         });
     }
@@ -192,6 +195,9 @@ pin_project! {
     struct UntilUnread<F> {
         #[pin]
         answer: F,
+        relay: Arc<Relay>,
+        // Made once: this is a whole task, whose own waker never changes.
+        waker: Option<Waker>,
         // How long the client may go on to read nothing, if it does not.
         patience: Option<Pin<Box<Sleep>>>,
     }
@@ -202,7 +208,10 @@ impl<F: Future> Future for UntilUnread<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.project();
-        let (answered, unread) = is_unread(|| this.answer.poll(cx));
+        let waker = this
+            .waker
+            .get_or_insert_with(|| this.relay.waker(cx.waker()));
+        let (answered, unread) = is_unread(|| this.answer.poll(&mut Context::from_waker(waker)));
         if answered.is_ready() {
             return Poll::Ready(());
         }
