@@ -13,6 +13,7 @@ mod connections;
 mod consume;
 mod consume_stream;
 mod convert;
+mod cork;
 mod dispatch;
 mod encoded;
 mod framing;

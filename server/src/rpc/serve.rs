@@ -25,6 +25,7 @@ use tonic::body::Body;
 use tower::Service;
 
 use super::{
+    cork::Corkable,
     greeting::Greeting,
     listener::Accepted,
     relay::Relay,
@@ -101,14 +102,14 @@ async fn serve_one<S>(
         tls,
         ..
     } = accepted;
-    let stream = match TcpStream::from_std(stream) {
-        Ok(stream) => stream,
+    let tcp = match TcpStream::from_std(stream) {
+        Ok(stream) => Corkable::new(stream),
         Err(error) => {
             tracing::warn!(%error, "cannot serve a connection");
             return;
         }
     };
-    let socket = traffic.count(Socket::new(stream, stopping.clone()));
+    let socket = traffic.count(Socket::new(tcp.clone(), stopping.clone()));
     let opened = match tls {
         None => Some((Box::new(socket) as Box<dyn Stream>, Transport::Unmarked)),
         // No request has been read yet, so none is lost.
@@ -142,7 +143,7 @@ async fn serve_one<S>(
     });
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {
-        served = &mut serving => {
+        served = tcp.during(serving.as_mut()) => {
             if let Err(error) = served {
                 tracing::debug!(%error, "a connection failed");
             }

@@ -1,6 +1,7 @@
 //! The socket of a connection, which is given up if its client stops to take bytes.
 
 use std::{
+    future::poll_fn,
     io,
     pin::Pin,
     task::{Context, Poll, ready},
@@ -9,10 +10,11 @@ use std::{
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     time::{Sleep, sleep},
 };
 use tokio_util::sync::CancellationToken;
+
+use super::cork::Corkable;
 
 /// How long a client may take no bytes that are there for it.
 const WRITE_WAIT: Duration = Duration::from_secs(60);
@@ -21,7 +23,7 @@ const LINGER: Duration = Duration::from_secs(1);
 
 /// See the module.
 pub(super) struct Socket {
-    stream: TcpStream,
+    stream: Corkable,
     stopping: CancellationToken,
     /// Set once this side is closed.
     lingering: Option<Pin<Box<Sleep>>>,
@@ -30,7 +32,7 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream, stopping: CancellationToken) -> Self {
+    pub(super) fn new(stream: Corkable, stopping: CancellationToken) -> Self {
         Self {
             stream,
             stopping,
@@ -42,7 +44,12 @@ impl Socket {
     /// Waits for the first byte, and leaves it to be read.
     pub(super) async fn first_byte(&self) -> io::Result<u8> {
         let mut first = [0];
-        match self.stream.peek(&mut first).await? {
+        let peeking = poll_fn(|cx| {
+            self.stream
+                .with(|it| it.poll_peek(cx, &mut ReadBuf::new(&mut first)))
+        });
+        let count = peeking.await?;
+        match count {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(first[0]),
         }
@@ -57,7 +64,7 @@ impl Socket {
         let mut discarded = [0; 16 << 10];
         while patience.as_mut().poll(cx).is_pending() {
             let mut buffer = ReadBuf::new(&mut discarded);
-            let read = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer));
+            let read = ready!(self.stream.with(|it| it.poll_read(cx, &mut buffer)));
             if read.is_err() || buffer.filled().is_empty() {
                 break;
             }
@@ -93,7 +100,7 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_read(cx, buffer)
+        self.stream.with(|it| it.poll_read(cx, buffer))
     }
 }
 
@@ -103,17 +110,17 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        let written = self.stream.with(|it| it.poll_write(cx, bytes));
         self.written(cx, written)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream.with(|it| it.poll_flush(cx))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.lingering.is_none() {
-            ready!(Pin::new(&mut self.stream).poll_shutdown(cx))?;
+            ready!(self.stream.with(|it| it.poll_shutdown(cx)))?;
             if !self.stopping.is_cancelled() {
                 return Poll::Ready(Ok(()));
             }
@@ -126,18 +133,23 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
+        self.stream
+            .will_write(slices.iter().map(|it| it.len()).sum());
+        let written = self.stream.with(|it| it.poll_write_vectored(cx, slices));
         self.written(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
+        self.stream.with(|it| it.is_write_vectored())
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::{io::AsyncWriteExt as _, net::TcpListener};
+    use tokio::{
+        io::AsyncWriteExt as _,
+        net::{TcpListener, TcpStream},
+    };
 
     use super::*;
 
@@ -145,8 +157,32 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let (client, accepted) = tokio::join!(client, listener.accept());
-        let socket = Socket::new(accepted.unwrap().0, CancellationToken::new());
+        let socket = Socket::new(Corkable::new(accepted.unwrap().0), CancellationToken::new());
         (client.unwrap(), socket)
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn full_frames_are_held_back_only_until_their_writer_waits_or_ends() {
+        let (_client, mut socket) = pair().await;
+        let tcp = socket.stream.clone();
+        let is_corked = || tcp.with(|it| socket2::SockRef::from(&*it).tcp_cork().unwrap());
+        let mut corks = |bytes: usize| {
+            let mut cx = Context::from_waker(std::task::Waker::noop());
+            let _ = Pin::new(&mut socket)
+                .poll_write_vectored(&mut cx, &[io::IoSlice::new(&vec![0; bytes])]);
+            is_corked()
+        };
+        let serving = async {
+            assert_eq!(
+                [100, 64 << 10, 16 << 10, 100].map(&mut corks),
+                [false, false, true, true]
+            );
+            tokio::task::yield_now().await;
+            assert_eq!([100, 16 << 10].map(&mut corks), [false, true]);
+        };
+        tcp.during(std::pin::pin!(serving)).await;
+        assert!(!corks(16 << 10));
     }
 
     #[tokio::test]
@@ -154,7 +190,9 @@ mod tests {
         let (mut client, mut socket) = pair().await;
         socket.stopping.cancel();
         // So that a slow machine does not end the wait.
-        socket.stream.shutdown().await.unwrap();
+        poll_fn(|cx| socket.stream.with(|it| it.poll_shutdown(cx)))
+            .await
+            .unwrap();
         socket.lingering = Some(Box::pin(sleep(WRITE_WAIT)));
         let closing = tokio::spawn(async move { socket.shutdown().await });
         tokio::task::yield_now().await;
