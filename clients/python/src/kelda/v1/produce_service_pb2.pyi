@@ -403,6 +403,7 @@ class ProduceHello(_message.Message):
     WITHOUT_SEQUENCES_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     WITH_UPDATES_FIELD_NUMBER: _builtins.int
+    WIDE_WINDOW_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic of all appends of the stream."""
     acks: Global___Acks.ValueType
@@ -422,6 +423,10 @@ class ProduceHello(_message.Message):
     """
     with_updates: _builtins.bool
     """Send a ProduceUpdate whenever the topic changes."""
+    wide_window: _builtins.bool
+    """Give a session the window of a stream without one, and not only 32. The client then MUST NOT send a sequence that is 32 or
+    more above the oldest unacknowledged one of its partition, or a repeat of that one could be refused.
+    """
     def __init__(
         self,
         *,
@@ -432,10 +437,11 @@ class ProduceHello(_message.Message):
         without_sequences: _builtins.bool = ...,
         topic_id: _builtins.int | None = ...,
         with_updates: _builtins.bool = ...,
+        wide_window: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "acks", b"acks", "session_epoch", b"session_epoch", "session_id", b"session_id", "topic", b"topic", "topic_id", b"topic_id", "with_updates", b"with_updates", "without_sequences", b"without_sequences"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "acks", b"acks", "session_epoch", b"session_epoch", "session_id", b"session_id", "topic", b"topic", "topic_id", b"topic_id", "wide_window", b"wide_window", "with_updates", b"with_updates", "without_sequences", b"without_sequences"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
