@@ -1,8 +1,10 @@
 //! `kelda bench`: the figures are not judged here, but that they are figures.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
-use crate::support::Broker;
+use crate::support::{Broker, eventually};
 
 fn positive(report: &Value, fields: &[&str]) {
     for field in fields {
@@ -116,4 +118,48 @@ fn single_records_are_measured() {
         assert_eq!(report["records"], 20);
         assert!(report["latency_ms"]["p99"].as_f64() > Some(0.0), "{report}");
     }
+}
+
+fn json(broker: &Broker, line: &str) -> Value {
+    let words = line.split(' ').chain(["-o", "json", "--timeout", "2m"]);
+    broker.kelda(&Vec::from_iter(words)).json()
+}
+
+#[test]
+fn keys_are_used_in_turn() {
+    let broker = Broker::ephemeral();
+    let refused = broker.kelda(&["bench", "produce", "--topic", "t", "--keys", "3"]);
+    assert_eq!(refused.code, 2, "{}", refused.stderr);
+    let line = "bench produce --topic t --create --mode unary --producers 5 --connections 3 --keys 3 --seconds 0.1 --warm-up 0s";
+    eventually("more records than keys", || {
+        json(&broker, line)["records_total"].as_u64() > Some(3)
+    });
+    let read = broker.ok(&["consume", "t", "-o", "json"]);
+    let key = |line| serde_json::from_str::<Value>(line).unwrap()["key"].to_string();
+    assert_eq!(BTreeSet::from_iter(read.lines().map(key)).len(), 3);
+}
+
+#[test]
+fn consumer_groups_get_only_the_records_of_their_measurement_and_are_deleted() {
+    let broker = Broker::ephemeral();
+    let mut written = 0;
+    for mode in ["queue", "log"] {
+        let line = format!(
+            "bench delivery --topic t --create --partitions 2 --mode {mode} --rate 100 --seconds 0.05 --warm-up 50ms"
+        );
+        eventually("a record is measured", || {
+            let report = json(&broker, &line);
+            let (records, total) = (report["records"].as_u64(), report["records_total"].as_u64());
+            assert!(records <= Some(5), "the rate is kept: {report}");
+            written += total.unwrap();
+            report["latency_ms"]["p50"].as_f64() > Some(0.0)
+        });
+    }
+    assert_eq!(json(&broker, "bench consume --topic t")["records"], written);
+    let report = json(
+        &broker,
+        "bench queue --topic t --count 30 --record-bytes 10 --workers 2 --prefetch 4",
+    );
+    assert_eq!([&report["records"], &report["bytes"]], [30, 300]);
+    assert_eq!(json(&broker, "group list"), serde_json::json!([]));
 }

@@ -57,7 +57,12 @@ impl Consume {
         let started = Instant::now();
         let seconds = self.seconds.filter(|_| !self.to_end);
         let until = seconds.map(|seconds| started + Duration::from_secs_f64(seconds));
-        let tally = threads::run(options, self.threads, self.streams, |client, _, tally| {
+        let layout = threads::Layout {
+            tasks: self.streams,
+            threads: self.threads,
+            connections: self.threads,
+        };
+        let tally = threads::run(options, layout, |client, _, tally| {
             read(client, request.clone(), until, tally)
         })?;
         tally.report(started.elapsed()).finish(self.output.output)

@@ -1,6 +1,9 @@
 //! `kelda bench produce`.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 use clap::{Args, ValueEnum};
 use kelda_proto::{
@@ -49,6 +52,12 @@ pub(crate) struct Produce {
     /// Threads of the client, each with its own connections
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = positive)]
     threads: usize,
+    /// Connections that the producers share [default: one per thread]
+    #[arg(long, value_name = "N", value_parser = positive)]
+    connections: Option<usize>,
+    /// Give the records this many different keys, in turn; only in mode unary
+    #[arg(long, value_name = "N", value_parser = positive)]
+    keys: Option<usize>,
     /// Partition to write to [default: one per stream, in turn; in mode unary the broker chooses]
     #[arg(long, value_name = "N", value_parser = partition())]
     partition: Option<i32>,
@@ -73,6 +82,9 @@ enum Mode {
 
 impl Produce {
     pub(super) fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        if self.keys.is_some() && self.mode != Mode::Unary {
+            return Err(Failure::usage("--keys needs --mode unary"));
+        }
         block_on(async { self.topic.prepare(&options.connect().await?).await })?;
         let window = Window::after(self.warm_up, Duration::from_secs_f64(self.seconds));
         let tally = match self.mode {
@@ -80,6 +92,14 @@ impl Produce {
             Mode::Unary => self.calls(options, window)?,
         };
         tally.report(window.length()).finish(self.output.output)
+    }
+
+    fn layout(&self, producers_default: usize) -> threads::Layout {
+        threads::Layout {
+            tasks: self.producers.unwrap_or(producers_default),
+            threads: self.threads,
+            connections: self.connections.unwrap_or(self.threads),
+        }
     }
 
     fn batches(&self, options: &ClientOptions, window: Window) -> Result<Tally, Failure> {
@@ -98,8 +118,7 @@ impl Produce {
             in_flight: self.in_flight,
             window,
         });
-        let producers = self.producers.unwrap_or(1);
-        threads::run(options, self.threads, producers, |client, number, tally| {
+        threads::run(options, self.layout(1), |client, number, tally| {
             stream::produce(client, number, Arc::clone(&load), tally)
         })
     }
@@ -109,15 +128,16 @@ impl Produce {
             request: ProduceRequest {
                 topic: self.topic.topic.clone(),
                 partition: self.partition,
-                payload: payload::records(vec![made::record(self.record_bytes, 1, false)]),
                 acks: Acks::Quorum.into(),
                 ..Default::default()
             },
+            record: made::record(self.record_bytes, 1, false),
+            keys: self.keys,
+            next_key: AtomicUsize::new(0),
             bytes: self.record_bytes as u64,
             window,
         });
-        let producers = self.producers.unwrap_or(200);
-        threads::run(options, self.threads, producers, |client, _, tally| {
+        threads::run(options, self.layout(200), |client, _, tally| {
             unary::produce(client, Arc::clone(&load), tally)
         })
     }

@@ -41,13 +41,14 @@ impl Window {
         self.end - self.start
     }
 
-    fn contains(self, now: Instant) -> bool {
+    /// Whether this time is measured.
+    pub(super) fn contains(self, now: Instant) -> bool {
         (self.start..self.end).contains(&now)
     }
 }
 
 /// What was counted, by one task or by all of them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Tally {
     records: u64,
     bytes: u64,
@@ -82,8 +83,7 @@ impl Tally {
         bytes: u64,
         since: Option<Instant>,
     ) {
-        self.records_total += records;
-        self.bytes_total += bytes;
+        self.count_unmeasured(records, bytes);
         let now = Instant::now();
         if !window.contains(now) {
             return;
@@ -99,8 +99,18 @@ impl Tally {
     pub(super) fn count(&mut self, records: u64, bytes: u64) {
         self.records += records;
         self.bytes += bytes;
+        self.count_unmeasured(records, bytes);
+    }
+
+    /// Counts records only in the totals.
+    pub(super) fn count_unmeasured(&mut self, records: u64, bytes: u64) {
         self.records_total += records;
         self.bytes_total += bytes;
+    }
+
+    /// All records so far, measured or not.
+    pub(super) fn records_total(&self) -> u64 {
+        self.records_total
     }
 
     /// Counts a latency alone.

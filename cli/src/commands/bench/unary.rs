@@ -1,12 +1,18 @@
 //! A producer that sends one record in each call and waits for its ack.
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use kelda_client::Client;
-use kelda_proto::v1::ProduceRequest;
+use kelda_proto::{
+    payload,
+    v1::{LogRecord, ProduceRequest},
+};
 
 use super::{report::Window, threads::SharedTally};
 use crate::{client::refused, failure::Failure};
@@ -18,12 +24,32 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// What one producer sends.
 pub(super) struct Load {
-    /// Sent again and again: one record.
+    /// Sent again and again, with the record.
     pub(super) request: ProduceRequest,
+    pub(super) record: LogRecord,
+    /// Number of different keys.
+    pub(super) keys: Option<usize>,
+    pub(super) next_key: AtomicUsize,
     /// Bytes of the record's value.
     pub(super) bytes: u64,
     /// When it counts.
     pub(super) window: Window,
+}
+
+impl Load {
+    fn next_request(&self) -> ProduceRequest {
+        let key = self
+            .keys
+            .map(|keys| self.next_key.fetch_add(1, Ordering::Relaxed) % keys);
+        let record = LogRecord {
+            key: key.map(|key| key.to_string().into()),
+            ..self.record.clone()
+        };
+        ProduceRequest {
+            payload: payload::records(vec![record]),
+            ..self.request.clone()
+        }
+    }
 }
 
 /// Calls again and again until the window is over.
@@ -39,7 +65,7 @@ pub(super) async fn produce(
         if load.window.is_over(sent) || failures == FAILURES_MAX {
             return Ok(());
         }
-        match service.produce(load.request.clone()).await {
+        match service.produce(load.next_request()).await {
             Ok(_) => {
                 failures = 0;
                 tally
