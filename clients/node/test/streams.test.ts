@@ -4,7 +4,7 @@ import { setImmediate } from "node:timers/promises";
 import type { ConnectRouter } from "@connectrpc/connect";
 import { context, ROOT_CONTEXT, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
-import { Client, unpackBatch } from "../src/index.js";
+import { Client, packBatch, unpackBatch } from "../src/index.js";
 import { Deferred } from "../src/net/scope.js";
 import {
   type ConsumeRequest,
@@ -214,6 +214,37 @@ test("ending the iterator ends a reader that waits for records", async (t) => {
   const iterator = (await client.reader("t"))[Symbol.asyncIterator]();
   const [next] = await Promise.all([iterator.next(), iterator.return?.()]);
   assert.equal(next.done, true);
+});
+
+test("within a message, a reader keeps the order of its calls, and ends at a close or at damage", async (t) => {
+  const batch = await packBatch([{}, {}, {}, {}]);
+  await using client = await connect(t, (router) =>
+    router.rpc(ConsumeService.method.consume, async function* () {
+      yield {
+        event: { case: "started", value: { heartbeatIntervalMs: 600_000, positions: [{}] } },
+      };
+      yield {
+        event: {
+          case: "records",
+          value: { batches: [{ batch }, { batch: { ...batch, crc32c: 0 } }] },
+        },
+      };
+      await forever;
+    }),
+  );
+  for (const isClosed of [true, false]) {
+    const reader = await client.reader("t", { follow: true });
+    const iterator = reader[Symbol.asyncIterator]();
+    const next = async () => (await iterator.next()).value?.offset;
+    assert.deepEqual(await Promise.all([next().then(next), next()]), [2n, 1n]);
+    if (isClosed) {
+      reader.close();
+    } else {
+      assert.equal(await next(), 3n);
+      await assert.rejects(next(), { code: "DATA_LOSS" });
+    }
+    assert.equal(await next(), undefined);
+  }
 });
 
 test("a reader refuses a start that it does not know", async (t) => {

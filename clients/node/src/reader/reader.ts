@@ -68,6 +68,10 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   readonly #scope: Scope;
   readonly #channel: Channel;
   #records!: AsyncGenerator<ConsumedRecord, void>;
+  /** The rest of the message at which that generator has paused. */
+  #rest: Generator<ConsumedRecord, void> | undefined;
+  /** Calls of its `next` without a result. A later call must not pass them. */
+  #pending = 0;
   #silenceMsMax = 0;
 
   private constructor(channel: Channel, topic: string, options: ReaderOptions, unpack?: Unpack) {
@@ -104,7 +108,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
    */
   [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord> {
     return {
-      next: () => this.#records.next(),
+      next: () => this.#next(),
       // The generator's own would wait for a `next` that is under way, which may never end.
       return: () => {
         this.close();
@@ -126,6 +130,20 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     this.close();
   }
 
+  /** A record that is at hand bypasses the async generator, which makes several promises for each. */
+  #next(): Promise<IteratorResult<ConsumedRecord, void>> {
+    if (this.#rest && this.#pending === 0 && !this.#scope.aborted) {
+      try {
+        const result = this.#rest.next();
+        if (!result.done) return Promise.resolve(result);
+      } catch (error) {
+        return this.#records.throw(error);
+      }
+    }
+    this.#pending++;
+    return this.#records.next().finally(() => this.#pending--);
+  }
+
   async *#read(first: Stream<ConsumeResponse>): AsyncGenerator<ConsumedRecord, void> {
     try {
       for (let stream: typeof first | undefined = first; stream; ) {
@@ -138,7 +156,8 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
           continue;
         }
         this.#backoff.reset();
-        for (const record of this.#progress.take(message)) {
+        this.#rest = this.#progress.take(message);
+        for (const record of this.#rest) {
           yield record;
           this.#scope.throwIfAborted();
         }
