@@ -138,3 +138,24 @@ test("a quota restarts the timeouts, but not of a batch that is refused again an
   }
   assert.equal(outbox.wakeAt(0), 1000);
 });
+
+test("records without a key stay for a moment, and wait no longer for that", () => {
+  const { add, sent } = setUp({ lingerMs: undefined, batchBytes: 1000 });
+  const appends = [[0], [1], [10], [19, 30], [36]].flatMap((times) => {
+    for (const now of times) add(undefined, now);
+    return sent(8, times[0] ? Math.max(...times) + 5 : 0);
+  });
+  assert.deepEqual(appends, ["1:0/0", "2:0/1", "3:1/0", "4:1/1", "5:2/0"]);
+});
+
+test("only small batches fill the whole window", () => {
+  const counts = [1, 1 << 18].map((size) => {
+    const { outbox, add, sent } = setUp();
+    for (let count = 0; count < 33; count++) add(0, 0, { value: new Uint8Array(size) });
+    return [sent(32).length, outbox.wakeAt(32)];
+  });
+  assert.deepEqual(counts, [
+    [32, 1000],
+    [8, 1000],
+  ]);
+});

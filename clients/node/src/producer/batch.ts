@@ -18,6 +18,8 @@ export class Batch {
   /** How many times it was put on a stream. */
   sends = 0;
   firstSentAt = 0;
+  /** Its first record could have gone to another partition. */
+  isSticky = false;
   sequence = 0n;
   #packed: RecordBatch | undefined;
 

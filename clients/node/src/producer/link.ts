@@ -10,8 +10,8 @@ import {
 import type { Call, Stream } from "../net/call.js";
 import { Mailbox } from "../net/mailbox.js";
 
-/** Eight batches of a megabyte stay well below the 16 MiB that would hold a connection up. */
-const WINDOW_MAX = 8;
+/** The broker recognises the repeats of so many appends to a partition. */
+const WINDOW_MAX = 32;
 
 export type Hello = MessageInitShape<typeof ProduceHelloSchema>;
 

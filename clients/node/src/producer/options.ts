@@ -37,7 +37,7 @@ export interface ProducerOptions extends CallOptions {
 
 /** Options of one record. */
 export interface SendOptions {
-  /** By default the key decides. Records without a key go to one partition per batch. */
+  /** By default the key decides. Records without a key share one for 10 ms, or a full batch. */
   partition?: number | undefined;
   /** Ends the wait for room in the buffer. A record that the producer has taken is still sent. */
   signal?: AbortSignal | undefined;

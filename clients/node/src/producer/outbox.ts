@@ -9,6 +9,12 @@ import { Losses } from "./losses.js";
 const RENEWED_SENDS_MAX = 3;
 /** A batch waits no longer for the acks of other partitions, which may have no leader. */
 const NEIGHBOUR_WAIT_MS = 5;
+/** Records without a key stay so long on a partition: a slow sender moves on with each of them. */
+const STAY_MS = 10;
+/** Eight batches of a megabyte stay well below the 16 MiB that would hold a connection up. */
+const LARGE_BATCHES_MAX = 8;
+/** Further ones are sent only while all together are smaller than this. */
+const SMALL_BATCHES_BYTES = 1 << 20;
 
 export interface OutboxOptions {
   partitionCount: number;
@@ -48,6 +54,9 @@ export class Outbox {
   #renewedAt = Number.NEGATIVE_INFINITY;
   /** The partition of records without a key. */
   #sticky: number;
+  #stickySince: number | undefined;
+  /** The batch of the last of them. */
+  #stickyBatch: Batch | undefined;
 
   constructor(
     readonly options: OutboxOptions,
@@ -75,21 +84,25 @@ export class Outbox {
     const { partitionCount, batchBytes, batchRecords } = this.options;
     const { key } = record;
     const fixed = wanted ?? (key === undefined ? undefined : partitionForKey(key, partitionCount));
+    if (fixed === undefined) this.#endLongStay(now);
     const last = this.#open.get(fixed ?? this.#sticky);
     const isFull =
       last &&
       (last.writer.size + framedSize(size) > batchBytes || last.writer.count >= batchRecords);
     if (isFull) this.#seal(last);
+    if (isFull && last.partition === this.#sticky) this.#moveOn(now);
     const partition = fixed ?? this.#sticky;
     let batch = this.#open.get(partition);
-    // Sealing has moved the sticky partition, perhaps to another full batch.
+    // The sticky partition has moved, perhaps to another full batch.
     if (batch && isFull) return this.add(record, size, wanted, now);
     if (!batch) {
       // The batch after a full one is likely to fill too, so its buffer need not grow in steps.
       batch = new Batch(partition, now, isFull ? last.writer.size : 0, this.onWatch);
+      batch.isSticky = fixed === undefined && partitionCount > 1;
       this.#open.set(partition, batch);
       this.#queue.push(batch);
     }
+    if (fixed === undefined) this.#stickyBatch = batch;
     batch.writer.add(record, size);
     this.bytes += framedSize(size);
     return new BatchDelivery(batch, batch.writer.count - 1);
@@ -167,29 +180,54 @@ export class Outbox {
 
   /** Returns when a linger or a timeout ends. A linger counts only if `window` has room. */
   wakeAt(window: number): number {
-    const canAdmit = !this.#hasHole && this.#inFlight.size < window;
-    let at = this.#firstExpiry();
-    if (canAdmit) for (const batch of this.#queue) at = Math.min(at, this.#dueAt(batch));
-    return at;
+    const first = this.#inFlight.size < window && this.#hasRoom() ? this.#firstDue() : undefined;
+    return Math.min(this.#firstExpiry(), first ? this.#dueAt(first) : Number.POSITIVE_INFINITY);
   }
 
-  #dueAt({ bornAt, partition }: Batch): number {
+  #endLongStay(now: number): void {
+    this.#stickySince ??= now;
+    const isSealed = this.#stickyBatch && !this.#isOpen(this.#stickyBatch);
+    if (isSealed && now >= this.#stickySince + STAY_MS) this.#moveOn(now);
+  }
+
+  #moveOn(now: number): void {
+    this.#sticky = (this.#sticky + 1) % this.options.partitionCount;
+    this.#stickySince = now;
+  }
+
+  #isOpen(batch: Batch): boolean {
+    return this.#open.get(batch.partition) === batch;
+  }
+
+  #hasRoom(): boolean {
+    const bytes = this.#sent.reduce((sum, batch) => sum + batch.writer.size, 0);
+    return !this.#hasHole && (this.#sent.length < LARGE_BATCHES_MAX || bytes < SMALL_BATCHES_BYTES);
+  }
+
+  /** The oldest batch that waits for no ack of its partition. No later open one is due before it. */
+  #firstDue(): Batch | undefined {
+    return this.#queue.find((it) => this.#dueAt(it) < Number.POSITIVE_INFINITY);
+  }
+
+  #dueAt(batch: Batch): number {
+    const { bornAt, partition, isSticky } = batch;
     const { lingerMs } = this.options;
+    if (!this.#isOpen(batch)) return bornAt;
     if (lingerMs !== undefined) return bornAt + lingerMs;
-    const earlier = this.#sent.filter((it) => it.firstSentAt < bornAt);
-    if (earlier.some((it) => it.partition === partition)) return Number.POSITIVE_INFINITY;
-    return earlier.length === 0 ? bornAt : bornAt + NEIGHBOUR_WAIT_MS;
+    if ((this.#sent[0]?.firstSentAt ?? bornAt) >= bornAt) return bornAt;
+    const isBehind = this.#sent.some((it) => it.partition === partition && it.firstSentAt < bornAt);
+    return isBehind && !isSticky ? Number.POSITIVE_INFINITY : bornAt + NEIGHBOUR_WAIT_MS;
   }
 
   /** A batch goes on filling while the window is full, however long it has lingered. */
   #admit(now: number): Batch | undefined {
-    if (this.#hasHole) return undefined;
-    const index = this.#queue.findIndex(
-      (it) => this.#open.get(it.partition) !== it || this.#dueAt(it) <= now,
-    );
-    const batch = this.#queue[index];
+    let batch = this.#hasRoom() ? this.#firstDue() : undefined;
+    if (batch && this.#dueAt(batch) > now) {
+      const hasSealed = this.#queue.length > this.#open.size;
+      batch = hasSealed ? this.#queue.find((it) => !this.#isOpen(it)) : undefined;
+    }
     if (!batch) return undefined;
-    this.#queue.splice(index, 1);
+    this.#queue.splice(this.#queue.indexOf(batch), 1);
     this.#seal(batch);
     batch.sequence = this.#sequences.get(batch.partition) ?? 0n;
     this.#sequences.set(batch.partition, batch.sequence + 1n);
@@ -199,11 +237,7 @@ export class Outbox {
   }
 
   #seal(batch: Batch): void {
-    if (this.#open.get(batch.partition) !== batch) return;
-    this.#open.delete(batch.partition);
-    if (batch.partition === this.#sticky) {
-      this.#sticky = (this.#sticky + 1) % this.options.partitionCount;
-    }
+    if (this.#isOpen(batch)) this.#open.delete(batch.partition);
   }
 
   #take(correlationId: bigint): Batch | undefined {
