@@ -5,7 +5,7 @@ from collections.abc import Callable
 from kelda._producer.delivery import Batch
 
 # The broker recognises repeats of the last 32 appends to a partition.
-_WINDOW_MAX = 16
+_WINDOW_MAX = 32
 # More than 16 MiB that wait for a quota would hold up the other calls of the connection.
 _BYTES_MAX = 6 << 20
 
@@ -36,8 +36,8 @@ class Outbox:
     @property
     def has_room(self) -> bool:
         """Whether a further batch could be sent at once."""
-        is_small = sum(batch.size for batch in self.batches) < _BYTES_MAX
-        return len(self.batches) < self._window and is_small and not self._is_spent
+        is_open = len(self.batches) < self._window and not self._is_spent
+        return is_open and sum(batch.size for batch in self.batches) < _BYTES_MAX
 
     def connect(self, window: int) -> None:
         """Notes that a stream has opened."""
@@ -54,8 +54,9 @@ class Outbox:
         """Returns the next batch for the stream, with its correlation id."""
         if len(self._flying) >= self._window:
             return None
+        flying = set(self._flying.values())
         for batch in self.batches:
-            if batch in self._flying.values() or (batch.sequence is None and self._is_spent):
+            if batch in flying or (batch.sequence is None and self._is_spent):
                 continue
             if batch.sequence is None:
                 batch.sequence = self._sequences.get(batch.partition, 0)

@@ -18,8 +18,8 @@ import java.util.Map;
  * an epoch, so no batch can be acknowledged as the duplicate of another.
  */
 final class Outbox {
-  /** Below the 32 appends of a partition whose repeat the broker recognises. */
-  private static final int BATCHES_MAX = 16;
+  /** The broker recognises the repeats of so many appends to a partition. */
+  private static final int BATCHES_MAX = 32;
 
   /** Half of what may wait for a quota without holding up the connection. */
   private static final int BYTES_MAX = 8 << 20;
