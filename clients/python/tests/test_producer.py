@@ -286,3 +286,17 @@ def test_a_batch_in_flight_holds_up_only_its_own_partition_until_a_flush() -> No
     assert [batch.partition for batch in iter(lambda: accumulator.take(now=1), None)] == [1]
     accumulator.press(now=1)
     assert accumulator.take(now=1) is not None
+
+
+def test_records_without_a_key_stay_for_a_moment_and_wait_no_longer_for_that() -> None:
+    accumulator = Accumulator(batch_bytes=100, buffer_bytes=100, linger=None)
+    accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=9), first=True)
+    sent: list[Batch] = []
+    for times_ms in ([0], [5], [11], [19, 30], [36]):
+        for time_ms in times_ms:
+            accumulator.add(b"", None, None, now=time_ms / 1000)
+        batch = accumulator.take(now=times_ms[-1] / 1000 + 0.005)
+        assert batch is not None
+        sent.append(batch)
+        accumulator.note_flying(sent, now=0)
+    assert [(batch.partition - sent[0].partition) % 9 for batch in sent] == [0, 0, 1, 1, 2]

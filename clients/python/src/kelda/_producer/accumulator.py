@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 _HEADER_KEY_BYTES_MAX = 255
 # Without a linger, a batch waits so long at most for those of other partitions, which may be slow.
 _BUSY_LINGER = 0.005
+# Records without a key stay so long on a partition: a slow sender moves on with each of them.
+_STAY = 0.01
 
 
 @lru_cache(maxsize=4096)
@@ -61,6 +63,9 @@ class Accumulator:
         # Their open batches wait for an ack.
         self._busy: set[int] = set()
         self._sticky = random.getrandbits(31)
+        self._stays_until = -math.inf
+        # Whether the batch of the last record without a key is sealed.
+        self._may_move = True
         self._due_until = -math.inf
         self._refusal: KeldaError | None = ClosedError("the producer is not open")
 
@@ -121,7 +126,7 @@ class Accumulator:
             if span is not None:
                 batch.spans.append(span)
             if batch.size >= self._batch_bytes or batch.count >= self._batch_records_max:
-                self._full.append(self._seal(batch))
+                self._seal_full(batch)
             return Delivery(batch, batch.count - 1)
 
     def take(self, now: float) -> Batch | None:
@@ -182,21 +187,31 @@ class Accumulator:
 
     def _batch_for(self, size: int, partition: int | None, now: float) -> Batch:
         while True:
+            if partition is None and self._may_move:
+                self._may_move = False
+                if now >= self._stays_until:
+                    self._sticky, self._stays_until = self._sticky + 1, now + _STAY
             chosen = self._sticky % self.partition_count if partition is None else partition
             batch = self._open.get(chosen)
             if batch is None:
                 self.has_news = True
                 batch = self._open[chosen] = Batch(chosen, now)
+                batch.is_sticky = partition is None and self.partition_count > 1
                 self._pending[batch] = None
                 return batch
             if batch.size + size <= self._batch_bytes:
                 return batch
-            self._full.append(self._seal(batch))
+            self._seal_full(batch)
+
+    def _seal_full(self, batch: Batch) -> None:
+        self._full.append(self._seal(batch))
+        if batch.partition == self._sticky % self.partition_count:
+            self._stays_until = -math.inf
 
     def _seal(self, batch: Batch) -> Batch:
         del self._open[batch.partition]
         if batch.partition == self._sticky % self.partition_count:
-            self._sticky += 1
+            self._may_move = True
         self.has_news = True
         return batch
 
@@ -204,6 +219,6 @@ class Accumulator:
         for batch in self._open.values():
             if batch.born <= self._due_until:
                 return batch.born, batch
-            if batch.partition not in self._busy:
+            if batch.is_sticky or batch.partition not in self._busy:
                 return batch.born + self._linger, batch
         return math.inf, None

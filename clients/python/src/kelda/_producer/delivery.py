@@ -38,6 +38,8 @@ class Batch:
         # An attempt got no clear answer, so the batch may be written.
         self.is_unsure = False
         self.refusals = 0
+        # Its first record could have gone to another partition.
+        self.is_sticky = False
         self.done = asyncio.Event()
         self.base_offset = 0
         self.error: KeldaError | None = None

@@ -22,6 +22,12 @@ final class Accumulator {
 
   private static final int HEADER_KEY_BYTES_MAX = 255;
 
+  /** Records without a key stay so long on a partition: a slow sender moves on with each. */
+  private static final long STAY_MS = 10;
+
+  /** So many of their batches need not wait for each other, as if they had moved on. */
+  private static final int STICKY_IN_FLIGHT_MAX = 4;
+
   private final int batchBytes;
   private final long bufferBytes;
   private final long linger;
@@ -43,6 +49,8 @@ final class Accumulator {
 
   /** The batch that takes records without a key, or the last one that did. */
   private Batch sticky;
+
+  private long staysUntil;
 
   Accumulator(int batchBytes, long bufferBytes, long linger) {
     this.batchBytes = batchBytes;
@@ -98,7 +106,7 @@ final class Accumulator {
     boolean isSticky = chosen.isEmpty() && !record.hasKey();
     int partition;
     if (isSticky) {
-      partition = stickyPartition(size);
+      partition = stickyPartition(size, now);
     } else if (chosen.isPresent()) {
       partition = chosen.getAsInt();
     } else {
@@ -108,6 +116,7 @@ final class Accumulator {
     boolean isNew = batch == null || !fits(batch, size);
     if (isNew) {
       batch = new Batch(nextId++, partition, now);
+      batch.isSticky = isSticky;
       open.put(partition, batch);
       waiting.add(batch);
       unresolved.put(batch.id, batch);
@@ -133,9 +142,10 @@ final class Accumulator {
   /** The oldest batch that is full or has lingered enough; null if there is none. */
   Batch due(long now) {
     for (Batch batch : waiting) {
+      int aheadMax = batch.isSticky ? Math.min(partitionCount, STICKY_IN_FLIGHT_MAX) : 1;
       boolean isRipe =
           linger == ADAPTIVE
-              ? !inFlight.containsKey(batch.partition)
+              ? inFlight.getOrDefault(batch.partition, 0) < aheadMax
               : batch.bornAt + linger <= now;
       if (isRipe || open.get(batch.partition) != batch) {
         return batch;
@@ -193,15 +203,18 @@ final class Accumulator {
     return unresolved.headMap(mark).values().stream().mapToLong(Batch::pendingCount).sum();
   }
 
-  private int stickyPartition(int size) {
+  private int stickyPartition(int size, long now) {
+    if (sticky != null
+        && fits(sticky, size)
+        && (now < staysUntil || open.get(sticky.partition) == sticky)) {
+      return sticky.partition;
+    }
+    staysUntil = now + STAY_MS;
     if (sticky == null) {
       return ThreadLocalRandom.current().nextInt(partitionCount);
     }
-    boolean stays = open.get(sticky.partition) == sticky && fits(sticky, size);
-    if (!stays) {
-      open.remove(sticky.partition, sticky);
-    }
-    return stays ? sticky.partition : (sticky.partition + 1) % partitionCount;
+    open.remove(sticky.partition, sticky);
+    return (sticky.partition + 1) % partitionCount;
   }
 
   private boolean fits(Batch batch, int size) {

@@ -23,6 +23,9 @@ final class Batch {
   /** Since when its delivery timeout runs. */
   long waitsSince;
 
+  /** Its first record could have gone to any partition. */
+  boolean isSticky;
+
   private final List<Result<Receipt>> results = new ArrayList<>();
   private byte[] buffer = new byte[0];
   private int size;

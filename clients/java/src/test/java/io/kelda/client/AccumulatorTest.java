@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.grpc.Status;
 import io.kelda.v1.LogRecord;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.OptionalInt;
 import java.util.stream.IntStream;
@@ -97,6 +98,21 @@ class AccumulatorTest {
     assertEquals(Clock.NEVER, adaptive.dueAt());
     adaptive.resolve(first);
     assertEquals(2, adaptive.due(0).count());
+  }
+
+  @Test
+  void recordsWithoutAKeyStayForAMomentAndDoNotWaitForThat() {
+    var adaptive = new Accumulator(1000, 1500, Accumulator.ADAPTIVE);
+    adaptive.update(Fixtures.WELCOME.getLimits(), 9);
+    var sent = new ArrayList<Integer>();
+    for (long[] times : new long[][] {{0}, {9}, {10}, {19, 30}, {31}}) {
+      for (long now : times) {
+        adaptive.add(record(null, "x"), OptionalInt.empty(), Fixtures.result(), now);
+      }
+      sent.add(adaptive.take(adaptive.due(0)).partition);
+    }
+    assertEquals(
+        List.of(0, 0, 1, 1, 2), sent.stream().map(it -> (it + 9 - sent.get(0)) % 9).toList());
   }
 
   private void add(LogRecord record, OptionalInt partition) {
