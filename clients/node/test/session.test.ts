@@ -261,3 +261,20 @@ test("one name is not taken for a list of topics", () => {
 test("a confirm out of order is an error", () => {
   assert.throws(() => new Play({ mode: "queue" }).confirm(1n), { code: "INTERNAL" });
 });
+
+test("queue: acks of prefetched records gather until a confirm, a nack or the next credit", () => {
+  const play = new Play({ mode: "queue", prefetchRecords: 20 });
+  play.messages();
+  play.records([...Array(21).keys()]);
+  const sent = [...Array(11).keys()].map((offset) => {
+    play.finish(play.start(offset)[0], offset === 5 ? { error: "no" } : undefined);
+    if (offset === 3) play.confirm(1n);
+    return play.messages().join();
+  });
+  assert.deepEqual(sent.filter(Boolean), [
+    "ACK 0..1",
+    "ACK 1..4",
+    "ACK 4..5,NACK 5..6",
+    "ACK 6..11,credit 11",
+  ]);
+});

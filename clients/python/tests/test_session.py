@@ -273,3 +273,16 @@ def test_a_refused_or_late_extension_ends_the_lease(now: float, refused: list[in
 def test_a_confirm_that_answers_nothing_breaks_the_protocol() -> None:
     with pytest.raises(errors.KeldaError, match="protocol"):
         take(joined(group.GROUP_MODE_QUEUE), confirm={})
+
+
+def test_acks_of_prefetched_records_gather_until_a_confirm_a_nack_or_the_next_credit() -> None:
+    session = joined(group.GROUP_MODE_QUEUE, concurrency=1, prefetch=20)
+    deliver(session, range(21))
+    kinds = {}
+    for offset in range(11):
+        finish(session, started(session)[0], ValueError() if offset == 5 else None)
+        if offset == 3:
+            take(session, confirm={"correlation_id": 1})
+        if messages := sent(session):
+            kinds[offset] = [message.WhichOneof("message") for message in messages]
+    assert kinds == {0: ["settle"], 3: ["settle"], 5: ["settle"], 10: ["settle", "credit"]}

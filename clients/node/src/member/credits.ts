@@ -1,6 +1,8 @@
 import type { Credit } from "../gen/kelda/v1/group_pb.js";
 import type { Dispatcher } from "./dispatcher.js";
 
+type Grant = Pick<Credit, "records" | "bytes">;
+
 /** The credit of one stream. Together with the backlog, it stays within the window. */
 export class Credits {
   /** Granted and not spent; negative if overdrawn. */
@@ -14,8 +16,13 @@ export class Credits {
     this.#bytes -= Number(used?.bytes ?? 0);
   }
 
+  grant({ records, bytes }: Grant): void {
+    this.#records += Number(records);
+    this.#bytes += Number(bytes);
+  }
+
   /** Returns credit for the free room, if that is worth a message. */
-  grant(work: Dispatcher): { records: bigint; bytes: bigint } | undefined {
+  due(work: Dispatcher): Grant | undefined {
     const { backlog } = work;
     const prefetchRecords = work.prefetch.records;
     const freeRecords = work.freeRecords + prefetchRecords - backlog.waiting;
@@ -27,8 +34,6 @@ export class Credits {
     // Large steps let the broker read many records at once.
     const isSmall = records <= prefetchRecords / 2 && bytes <= this.bufferBytes / 2;
     if (isSmall && !isStarved) return undefined;
-    this.#records += records;
-    this.#bytes += bytes;
     return { records: BigInt(records), bytes: BigInt(bytes) };
   }
 }

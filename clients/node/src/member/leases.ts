@@ -50,6 +50,10 @@ export class Leases {
     return this.#settlements.length > 0;
   }
 
+  get hasOnlyAcks(): boolean {
+    return this.#settlements.every((it) => it.action === SettleAction.ACK);
+  }
+
   /** Notes the lease of a record. Tells whether the member did not hold the record already. */
   admit({ leaseId: id, record }: Job, leftMs: number, now: number): boolean {
     const lease = this.#held.get(id) ?? {

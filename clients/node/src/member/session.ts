@@ -118,6 +118,7 @@ export class Session {
       if (this.#unconfirmed.length >= UNCONFIRMED_MAX) {
         return this.work.partitions.hasCommits ? this.#credit() : undefined;
       }
+      if (this.#gathersAcks()) return undefined;
       this.#unconfirmed.push(this.#seal());
     }
     if (this.#sentCount < this.#unconfirmed.length) return this.#unconfirmed[this.#sentCount++];
@@ -125,8 +126,24 @@ export class Session {
     return partitions.length > 0 ? { case: "revokeDone", value: { partitions } } : this.#credit();
   }
 
+  /**
+   * Acks wait for the next confirm or credit while more will follow. Otherwise quick handlers would use
+   * up the unconfirmed messages with one record each, and the credit would wait behind them.
+   */
+  #gathersAcks(): boolean {
+    const { work } = this;
+    const isBusy = this.#unconfirmed.length > 0 && work.backlog.waiting > 0;
+    return (
+      this.settings.mode === "queue" &&
+      isBusy &&
+      work.leases.hasOnlyAcks &&
+      !this.#credits.due(work)
+    );
+  }
+
   #credit(): Request["message"] | undefined {
-    const value = this.work.isStopped ? undefined : this.#credits.grant(this.work);
+    const value = this.work.isStopped ? undefined : this.#credits.due(this.work);
+    if (value) this.#credits.grant(value);
     return value && { case: "credit", value };
   }
 

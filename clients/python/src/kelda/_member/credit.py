@@ -24,7 +24,7 @@ class Credits:
         self._records -= used.records
         self._bytes -= used.bytes
 
-    def grant(self, backlog: Backlog, idle: int, prefetch: int) -> Credit | None:
+    def due(self, backlog: Backlog, idle: int, prefetch: int) -> Credit | None:
         """Returns credit for the free room, if that is worth a message. Handlers could take `idle` now."""
         free_records = int(min(idle + prefetch, _WINDOW_MAX)) - backlog.waiting
         free_bytes = self._window_bytes - backlog.bytes
@@ -35,6 +35,9 @@ class Credits:
         # Large grants while records wait, so that the broker reads many at once.
         if not is_starved and records <= prefetch // 2 and size <= self._window_bytes // 2:
             return None
-        self._records += records
-        self._bytes += size
         return Credit(records=records, bytes=size)
+
+    def grant(self, credit: Credit) -> None:
+        """Notes the credit that is sent."""
+        self._records += credit.records
+        self._bytes += credit.bytes

@@ -102,6 +102,8 @@ class Session:
                 # A partition is given up only after its commit. Credit passes commits, which replace each
                 # other, but not settlements, which would pile up.
                 return self._credit() if self._is_log else None
+            if self._gathers_acks():
+                return None
             self._unconfirmed.append(self._seal())
         if self._sent < len(self._unconfirmed):
             self._sent += 1
@@ -110,9 +112,24 @@ class Session:
             return SubscribeRequest(revoke_done=SubscribeRevokeDone(partitions=revoked))
         return self._credit()
 
+    def _gathers_acks(self) -> bool:
+        """Whether acks wait for the next confirm or credit, because more will follow.
+
+        Otherwise quick handlers would use up the unconfirmed messages, and the credit would wait behind them.
+        """
+        work = self.work
+        return (
+            bool(self._unconfirmed and work.backlog.waiting)
+            and self.hello.mode == group_pb2.GROUP_MODE_QUEUE
+            and all(it.action == group_pb2.SETTLE_ACTION_ACK for it in work.leases.settlements)
+            and self._credits.due(work.backlog, *work.room()) is None
+        )
+
     def _credit(self) -> SubscribeRequest | None:
-        credit = self._credits.grant(self.work.backlog, *self.work.room())
-        return None if credit is None else SubscribeRequest(credit=credit)
+        if (credit := self._credits.due(self.work.backlog, *self.work.room())) is None:
+            return None
+        self._credits.grant(credit)
+        return SubscribeRequest(credit=credit)
 
     def _has_verdicts(self) -> bool:
         return bool(self.work.partitions.uncommitted or self.work.leases.settlements)

@@ -22,8 +22,13 @@ final class Credits {
     openBytes -= used.getBytes();
   }
 
+  void grant(Credit credit) {
+    openRecords += credit.getRecords();
+    openBytes += credit.getBytes();
+  }
+
   /** Credit for the room that is free; null if that is not worth a message. */
-  Credit grant(Backlog backlog, long prefetch) {
+  Credit due(Backlog backlog, long prefetch) {
     long freeHandlers = capacity.concurrency() - backlog.running();
     long freeRecords = freeHandlers * capacity.batchRecords() + prefetch - backlog.waiting();
     long freeBytes = WINDOW_BYTES - backlog.bytes();
@@ -36,8 +41,6 @@ final class Credits {
     if (!isStarved && records <= prefetch / 2 && bytes <= WINDOW_BYTES / 2) {
       return null;
     }
-    openRecords += records;
-    openBytes += bytes;
     return Credit.newBuilder().setRecords(records).setBytes(bytes).build();
   }
 }

@@ -30,6 +30,9 @@ final class Leases {
   /** Keeps a message far below the broker's 1 MiB and 20,000 items. */
   private static final int MESSAGE_BYTES_MAX = 32 << 10;
 
+  /** Acks of later handlers join a settlement only while it is far smaller than a message. */
+  private static final int JOINED_RANGES_MAX = 64;
+
   private static final class Lease {
     final Place place;
 
@@ -59,7 +62,7 @@ final class Leases {
   private final Map<Long, Lease> held = new HashMap<>();
 
   /** Each has a range: none would mean the whole lease. */
-  private final Deque<Settlement> settlements = new ArrayDeque<>();
+  private final Deque<Settlement.Builder> settlements = new ArrayDeque<>();
 
   Leases(Backlog backlog, long extensionLimit) {
     this.backlog = backlog;
@@ -125,7 +128,7 @@ final class Leases {
                 address(verdict(SettleAction.SETTLE_ACTION_EXTEND, ""), lease.place, id)
                     .setDurationMs(length);
             lease.extended.forEach(offset -> addOffset(extend, offset));
-            settlements.add(extend.build());
+            settlements.add(extend);
           }
         });
   }
@@ -174,13 +177,18 @@ final class Leases {
     return !settlements.isEmpty();
   }
 
+  boolean hasOnlyAcks() {
+    return settlements.stream().allMatch(Leases::isAck);
+  }
+
   /** The settlements for one message. */
   List<Settlement> takeSettlements() {
     var taken = new ArrayList<Settlement>();
     int bytes = 0;
     while (hasSettlements() && taken.size() < Session.ENTRIES_MAX && bytes < MESSAGE_BYTES_MAX) {
-      bytes += settlements.peek().getSerializedSize();
-      taken.add(settlements.poll());
+      Settlement settlement = settlements.poll().build();
+      bytes += settlement.getSerializedSize();
+      taken.add(settlement);
     }
     return taken;
   }
@@ -204,6 +212,13 @@ final class Leases {
   /** One settlement for each lease. */
   private void settle(List<Job> jobs, Settlement.Builder verdict) {
     var byLease = new LinkedHashMap<Long, Settlement.Builder>();
+    Settlement.Builder last = settlements.peekLast();
+    if (last != null
+        && isAck(last)
+        && isAck(verdict)
+        && last.getRangesCount() < JOINED_RANGES_MAX) {
+      byLease.put(last.getLeaseId(), settlements.pollLast());
+    }
     for (Job job : jobs) {
       Lease lease = held.get(job.leaseId());
       // It is gone if the session was lost.
@@ -218,7 +233,11 @@ final class Leases {
           byLease.computeIfAbsent(job.leaseId(), id -> address(verdict.clone(), job.place(), id)),
           job.offset());
     }
-    byLease.values().forEach(settlement -> settlements.add(settlement.build()));
+    settlements.addAll(byLease.values());
+  }
+
+  private static boolean isAck(Settlement.Builder settlement) {
+    return settlement.getAction() == SettleAction.SETTLE_ACTION_ACK;
   }
 
   private static Settlement.Builder nack(Run run, Throwable error) {

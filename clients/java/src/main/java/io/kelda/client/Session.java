@@ -191,6 +191,9 @@ final class Session {
         // up.
         return isLog() ? credit() : null;
       }
+      if (gathersAcks()) {
+        return null;
+      }
       unconfirmed.add(seal());
     }
     if (sentCount < unconfirmed.size()) {
@@ -217,6 +220,10 @@ final class Session {
     failure = failure == null ? error : failure;
   }
 
+  boolean isStopping() {
+    return isStopping;
+  }
+
   /** Whether it has stopped, and no handler or listener runs. */
   boolean isLeaving() {
     return isStopping && backlog.running() == 0 && !handovers.isRunning();
@@ -240,10 +247,31 @@ final class Session {
     return partitions.hasCommits() || leases.hasSettlements();
   }
 
+  /**
+   * Acks wait for the next confirm or credit while more will follow. Otherwise quick handlers would
+   * use up the unconfirmed messages with one record each, and the credit would wait behind them.
+   */
+  private boolean gathersAcks() {
+    return hello.getMode() == GroupMode.GROUP_MODE_QUEUE
+        && !unconfirmed.isEmpty()
+        && backlog.waiting() > 0
+        && leases.hasOnlyAcks()
+        && dueCredit() == null;
+  }
+
+  private Credit dueCredit() {
+    return isStopping
+        ? null
+        : credits.due(backlog, isLog() ? prefetch.ofLog() : prefetch.ofQueue());
+  }
+
   private SubscribeRequest credit() {
-    Credit credit =
-        isStopping ? null : credits.grant(backlog, isLog() ? prefetch.ofLog() : prefetch.ofQueue());
-    return credit == null ? null : SubscribeRequest.newBuilder().setCredit(credit).build();
+    Credit credit = dueCredit();
+    if (credit == null) {
+      return null;
+    }
+    credits.grant(credit);
+    return SubscribeRequest.newBuilder().setCredit(credit).build();
   }
 
   private SubscribeRequest seal() {

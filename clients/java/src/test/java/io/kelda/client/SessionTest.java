@@ -12,6 +12,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import io.grpc.Status;
 import java.io.IOException;
 import java.util.List;
+import java.util.OptionalInt;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
@@ -252,6 +253,22 @@ class SessionTest extends SessionScript {
         event -> event.getAssignBuilder().addPartitions(partition(1).toBuilder().setTopicId(8)), 0);
     records(1, 0, "new");
     assertNotNull(session.start(0));
+  }
+
+  @Test
+  void acksOfPrefetchedRecordsGatherUntilAConfirmANackOrTheNextCredit() {
+    begin(1, 1, OptionalInt.of(20), 3_600_000);
+    welcome(GROUP_MODE_QUEUE, false);
+    var sent = sent();
+    records(0, 0, "k".repeat(21).split(""));
+    for (int offset = 0; offset < 11; offset++) {
+      session.finish(session.start(0), offset == 5 ? new IllegalStateException() : null);
+      if (offset == 3) {
+        take(event -> event.getConfirmBuilder().setCorrelationId(1), 0);
+      }
+      sent.addAll(sent());
+    }
+    assertEquals(List.of("ACK 0-1", "ACK 1-4", "ACK 4-5, NACK 5-6", "ACK 6-11"), sent);
   }
 
   @Test
