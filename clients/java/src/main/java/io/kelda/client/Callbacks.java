@@ -29,6 +29,10 @@ final class Callbacks {
   private final Session session;
   private final Signal signal;
   private final BooleanSupplier isStopping;
+
+  /** Does what must precede the start of a handler, and says whether one may start. */
+  private final BooleanSupplier prepareStart;
+
   private final ExecutorService threads;
   private final Tracing tracing = Tracing.create();
   private final Log log = new Log(Member.class);
@@ -36,12 +40,19 @@ final class Callbacks {
   /** For the member's thread. At most one for each call that runs. */
   private final Queue<Runnable> outcomes = new ConcurrentLinkedQueue<>();
 
-  Callbacks(Nodes nodes, Code code, Session session, Signal signal, BooleanSupplier isStopping) {
+  Callbacks(
+      Nodes nodes,
+      Code code,
+      Session session,
+      Signal signal,
+      BooleanSupplier isStopping,
+      BooleanSupplier prepareStart) {
     this.group = session.hello().getHello().getGroup();
     this.code = code;
     this.session = session;
     this.signal = signal;
     this.isStopping = isStopping;
+    this.prepareStart = prepareStart;
     // The session limits the threads.
     this.threads =
         Executors.newCachedThreadPool(task -> new Worker(nodes, "handler-" + group, false, task));
@@ -64,7 +75,7 @@ final class Callbacks {
     boolean isQueue = !session.isLog();
     for (Run next = session.start(Clock.now()); next != null; next = session.start(Clock.now())) {
       Run run = next;
-      threads.execute(() -> handle(run, isQueue));
+      threads.execute(() -> work(run, isQueue));
     }
   }
 
@@ -98,7 +109,30 @@ final class Callbacks {
     }
   }
 
-  private void handle(Run run, boolean isQueue) {
+  /** Two hops between threads for each record would cost more than a quick handler. */
+  private void work(Run first, boolean isQueue) {
+    for (Run run = first; run != null && handle(run, isQueue); run = finishAndStart(run)) {
+      // As the pool does between tasks.
+      Thread.interrupted();
+    }
+  }
+
+  /** Takes a success, and returns the next call for this thread; null if there is none. */
+  private Run finishAndStart(Run done) {
+    try {
+      synchronized (session) {
+        session.finish(done, null);
+        // An outcome that waits may end the member.
+        boolean goesOn = outcomes.isEmpty() && !isStopping.getAsBoolean() && !session.isStopping();
+        return goesOn && prepareStart.getAsBoolean() ? session.start(Clock.now()) : null;
+      }
+    } finally {
+      signal.raise();
+    }
+  }
+
+  /** Returns whether the handler has succeeded. It reports a failure itself. */
+  private boolean handle(Run run, boolean isQueue) {
     List<StoredRecord> records = run.jobs.stream().map(Job::record).toList();
     long start = System.nanoTime();
     Throwable error =
@@ -106,20 +140,24 @@ final class Callbacks {
             () ->
                 tracing.process(group, records, () -> code.handler().handle(records, run.context)));
     run.nanos = System.nanoTime() - start;
+    if (error == null) {
+      return true;
+    }
     // A program that stops often closes what its handlers need, whether they see the signal or not.
     run.hasYielded =
         code.seesSignal()
             ? run.context.isStopRequested() || isStopping.getAsBoolean()
             : isQueue && isStopping.getAsBoolean();
     try {
-      if (error != null && run.hasYielded) {
+      if (run.hasYielded) {
         log.warn("a handler of {} has stopped at {}: {}", group, run, error.toString());
-      } else if (error != null && !(error instanceof NackException)) {
+      } else if (!(error instanceof NackException)) {
         log.warn("a handler of {} has failed at {}", group, run, error);
       }
     } finally {
       report(() -> session.finish(run, error));
     }
+    return false;
   }
 
   private void announce(Handovers.Change change) {

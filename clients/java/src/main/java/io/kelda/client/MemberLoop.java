@@ -9,7 +9,10 @@ import io.kelda.v1.SubscribeResponse;
 import io.kelda.v1.SubscribeWelcome;
 import io.kelda.v1.ThrottleReason;
 
-/** The thread behind a member: joins its session, its stream and its handlers. */
+/**
+ * The thread behind a member: joins its session, its stream and its handlers. A handler takes its
+ * next job itself, so the lock of the session guards the session and the link while handlers run.
+ */
 final class MemberLoop {
   private static final SubscribeRequest HEARTBEAT =
       SubscribeRequest.newBuilder().setHeartbeat(MemberHeartbeat.getDefaultInstance()).build();
@@ -56,7 +59,8 @@ final class MemberLoop {
     this.sessionTimeout =
         hello.getSessionTimeoutMs() == 0 ? DEFAULT_SESSION_MS : hello.getSessionTimeoutMs();
     this.session = session;
-    this.callbacks = new Callbacks(nodes, code, session, signal, () -> isStopping);
+    this.callbacks =
+        new Callbacks(nodes, code, session, signal, () -> isStopping, this::prepareStart);
     this.link = subscribe(new Patience(nodes.timeout(), reconnectTimeout, Clock.now()));
   }
 
@@ -67,13 +71,17 @@ final class MemberLoop {
 
   /** Runs until the member has ended, and no handler runs. Returns its error, or null. */
   Throwable run() {
-    try (link) {
-      for (step(); !session.isFinished() && Clock.now() < giveUpAt; step()) {
-        long due =
-            Math.min(
-                Math.min(giveUpAt, isInDoubt ? Clock.NEVER : lostAt),
-                link.isOpen() ? heartbeatAt : Clock.NEVER);
-        signal.await(Math.min(due, Math.min(session.wakeAt(), link.call().wakeAt())));
+    try {
+      while (true) {
+        long wakeAt;
+        synchronized (session) {
+          step();
+          if (session.isFinished() || Clock.now() >= giveUpAt) {
+            break;
+          }
+          wakeAt = wakeAt();
+        }
+        signal.await(wakeAt);
       }
       if (!session.isFinished()) {
         session.fail(
@@ -82,10 +90,22 @@ final class MemberLoop {
       }
       leave();
     } catch (RuntimeException | Error e) {
-      session.fail(e);
+      synchronized (session) {
+        session.fail(e);
+      }
+    } finally {
+      link.close();
     }
     callbacks.close();
     return session.failure();
+  }
+
+  private long wakeAt() {
+    long due =
+        Math.min(
+            Math.min(giveUpAt, isInDoubt ? Clock.NEVER : lostAt),
+            link.isOpen() ? heartbeatAt : Clock.NEVER);
+    return Math.min(due, Math.min(session.wakeAt(), link.call().wakeAt()));
   }
 
   private Link<SubscribeRequest, SubscribeResponse> subscribe(Patience patience) {
@@ -125,6 +145,18 @@ final class MemberLoop {
     if (session.needsReplay() && link.isOpen()) {
       link.reopen(session.hello(), KeldaException.timeout("a handler gave its records up"));
     }
+    if (prepareStart()) {
+      callbacks.startHandlers();
+      send(Clock.now());
+    }
+    isInDoubt = Clock.now() >= lostAt;
+    if (isInDoubt) {
+      session.requestStop();
+    }
+  }
+
+  /** Does what must precede the start of a handler, and returns whether one may start. */
+  private boolean prepareStart() {
     callbacks.startListener();
     if (session.isLeaving()) {
       giveUpAt = Math.min(giveUpAt, Clock.now() + nodes.timeout());
@@ -136,14 +168,7 @@ final class MemberLoop {
           run);
     }
     // Without a live stream, another member may own the records by now.
-    if (link.isOpen() && link.call().isAlive(Clock.now())) {
-      callbacks.startHandlers();
-      send(Clock.now());
-    }
-    isInDoubt = Clock.now() >= lostAt;
-    if (isInDoubt) {
-      session.requestStop();
-    }
+    return link.isOpen() && link.call().isAlive(Clock.now());
   }
 
   private SubscribeResponse receive() {
