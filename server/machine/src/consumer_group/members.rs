@@ -33,10 +33,6 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn expires_ms(&self) -> Option<i64> {
-        (self.watches == 0).then_some(self.until_ms)
-    }
-
     pub(super) fn state(&self, now_ms: i64) -> MemberState {
         let unseen_ms = now_ms - (self.until_ms - self.session_ms());
         if self.has_left || (self.watches == 0 && unseen_ms > BETWEEN_WATCHES_MS) {
@@ -174,6 +170,7 @@ impl ConsumerGroup {
         let member = self.member_mut(stream)?;
         member.watches += 1;
         member.is_stalled = is_stalled;
+        self.index_expiry(&stream.member_id);
         Ok(())
     }
 
@@ -183,6 +180,7 @@ impl ConsumerGroup {
         if let Ok(member) = self.member_mut(stream) {
             member.watches = member.watches.saturating_sub(1);
             member.until_ms = now_ms + member.session_ms();
+            self.index_expiry(&stream.member_id);
         }
     }
 
@@ -211,10 +209,30 @@ impl ConsumerGroup {
         }
     }
 
+    /// The members that got news, or were removed, since the last call.
+    pub fn take_notified(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.notified)
+    }
+
+    /// When the session of each member without a watch ends.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (&String, i64)> {
+        self.unwatched
+            .iter()
+            .map(|id| (id, self.members[id].until_ms))
+    }
+
+    /// MUST follow when a member is added or removed, or its watches change.
+    pub(super) fn index_expiry(&mut self, id: &str) {
+        if self.members.get(id).is_some_and(|it| it.watches == 0) {
+            self.unwatched.insert(id.to_owned());
+        } else {
+            self.unwatched.remove(id);
+        }
+    }
+
     pub(super) fn expire_members(&mut self) {
         let now_ms = self.now.steady_ms;
-        let is_over = |member: &Member| member.expires_ms().is_some_and(|it| it <= now_ms);
-        let over = self.members.iter().filter(|(_, member)| is_over(member));
+        let over = self.expiries().filter(|(_, until_ms)| *until_ms <= now_ms);
         for id in over.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove_member(&id);
         }
@@ -240,12 +258,16 @@ impl ConsumerGroup {
     fn member_changed(&mut self, id: &str) {
         self.changed.insert(Key::Member(id.to_owned()));
         self.balance = Balance::Changed;
+        self.index_expiry(id);
         self.notify(id);
     }
 
     /// Notes that a member has news.
     pub(super) fn notify(&mut self, id: &str) {
         self.revisions.members += 1;
+        if !self.notified.contains(id) {
+            self.notified.insert(id.to_owned());
+        }
         if let Some(member) = self.members.get_mut(id) {
             member.revision = self.revisions.members;
         }

@@ -88,6 +88,10 @@ pub struct ConsumerGroup {
     lease_id: u64,
     counts: GroupCounts,
     members: BTreeMap<String, Member>,
+    /// The members whose sessions can expire, so that a tick need not scan all.
+    unwatched: BTreeSet<String>,
+    /// See [`ConsumerGroup::take_notified`].
+    notified: BTreeSet<String>,
     partitions: BTreeMap<PartitionId, Partition>,
     /// When each partition that is being revoked moves without consent.
     revoking: BTreeMap<PartitionId, i64>,
@@ -277,7 +281,7 @@ impl ConsumerGroup {
 
     /// Milliseconds until something ends by itself; `None`: nothing does.
     pub fn next_deadline_ms(&self) -> Option<i64> {
-        let sessions = self.members.values().filter_map(Member::expires_ms);
+        let sessions = self.expiries().map(|(_, until_ms)| until_ms);
         let timer = self.queue.first_timer().map(|(until_ms, _)| until_ms);
         let steady = sessions.chain(self.revoking.values().copied()).chain(timer);
         let scheduled = self.queue.first_scheduled();

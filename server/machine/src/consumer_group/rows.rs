@@ -355,6 +355,7 @@ impl ConsumerGroup {
             ..Member::default()
         };
         self.members.insert(id.clone(), member);
+        self.index_expiry(&id);
         Ok(Key::Member(id))
     }
 

@@ -179,6 +179,7 @@ impl ConsumerGroup {
             epoch: self.epoch,
             lease_id: self.lease_id,
             revisions: self.revisions,
+            notified: self.take_notified(),
             // It is empty, but knows which rows are to go.
             queue: std::mem::take(&mut self.queue),
             changed: std::mem::take(&mut self.changed),

@@ -51,6 +51,28 @@ fn the_restart_of_a_static_member_is_no_news_to_the_others() {
 }
 
 #[test]
+fn only_the_members_that_a_change_concerns_are_notified() {
+    let mut rig = Rig::new(GroupMode::Log, 2);
+    let first = rig.connect("a", 1);
+    rig.connect("b", 1);
+    let notified = |rig: &mut Rig| {
+        rig.commit();
+        String::from_iter(rig.group.take_notified())
+    };
+    assert_eq!(notified(&mut rig), "ab");
+    rig.connect("c", 1);
+    assert_eq!(notified(&mut rig), "c");
+    rig.group.end_watch(&first);
+    assert_eq!(notified(&mut rig), "");
+    rig.pass(SESSION_MS);
+    assert_eq!(
+        notified(&mut rig),
+        "ac",
+        "the one expires, and the other gets its partition"
+    );
+}
+
+#[test]
 fn a_repeated_join_or_commit_writes_nothing() {
     let mut rig = Rig::new(GroupMode::Log, 1);
     let stream = rig.connect("a", 1);

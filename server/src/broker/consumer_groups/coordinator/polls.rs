@@ -31,19 +31,24 @@ impl Running {
     }
 
     async fn wait_for_news(&self, member: &MemberStream, known: u64) {
-        let (mut members, mut progress) = (self.members.subscribe(), self.progress.subscribe());
+        let mut progress = self.progress.subscribe();
         let calm_until = Instant::now() + PROGRESS_INTERVAL;
         loop {
-            let (revision, is_queue) =
-                self.with_state(|state, _| (state.group.revision(member), state.group.is_queue()));
+            let watched = self.with_state(|state, _| {
+                let revision = state.group.revision(member).ok()?;
+                let news = state.watchers.entry(member.member_id.clone()).or_default();
+                Some((revision, state.group.is_queue(), news.subscribe()))
+            });
+            let Some((revision, is_queue, mut news)) = watched else {
+                return;
+            };
             let is_calm = is_queue && known != 0 && Instant::now() < calm_until;
-            match revision {
-                Ok(revision) if revision == known || is_calm => {}
-                _ => return,
+            if revision != known && !is_calm {
+                return;
             }
             // All only watch.
             tokio::select! {
-                _ = members.changed() => {}
+                _ = news.changed() => {}
                 () = sleep_until(calm_until), if is_calm => {}
                 _ = progress.changed(), if is_queue && !is_calm => {}
             }

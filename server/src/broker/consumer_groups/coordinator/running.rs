@@ -1,8 +1,11 @@
 //! A consumer group that runs on this node: its machine, and what its callers wait for.
 
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicUsize, Ordering::Relaxed},
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use tokio::{
@@ -42,8 +45,7 @@ pub(super) struct Running {
     pub(super) end: watch::Sender<Option<Error>>,
     /// Wakes the driver.
     pub(super) work: Notify,
-    /// Those of `Revisions`.
-    pub(super) members: watch::Sender<u64>,
+    /// That of `Revisions`.
     pub(super) progress: watch::Sender<u64>,
 }
 
@@ -57,6 +59,8 @@ pub(super) struct State {
     /// The last write that a caller waits for.
     pub(super) awaited: u64,
     pub(super) takers: Takers,
+    /// By member. A sender is dropped when its member has news, which wakes only the watches of that member.
+    pub(super) watchers: HashMap<String, watch::Sender<()>>,
     /// Whether anybody has asked for records or joined: a queue that is only looked at reads nothing.
     pub(super) is_consumed: bool,
     /// Whether its counts have just come from a backup. Then they are no news for metrics and warnings.
@@ -100,7 +104,6 @@ impl Running {
             end: watch::Sender::default(),
             work: Notify::new(),
 
-            members: watch::Sender::default(),
             progress: watch::Sender::default(),
         }))
     }
@@ -128,13 +131,12 @@ impl Running {
                 .follow_dead_letters(&topic_name(&self.name), &catalog);
         }
         let done = work(&mut state, &catalog);
-        let revisions = state.group.revisions();
-        for (sender, now) in [
-            (&self.members, revisions.members),
-            (&self.progress, revisions.progress),
-        ] {
-            sender.send_if_modified(|old| std::mem::replace(old, now) != now);
+        for member in state.group.take_notified() {
+            state.watchers.remove(&member);
         }
+        let progress = state.group.revisions().progress;
+        self.progress
+            .send_if_modified(|old| std::mem::replace(old, progress) != progress);
         let count = state.group.partitions().len() + PARTITIONS_EXTRA;
         self.partitions().fetch_add(count, Relaxed);
         self.partitions()
