@@ -42,13 +42,17 @@ impl ConsumerGroup {
         if self.balance != Balance::Even && self.settings.mode() == GroupMode::Log {
             let revision_before = self.revisions.members;
             let mut loads = BTreeMap::new();
-            for pool in self.pools() {
+            let mut pools = self.pools().into_iter().peekable();
+            while let Some(pool) = pools.next() {
                 let mut shares = self.shares(&pool, &loads);
-                loads.extend(
-                    shares
-                        .iter()
-                        .map(|it| (it.member.clone(), it.load + it.size)),
-                );
+                // Only later pools need them, and most consumer groups have one pool.
+                if pools.peek().is_some() {
+                    loads.extend(
+                        shares
+                            .iter()
+                            .map(|it| (it.member.clone(), it.load + it.size)),
+                    );
+                }
                 let lacking = shares.iter().filter(|share| share.kept.len() < share.size);
                 let wanted = lacking.map(|share| share.rack.clone()).collect();
                 shares
