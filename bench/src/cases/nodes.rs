@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::{
     awake, block_on,
@@ -50,9 +50,16 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
         let (leaders, before) = (client.leaders(TOPIC)?, cluster.cpu()?);
         let spread = Duration::from_secs(1);
         block_on(awake::write(&cluster, TOPIC, &leaders, plan.run, spread))?;
-        let cpu = (cluster.cpu()? - before).div_duration_f64(plan.run * partitions);
-        figures.note(&name("CPU of all nodes for a record, ms"), "", cpu * 1e3);
-        let silences = |node: &Node| Ok(node.metric("kelda_peer_silences_total")?.unwrap_or(0.0));
+        let cpu = (cluster.cpu()? - before).div_duration_f64(plan.run * size);
+        figures.note(
+            &name("CPU of a node with the records, % of a core"),
+            "",
+            cpu * 100.0,
+        );
+        let silences = |node: &Node| {
+            node.metric("kelda_peer_silences_total")?
+                .context("a node does not count silences")
+        };
         figures.note(
             &name("false suspicions of a node"),
             "",

@@ -25,6 +25,8 @@ const TOPIC: &str = "scaled";
 const FACTOR: u32 = 10;
 /// Leaves room for noise and for deeper trees. A scan of all units for each unit tends to [`FACTOR`].
 const LINEAR: Goal = Goal::AtMost(1.3);
+/// A backlog stays on the disk. The smaller one does not fill the caches, or the ratio would be a tenth.
+const BOUNDED: Goal = Goal::AtMost(0.5);
 const RUN_MAX: Duration = Duration::from_secs(180);
 const RECORD_BYTES: usize = 100;
 /// Records of the backlog in one produce.
@@ -106,7 +108,11 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
             let (few, many) = (run(count)?, run(count * FACTOR)?);
             for (at, (what, _)) in COSTS.into_iter().enumerate() {
                 let name = format!("{FACTOR} times the {name}: {what}");
-                figures.judge(&name, "x", many[at] / few[at], LINEAR);
+                let goal = match (unit, what) {
+                    (Unit::Backlog, "memory") => BOUNDED,
+                    _ => LINEAR,
+                };
+                figures.judge(&name, "x", many[at] / few[at], goal);
             }
         }
     }
