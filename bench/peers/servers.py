@@ -18,13 +18,15 @@ MAKE_TARGETS = {
     "rabbitmq": "target/rabbitmq/installed",
 }
 # The first is `flush.messages=1` for all topics, so also for that with the acks of share groups. The heartbeats
-# shorten the time to join.
+# shorten the time to join. The kernel sizes the socket buffers, as it does for the other brokers.
 KAFKA_SETTINGS = """
 log.flush.interval.messages=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.share.min.heartbeat.interval.ms=500
 group.share.heartbeat.interval.ms=500
+socket.send.buffer.bytes=-1
+socket.receive.buffer.bytes=-1
 """
 
 Command = list[str | Path]

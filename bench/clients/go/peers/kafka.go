@@ -60,7 +60,8 @@ func (kafkaSystem) work(stop context.Context, handle func([]byte)) {
 }
 
 func (kafkaSystem) read(count int, take func([]byte)) {
-	client := kafkaClient(kgo.ConsumeTopics(*topic))
+	// The default of 1 MiB is meant for many partitions. With one, it halves the rate.
+	client := kafkaClient(kgo.ConsumeTopics(*topic), kgo.FetchMaxPartitionBytes(8<<20))
 	// A close waits for the broker, which is no part of reading.
 	defer func() { go client.Close() }()
 	for count > 0 {
