@@ -38,7 +38,6 @@ mod reflection;
 mod relay;
 mod reused;
 mod routes;
-mod seldom;
 mod serve;
 mod server;
 mod socket;

@@ -3,13 +3,7 @@
 //! It has no task of its own: what tonic polls for responses drives it. So a client that does not read its acks is
 //! not read from either.
 
-use std::{
-    future::poll_fn,
-    pin::Pin,
-    sync::Arc,
-    task::{self, Poll},
-    time::Duration,
-};
+use std::{pin::Pin, sync::Arc, task::Poll, time::Duration};
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -33,7 +27,6 @@ use super::{
     framing::Requests,
     paced::{Next, Paced},
     produce_messages,
-    seldom::Seldom,
     status::{item, received, status},
 };
 use crate::{
@@ -102,11 +95,11 @@ struct Opening {
 
 /// A stream that takes appends.
 struct Open {
-    context: Arc<Context>,
+    context: Context,
     requests: Paced,
     /// The authentication layer ends the stream when the permission is lost.
     proof: Proof<may::Produce>,
-    stopping: Seldom<Pin<Box<WaitForCancellationFutureOwned>>>,
+    stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     /// With the id of the topic that it writes to.
     call: OpenStream,
     /// Not narrowed like that of the welcome: a quota ends no stream.
@@ -117,21 +110,15 @@ struct Open {
     /// The append that is being queued. One at a time, or a later one could overtake it.
     queueing: Option<Queueing>,
     /// Appends that wait for their commit.
-    committing: Commits<(u64, Result<Produced, Error>)>,
+    committing: FuturesUnordered<Committing>,
     /// A refusal for lack of space, which waits for the acks before it: clients drop the stream when they get it.
     refusal: Option<ProduceAck>,
     /// Changes of the topic, if the client has asked for them.
-    updates: Seldom<BoxStream<'static, ProduceUpdate>>,
+    updates: BoxStream<'static, ProduceUpdate>,
 }
 
 type Queueing = BoxFuture<'static, (u64, Result<PendingProduce, Error>)>;
-
-/// Futures that end in any order. The oldest stays outside of the set, which allocates for each future, and makes its task run
-/// twice if it has only one: a producer that waits for each ack would pay that for each record.
-struct Commits<T> {
-    oldest: Option<BoxFuture<'static, T>>,
-    later: FuturesUnordered<BoxFuture<'static, T>>,
-}
+type Committing = BoxFuture<'static, (u64, Result<Produced, Error>)>;
 
 impl Opening {
     async fn welcome(mut self) -> Result<(ProduceStreamResponse, Open), Status> {
@@ -186,9 +173,9 @@ impl Opening {
         };
         let open = Open {
             proof,
-            context: Arc::new(self.context),
+            context: self.context,
             requests: Paced::new(self.requests, self.room),
-            stopping: Seldom::new(self.stopping),
+            stopping: self.stopping,
             call: OpenStream {
                 topic_id: Some(terms.topic_id),
                 ..call
@@ -197,9 +184,9 @@ impl Opening {
             trace: StreamTrace::current(),
             closed: None,
             queueing: None,
-            committing: Commits::new(),
+            committing: FuturesUnordered::new(),
             refusal: None,
-            updates: Seldom::new(updates),
+            updates,
         };
         Ok((welcome, open))
     }
@@ -209,7 +196,7 @@ impl Open {
     /// The next response, or the end.
     async fn next(&mut self) -> Result<Option<ProduceStreamResponse>, Status> {
         loop {
-            let idle = self.committing.count() == 0 && self.queueing.is_none();
+            let idle = self.committing.is_empty() && self.queueing.is_none();
             if idle && let Some(refusal) = self.refusal.take() {
                 return Ok(Some(self.respond(refusal)));
             }
@@ -226,7 +213,7 @@ impl Open {
                     let message = Some(response::Message::Update(update));
                     return Ok(Some(ProduceStreamResponse { message }));
                 }
-                (id, produced) = poll_fn(|cx| self.committing.poll(cx)) => Some(self.ack(id, produced)),
+                Some((id, produced)) = self.committing.next() => Some(self.ack(id, produced)),
                 (id, queued) = wait_for(&mut self.queueing) => {
                     self.queueing = None;
                     match queued {
@@ -287,7 +274,7 @@ impl Open {
     fn take(&mut self, request: ProduceStreamRequest, estimate: Amount) -> Option<ProduceAck> {
         let invalid = |field, message| Err(status(&Error::invalid(field, message)));
         let end = match request.message {
-            Some(Message::Append(append)) if self.committing.count() < self.window => {
+            Some(Message::Append(append)) if self.committing.len() < self.window => {
                 return self.queue(append, estimate);
             }
             Some(Message::Append(_)) => invalid(
@@ -307,62 +294,27 @@ impl Open {
             Ok(call) => call,
             Err(error) => return Some(self.ack(id, Err(error))),
         };
-        self.context
-            .throttle
-            .settle_append(&call.topic, estimate, &call.content);
-        let (context, proof) = (Arc::clone(&self.context), self.proof.clone());
-        // Boxed at once: it is large, and each move copies it.
-        let queueing = Box::pin(async move {
-            context
-                .producer
-                .begin_produce(&proof, call, &context.client)
-                .await
-        });
-        let queueing = driven(self.trace.next_message().within(queueing));
+        let Context {
+            producer,
+            throttle,
+            client,
+            ..
+        } = &self.context;
+        throttle.settle_append(&call.topic, estimate, &call.content);
+        let (producer, client) = (Arc::clone(producer), Arc::clone(client));
+        let proof = self.proof.clone();
+        let queueing = async move { producer.begin_produce(&proof, call, &client).await };
+        let queueing = self.trace.next_message().within(queueing);
+        let queueing = driven(queueing.boxed());
         self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());
         None
-    }
-}
-
-impl<T> Commits<T> {
-    fn new() -> Self {
-        Self {
-            oldest: None,
-            later: FuturesUnordered::new(),
-        }
-    }
-
-    fn count(&self) -> usize {
-        usize::from(self.oldest.is_some()) + self.later.len()
-    }
-
-    fn push(&mut self, commit: BoxFuture<'static, T>) {
-        if self.count() == 0 {
-            self.oldest = Some(commit);
-        } else {
-            self.later.push(commit);
-        }
-    }
-
-    /// Pending also while there is none.
-    fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<T> {
-        if let Some(done @ Poll::Ready(_)) = self.oldest.as_mut().map(|it| it.poll_unpin(cx)) {
-            self.oldest = None;
-            return done;
-        }
-        if !self.later.is_empty()
-            && let Poll::Ready(Some(done)) = self.later.poll_next_unpin(cx)
-        {
-            return Poll::Ready(done);
-        }
-        Poll::Pending
     }
 }
 
 /// Gives work that has to wait a task of its own, which ends when this is dropped. Nothing polls a stream whose client does
 /// not read, and a waiter that is not polled keeps the permits that it is handed, while other clients wait for them.
 async fn driven<T: Send + 'static>(
-    mut work: impl Future<Output = Result<T, Error>> + Send + Unpin + 'static,
+    mut work: BoxFuture<'static, Result<T, Error>>,
 ) -> Result<T, Error> {
     if let Poll::Ready(done) = futures::poll!(&mut work) {
         return done;
@@ -406,30 +358,6 @@ mod tests {
     use tokio::{sync::Semaphore, time::timeout};
 
     use super::*;
-
-    #[test]
-    fn commits_are_counted_until_they_end_and_a_slow_one_holds_no_other_back() {
-        let (mut commits, mut cx) = (
-            Commits::new(),
-            task::Context::from_waker(task::Waker::noop()),
-        );
-        let (end, slow) = tokio::sync::oneshot::channel();
-        commits.push(slow.map(Result::unwrap).boxed());
-        commits.push(async { 2 }.boxed());
-        commits.push(async { 3 }.boxed());
-        assert_eq!(
-            (commits.poll(&mut cx), commits.count()),
-            (Poll::Ready(2), 2)
-        );
-        end.send(1).unwrap();
-        assert_eq!(
-            (commits.poll(&mut cx), commits.count()),
-            (Poll::Ready(1), 1)
-        );
-        commits.push(async { 4 }.boxed());
-        let rest = [(); 3].map(|()| commits.poll(&mut cx));
-        assert_eq!(rest, [Poll::Ready(3), Poll::Ready(4), Poll::Pending]);
-    }
 
     #[tokio::test(start_paused = true)]
     async fn an_append_of_a_stream_that_nobody_reads_keeps_no_permit_from_others() {

@@ -29,7 +29,6 @@ use super::{
     greeting::Greeting,
     listener::Accepted,
     relay::Relay,
-    seldom::Seldom,
     socket::Socket,
     tls::{Stream, Transport, Turns},
 };
@@ -133,14 +132,6 @@ async fn serve_one<S>(
     });
     let io = TokioIo::new(Greeting::new(stream));
     let mut serving = pin!(protocol.serve_connection(io, answer));
-    let leaving = pin!(async {
-        // The first of them decides.
-        tokio::select! {
-            // Whoever stops the server decides how long it waits.
-            () = stopping.cancelled() => Duration::MAX,
-            () = connection.leave.notified() => LEAVE_MAX,
-        }
-    });
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {
         served = tcp.during(serving.as_mut()) => {
@@ -149,7 +140,9 @@ async fn serve_one<S>(
             }
             return;
         }
-        leave_max = Seldom::new(leaving) => leave_max,
+        // Whoever stops the server decides how long it waits.
+        () = stopping.cancelled() => Duration::MAX,
+        () = connection.leave.notified() => LEAVE_MAX,
     };
     serving.as_mut().graceful_shutdown();
     // A call may have come at the same moment.
