@@ -166,6 +166,13 @@ impl ClientStack {
             .service(translator)
     }
 
+    /// The same for requests that need no CORS headers.
+    pub fn translated_without_cors<S>(&self, translator: S) -> LimitAnswers<S> {
+        ServiceBuilder::new()
+            .layer(self.answer.of_translations())
+            .service(translator)
+    }
+
     /// Room among the requests of the node, for one with these extensions while it is translated.
     pub fn received(&self, request: &Extensions) -> Received {
         self.receive.received(request)

@@ -92,6 +92,9 @@ async fn own_and_allowed_pages_call_also_through_a_proxy() {
         .header("content-type", "application/grpc-web+proto")
         .header("sec-fetch-site", "cross-site");
     assert_eq!(grpc_web.open().await.page.status, 200);
+    let of_program = produce.clone().body("{").send().await;
+    let exposed = of_program.header("access-control-expose-headers");
+    assert_eq!((of_program.status, exposed), (400, None));
     let foreign = [("origin", allowed), ("sec-fetch-site", "cross-site")];
     for (request, status) in [(produce.clone(), 200), (produce.body("{"), 400)] {
         let page = with(&request, &foreign).send().await;

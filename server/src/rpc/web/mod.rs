@@ -12,7 +12,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use http::{HeaderName, HeaderValue, Method, Request, Response};
+use http::{HeaderName, HeaderValue, Method, Request, Response, header::ORIGIN};
 use kelda_connect::{Backend, Connect, Grpc, Room};
 use tonic::body::Body;
 use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
@@ -36,6 +36,7 @@ pub(super) type Responding = BoxFuture<'static, Result<Response<Body>, Infallibl
 /// See the module.
 pub(super) struct Site {
     calls: Reused<BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>>,
+    without_cors: Reused<BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>>,
     pub(super) files: Files,
 }
 
@@ -68,10 +69,14 @@ impl Site {
             .iter()
             .chain(kelda_rest::EXPOSED_HEADERS);
         let exposed: Vec<_> = exposed.copied().map(HeaderName::from_static).collect();
+        let without_cors = stack.translated_without_cors(calls.clone());
         let calls = stack.translated(calls, &cors.clone().expose_headers(exposed));
         Self {
             calls: Reused::new(BoxCloneSyncService::new(
                 calls.map_response(|it| it.map(Body::new)),
+            )),
+            without_cors: Reused::new(BoxCloneSyncService::new(
+                without_cors.map_response(|it| it.map(Body::new)),
             )),
             files: Files::new(console),
         }
@@ -79,6 +84,10 @@ impl Site {
 
     /// Serves a Connect call or a route.
     pub(super) fn call(&self, request: Request<Body>) -> Responding {
+        // No browser sends this and no cache keeps its response, and the CORS headers are larger than an ack.
+        if request.method() == Method::POST && !request.headers().contains_key(ORIGIN) {
+            return self.without_cors.call(request);
+        }
         self.calls.call(request)
     }
 }
