@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SendError, SyncSender, TryRecvError, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 
 use super::checkpoint::{log_rows, metadata_rows};
 use super::{Engine, Metadata, Open, Role};
 use crate::Error;
+use crate::backend::memtable::Memtable;
 use crate::backend::view::View;
 use crate::backend::wal::Change;
 use crate::backend::{Transaction, guarded};
@@ -28,7 +29,10 @@ pub(super) struct Background {
 #[derive(Default)]
 pub(super) struct Checkpointer(Option<SyncSender<Request>>);
 
-type Request = (Box<Job>, SyncSender<Result<Outcome, Error>>);
+enum Request {
+    Run(Box<Job>, SyncSender<Result<Outcome, Error>>),
+    Discard(Arc<Memtable>),
+}
 
 enum Worker {
     Thread(Receiver<Result<Outcome, Error>>),
@@ -51,23 +55,36 @@ enum Outcome {
 
 impl Checkpointer {
     fn start(&mut self, job: Box<Job>) -> Worker {
-        let requests = self.0.get_or_insert_with(|| {
-            let (sender, requests) = sync_channel::<Request>(1);
-            let thread = std::thread::Builder::new().name("kelda-checkpoint".to_owned());
-            // Without the thread, sending fails.
-            let _ = thread.spawn(move || {
-                for (job, done) in requests {
-                    let _ = done.send(guarded(|| job.run()));
-                }
-            });
-            sender
-        });
+        self.0 = self.0.take().or_else(spawn);
+        let Some(requests) = &self.0 else {
+            return Worker::Deferred { job, turns: 0 };
+        };
         let (done, outcome) = sync_channel(1);
-        match requests.send((job, done)) {
-            Ok(()) => Worker::Thread(outcome),
-            Err(SendError((job, _))) => Worker::Deferred { job, turns: 0 },
+        // If this fails, so does the wait for the outcome.
+        let _ = requests.send(Request::Run(job, done));
+        Worker::Thread(outcome)
+    }
+
+    /// Freeing the rows of a large memtable takes milliseconds.
+    pub(super) fn discard(&self, memtable: Arc<Memtable>) {
+        if let Some(requests) = &self.0 {
+            let _ = requests.try_send(Request::Discard(memtable));
         }
     }
+}
+
+fn spawn() -> Option<SyncSender<Request>> {
+    let (sender, requests) = sync_channel(2);
+    let thread = std::thread::Builder::new().name("kelda-checkpoint".to_owned());
+    let spawned = thread.spawn(move || {
+        for request in requests {
+            match request {
+                Request::Run(job, done) => _ = done.send(guarded(|| job.run())),
+                Request::Discard(memtable) => drop(memtable),
+            }
+        }
+    });
+    spawned.ok().map(|_| sender)
 }
 
 impl Job {

@@ -4,7 +4,6 @@
 //! write-ahead log again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -57,11 +56,15 @@ impl Engine {
     /// Deals with a log that is half full, if possible without making commits wait.
     pub(super) fn relieve_log(&mut self, may_spawn: bool) -> Result<(), Error> {
         let free_bytes = self.backend.databases.reserve.free_bytes();
-        let is_short = free_bytes.saturating_sub(self.config.free_floor_bytes)
-            < self.pending.checkpoint_bytes();
-        if is_short || !self.metadata.is_mirrored() || !self.has_room_for_checkpoint() {
+        let spare_bytes = free_bytes
+            .saturating_sub(self.config.free_floor_bytes)
+            .saturating_sub(self.pending.checkpoint_bytes());
+        if spare_bytes == 0 || !self.metadata.is_mirrored() || !self.has_room_for_checkpoint() {
             self.checkpoint_if_room()
-        } else if self.wal.grow_for(self.pending.partitions.len())? {
+        } else if self
+            .wal
+            .grow_for(self.pending.partitions.len(), spare_bytes)?
+        {
             // As at a start: the zeros are in large folios.
             self.backend.databases.directory.evict(WAL_FILE);
             Ok(())
@@ -127,9 +130,10 @@ impl Engine {
         later: BTreeMap<u64, Vec<Change>>,
     ) -> Result<(), Error> {
         let partitions = self.pending.partitions.len();
-        self.view.memtable = Arc::default();
+        let old = std::mem::take(&mut self.view.memtable);
         self.pending = fill_memtable(&mut self.view, later);
         self.publish();
+        self.checkpointer.discard(old);
         // It may have filled the disk.
         self.backend.set_reclaims(true);
         self.wal.release(partitions)

@@ -28,6 +28,8 @@ const BYTES_MAX: u64 = 8 << 20;
 const PARTITION_BYTES: u64 = 32 << 10;
 /// The memtable grows with the file, and so does a start after a crash.
 const GROWN_BYTES_MAX: u64 = 32 << 20;
+/// Commits wait for each step of growth.
+const GROWTH_BYTES: u64 = 2 << 20;
 /// The part of a small volume that the file takes.
 const VOLUME_PART: u64 = 8;
 /// Bytes that are read or zeroed with one call.
@@ -187,10 +189,12 @@ impl Wal {
         (partitions as u64 * PARTITION_BYTES).clamp(self.bytes_min, self.bytes_max)
     }
 
-    /// Grows until it is less than half full, if so many partitions with new records are worth that. Says whether it did.
-    pub(super) fn grow_for(&mut self, partitions: usize) -> Result<bool, Error> {
-        let bytes = 2 * self.space.used() + STEP_BYTES as u64;
-        if bytes > self.bytes_for(partitions) {
+    /// Grows until it is less than half full, if so many partitions with new records are worth that, and it takes at most
+    /// `spare_bytes` of the disk. Says whether it did.
+    pub(super) fn grow_for(&mut self, partitions: usize, spare_bytes: u64) -> Result<bool, Error> {
+        let needed = 2 * self.space.used();
+        let bytes = (needed + GROWTH_BYTES).min(self.bytes_for(partitions));
+        if bytes <= needed || bytes.saturating_sub(self.length) > spare_bytes {
             return Ok(false);
         }
         zero(&self.file, self.length.max(self.space.end())..bytes)?;
