@@ -35,8 +35,8 @@ const INLINE_ROWS_MAX: usize = 64;
 struct Driver<'a> {
     tenure: &'a Tenure,
     running: &'a Arc<Running>,
-    /// At most one.
-    writing: FuturesUnordered<BoxFuture<'a, Result<(), Error>>>,
+    /// At most one. It ends with its number.
+    writing: FuturesUnordered<BoxFuture<'a, Result<u64, Error>>>,
     /// The takes that wait for that write.
     served: Vec<Served>,
     /// When the changes that nobody waits for are written.
@@ -101,7 +101,7 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
         counts: group.counts(),
     };
     running.with_state(|state, _| (state.group, state.followed, state.writes) = (group, 0, 1));
-    running.committed.send_replace(1);
+    running.set_committed(1);
     driver.run().await
 }
 
@@ -145,9 +145,9 @@ impl Driver<'_> {
             tokio::select! {
                 biased;
                 Some(written) = self.writing.next() => {
-                    written?;
+                    let number = written?;
                     self.respond();
-                    running.committed.send_modify(|writes| *writes += 1);
+                    running.set_committed(number);
                 }
                 () = self.feed.next() => {}
                 () = running.work.notified() => idle_at = Instant::now() + IDLE,
@@ -210,6 +210,7 @@ impl Driver<'_> {
             rows: state.group.changes(),
         };
         state.writes += 1;
+        let number = state.writes;
         self.lazy_write = None;
         let counts = [self.counts, state.group.counts()];
         self.counts = state.group.counts();
@@ -224,7 +225,7 @@ impl Driver<'_> {
             })?;
             let metrics = running.context.metrics.consumer_groups();
             metrics.count(&running.name, &counts);
-            Ok(())
+            Ok(number)
         };
         self.writing.push(writing.boxed());
     }

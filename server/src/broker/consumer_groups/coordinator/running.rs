@@ -40,8 +40,9 @@ pub(super) struct Running {
     table: TableGroup,
     started: Instant,
     state: Mutex<State>,
-    /// Writes that are committed, of which loading is the first.
-    pub(super) committed: watch::Sender<u64>,
+    /// The last even and the last odd write that is committed; loading is the first. Callers wait for one of the next two, so
+    /// a commit wakes only its own.
+    committed: [watch::Sender<u64>; 2],
     pub(super) end: watch::Sender<Option<Error>>,
     /// Wakes the driver.
     pub(super) work: Notify,
@@ -100,7 +101,7 @@ impl Running {
             table,
             started: Instant::now(),
             state: Mutex::default(),
-            committed: watch::Sender::default(),
+            committed: Default::default(),
             end: watch::Sender::default(),
             work: Notify::new(),
 
@@ -166,16 +167,28 @@ impl Running {
     pub(super) async fn wake_soon(&self) {
         let writes = self.state.locked().writes;
         // Otherwise the end of its write wakes it.
-        if writes <= *self.committed.borrow() {
+        if writes <= *self.committed(writes).borrow() {
             let _wake = Wake(&self.work);
             // The other calls that are ready on this thread get into the same write, such as the take that follows an ack.
             yield_now().await;
         }
     }
 
+    pub(super) fn set_committed(&self, write: u64) {
+        self.committed(write).send_replace(write);
+    }
+
+    fn committed(&self, write: u64) -> &watch::Sender<u64> {
+        &self.committed[(write % 2) as usize]
+    }
+
     async fn wait_for_write(&self, write: u64) {
         // It cannot fail, as `self` has the sender.
-        let _ = self.committed.subscribe().wait_for(|it| *it >= write).await;
+        let _ = self
+            .committed(write)
+            .subscribe()
+            .wait_for(|it| *it >= write)
+            .await;
     }
 
     /// Calls the machine, and returns its response after the commit. A refusal waits, too: it may rest on a change.
