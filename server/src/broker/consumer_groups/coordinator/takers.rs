@@ -1,7 +1,12 @@
 //! The calls that wait for records. The driver leases to them just before it writes, so one commit has the acks, the new records
 //! and the leases that follow from both (ADR 0049).
 
-use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    sync::Arc,
+    time::Duration,
+};
 
 use kelda_proto::internal::v1::{GroupLeases, GroupTake, MemberStream};
 use tokio::{
@@ -20,6 +25,8 @@ use crate::{
 pub(super) struct Takers {
     /// In the order of their arrival.
     waiting: BTreeMap<u64, Box<Taker>>,
+    /// Those that are new or due. The machine may refuse a new one, or have leases to send again.
+    to_ask: BTreeSet<u64>,
     last_id: u64,
 }
 
@@ -33,8 +40,6 @@ pub(super) struct Served {
 struct Taker {
     member: Option<MemberStream>,
     take: GroupTake,
-    /// The machine has not seen it yet. It may refuse it, or have leases to send again.
-    is_new: bool,
     /// Its wait is over.
     is_due: bool,
     response: oneshot::Sender<Response>,
@@ -56,47 +61,64 @@ impl Takers {
 
     /// Leases to the calls, the oldest first, and removes those that have their result.
     pub(super) fn serve(&mut self, group: &mut ConsumerGroup) -> Vec<Served> {
-        let (callers, leased) = (self.waiting.len(), Instant::now());
-        let (mut results, mut has_offer) = (Vec::new(), callers > 0 && group.has_offer());
-        for (id, taker) in &mut self.waiting {
-            let (member, take) = (taker.member.as_ref(), &taker.take);
-            // A call must not wait for the next consumer group of this name.
-            let must_ask = std::mem::take(&mut taker.is_new) || taker.is_due || !group.exists();
-            if must_ask || (has_offer && group.has_offer_for(member, take)) {
-                let mut taken = group.take(member, take, callers - results.len());
-                has_offer = group.has_offer();
-                if let Some(empty) = taken
-                    .as_mut()
-                    .ok()
-                    .filter(|it| **it == GroupLeases::default())
-                {
-                    if !taker.is_due {
-                        continue;
-                    }
-                    empty.throttles = group.throttles();
+        let (mut served, mut id, leased) = (Vec::new(), 0, Instant::now());
+        while let Some(next) = self.next_to_ask(group, id) {
+            id = next;
+            self.to_ask.remove(&id);
+            let callers = self.waiting.len();
+            let taker = self.waiting.remove(&id).expect("it was found above");
+            let mut taken = group.take(taker.member.as_ref(), &taker.take, callers);
+            if let Ok(empty) = &mut taken
+                && *empty == GroupLeases::default()
+            {
+                if !taker.is_due {
+                    self.waiting.insert(id, taker);
+                    continue;
                 }
-                results.push((*id, taken));
+                empty.throttles = group.throttles();
             }
-        }
-        let served = results.into_iter().filter_map(|(id, taken)| {
-            let taker = self.waiting.remove(&id)?;
-            Some(Served {
+            served.push(Served {
                 taker,
                 taken,
                 leased,
-            })
+            });
+        }
+        served
+    }
+
+    fn next_to_ask(&self, group: &ConsumerGroup, after: u64) -> Option<u64> {
+        let mut later = self.waiting.range(after + 1..).peekable();
+        let (next, _) = *later.peek()?;
+        if !group.exists() {
+            // A call must not wait for the next consumer group of this name.
+            return Some(*next);
+        }
+        if !group.has_offer() {
+            return self.to_ask.range(after + 1..).next().copied();
+        }
+        let found = later.find(|(id, it)| {
+            self.to_ask.contains(*id) || group.has_offer_for(it.member.as_ref(), &it.take)
         });
-        served.collect()
+        found.map(|(id, _)| *id)
     }
 
     fn add(&mut self, taker: Box<Taker>) -> u64 {
         self.last_id += 1;
         self.waiting.insert(self.last_id, taker);
+        self.to_ask.insert(self.last_id);
         self.last_id
     }
 
     fn end_wait(&mut self, id: u64) {
-        self.waiting.entry(id).and_modify(|it| it.is_due = true);
+        if let Some(taker) = self.waiting.get_mut(&id) {
+            taker.is_due = true;
+            self.to_ask.insert(id);
+        }
+    }
+
+    fn remove(&mut self, id: u64) {
+        self.waiting.remove(&id);
+        self.to_ask.remove(&id);
     }
 }
 
@@ -138,7 +160,6 @@ impl Running {
         let taker = Box::new(Taker {
             member: member.cloned(),
             take: take.clone(),
-            is_new: true,
             is_due: wait.is_zero(),
             response,
         });
@@ -146,7 +167,7 @@ impl Running {
             state.is_consumed = true;
             state.takers.add(taker)
         });
-        let cancelled = OnEnd(self, move |state| _ = state.takers.waiting.remove(&id));
+        let cancelled = OnEnd(self, move |state| state.takers.remove(id));
         self.wake_soon().await;
         let response = match timeout(wait, &mut receiver).await {
             Ok(response) => response,
