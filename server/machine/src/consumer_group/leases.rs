@@ -54,6 +54,12 @@ impl ConsumerGroup {
         })
     }
 
+    /// Whether the stream speaks for a member that has no lease.
+    pub fn holds_nothing(&self, member: &MemberStream) -> bool {
+        self.holder(Some(member))
+            .is_ok_and(|it| self.queue.held_by(it, 0).next().is_none())
+    }
+
     pub(super) fn holder(&self, member: Option<&MemberStream>) -> Result<u64, Refusal> {
         member.map_or(Ok(0), |stream| Ok(self.member(stream)?.stored.epoch))
     }

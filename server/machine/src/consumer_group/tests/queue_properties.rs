@@ -349,6 +349,20 @@ impl Run {
             group.has_offer(),
             !model.gaps.is_empty() || (0..2).any(|it| !model.offers(it).is_empty())
         );
+        for (caller, stream) in model.callers.iter().enumerate().skip(1) {
+            let held = model.leases(
+                caller,
+                0,
+                Credit {
+                    records: 1,
+                    bytes: 1,
+                },
+            );
+            assert_eq!(
+                group.holds_nothing(stream.as_ref().unwrap()),
+                held.is_empty()
+            );
+        }
         check_indexes(group);
     }
 }

@@ -61,14 +61,27 @@ impl ConsumerGroupCall for GroupTake {
 
 impl ConsumerGroupCall for GroupSubmit {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
-        running
-            .call(|group, _| {
-                Ok(GroupSubmitted {
-                    outcomes: group.submit(header.member, self)?,
-                    skips_damaged: group.skips_damaged(),
-                })
-            })
-            .await
+        let (submitted, is_idle) = running.with_state(|state, _| {
+            let outcomes = state.group.submit(header.member, self);
+            let skips_damaged = state.group.skips_damaged();
+            let is_idle = header
+                .member
+                .is_some_and(|it| state.takers.has_recent(it) && state.group.holds_nothing(it));
+            (
+                outcomes.map(|outcomes| GroupSubmitted {
+                    outcomes,
+                    skips_damaged,
+                }),
+                is_idle,
+            )
+        });
+        // Such a member waits for records, and their leases would wait behind a write of its acks alone.
+        if is_idle {
+            running.commit_with_next().await;
+        } else {
+            running.commit().await;
+        }
+        submitted.map_err(|refusal| running.refused(refusal))
     }
 }
 

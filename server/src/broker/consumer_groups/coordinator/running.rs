@@ -11,7 +11,7 @@ use std::{
 use tokio::{
     sync::{Notify, watch},
     task::yield_now,
-    time::Instant,
+    time::{Duration, Instant, timeout},
 };
 
 use super::{ASK_AGAIN, context::CoordinatorContext, takers::Takers};
@@ -27,6 +27,8 @@ use crate::{
 
 /// What a consumer group itself counts for.
 const PARTITIONS_EXTRA: usize = 8;
+/// How long a change may wait for another one to share its write.
+const LINGER: Duration = Duration::from_millis(2);
 
 /// See the module.
 pub(super) struct Running {
@@ -154,11 +156,24 @@ impl Running {
 
     /// Waits until all changes up to now are committed. If it has ended, that is never.
     pub(super) async fn commit(&self) {
-        let write = {
+        let write = self.state.locked().write_of_changes();
+        self.demand_write(write).await;
+    }
+
+    /// As [`Running::commit`], but it first waits a moment for a write that another caller needs.
+    pub(super) async fn commit_with_next(&self) {
+        let write = self.state.locked().write_of_changes();
+        self.wake_soon().await;
+        if timeout(LINGER, self.wait_for_write(write)).await.is_err() {
+            self.demand_write(write).await;
+        }
+    }
+
+    async fn demand_write(&self, write: u64) {
+        {
             let mut state = self.state.locked();
-            state.awaited = state.writes + u64::from(state.group.has_changes());
-            state.awaited
-        };
+            state.awaited = state.awaited.max(write);
+        }
         self.wake_soon().await;
         self.wait_for_write(write).await;
     }
@@ -242,6 +257,13 @@ impl Running {
 
     fn partitions(&self) -> &AtomicUsize {
         &self.context.partitions
+    }
+}
+
+impl State {
+    /// The write with which all changes up to now are committed.
+    fn write_of_changes(&self) -> u64 {
+        self.writes + u64::from(self.group.has_changes())
     }
 }
 

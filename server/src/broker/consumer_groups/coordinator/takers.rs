@@ -59,6 +59,14 @@ impl Takers {
         self.waiting.is_empty()
     }
 
+    /// Whether one of the newest calls is of this member.
+    pub(super) fn has_recent(&self, member: &MemberStream) -> bool {
+        const SEARCHED_MAX: usize = 32;
+
+        let mut newest = self.waiting.values().rev().take(SEARCHED_MAX);
+        newest.any(|it| it.member.as_ref() == Some(member))
+    }
+
     /// Leases to the calls, the oldest first, and removes those that have their result.
     pub(super) fn serve(&mut self, group: &mut ConsumerGroup) -> Vec<Served> {
         let (mut served, mut id, leased) = (Vec::new(), 0, Instant::now());
