@@ -20,7 +20,7 @@ use openraft::{
 use tokio::sync::Notify;
 
 use super::{
-    LogId, RaftEntry, TypeConfig, Vote, encode, groups::recovery, inline, observer::Observer,
+    LogId, RaftEntry, TypeConfig, Vote, encode, groups::recovery, observer::Observer,
     stand_ins::StandIns,
 };
 use crate::{
@@ -302,11 +302,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .map(|entry| encode::encode_entry(&entry))
             .collect();
         let first = entries.first().map_or(0, |entry| entry.id.index.0);
-        let done = inline::continuing(move |result: Result<(), storage::Error>| {
+        let done = Box::new(move |result: Result<(), storage::Error>| {
             drop(spans);
             callback.io_completed(result.map_err(io::Error::from));
         });
-        self.store.append(entries, Box::new(done)).await?;
+        self.store.append(entries, done).await?;
         let mut ends = self.ends();
         if ends.last.is_none() {
             ends.begin = first;

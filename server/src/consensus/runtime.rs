@@ -12,7 +12,7 @@ use openraft::{
     },
     impls::TokioRuntime as Tokio,
 };
-use tokio::{runtime::Handle, sync::mpsc};
+use tokio::sync::mpsc;
 
 /// See the module.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl AsyncRuntime for Lean {
     where
         T: Future<Output: OptionalSend + 'static> + OptionalSend + 'static,
     {
-        super::inline::spawn(&Handle::current(), Box::pin(future))
+        Tokio::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

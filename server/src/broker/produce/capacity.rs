@@ -18,7 +18,6 @@ const DEAD_LETTER_FLOOR_MAX: u64 = 512 << 20;
 
 /// Decides whether this node can take more records.
 pub(in crate::broker) struct Capacity {
-    in_flight_bytes_max: usize,
     in_flight: Arc<Semaphore>,
     forwarded_in_flight: Arc<Semaphore>,
     storage: Storage,
@@ -34,7 +33,6 @@ impl Capacity {
         metrics: Arc<Metrics>,
     ) -> Self {
         Self {
-            in_flight_bytes_max,
             in_flight: permits(Budget::InFlight, in_flight_bytes_max, &metrics),
             forwarded_in_flight: permits(Budget::Forwarded, in_flight_bytes_max, &metrics),
             storage,
@@ -59,11 +57,6 @@ impl Capacity {
         let _waiting = is_full.then(|| self.metrics.limits().waiting(budget));
         let permit = Arc::clone(permits).acquire_many_owned(bytes).await;
         permit.map_err(|_| Error::NotReady)
-    }
-
-    /// Whether the produce of a client that holds `permit` is the only one in flight.
-    pub(super) fn is_only(&self, permit: &OwnedSemaphorePermit) -> bool {
-        self.in_flight.available_permits() + permit.num_permits() == self.in_flight_bytes_max
     }
 
     /// Refuses records for partitions that are led here, if there is no free space on this disk, or on those of so many

@@ -28,7 +28,7 @@ use pending::{Origin, Pending};
 use tokio::task::coop::consume_budget;
 use traced::Contexts;
 use validate::{PartitionBatch, Spread};
-use wide::{Pace, Pacer};
+use wide::Pacer;
 
 use crate::{
     broker::{
@@ -53,9 +53,6 @@ use crate::{
 
 /// Bytes that a batch counts for at least, so that a flood of tiny ones is bounded too.
 const PERMIT_BYTES_MIN: usize = 512;
-
-/// For a larger produce, the wake-ups of threads matter less than a storage writer that is free for the next one.
-const INLINE_BYTES_MAX: u32 = 16 << 10;
 
 /// Partitions of a produce whose steps are traced: there may be thousands, with ten spans each.
 const TRACED_BATCHES_MAX: usize = 32;
@@ -277,10 +274,7 @@ impl Producer {
             return repeat::answer(topic, &targets, session).ok_or(error);
         }
         let permit = Arc::new(permit);
-        let pace = match targets.len() {
-            1 if bytes <= INLINE_BYTES_MAX && self.capacity.is_only(&permit) => Pace::Inline,
-            partitions => self.pacer.pace(partitions),
-        };
+        let pace = self.pacer.pace(targets.len());
         let queue_batch = |(target, mut batch): (Target, PartitionBatch), trace: Trace| {
             let (number, indexes) = (batch.partition, std::mem::take(&mut batch.record_indexes));
             let (sender, pending_batch) = PendingBatch::new(topic, &batch, indexes);

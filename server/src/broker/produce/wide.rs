@@ -30,8 +30,6 @@ pub(in crate::broker) struct Pacer(Arc<Semaphore>);
 #[derive(Clone, Copy)]
 pub(in crate::broker) enum Pace<'a> {
     AtOnce,
-    /// At once, and on this thread if the partition allows it: the produce is small, and the only one of the node.
-    Inline,
     /// With the longest time that a task holds its permit.
     Paced(&'a Pacer, Duration),
 }

@@ -4,7 +4,7 @@
 //! is, without waiting on purpose. A task runs only while there is something to propose. What the group refuses, since
 //! this node does not lead it any more, is forwarded in order.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use entry::Entry;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -16,11 +16,7 @@ use super::{
     pending::{Key, Pending},
     wide::Pace,
 };
-use crate::{
-    consensus::{InlineProposer, PartitionGroup},
-    machine::times,
-    types::lock::Locked as _,
-};
+use crate::{consensus::PartitionGroup, machine::times, types::lock::Locked as _};
 
 pub(in crate::broker) use refusals::Fallback;
 
@@ -52,7 +48,6 @@ pub(in crate::broker) struct Wake {
 /// Takes batches for one partition, in order.
 pub(in crate::broker) struct Accumulator {
     inner: Arc<Inner>,
-    inline: OnceLock<InlineProposer>,
 }
 
 impl Accumulator {
@@ -65,7 +60,6 @@ impl Accumulator {
                 queue: Mutex::default(),
                 more: Notify::new(),
             }),
-            inline: OnceLock::new(),
         }
     }
 
@@ -114,17 +108,8 @@ impl Accumulator {
         if is_idle {
             let (inner, fallback) = (Arc::clone(&self.inner), Arc::clone(fallback));
             let raft_group = self.inner.raft_group.group();
-            let runtime = raft_group.runtime();
-            // With other members, this thread would also have to replicate, perhaps a long backlog.
-            if matches!(pace, Pace::Inline) && raft_group.leads_alone() {
-                let proposer = self.inline.get_or_init(|| InlineProposer::new(runtime));
-                if let Err(job) = proposer.start(Box::pin(inner.propose_all(fallback))) {
-                    runtime.spawn(job);
-                }
-                return;
-            }
             let pace = pace.here(|| raft_group.members().voters.len() == 1);
-            pace.spawn(runtime, || inner.propose_all(fallback));
+            pace.spawn(raft_group.runtime(), || inner.propose_all(fallback));
         } else if is_eager {
             // Otherwise the task checks the queue when its entry has its response. To wake it takes a system call.
             self.inner.more.notify_one();

@@ -144,29 +144,3 @@ async fn a_refusal_takes_along_what_waits_behind_it() {
     assert!(inner.queue().take().is_none());
     assert_eq!(inner.queue().bytes, 0);
 }
-
-#[tokio::test]
-async fn an_inline_batch_is_taken_by_the_caller_and_keeps_its_place() {
-    let (storage, raft_group) = partition().await;
-    let term = raft_group.group().term();
-    let accumulator = Accumulator::new(raft_group, key());
-    for round in 0..20 {
-        let responses = [true, false].map(|is_first| {
-            let (batch, response) = pending();
-            let wake = accumulator.push([batch], term);
-            accumulator.wake(wake, Pace::Inline, &Arc::new(NoFallback));
-            // The first round starts the task.
-            if is_first && round > 0 {
-                assert!(accumulator.inner.queue().waiting.is_empty());
-            }
-            response
-        });
-        for (response, offset) in responses.into_iter().zip(2 * round..) {
-            let placed = responded(response).await.expect("appended");
-            assert_eq!(placed.base_offset, Offset(offset));
-        }
-        // The writer may still be polling the task.
-        storage.flush().await.expect("flushed");
-        tokio::task::yield_now().await;
-    }
-}
