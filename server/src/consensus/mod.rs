@@ -30,7 +30,6 @@ mod suite_tests;
 mod times;
 mod timing;
 mod tracestates;
-mod watch;
 mod wire;
 
 use std::fmt;
