@@ -198,7 +198,7 @@ impl Group {
     }
 
     /// Whether this node leads the group, and is its only member.
-    pub fn leads_alone(&self) -> bool {
+    fn leads_alone(&self) -> bool {
         let server = self.raft.server_metrics();
         let server = server.borrow_watched();
         let members = server.membership_config.membership().nodes();
