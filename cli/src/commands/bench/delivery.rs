@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum, value_parser};
-use kelda_client::{Client, Job, MemberOptions, ProducerOptions};
+use kelda_client::{Job, MemberOptions, Producer, ProducerOptions};
 use kelda_proto::v1::{GroupMode, Header, LogRecord};
 
 use super::{
@@ -18,6 +18,7 @@ use crate::{
     arguments::block_on,
     client::ClientOptions,
     failure::Failure,
+    interrupt::SETTLE_MAX,
     output::OutputOption,
     parse::{duration::duration, size::size_at_least_one},
 };
@@ -72,18 +73,24 @@ impl Delivery {
         block_on(async {
             let client = options.connect().await?;
             self.topic.prepare(&client).await?;
+            let producer =
+                Box::pin(client.producer(&self.topic.topic, ProducerOptions::default())).await?;
             let workers = Workers::new(options, &self.topic.topic, mode)?;
             let report = workers.run(&client, async |it| {
-                Box::pin(self.measure(&client, it)).await
+                Box::pin(self.measure(&producer, it)).await
             });
-            report.await?.finish(self.output.output)
+            let report = report.await;
+            // It is still open only after a failure, which the report has.
+            let _ = producer.close_within(SETTLE_MAX).await;
+            report?.finish(self.output.output)
         })
     }
 
-    async fn measure(&self, client: &Client, workers: &mut Workers<'_>) -> Result<Report, Failure> {
-        let producer = client
-            .producer(&self.topic.topic, ProducerOptions::default())
-            .await?;
+    async fn measure(
+        &self,
+        producer: &Producer,
+        workers: &mut Workers<'_>,
+    ) -> Result<Report, Failure> {
         let stamps = Stamps {
             name: workers.group().to_owned(),
             origin: Instant::now(),

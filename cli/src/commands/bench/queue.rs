@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use clap::{Args, value_parser};
-use kelda_client::{Client, Job, MemberOptions, ProducerOptions};
+use kelda_client::{Job, MemberOptions, Producer, ProducerOptions};
 use kelda_proto::v1::GroupMode;
 
 use super::{
@@ -14,8 +14,8 @@ use super::{
     workers::Workers,
 };
 use crate::{
-    arguments::block_on, client::ClientOptions, failure::Failure, output::OutputOption,
-    parse::size::size_at_least_one,
+    arguments::block_on, client::ClientOptions, failure::Failure, interrupt::SETTLE_MAX,
+    output::OutputOption, parse::size::size_at_least_one,
 };
 
 /// Measure how fast workers settle the backlog of a queue
@@ -48,18 +48,24 @@ impl Queue {
         block_on(async {
             let client = options.connect().await?;
             self.topic.prepare(&client).await?;
+            let producer =
+                Box::pin(client.producer(&self.topic.topic, ProducerOptions::default())).await?;
             let workers = Workers::new(options, &self.topic.topic, GroupMode::Queue)?;
             let report = workers.run(&client, async |it| {
-                Box::pin(self.measure(&client, it)).await
+                Box::pin(self.measure(&producer, it)).await
             });
-            report.await?.finish(self.output.output)
+            let report = report.await;
+            // It is still open only after a failure, which the report has.
+            let _ = producer.close_within(SETTLE_MAX).await;
+            report?.finish(self.output.output)
         })
     }
 
-    async fn measure(&self, client: &Client, workers: &mut Workers<'_>) -> Result<Report, Failure> {
-        let producer = client
-            .producer(&self.topic.topic, ProducerOptions::default())
-            .await?;
+    async fn measure(
+        &self,
+        producer: &Producer,
+        workers: &mut Workers<'_>,
+    ) -> Result<Report, Failure> {
         let options = MemberOptions {
             job_records_max: self.prefetch,
             prefetch_records: Some(0),
