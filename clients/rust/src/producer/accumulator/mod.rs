@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kelda_proto::v1::LogRecord;
-use kelda_proto::{batch, partitioner};
+use kelda_proto::{batch, limits, partitioner};
 use tokio::time::Instant;
 
 use super::ProducerOptions;
@@ -87,8 +87,8 @@ pub(super) struct Accumulator {
     /// Partitions of all batches without a result, by their id.
     unresolved: BTreeMap<u64, u32>,
     sealed_count: usize,
-    /// Id of the last sealed batch of each partition, until it has its result.
-    last_sealed: HashMap<u32, u64>,
+    /// Ids of the sealed batches of each partition, from its oldest without a result on. None is empty.
+    in_flight: HashMap<u32, VecDeque<u64>>,
     buffered_bytes: usize,
     next_id: u64,
     /// Open batches with lower ids are due at once.
@@ -110,7 +110,7 @@ impl Accumulator {
             sealed: VecDeque::new(),
             unresolved: BTreeMap::new(),
             sealed_count: 0,
-            last_sealed: HashMap::new(),
+            in_flight: HashMap::new(),
             buffered_bytes: 0,
             next_id: 0,
             due_below: 0,
@@ -204,8 +204,15 @@ impl Accumulator {
     pub(super) fn resolve(&mut self, id: u64, bytes: usize) {
         let partition = self.unresolved.remove(&id);
         let partition = partition.expect("a batch gets one result");
-        if self.last_sealed.get(&partition) == Some(&id) {
-            self.last_sealed.remove(&partition);
+        let ids = self.in_flight.entry(partition).or_default();
+        while ids
+            .front()
+            .is_some_and(|it| !self.unresolved.contains_key(it))
+        {
+            ids.pop_front();
+        }
+        if ids.is_empty() {
+            self.in_flight.remove(&partition);
             let next = self.open.get(&partition);
             self.ready.extend(next.map(|open| (open.id, partition)));
         }
@@ -270,7 +277,7 @@ impl Accumulator {
         self.next_id += 1;
         self.by_age.insert(id, partition);
         self.unresolved.insert(id, partition);
-        if !self.bounds.lingers_for_acks() || !self.last_sealed.contains_key(&partition) {
+        if !self.bounds.lingers_for_acks() || !self.in_flight.contains_key(&partition) {
             self.ready.insert(id, partition);
         }
         // Many partitions must not reserve a full batch each.
@@ -307,9 +314,15 @@ impl Accumulator {
     }
 
     fn has_room(&self, partition: u32) -> bool {
-        self.sealed_count < self.bounds.batches_max
-            || (self.sealed_count < self.bounds.window
-                && !self.last_sealed.contains_key(&partition))
+        let is_below_max = self.sealed_count < self.bounds.batches_max;
+        if self.bounds.window <= self.bounds.batches_max {
+            return is_below_max;
+        }
+        match self.in_flight.get(&partition) {
+            // A wide window leaves it to the client to stay among the sequences that the broker remembers.
+            Some(ids) => is_below_max && ids.len() < limits::SESSION_RECENT_MAX,
+            None => self.sealed_count < self.bounds.window,
+        }
     }
 
     /// Seals the open batch of `partition`, unless there is no room for it.
@@ -323,7 +336,10 @@ impl Accumulator {
         self.by_age.remove(&open.id);
         self.ready.remove(&open.id);
         self.sealed_count += 1;
-        self.last_sealed.insert(partition, open.id);
+        self.in_flight
+            .entry(partition)
+            .or_default()
+            .push_back(open.id);
         self.size_hint = open.encoded.len();
         self.sticky
             .note_sealed(partition, is_full || self.bounds.is_full(&open));

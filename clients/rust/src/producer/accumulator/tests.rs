@@ -326,3 +326,28 @@ fn a_batch_that_only_stays_on_its_partition_waits_for_no_ack() {
         assert_eq!(take_all(&mut accumulator).len(), sent);
     }
 }
+
+#[test]
+fn in_a_wide_window_a_partition_stays_within_32_batches_of_its_oldest() {
+    let now = Instant::now();
+    let mut accumulator = Accumulator::new(
+        Bounds {
+            window: 256,
+            ..bounds()
+        },
+        1,
+        Some(0),
+    );
+    for number in 0..33 {
+        push(&mut accumulator, &record(None, 1), now);
+        accumulator.seal_due(now + LINGER);
+        let sealed = accumulator.take_sealed();
+        assert_eq!(sealed.is_some(), number < 32);
+        if let Some(later) = sealed.filter(|_| number > 0) {
+            accumulator.resolve(later.id, later.records.len());
+        }
+    }
+    accumulator.resolve(0, 5);
+    accumulator.seal_due(now + LINGER);
+    assert_eq!(take_all(&mut accumulator), [(0, 1)]);
+}
