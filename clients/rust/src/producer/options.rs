@@ -52,13 +52,14 @@ impl ProducerOptions {
 
     /// As `in_flight`: 8 batches. With [`ProducerOptions::LINGER_AUTO`], a partition that has no batch on its way may send one
     /// beyond those, up to 256 in all.
-    pub const IN_FLIGHT_AUTO: usize = 0;
+    // The struct can gain no field, so a number beyond every window stands for it.
+    pub const IN_FLIGHT_AUTO: usize = IN_FLIGHT_MAX + 1;
 
     /// How many batches may be without an ack, whatever their partitions.
     pub(super) fn batches_max(&self) -> usize {
         match self.in_flight {
             Self::IN_FLIGHT_AUTO => IN_FLIGHT_DEFAULT,
-            given => given.min(IN_FLIGHT_MAX),
+            given => given.clamp(1, IN_FLIGHT_MAX),
         }
     }
 
