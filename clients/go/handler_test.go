@@ -144,3 +144,17 @@ func TestNoHandlerFollowsAnotherWithoutAStream(t *testing.T) {
 	is(t, await(t, result), ErrMemberFenced)
 	equal(t, len(started), 1)
 }
+
+func TestABatchHandlerMayKeepItsRecords(t *testing.T) {
+	client, streams := subscriptions(t)
+	batches := make(chan []ConsumedRecord, 2)
+	go client.NewMember("g", nil, ModeLog).RunBatch(t.Context(), 1, func(_ context.Context, records []ConsumedRecord) error {
+		batches <- records
+		return nil
+	})
+	s := await(t, streams).welcome().deliver(0, 1)
+	first, second := await(t, batches), await(t, batches)
+	equal(t, [2]int64{first[0].Offset, second[0].Offset}, [2]int64{0, 1})
+	for s.next() == "commit 1" {
+	}
+}

@@ -51,7 +51,12 @@ func (m *Member) Run(ctx context.Context, handler Handler) error {
 // RunBatch is like [Member.Run], and gives the handler up to recordsMax records at a time: 1 to 10,000. It waits at most 5 ms for
 // a batch to fill.
 func (m *Member) RunBatch(ctx context.Context, recordsMax int, handler BatchHandler) error {
-	return m.run(ctx, recordsMax, handler, hasCaller())
+	var cloning BatchHandler
+	if handler != nil {
+		// The handler may keep its slice, and run overwrites its own.
+		cloning = func(ctx context.Context, records []ConsumedRecord) error { return handler(ctx, slices.Clone(records)) }
+	}
+	return m.run(ctx, recordsMax, cloning, hasCaller())
 }
 
 func (m *Member) run(ctx context.Context, recordsMax int, handler BatchHandler, isSeen bool) error {

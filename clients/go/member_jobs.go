@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -43,8 +44,10 @@ func (r *memberRun) startHandlers() bool {
 	for job := r.session.Start(); job != nil; job = r.session.Start() {
 		call := r.prepare(job)
 		r.handlers.Go(func() {
+			var records []ConsumedRecord
 			for call != nil {
-				call = r.handle(call)
+				records = recordsOf(call.job, records)
+				call = r.handle(call, records)
 			}
 		})
 	}
@@ -66,10 +69,10 @@ func (r *memberRun) prepare(job *session.Job) *invocation {
 	return call
 }
 
-// handle runs the handler within its span, and returns the next call for this goroutine, or nil.
-func (r *memberRun) handle(call *invocation) (next *invocation) {
-	job := call.job
-	records := make([]ConsumedRecord, len(job.Items))
+// recordsOf reuses the memory of spare.
+func recordsOf(job *session.Job, spare []ConsumedRecord) []ConsumedRecord {
+	clear(spare)
+	records := slices.Grow(spare[:0], len(job.Items))[:len(job.Items)]
 	for i, item := range job.Items {
 		records[i] = ConsumedRecord{
 			Record:    recordFromProto(item.Record.GetRecord()),
@@ -81,6 +84,12 @@ func (r *memberRun) handle(call *invocation) (next *invocation) {
 			Epoch:     job.Epoch,
 		}
 	}
+	return records
+}
+
+// handle runs the handler within its span, and returns the next call for this goroutine, or nil.
+func (r *memberRun) handle(call *invocation, records []ConsumedRecord) (next *invocation) {
+	job := call.job
 	ctx, span := r.startSpan(call.span, records)
 	call.signal.Context = ctx
 	start := time.Now()
@@ -101,7 +110,7 @@ func (r *memberRun) proceed(ended result) *invocation {
 	r.finish(ended)
 	r.startCallback()
 	if now := time.Now(); ended.err != errHandlerExited && r.client.life.Err() == nil && r.link.isAlive(now) {
-		if job := r.session.Continue(now); job != nil {
+		if job := r.session.Continue(ended.job, now); job != nil {
 			return r.prepare(job)
 		}
 	}

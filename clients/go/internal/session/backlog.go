@@ -62,9 +62,9 @@ func (b *backlog) remove(matches func(*chunk) bool) {
 	})
 }
 
-// start makes a job of the oldest records that may run, or returns nil.
-func (b *backlog) start(recordsMax int, isPrepared func(place) bool) *Job {
-	job := &Job{}
+// start fills a job with the oldest records that may run, or returns nil.
+func (b *backlog) start(job *Job, recordsMax int, isPrepared func(place) bool) *Job {
+	*job = Job{}
 	job.Items = job.single[:0]
 	for i := 0; i < len(b.chunks) && len(job.Items) < recordsMax; i++ {
 		c := b.chunks[i]

@@ -130,10 +130,19 @@ func TestAJobFollowsAnotherWithoutATickUnlessItsLeaseHasEnded(t *testing.T) {
 	r.now = r.Tick(r.now)
 	r.sends("EXTEND 0..2")
 	r.passes(time.Second)
-	job := r.Continue(r.now)
-	r.check(job.startedAt.Equal(r.now) && r.Continue(r.now) == nil)
+	job := r.Continue(nil, r.now)
+	r.check(job.startedAt.Equal(r.now) && r.Continue(nil, r.now) == nil)
 	r.Finish(job, ack)
 	r.passes(19 * time.Second)
-	r.check(r.Continue(r.now) == nil)
+	r.check(r.Continue(job, r.now) == nil)
 	r.sends("ACK 0..1, RELEASE 1..2")
+}
+
+func TestAJobHasNothingOfTheOneThatItOverwrites(t *testing.T) {
+	r := queueRig(t, 1, "a", "b")
+	job := r.starts(0)
+	r.Doubt()
+	r.Finish(job, ack)
+	job = r.Continue(job, r.now)
+	r.check(!job.IsExcused() && len(job.Items) == 1 && job.Items[0].Record.Offset == 1)
 }

@@ -122,12 +122,17 @@ func (s *Session) fillsUntil() (until time.Time) {
 }
 
 // Start returns the next job that may run now, or nil.
-func (s *Session) Start() *Job {
+func (s *Session) Start() *Job { return s.start(nil) }
+
+// start reuses the memory of job, unless that is nil.
+func (s *Session) start(job *Job) *Job {
 	if s.isStopped || s.backlog.waiting == 0 || len(s.backlog.running) >= s.limits.Concurrency || !s.fillsUntil().IsZero() {
 		return nil
 	}
-	job := s.backlog.start(s.limits.BatchRecords, s.isPrepared)
 	if job == nil {
+		job = &Job{}
+	}
+	if s.backlog.start(job, s.limits.BatchRecords, s.isPrepared) == nil {
 		return nil
 	}
 	if job.startedAt = s.now; s.isLog() {
@@ -137,13 +142,13 @@ func (s *Session) Start() *Job {
 }
 
 // Continue is like [Session.Start] without a tick, whose cost grows with the jobs and leases. It returns nil if a tick is due.
-// The session must have taken no message since the last one.
-func (s *Session) Continue(now time.Time) *Job {
+// The session must have taken no message since the last one. It overwrites finished, a job that has its verdict, or nil.
+func (s *Session) Continue(finished *Job, now time.Time) *Job {
 	if !s.tickAt.IsZero() && !now.Before(s.tickAt) {
 		return nil
 	}
 	s.now = now
-	return s.Start()
+	return s.start(finished)
 }
 
 // Finish takes the verdict of a job.
