@@ -17,6 +17,7 @@ const (
 	tagBatchCompression    = 1<<3 | byte(protowire.VarintType)
 	tagBatchCount          = 2<<3 | byte(protowire.VarintType)
 	tagBatchChecksum       = 3<<3 | byte(protowire.Fixed32Type)
+	tagBatchRecords        = 4<<3 | byte(protowire.BytesType)
 )
 
 // headBytes is enough for all fields of a request but its records.

@@ -12,50 +12,19 @@ import (
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
-// largeResponse has batches that are copied and one that is not, and unknown fields at each level.
-func largeResponse() *keldav1.ConsumeResponse {
-	records := &keldav1.ConsumeRecords{Partition: 3, NextOffset: 9}
-	for i, size := range []int{1, sharedBytesMin, 2} {
-		batch := must(Pack([]Record{{Value: bytes.Repeat([]byte{7}, size)}}, CompressionNone))
-		records.Batches = append(records.Batches, &keldav1.StoredBatch{BaseOffset: int64(i), AppendTimeMs: 5, Batch: batch})
-	}
-	response := &keldav1.ConsumeResponse{Event: &keldav1.ConsumeResponse_Records{Records: records}}
-	for _, message := range []proto.Message{response, records, records.Batches[1], records.Batches[1].Batch} {
-		message.ProtoReflect().SetUnknown([]byte{0xf8, 0x07, 1})
-	}
-	return response
-}
-
-func TestTheCodecDecodesLikeTheGeneratedCodeAndLetsGoOfItsFrames(t *testing.T) {
-	sound := must(proto.Marshal(largeResponse()))
-	inputs := [][]byte{sound, slices.Concat(sound, sound), sound[:len(sound)-1], must(proto.Marshal(batchAt(0, 2)))}
-	for at := range 64 {
-		damaged := bytes.Clone(sound)
-		damaged[at] ^= 0x17
-		inputs = append(inputs, damaged)
-	}
-	for _, encoded := range inputs {
+func TestADecodedMessageOutlivesItsFramesAndTheNextMessage(t *testing.T) {
+	var got, want [2]*keldav1.RecordBatch
+	for i := range got {
+		got[i], want[i] = &keldav1.RecordBatch{}, newBatch(bytes.Repeat([]byte{byte(i + 1)}, 40_000-i), 1, CompressionNone)
+		encoded := must(proto.Marshal(want[i]))
 		var frames mem.BufferSlice
-		lent := bytes.Clone(encoded)
-		for frame := range slices.Chunk(lent, 16<<10) {
+		for frame := range slices.Chunk(encoded, 16<<10) {
 			frames = append(frames, mem.SliceBuffer(frame))
 		}
-		var got, want keldav1.ConsumeResponse
-		isValid := streamCodec{}.Unmarshal(frames, &got) == nil
-		clear(lent)
-		equal(t, isValid, proto.Unmarshal(encoded, &want) == nil)
-		equal(t, !isValid || proto.Equal(&got, &want), true)
+		is(t, streamCodec{}.Unmarshal(frames, got[i]), nil)
+		clear(encoded)
 	}
-}
-
-func TestOnlyALargeBatchSharesTheMemoryOfItsMessage(t *testing.T) {
-	encoded := must(proto.Marshal(largeResponse()))
-	var response keldav1.ConsumeResponse
-	is(t, decodeConsumeResponse(encoded, &response), nil)
-	clear(encoded)
-	for i, stored := range response.GetRecords().Batches {
-		equal(t, stored.Batch.Records[0] == 0, i == 1)
-	}
+	equal(t, proto.Equal(got[0], want[0]) && proto.Equal(got[1], want[1]), true)
 }
 
 func TestAnAppendHasAllFieldsAndIsCompressedOnlyIfThatSavesBytes(t *testing.T) {

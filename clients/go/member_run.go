@@ -127,6 +127,7 @@ func (r *memberRun) loop(streams context.Context) (err *Error) {
 		case <-timer.C:
 			timerAt = time.Time{}
 		}
+		// It stays locked until the next advance, so no handler takes a job between a message and its tick.
 		r.mu.Lock()
 		if opened != (opening{}) {
 			err = r.adopt(streams, opened)

@@ -32,8 +32,7 @@ type Header struct {
 }
 
 // ConsumedRecord is a record that was read, and its place. The program may keep it. The records of a [Reader] share the
-// memory of their batch, and large batches that of their message of about 1 MiB, so
-// clone the bytes if you keep a few of many.
+// memory of their batch, so clone the bytes if you keep a few of many.
 type ConsumedRecord struct {
 	Record
 	// Topic is the topic that has the record.
