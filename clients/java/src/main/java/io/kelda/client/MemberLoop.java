@@ -38,6 +38,7 @@ final class MemberLoop {
   private volatile boolean isStopping;
   private SubscribeWelcome welcome;
   private long heartbeatAt;
+  private long tickedAt;
 
   /** When the broker may have ended the session, unless a message comes. */
   private long lostAt = Clock.NEVER;
@@ -145,7 +146,9 @@ final class MemberLoop {
     if (session.needsReplay() && link.isOpen()) {
       link.reopen(session.hello(), KeldaException.timeout("a handler gave its records up"));
     }
-    if (prepareStart()) {
+    callbacks.startListener();
+    tick();
+    if (isAlive()) {
       callbacks.startHandlers();
       send(Clock.now());
     }
@@ -158,16 +161,28 @@ final class MemberLoop {
   /** Does what must precede the start of a handler, and returns whether one may start. */
   private boolean prepareStart() {
     callbacks.startListener();
+    // A tick looks at all handlers, and each event has had one.
+    if (Clock.now() > tickedAt) {
+      tick();
+    }
+    return isAlive();
+  }
+
+  private void tick() {
+    tickedAt = Clock.now();
     if (session.isLeaving()) {
       giveUpAt = Math.min(giveUpAt, Clock.now() + nodes.timeout());
     }
-    for (Run run : session.tick(Clock.now())) {
+    for (Run run : session.tick(tickedAt)) {
       log.warn(
           "a handler of {} has passed the extension limit at {}, so its lease runs out",
           group,
           run);
     }
-    // Without a live stream, another member may own the records by now.
+  }
+
+  /** Without a live stream, another member may own the records by now. */
+  private boolean isAlive() {
     return link.isOpen() && link.call().isAlive(Clock.now());
   }
 
