@@ -97,6 +97,9 @@ func main() {
 	if create == nil || workload == nil || *address == "" {
 		log.Fatal("give -system, -workload and -address; see -help")
 	}
+	if *recordBytes < 8 || *recordBytes > len(load.Value(0)) {
+		log.Fatal("-bytes must be 8 to 1024")
+	}
 	result := workload(create())
 	pprof.StopCPUProfile()
 	load.OK(json.NewEncoder(os.Stdout).Encode(result))
