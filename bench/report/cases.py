@@ -1,6 +1,6 @@
 """What the page says about each case. Figures that a run overwrites do not belong here."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True)
@@ -19,11 +19,33 @@ class Case:
     options: tuple[str, ...] = ()
     # The columns of one table whose rows differ in their unit. Its figures are named `row: system` or `row: ratio`.
     systems: tuple[str, ...] = ()
+    # By the number that a row begins with. Each is shown while such a row misses its goal.
+    row_bounds: dict[str, str] = field(default_factory=dict)
 
 
 IDLE = ("--idle-seconds",)
 BATCHES = r"^(?P<row>batches of \d+ \w+), (?:one core busy, )?(?P<column>rate|ack p\d+)"
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
+
+PEER_BOUNDS = {
+    "1": "each record is a Raft entry. The Raft threads take 46 % of the node's CPU time and storage 38 %, spread "
+    "over many functions (`perf`). A wider window and cheaper entries gain less than a third.",
+    "2": "the CPU, of which the Go client takes nearly as much as the node. The gRPC threads take two thirds of the "
+    "node's share, and no function has 3 % (`perf`). Neither fewer polls and allocations nor a single gRPC "
+    "thread help.",
+    "3": "a delivery waits for two syncs in a row, of the record and of its lease; see [ADR "
+    "0049](adr/0049-leases-are-made-just-before-a-write.md). Checkpoints run beside the commits, but share "
+    "their disk.",
+    "4": "a delivery waits for the commit that row 9 measures. Checkpoints run beside the commits, but share their "
+    "disk.",
+    "5": "the Go client takes as much CPU time as the node, on the same two cores.",
+    "6": "a worker waits for one commit for each record, which has its ack and its next lease.",
+    "7": "copies take half of the node's CPU time, most of it out of the page cache (`perf`). Kafka uses `sendfile`, "
+    "while Kelda verifies each checksum. Fuller packets gain about 7 %.",
+    "8": "the writer fills the page cache and then syncs, in turn. An early start of the writeback gains nothing.",
+    "9": "one sync, as fast as a raw one, and CPU time that is spread evenly over gRPC, Raft and storage (`perf`). "
+    "Fewer timers and allocations gain nothing measurable, and half as many wake-ups at most 5 %.",
+}
 
 COMPARISONS = (
     Case(
@@ -35,6 +57,7 @@ COMPARISONS = (
         "are at 1,000 records/s. In 5 and 6 the workers settle a backlog, on Kafka as a share group. A ratio is that "
         "of Kelda's Go client to the peer in the same round.",
         systems=("Kelda", "`kelda bench`", "NATS", "Kafka", "Redis", "RabbitMQ"),
+        row_bounds=PEER_BOUNDS,
     ),
     Case(
         "regression",
@@ -155,8 +178,6 @@ MANY = (
         "The load of [unary](#unary) over 1,000 and 10,000 partitions of one node, "
         "beside 8, and the memory of a partition.",
         "with 8 partitions many records share a Raft entry; with 1,000 each is one. "
-        "Checkpoints take a fifth to a quarter of the time: each copies leaves for "
-        "every partition, and holds the writer for some 0.15 s (`strace -T`). "
         "openraft allocates 50 KB for each partition, much of it for rings.",
         also="records/s",
     ),
@@ -244,8 +265,7 @@ CLIENTS = (
         "in flight. Idle ones have one member each, and half of them are queues. The "
         "50 members get a record in each partition every 50 ms.",
         "a queue's delivery waits for the commit that is under way, and then for that "
-        "of its lease. In `QUEUE_BY_KEY`, a record that waits for its key is written "
-        "again when its turn comes. Commits on three nodes use both cores fully.",
+        "of its lease. Commits on three nodes use both cores fully.",
         grids=(
             r"^(?P<row>\d nodes?, \w+ at 1000 records/s), (?P<column>ack p50|deliv.+) \[",
             (
@@ -291,8 +311,8 @@ CLIENTS = (
     Case(
         "security",
         "Tokens, grants and TLS, in turns with the same build without them. The producer has 1,000 grants.",
-        "clients and node share two cores, and each call carries the whole `authorization` header, since h2 never "
-        "indexes it. That is roughly half of the loss; the lookup of grants is too small to measure.",
+        "clients and node share two cores. The check of token and grants takes about 2 % of the node's CPU time, "
+        "including the `authorization` header, which h2 never indexes.",
         also="idle",
         options=IDLE,
     ),

@@ -97,6 +97,8 @@ def section(case: Case, result: Result, machines: Machines) -> list[str]:
         blocks.append(_list(rest))
     if case.bound:
         blocks.append(wrap(f"**Bound:** {case.bound}"))
+    missed = {it.name.partition(".")[0] for it in result.figures if it.missed}
+    blocks += [wrap(f"**Bound of {row}:** {text}") for row, text in case.row_bounds.items() if row in missed]
     return blocks
 
 

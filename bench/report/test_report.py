@@ -67,6 +67,12 @@ class Page(unittest.TestCase):
         self.assertIn("**Failed:** X in b.", text)
         self.assertNotIn("CPU", text)
 
+    def test_only_a_row_that_misses_its_goal_has_its_bound(self) -> None:
+        measures = [measure("1. a", [1], {"at_most": 2}), measure("2. b", [3], {"at_most": 2})]
+        text = section(Case("case", "", row_bounds={"1": "disk", "2": "CPU"}), {"command": "run", "measures": measures})
+        self.assertIn("**Bound of 2:** CPU", text)
+        self.assertNotIn("disk", text)
+
     def test_the_parts_of_an_earlier_run_keep_their_command(self) -> None:
         old = {"command": "old", "measures": [measure("rest", [5], {"at_most": 9}) | {"part": "idle"}]}
         text = section(Case("groups", ""), {"command": "new", "measures": [], "earlier": [old]})
