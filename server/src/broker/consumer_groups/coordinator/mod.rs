@@ -17,6 +17,8 @@ mod polls;
 mod running;
 pub(super) mod survey;
 mod takers;
+#[cfg(test)]
+mod tests;
 mod warnings;
 
 use std::{
