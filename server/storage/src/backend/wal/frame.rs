@@ -8,7 +8,7 @@ use crate::codec::crc32c;
 /// A page of the operating system. No two frames share one, so a torn write touches nothing that was acknowledged.
 pub(super) const BLOCK_BYTES: usize = 4096;
 /// The checksum of the block, its number within the frame, and the [`Header`].
-const HEADER_BYTES: usize = 40;
+const HEADER_BYTES: usize = 32;
 const PAYLOAD_BYTES: usize = BLOCK_BYTES - HEADER_BYTES;
 
 /// What all blocks of a frame repeat.
@@ -16,8 +16,6 @@ const PAYLOAD_BYTES: usize = BLOCK_BYTES - HEADER_BYTES;
 pub(super) struct Header {
     pub(super) commit_sequence: u64,
     pub(super) storage: u64,
-    /// Commit sequence number of the last checkpoint. A salvage without metadata tells old frames by it.
-    pub(super) checkpoint: u64,
     length: u32,
     /// Of the body. It tells a torn frame from the one that took its number after the restart.
     crc: u32,
@@ -42,7 +40,6 @@ impl Header {
         frame.extend(((start / BLOCK_BYTES) as u32).to_be_bytes());
         frame.extend(self.commit_sequence.to_be_bytes());
         frame.extend(self.storage.to_be_bytes());
-        frame.extend(self.checkpoint.to_be_bytes());
         frame.extend(self.length.to_be_bytes());
         frame.extend(self.crc.to_be_bytes());
         frame.extend_from_slice(payload);
@@ -63,16 +60,11 @@ fn parity<'p>(payloads: impl Iterator<Item = &'p [u8]>) -> Vec<u8> {
     parity
 }
 
-/// Encodes a body of less than 4 GiB, for the storage with this id and last checkpoint.
-pub(super) fn encode(
-    (storage, checkpoint): (u64, u64),
-    commit_sequence: u64,
-    body: &[u8],
-) -> Vec<u8> {
+/// Encodes a body of less than 4 GiB.
+pub(super) fn encode(storage: u64, commit_sequence: u64, body: &[u8]) -> Vec<u8> {
     let header = Header {
         commit_sequence,
         storage,
-        checkpoint,
         length: body.len() as u32,
         crc: crc32c(body),
     };
@@ -97,7 +89,6 @@ impl Block {
         let header = Header {
             commit_sequence: u64::from_be_bytes(take(&mut bytes)?),
             storage: u64::from_be_bytes(take(&mut bytes)?),
-            checkpoint: u64::from_be_bytes(take(&mut bytes)?),
             length: u32::from_be_bytes(take(&mut bytes)?),
             crc: u32::from_be_bytes(take(&mut bytes)?),
         };
@@ -146,7 +137,7 @@ mod tests {
             at in 0..1_000_000usize,
         ) {
             let body: Vec<u8> = (0..length).map(|it| (it % 251) as u8).collect();
-            let mut frame = encode((1, 0), 2, &body);
+            let mut frame = encode(1, 2, &body);
             let bytes = frame.len();
             prop_assert_eq!(read(&frame), Some(body.clone()));
             frame[at % bytes] ^= 1;

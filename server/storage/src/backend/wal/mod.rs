@@ -11,10 +11,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
+use bytes::Bytes;
 use redb::StorageBackend as _;
 
 use super::redb::DatabaseFile;
 use crate::directory::{File, read_pages};
+use crate::keys::Table;
 use crate::{Config, Error};
 pub(super) use changes::Change;
 use frame::{BLOCK_BYTES, Block, Header};
@@ -22,6 +24,8 @@ use space::Space;
 
 /// Name of the file.
 pub(crate) const WAL_FILE: &str = "kelda.wal";
+/// The last row of a frame, which goes to no table. A salvage without metadata tells old frames by it.
+const CHECKPOINT_KEY: &[u8] = b"checkpoint";
 const BYTES_MIN: u64 = 64 << 10;
 const BYTES_MAX: u64 = 8 << 20;
 /// Bytes of the file for each partition with new records. A checkpoint copies some leaves for each, however few records it has.
@@ -62,10 +66,10 @@ pub(super) struct Replay {
 
 impl Replay {
     /// Reads the frames after a checkpoint, given as the id of its storage and its commit sequence number. Without one, it
-    /// reads those after the newest checkpoint that a frame names.
+    /// reads those after the checkpoint that the newest frame names, or from the first in the file if it names none.
     pub(super) fn read(file: &File, checkpoint: Option<(u64, u64)>) -> io::Result<Self> {
-        let (mut storage, after) = checkpoint.unzip();
-        let mut after = after.unwrap_or_default();
+        let (mut storage, known) = checkpoint.unzip();
+        let mut before_first = None;
         let mut replay = Self::default();
         let mut frames: BTreeMap<(Header, u64), Vec<Block>> = BTreeMap::new();
         let length = file.len()?;
@@ -85,25 +89,33 @@ impl Replay {
                 replay.written = at + BLOCK_BYTES as u64;
                 if header.storage != *storage.get_or_insert(header.storage) {
                     replay.is_foreign = true;
-                } else if header.commit_sequence > after {
-                    if checkpoint.is_none() {
-                        after = after.max(header.checkpoint);
-                    }
+                } else if Some(header.commit_sequence) > known {
+                    before_first = before_first.or(Some(before));
                     replay.durable = replay.durable.max(before);
                     let end = at + ((header.blocks() - block.number) * BLOCK_BYTES) as u64;
                     frames.entry((header, end)).or_default().push(block);
                 }
             }
         }
-        frames.retain(|(header, _), _| header.commit_sequence > after);
-        for ((header, end), blocks) in frames {
+        let (mut after, mut whole) = (known, Vec::new());
+        // The newest first.
+        for ((header, end), blocks) in frames.into_iter().rev() {
             let body = frame::decode(header, &blocks);
-            if let Some(changes) = body.as_deref().and_then(changes::decode) {
-                replay.transactions.insert(header.commit_sequence, changes);
-                replay.repaired += usize::from(blocks.len() < header.blocks());
-                let start = end.saturating_sub((header.blocks() * BLOCK_BYTES) as u64);
-                replay.space.occupy(start..end);
+            if let Some(mut changes) = body.as_deref().and_then(changes::decode) {
+                let named = take_checkpoint(&mut changes);
+                after = after.or(named).or(before_first);
+                if Some(header.commit_sequence) > after {
+                    replay
+                        .transactions
+                        .entry(header.commit_sequence)
+                        .or_insert(changes);
+                    replay.repaired += usize::from(blocks.len() < header.blocks());
+                    whole.push(end.saturating_sub((header.blocks() * BLOCK_BYTES) as u64)..end);
+                }
             }
+        }
+        for bytes in whole.into_iter().rev() {
+            replay.space.occupy(bytes);
         }
         Ok(replay)
     }
@@ -159,7 +171,7 @@ impl Wal {
         commit_sequence: u64,
         changes: &[Change],
     ) -> Result<(), Error> {
-        let frame = frame::encode(checkpoint, commit_sequence, &changes::encode(changes));
+        let frame = encode(checkpoint, commit_sequence, changes);
         let bytes = self.space.find(frame.len() as u64);
         self.file
             .write(bytes.start, &frame)
@@ -234,6 +246,23 @@ impl Wal {
     }
 }
 
+fn encode((storage, checkpoint): (u64, u64), commit_sequence: u64, changes: &[Change]) -> Vec<u8> {
+    let value = Bytes::copy_from_slice(&checkpoint.to_be_bytes());
+    let mut body = changes::encode(changes);
+    body.extend(changes::encode(&[(
+        Table::Format,
+        Bytes::from_static(CHECKPOINT_KEY),
+        Some(value),
+    )]));
+    frame::encode(storage, commit_sequence, &body)
+}
+
+fn take_checkpoint(changes: &mut Vec<Change>) -> Option<u64> {
+    let (_, _, value) =
+        changes.pop_if(|(table, key, _)| *table == Table::Format && key[..] == *CHECKPOINT_KEY)?;
+    value?.first_chunk().copied().map(u64::from_be_bytes)
+}
+
 fn zero(file: &DatabaseFile, range: Range<u64>) -> Result<(), Error> {
     let zeros = vec![0; STEP_BYTES];
     range.clone().step_by(STEP_BYTES).try_for_each(|at| {
@@ -250,9 +279,10 @@ mod tests {
     #[test]
     fn without_metadata_the_frames_after_the_newest_checkpoint_count() {
         let frames = [(5, 8), (2, 4), (2, 5), (2, 6), (2, 7)];
-        let frames =
-            frames.map(|(checkpoint, sequence)| frame::encode((1, checkpoint), sequence, &[]));
+        let frames = frames.map(|(checkpoint, sequence)| encode((1, checkpoint), sequence, &[]));
+        let unnamed = [6, 7, 8, 4, 5].map(|sequence| frame::encode(1, sequence, &[]));
         for bytes in [
+            unnamed.concat(),
             frames.concat(),
             [&frames[1..], &frames[..1]].concat().concat(),
         ] {
@@ -260,6 +290,7 @@ mod tests {
             file.set_len(BYTES_MIN).unwrap();
             file.write(0, &bytes).unwrap();
             let replay = Replay::read(&file, None).unwrap();
+            assert!(replay.transactions.values().all(Vec::is_empty));
             assert!(replay.transactions.into_keys().eq(6..=8));
         }
     }
