@@ -101,6 +101,11 @@ impl Reserve {
         self.room() < bytes + self.bytes / 2
     }
 
+    /// Whether so many bytes, and a transaction more, would not use both files up. True without a floor, which promises nothing.
+    pub(super) fn would_cover(&self, bytes: u64) -> bool {
+        self.bytes == 0 || bytes <= self.bytes + self.bytes / 4
+    }
+
     /// Gives the reserve up if the disk is about to lack so many bytes, and makes both files if it has plenty.
     pub(super) fn prepare_for(&self, bytes: u64) {
         let held = &mut *self.held.locked();

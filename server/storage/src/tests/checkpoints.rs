@@ -240,15 +240,20 @@ async fn a_checkpoint_that_hits_damage_in_its_volume_goes_to_a_new_one() {
 }
 
 #[tokio::test]
-async fn the_log_grows_while_many_partitions_write_and_the_disk_has_room() {
-    for (partitions, free_bytes, grows) in [
-        (400, 1 << 30, true),
-        (4, 1 << 30, false),
-        (400, 1 << 20, false),
+async fn the_log_grows_while_many_partitions_write_and_the_disk_and_its_reserves_have_room() {
+    for (partitions, free_floor_bytes, free_bytes, grows) in [
+        (400, 160 << 20, 1 << 30, true),
+        (4, 0, 1 << 30, false),
+        (400, 1 << 20, 1 << 30, false),
+        (400, 0, 1 << 20, false),
     ] {
+        let config = Config {
+            free_floor_bytes,
+            ..config(None)
+        };
         let disk = Disk::default();
         disk.leave_free(1 << 30);
-        let storage = Storage::open_on(disk.clone(), config(None), hooks()).unwrap();
+        let storage = Storage::open_on(disk.clone(), config, hooks()).unwrap();
         let bytes = disk.size(WAL_FILE).unwrap();
         disk.leave_free(free_bytes);
         let held = hold_writer(&storage).await;
@@ -266,6 +271,8 @@ async fn the_log_grows_while_many_partitions_write_and_the_disk_has_room() {
         assert_eq!(disk.size(WAL_FILE).unwrap() > bytes, grows);
         if grows {
             assert_eq!(disk.volumes(), [""; 0], "no checkpoint was due");
+            disk.leave_free(0);
+            assert!(!storage.is_full());
             storage.close().await.unwrap();
             assert_eq!(disk.size(WAL_FILE).unwrap(), bytes);
         }

@@ -53,6 +53,14 @@ impl Pending {
 }
 
 impl Engine {
+    /// Others may fill the disk at any time, so a checkpoint is put off only while the reserves could take it.
+    pub(super) fn may_grow_log(&self) -> bool {
+        self.backend
+            .databases
+            .reserve
+            .would_cover(self.pending.checkpoint_bytes())
+    }
+
     /// Deals with a log that is half full, if possible without making commits wait.
     pub(super) fn relieve_log(&mut self, may_spawn: bool) -> Result<(), Error> {
         let free_bytes = self.backend.databases.reserve.free_bytes();
@@ -61,9 +69,10 @@ impl Engine {
             .saturating_sub(self.pending.checkpoint_bytes());
         if spare_bytes == 0 || !self.metadata.is_mirrored() || !self.has_room_for_checkpoint() {
             self.checkpoint_if_room()
-        } else if self
-            .wal
-            .grow_for(self.pending.partitions.len(), spare_bytes)?
+        } else if self.may_grow_log()
+            && self
+                .wal
+                .grow_for(self.pending.partitions.len(), spare_bytes)?
         {
             // As at a start: the zeros are in large folios.
             self.backend.databases.directory.evict(WAL_FILE);

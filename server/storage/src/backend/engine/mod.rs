@@ -149,7 +149,7 @@ impl Engine {
         // Before a seal, so that offset rows are in the volume of their entries.
         if is_full(self) || self.pending.is_urgent {
             self.checkpoint_if_room()?;
-        } else if self.wal.is_half_full() {
+        } else if self.wal.is_half_full(self.may_grow_log()) {
             self.relieve_log(may_spawn)?;
         }
         match is_full(self) {

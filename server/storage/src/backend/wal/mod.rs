@@ -183,8 +183,13 @@ impl Wal {
     }
 
     /// Whether a checkpoint is due. The other half is for the commits beside it, or for a full disk, on which none can be made.
-    pub(super) fn is_half_full(&self) -> bool {
-        self.space.used() >= self.bytes / 2
+    pub(super) fn is_half_full(&self, counts_growth: bool) -> bool {
+        let bytes = if counts_growth {
+            self.bytes
+        } else {
+            self.bytes_min
+        };
+        self.space.used() >= bytes / 2
     }
 
     /// Whether commits have to wait for a checkpoint.
