@@ -159,3 +159,13 @@ test("only small batches fill the whole window", () => {
     [8, 1000],
   ]);
 });
+
+test("a partition stays within 32 sequences of its oldest batch", () => {
+  const { outbox, add, sent } = setUp();
+  for (let count = 0; count < 33; count++) add(0);
+  assert.equal(sent(32).length, 32);
+  outbox.acknowledge(2n, 1n);
+  assert.deepEqual([sent(32), outbox.wakeAt(32)], [[], 1000]);
+  outbox.acknowledge(1n, 0n);
+  assert.deepEqual(sent(32), ["33:0/32"]);
+});

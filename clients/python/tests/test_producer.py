@@ -166,6 +166,18 @@ def test_the_sequence_of_a_failed_batch_is_not_used_again_in_its_epoch() -> None
     assert (outbox.next(), later.sequence, outbox.epoch) == ((3, later), 0, 1)
 
 
+def test_a_partition_stays_within_32_sequences_of_its_oldest_batch() -> None:
+    outbox = Outbox()
+    outbox.connect(window=32)
+    batches = [Batch(0, 0) for _ in range(33)]
+    outbox.batches = batches.copy()
+    assert len(list(iter(outbox.next, None))) == 32
+    for index, expected in [(1, None), (0, (33, batches[32]))]:
+        assert outbox.answered(index + 1) is batches[index]
+        outbox.succeed(batches[index])
+        assert outbox.next() == expected
+
+
 async def test_a_batch_that_may_be_written_never_gets_a_new_sequence(
     broker: Broker, client: kelda.Client
 ) -> None:

@@ -9,9 +9,7 @@ import {
 } from "../gen/kelda/v1/produce_service_pb.js";
 import type { Call, Stream } from "../net/call.js";
 import { Mailbox } from "../net/mailbox.js";
-
-/** The broker recognises the repeats of so many appends to a partition. */
-const WINDOW_MAX = 32;
+import { RECENT_MAX } from "./outbox.js";
 
 export type Hello = MessageInitShape<typeof ProduceHelloSchema>;
 
@@ -44,7 +42,7 @@ export async function openLink(call: Call, hello: Hello): Promise<Link> {
     stream,
     requests,
     epoch,
-    window: Math.min(window, WINDOW_MAX),
+    window: Math.min(window, RECENT_MAX),
     limits,
     partitionCount,
     topicId,

@@ -15,6 +15,8 @@ const STAY_MS = 10;
 const LARGE_BATCHES_MAX = 8;
 /** Further ones are sent only while all together are smaller than this. */
 const SMALL_BATCHES_BYTES = 1 << 20;
+/** The broker recognises the repeats of so many appends to a partition. */
+export const RECENT_MAX = 32;
 
 export interface OutboxOptions {
   partitionCount: number;
@@ -199,7 +201,13 @@ export class Outbox {
     return this.#open.get(batch.partition) === batch;
   }
 
+  /** Acks come in any order, so their count does not say whether the broker would forget it. */
+  #staysRecent({ partition, sequence }: Batch): boolean {
+    return (this.#sequences.get(partition) ?? 0n) - sequence < RECENT_MAX;
+  }
+
   #hasRoom(): boolean {
+    if (!this.#sent.every((it) => this.#staysRecent(it))) return false;
     const bytes = this.#sent.reduce((sum, batch) => sum + batch.writer.size, 0);
     return !this.#hasHole && (this.#sent.length < LARGE_BATCHES_MAX || bytes < SMALL_BATCHES_BYTES);
   }

@@ -55,11 +55,18 @@ class Outbox:
         if len(self._flying) >= self._window:
             return None
         flying = set(self._flying.values())
+        oldest: dict[int, int] = {}
         for batch in self.batches:
+            if batch.sequence is not None:
+                oldest.setdefault(batch.partition, batch.sequence)
             if batch in flying or (batch.sequence is None and self._is_spent):
                 continue
             if batch.sequence is None:
-                batch.sequence = self._sequences.get(batch.partition, 0)
+                sequence = self._sequences.get(batch.partition, 0)
+                # Acks come in any order, so the window alone could let the broker forget the oldest.
+                if sequence - oldest.get(batch.partition, sequence) >= _WINDOW_MAX:
+                    continue
+                batch.sequence = sequence
                 self._sequences[batch.partition] = batch.sequence + 1
             self._correlation_id += 1
             self._flying[self._correlation_id] = batch

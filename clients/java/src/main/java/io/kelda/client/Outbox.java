@@ -78,7 +78,15 @@ final class Outbox {
 
   boolean hasRoom(int window) {
     long bytes = entries.stream().mapToLong(entry -> entry.packed.getRecords().size()).sum();
-    return !hasHole && entries.size() < Math.min(window, BATCHES_MAX) && bytes < BYTES_MAX;
+    return !hasHole
+        && entries.size() < Math.min(window, BATCHES_MAX)
+        && bytes < BYTES_MAX
+        && entries.stream().allMatch(this::staysRecent);
+  }
+
+  /** Acks come in any order, so their count does not say whether the broker would forget it. */
+  private boolean staysRecent(Entry entry) {
+    return sequences.get(entry.batch.partition) - entry.sequence < BATCHES_MAX;
   }
 
   void admit(Batch batch, RecordBatch packed) {

@@ -68,6 +68,18 @@ class OutboxTest {
   }
 
   @Test
+  void aPartitionStaysWithin32SequencesOfItsOldestBatch() {
+    admit(new int[31]);
+    send(32);
+    outbox.acknowledge(outbox.find(1));
+    assertTrue(outbox.hasRoom(32));
+    admit(0);
+    assertFalse(outbox.hasRoom(32));
+    outbox.acknowledge(outbox.find(0));
+    assertTrue(outbox.hasRoom(32));
+  }
+
+  @Test
   void aQuotaRenewsTheTimeouts() {
     admit(0);
     outbox.renew(500);
