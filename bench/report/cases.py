@@ -33,13 +33,16 @@ PEER_BOUNDS = {
     "2": "the CPU, of which the Go client takes nearly as much as the node. The gRPC threads take two thirds of the "
     "node's share, and no function has 3 % (`perf`). Neither fewer polls and allocations nor a single gRPC "
     "thread help.",
-    "3": "a delivery waits for two syncs in a row, of the record and of its lease; see [ADR "
-    "0049](adr/0049-leases-are-made-just-before-a-write.md). Checkpoints run beside the commits, but share "
-    "their disk.",
-    "4": "a delivery waits for the commit that row 9 measures. Checkpoints run beside the commits, but share their "
-    "disk.",
-    "5": "the Go client takes as much CPU time as the node, on the same two cores.",
-    "6": "a worker waits for one commit for each record, which has its ack and its next lease.",
+    "3": "a delivery waits for two syncs in a row, of the record and of its lease ([ADR "
+    "0049](adr/0049-leases-are-made-just-before-a-write.md)); no function has 3 % of the CPU time (`perf`). "
+    "Fewer thread hops, and acks that share the next lease's commit, remove neither.",
+    "4": "a delivery waits for the commit that row 9 measures, with the same profile and tries. Checkpoints run beside "
+    "the commits, but share their disk.",
+    "5": "the CPU, of which the Go client takes as much as the node. After bitmap indexes and delivery without "
+    "decoding, the node's largest costs are copies, the map of unsettled records, and their rows (`perf`).",
+    "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
+    "60 % of the node's CPU time, with no hot spot (`perf`). One commit for an ack and the next lease, and fewer "
+    "wake-ups, do not close the gap.",
     "7": "copies take half of the node's CPU time, most of it out of the page cache (`perf`). Kafka uses `sendfile`, "
     "while Kelda verifies each checksum. Fuller packets gain about 7 %.",
     "8": "the writer fills the page cache and then syncs, in turn. An early start of the writeback gains nothing.",
