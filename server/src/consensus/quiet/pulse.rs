@@ -23,6 +23,8 @@ use crate::{
 
 /// How long an answer is waited for.
 const ANSWER_TIMEOUT: Duration = DEAD_AFTER.saturating_mul(3);
+/// A shorter silence may come from lost heartbeats, each of which delays the next by [`ANSWER_TIMEOUT`].
+const LOSS_SILENCE: Duration = ANSWER_TIMEOUT.saturating_mul(2);
 
 struct Pulse {
     groups: Groups,
@@ -171,6 +173,14 @@ impl Pulse {
         );
         let living = nodes.iter().filter(|node| self.signs().lives(**node));
         let living: Vec<NodeId> = living.copied().chain([me]).collect();
+        // Of two nodes, neither is far. But a bad link makes the third seem dead again and again, and the wait of `FAR_AFTER`
+        // must not begin anew each time.
+        let may_return = |node: &NodeId| {
+            !living.contains(node) && self.signs().silent_since(*node).elapsed() < LOSS_SILENCE
+        };
+        if living.len() < 3 && nodes.iter().any(may_return) {
+            return false;
+        }
         let far = links.far(&living).into_iter();
         let now = Instant::now();
         let since = |node| *self.far.get(&node).unwrap_or(&now);
