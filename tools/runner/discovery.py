@@ -10,7 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 # The binaries of tests/. The longest tests go first, so that the run does not end waiting for one of them.
-INTEGRATION = ("faults", "cluster", "operate", "security", "groups", "web", "api", "repository")
+INTEGRATION = ("faults", "cluster", "operate", "security", "groups", "typed", "web", "api", "repository")
 FIRST = (*INTEGRATION, "surface", "cli")
 
 

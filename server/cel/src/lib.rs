@@ -1,0 +1,1 @@
+//! Checks and evaluates CEL at a bounded cost, for filters and rules.

@@ -1,0 +1,1 @@
+//! Schemas of typed topics: their limits, their evolution, and their values as JSON.

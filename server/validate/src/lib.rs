@@ -1,0 +1,1 @@
+//! Validates encoded messages against a schema and its protovalidate rules.
