@@ -10,7 +10,7 @@ use std::{
 
 use protox::prost_reflect::DescriptorPool;
 
-const FILES: [&str; 27] = [
+const FILES: [&str; 29] = [
     "kelda/v1/record.proto",
     "kelda/v1/position.proto",
     "kelda/v1/limits.proto",
@@ -38,6 +38,8 @@ const FILES: [&str; 27] = [
     "kelda/v1/auth_service.proto",
     "kelda/v1/stats_service.proto",
     "kelda/internal/v1/stats.proto",
+    "kelda/v1/schema.proto",
+    "kelda/v1/schema_service.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -77,6 +79,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".kelda.v1.Topic.restore",
             r#"#[serde(rename = "restore_state", serialize_with = "crate::json::restore")]"#,
         )
+        .field_attribute(
+            ".kelda.v1.Topic.schema",
+            r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+        )
+        // Only streams have it.
+        .field_attribute(".kelda.v1.Limits.validates_records", "#[serde(skip)]")
         // It has a secret: see proto/v1.rs.
         .skip_debug([".kelda.v1.CreateTokenResponse"])
         .bytes(".")
@@ -89,7 +97,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Messages that programs read as JSON: a node's pages and the command line show the same.
-const JSON: [&str; 24] = [
+const JSON: [&str; 25] = [
     ".kelda.v1.AssignmentMove",
     ".kelda.v1.ConsumerGroup",
     ".kelda.v1.DescribeGroupResponse",
@@ -114,15 +122,17 @@ const JSON: [&str; 24] = [
     ".kelda.v1.StorageStatus",
     ".kelda.v1.Topic",
     ".kelda.v1.TopicConfig",
+    ".kelda.v1.SchemaSummary",
 ];
 /// Their fields that are no plain data, with the functions of `proto/json.rs` that write them.
-const JSON_FIELDS: [(&str, &str); 6] = [
+const JSON_FIELDS: [(&str, &str); 7] = [
     (".kelda.v1.AssignmentMove.reason", "assignment_reason"),
     (".kelda.v1.ConsumerGroup.mode", "group_mode"),
     (".kelda.v1.GroupMember.state", "member_state"),
     (".kelda.v1.GroupThrottle.reason", "throttle_reason"),
     (".kelda.v1.Replica.state", "replica_state"),
     (".kelda.v1.Topic.create_time", "time"),
+    (".kelda.v1.SchemaSummary.validation", "validation_mode"),
 ];
 /// Their fields that had another name in a release. `proto/json.rs` writes them under both.
 const JSON_RENAMED: [&str; 10] = [
@@ -192,7 +202,8 @@ fn camel(name: &str) -> String {
 }
 
 /// Messages whose guard is written by hand, in `proto/codec.rs`.
-const GUARDED: [&str; 23] = [
+const GUARDED: [&str; 24] = [
+    "v1.DecodeValuesRequest",
     "v1.GetTopicStatsRequest",
     "v1.GetGroupStatsRequest",
     "v1.CreateTokenRequest",

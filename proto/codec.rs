@@ -15,16 +15,16 @@ use tonic_prost::ProstEncoder;
 use crate::{
     batch::nested_items,
     limits::{
-        ACCESS_PAGE_ITEMS_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX, PARTITIONS_MAX,
-        RESTORE_BATCHES_MAX,
+        ACCESS_PAGE_ITEMS_MAX, DECODE_VALUES_MAX, GROUP_REQUEST_BYTES_MAX, GROUP_REQUEST_ITEMS_MAX,
+        PARTITIONS_MAX, RESTORE_BATCHES_MAX, SCHEMA_VERSIONS_MAX,
     },
     v1::{
         AddGrantsRequest, BeginRestoreRequest, CheckPermissionRequest, CommitOffsetsRequest,
-        ConsumeRequest, CreateTokenRequest, DeleteRecordsRequest, FinishRestoreRequest,
-        GetGroupStatsRequest, GetTopicStatsRequest, ImportAccessRequest, ImportGroupRequest,
-        PreviewTrimRequest, ProduceRequest, ProduceStreamRequest, ReceiveRequest,
-        RemoveGrantsRequest, ResetOffsetsRequest, RestoreRecordsRequest, SettleRequest,
-        SubscribeRequest, UpdateGroupRequest, UpdateTopicRequest,
+        ConsumeRequest, CreateTokenRequest, DecodeValuesRequest, DeleteRecordsRequest,
+        FinishRestoreRequest, GetGroupStatsRequest, GetTopicStatsRequest, ImportAccessRequest,
+        ImportGroupRequest, PreviewTrimRequest, ProduceRequest, ProduceStreamRequest,
+        ReceiveRequest, RemoveGrantsRequest, ResetOffsetsRequest, RestoreRecordsRequest,
+        SettleRequest, SubscribeRequest, UpdateGroupRequest, UpdateTopicRequest,
     },
 };
 
@@ -198,7 +198,15 @@ impl Guard for BeginRestoreRequest {
     fn guard(encoded: &[u8]) -> Result<(), &'static str> {
         let refusal = "too many partitions and replicas: leave them out of the source";
         // A partition that moves may have ten replicas.
-        check_items(encoded, &[2, 7, 3], 12 * PARTITIONS_MAX, refusal)
+        check_items(encoded, &[2, 7, 3], 12 * PARTITIONS_MAX, refusal)?;
+        check_items(encoded, &[5], SCHEMA_VERSIONS_MAX, "too many versions")
+    }
+}
+
+impl Guard for DecodeValuesRequest {
+    fn guard(encoded: &[u8]) -> Result<(), &'static str> {
+        let refusal = "too many values: send at most 10,000 at once";
+        check_items(encoded, &[3], DECODE_VALUES_MAX, refusal)
     }
 }
 

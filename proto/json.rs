@@ -8,7 +8,7 @@ use serde::{Serialize as _, Serializer};
 
 use crate::v1::{
     AssignmentReason, DeadLetterReason, GroupMode, MemberState, ReplicaState, RestoreState,
-    ThrottleReason, TopicRestore,
+    ThrottleReason, TopicRestore, ValidationMode,
 };
 
 /// A time as in RFC 3339.
@@ -48,6 +48,7 @@ lower_case!(member_state, MemberState, "MEMBER_STATE_");
 lower_case!(replica_state, ReplicaState, "REPLICA_STATE_");
 lower_case!(restore_state, RestoreState, "RESTORE_STATE_");
 lower_case!(throttle_reason, ThrottleReason, "THROTTLE_REASON_");
+lower_case!(validation_mode, ValidationMode, "VALIDATION_MODE_");
 
 /// Only its state: the id of a restore may exceed 2^53.
 pub(crate) fn restore<S: Serializer>(

@@ -55,6 +55,12 @@ pub const GROUP_REQUEST_ITEMS_MAX: usize = 20_000;
 pub const RESTORE_BATCHES_MAX: usize = 4096;
 /// Most tokens, and most grants, in a request or a page.
 pub const ACCESS_PAGE_ITEMS_MAX: usize = 1000;
+/// Most versions of a topic's schema.
+pub const SCHEMA_VERSIONS_MAX: usize = 1000;
+/// Most values of a `DecodeValuesRequest`.
+pub const DECODE_VALUES_MAX: usize = 10_000;
+/// Most invalid records that a `ProduceAck` lists.
+pub const INVALID_RECORDS_MAX: usize = 1000;
 /// Longest delay of a record in a queue: 366 days.
 pub const DELAY_MS_MAX: i64 = 366 * 24 * 3600 * 1000;
 

@@ -19,7 +19,7 @@ use crate::v1::{Compression, LogRecord, RecordBatch, RecordSet};
 pub use codec::decompress;
 pub use records::{Records, scan};
 pub(crate) use wire::nested_items;
-pub use wire::{QueueFields, header_of, queue_fields};
+pub use wire::{QueueFields, header_of, queue_fields, value_of};
 
 /// What is wrong with a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

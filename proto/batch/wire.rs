@@ -58,6 +58,13 @@ pub fn header_of<'a>(record: &'a [u8], key: &str) -> Option<&'a [u8]> {
     values(values(record, HEADER).find(is_meant)?, VALUE).last()
 }
 
+/// The value of an encoded `LogRecord`, without decoding the rest of it. As for a decoder, the last one counts.
+pub fn value_of(record: &[u8]) -> Option<&[u8]> {
+    const VALUE: u32 = 2;
+
+    values(record, VALUE).last()
+}
+
 /// The fields of a record that decide when a queue delivers it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueueFields<'a> {

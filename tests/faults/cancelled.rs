@@ -10,7 +10,8 @@ use kelda_proto::{
     v1::{
         self, DrainNodeRequest, GetStatusRequest, GetTopicRequest, ListNodesRequest,
         RemoveNodeRequest, TransferLeadershipRequest, cluster_service_client::ClusterServiceClient,
-        produce_service_client::ProduceServiceClient, topic_service_client::TopicServiceClient,
+        produce_service_client::ProduceServiceClient, schema_service_client::SchemaServiceClient,
+        topic_service_client::TopicServiceClient,
     },
 };
 use kelda_server::{config::Config, node::Node};
@@ -21,7 +22,7 @@ use tonic::{Code, body::Body, transport::Channel};
 use super::{
     group_requests,
     overload::assert_healthy,
-    requests::{BETWEEN_NODES, PARTITIONS, SPARE, TOPIC, calls, framed, messages},
+    requests::{BETWEEN_NODES, PARTITIONS, SPARE, TOPIC, another_schema, calls, framed, messages},
 };
 use support::{cluster::Ports, config, connect, panics, record, wait::eventually};
 
@@ -154,6 +155,13 @@ impl Nodes {
             "DeleteTopic" | "AddPartitions" => {
                 self.delete_topic(at, SPARE).await;
                 self.create_topic(at, SPARE, 1).await;
+            }
+            "GetSchema" | "DeleteSchema" | "DecodeValues" => {
+                eventually("the topic has a schema", async || {
+                    let mut schemas = SchemaServiceClient::new(self.channel(at));
+                    schemas.update_schema(another_schema(0)).await.ok()
+                })
+                .await;
             }
             "Rebalance" => self.lead_all(leader).await,
             call if group_requests::is_about_groups(path) => {

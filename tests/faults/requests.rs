@@ -10,7 +10,7 @@ use kelda_proto::{
     v1::{self, PartitionTrim},
 };
 use prost::Message;
-use prost_types::FileDescriptorSet;
+use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
 
 use super::group_requests::{about_groups, is_about_groups};
 use support::record;
@@ -46,6 +46,7 @@ pub(super) fn messages(path: &str, next: u64, topic_id: u64) -> Vec<u8> {
     match path.rsplit_once('/').expect("it has a service") {
         ("/kelda.v1.TopicService", call) => about_topics(call, next),
         ("/kelda.v1.ClusterService", call) => about_cluster(call, next),
+        ("/kelda.v1.SchemaService", call) => about_schemas(call, next),
         (_, call) if is_about_groups(path) => about_groups(call, next),
         (BETWEEN_NODES, call) => between_nodes(call, next, topic_id),
         (_, call) => about_records(call),
@@ -126,6 +127,57 @@ fn about_topics(call: &str, next: u64) -> Vec<u8> {
             topic,
             partitions: (0..PARTITIONS).map(PartitionTrim::all).collect(),
             topic_id: None,
+        }),
+        _ => framed(&()),
+    }
+}
+
+/// Gives the topic another schema, which refuses none of the records of other calls.
+pub(super) fn another_schema(next: u64) -> v1::UpdateSchemaRequest {
+    let message_name = format!("Order{next}");
+    let message = DescriptorProto {
+        name: Some(message_name.clone()),
+        ..Default::default()
+    };
+    let file = FileDescriptorProto {
+        name: Some("order.proto".to_owned()),
+        message_type: vec![message],
+        ..Default::default()
+    };
+    let descriptor_set = FileDescriptorSet { file: vec![file] }
+        .encode_to_vec()
+        .into();
+    v1::UpdateSchemaRequest {
+        topic: TOPIC.to_owned(),
+        schema: Some(v1::Schema {
+            descriptor_set,
+            message_name,
+        }),
+        config: Some(v1::SchemaConfig {
+            validation: v1::ValidationMode::Count.into(),
+            allow_unknown_fields: None,
+        }),
+        replace: true,
+        ..Default::default()
+    }
+}
+
+fn about_schemas(call: &str, next: u64) -> Vec<u8> {
+    let (topic, topic_id) = (TOPIC.to_owned(), None);
+    match call {
+        "UpdateSchema" => framed(&another_schema(next)),
+        "GetSchema" => framed(&v1::GetSchemaRequest {
+            topic,
+            with_text: true,
+            with_stats: true,
+            ..Default::default()
+        }),
+        "ListSchemaVersions" => framed(&v1::ListSchemaVersionsRequest { topic, topic_id }),
+        "DeleteSchema" => framed(&v1::DeleteSchemaRequest { topic, topic_id }),
+        "DecodeValues" => framed(&v1::DecodeValuesRequest {
+            topic,
+            topic_id,
+            values: vec!["".into()],
         }),
         _ => framed(&()),
     }

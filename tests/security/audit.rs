@@ -1,7 +1,9 @@
 //! The audit topic: its events, and calls that go on without it.
 
 use kelda_client::{Client, Event};
-use kelda_proto::v1::{self, topic_service_client::TopicServiceClient};
+use kelda_proto::v1::{
+    self, schema_service_client::SchemaServiceClient, topic_service_client::TopicServiceClient,
+};
 use serde_json::Value;
 use support::{
     secure::{SecureChannel, SecureCluster, SecureNode},
@@ -76,7 +78,29 @@ async fn an_event_names_the_caller_its_address_its_call_and_the_cause() {
     }
     assert_eq!(delete(&node.admin(), "invoices").await, Code::NotFound);
 
+    let mut schemas = SchemaServiceClient::new(node.admin());
+    let topic = || "orders".to_owned();
+    let update = v1::UpdateSchemaRequest {
+        topic: topic(),
+        ..Default::default()
+    };
+    schemas.update_schema(update).await.unwrap_err();
+    let deletion = v1::DeleteSchemaRequest {
+        topic: topic(),
+        topic_id: None,
+    };
+    schemas.delete_schema(deletion).await.unwrap();
+
     for (text, calls, principal, outcome, partition, topic) in [
+        ("UpdateSchema", 1, "bootstrap:admin", "failed", 0, "orders"),
+        (
+            "DeleteSchema",
+            1,
+            "bootstrap:admin",
+            "succeeded",
+            0,
+            "orders",
+        ),
         (
             "CreateTopic",
             1,

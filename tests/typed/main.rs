@@ -1,1 +1,5 @@
 //! Typed topics and filters.
+
+mod filters;
+mod fixtures;
+mod registry;

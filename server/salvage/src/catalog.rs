@@ -14,6 +14,7 @@ use prost::Message as _;
 use crate::{
     Error, access,
     saved::{Saved, command, ends_before},
+    schemas,
 };
 
 /// Added to the counters of a damaged catalog. Clients and consumer groups may know ids that it has lost.
@@ -23,7 +24,7 @@ const COUNTER_GAP: u64 = 1_000_000;
 pub(crate) fn recover(remains: &Remains) -> Result<(CatalogState, bool), Error> {
     let log = remains.log(CATALOG_GROUP)?;
     let rows = log.state.state_rows.iter();
-    let rows = rows.filter(|(key, _)| !access::is_row(key));
+    let rows = rows.filter(|(key, _)| !access::is_row(key) && !schemas::is_row(key));
     let topics = rows.filter_map(|(_, row)| CatalogTopic::decode(row.clone()).ok());
     let mut applied = Saved::<CatalogState>::applied(&log);
     let applied_end = applied.as_ref().map_or(u64::MAX, |it| it.next_index);
@@ -31,6 +32,7 @@ pub(crate) fn recover(remains: &Remains) -> Result<(CatalogState, bool), Error> 
     if let Some(applied) = &mut applied {
         applied.machine.topics.extend(topics.clone());
         access::take_rows(&mut applied.machine, &log.state.state_rows);
+        schemas::add_rows(&mut applied.machine, &log.state.state_rows);
     }
     let (mut state, end) = replay(&log, applied.or_else(|| Saved::snapshot(&log)))?;
     if state.protocol > PROTOCOL {
@@ -63,6 +65,8 @@ pub(crate) fn recover(remains: &Remains) -> Result<(CatalogState, bool), Error> 
         }
     }
     state.topics = topics.into_values().collect();
+    schemas::add_rows(&mut state, &log.state.state_rows);
+    schemas::remove_lost(&mut state);
     let partitions = state.topics.iter().flat_map(|it| &it.partitions);
     state.next_group_id = partitions
         .map(|it| it.group + 1)

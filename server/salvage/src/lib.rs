@@ -15,6 +15,7 @@ mod records;
 pub mod recover;
 mod report;
 mod saved;
+mod schemas;
 mod source;
 mod survey;
 mod table;

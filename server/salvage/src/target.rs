@@ -108,6 +108,8 @@ impl Target {
         let catalog = Catalog::restore(state)?;
         rows.extend(catalog.access().rows_since(&Default::default()));
         let (snapshot, applied) = (catalog.state(), catalog.state_without_rows());
+        let names: Vec<_> = snapshot.topics.iter().map(|it| &*it.name).collect();
+        rows.extend(catalog.descriptor_set_rows(&Catalog::new(), &names));
         self.begin_group(CATALOG_GROUP.0, &snapshot, &applied, rows)
             .map(drop)
     }

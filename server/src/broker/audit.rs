@@ -141,6 +141,7 @@ impl AuditWriter {
                 topic_id: None,
                 partition: Some(*partition),
                 content: Content::Records(records.clone()),
+                json_values: false,
                 acks: Acks::Quorum,
                 session: Some(Session {
                     id: self.session_id.clone(),

@@ -55,6 +55,8 @@ pub struct Produce {
     pub partition: Option<PartitionNumber>,
     /// Records.
     pub content: Content,
+    /// Whether the values of plain records are ProtoJSON, which a typed topic encodes.
+    pub json_values: bool,
     /// What to wait for.
     pub acks: Acks,
     /// Session, if any.
@@ -123,6 +125,8 @@ pub struct StreamTerms {
     pub partition_count: u32,
     /// Last sequence of the session by partition.
     pub last_sequences: Vec<(PartitionNumber, i64)>,
+    /// Newest version of the topic's schema; 0: it has none.
+    pub schema_version: i32,
     /// Id of the topic.
     pub topic_id: TopicId,
 }

@@ -20,6 +20,7 @@ pub(super) fn node_limits(raft_groups: &Groups) -> v1::Limits {
         partition_sessions_max: count(limits::PARTITION_SESSIONS_MAX),
         zstd_window_bytes_max: count(limits::ZSTD_WINDOW_BYTES_MAX),
         session_bytes_max: i64::try_from(raft_groups.session_bytes_max()).unwrap_or(i64::MAX),
+        validates_records: false,
     }
 }
 
@@ -46,5 +47,6 @@ pub(super) fn describe_topic(topic: &Topic) -> v1::Topic {
         create_time: Some(timestamp(topic.create_time_ms)),
         partitions: Vec::new(),
         restore: topic.restore,
+        schema: topic.current_schema().cloned(),
     }
 }

@@ -6,6 +6,10 @@ use kelda_proto::rpc;
 
 use kelda_proto::v1::ErrorReason;
 
+use super::{
+    InvalidRecords, SchemaError,
+    error_texts::{backlog_advice, describe, list, out_of_order},
+};
 use crate::{
     consensus::ChangeError,
     machine::consumer_group::Refusal,
@@ -320,6 +324,25 @@ pub enum Error {
     },
     #[error("consumer group {group} {refusal}")]
     Group { group: String, refusal: Refusal },
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+    #[error(transparent)]
+    InvalidRecords(Box<InvalidRecords>),
+    #[error("invalid filter: line {line}, column {column}: {message}")]
+    InvalidFilter {
+        line: u32,
+        column: u32,
+        message: String,
+    },
+    #[error(
+        "the filter fails at offset {offset} in partition {partition} of topic {topic}: {cause}; change the filter, or continue after this offset"
+    )]
+    FilterFailed {
+        topic: String,
+        partition: PartitionNumber,
+        offset: i64,
+        cause: String,
+    },
     /// A produce to several partitions failed in one of them. Whoever repeats all of it may write the other records twice.
     #[error("{0}; other records of the request may have been written")]
     InPart(Box<Error>),
@@ -348,35 +371,6 @@ impl From<ChangeError> for Error {
             },
         }
     }
-}
-
-fn out_of_order(session: &str, sequence: i64, expected_sequence: i64) -> String {
-    if expected_sequence > sequence {
-        return format!(
-            "session {session} sent sequence {sequence} again, whose records are written already: continue with {expected_sequence}"
-        );
-    }
-    if expected_sequence > 0 {
-        return format!(
-            "session {session} sent sequence {sequence} but {expected_sequence} is next: send {expected_sequence} first, or raise the epoch and start at 0"
-        );
-    }
-    format!(
-        "session {session} sent sequence {sequence} but the partition has no append of this epoch: the topic was created again or the session was forgotten, so start at 0"
-    )
-}
-
-fn list(nodes: &[NamedNode]) -> String {
-    let nodes: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
-    nodes.join(" and ")
-}
-
-fn describe(violations: &[Violation]) -> String {
-    let lines: Vec<_> = violations
-        .iter()
-        .map(|v| format!("{} {}", v.field, v.message))
-        .collect();
-    lines.join("; ")
 }
 
 impl Error {
@@ -454,6 +448,7 @@ impl Error {
                 | Self::NoCatalogLeader
                 | Self::ChangeUnknown
                 | Self::NotReady
+                | Self::Schema(SchemaError::Changed)
                 | Self::Overloaded { .. }
                 | Self::QuotaExceeded(_)
                 | Self::DiskFull { .. }
@@ -468,15 +463,5 @@ impl Error {
                     ..
                 }
         )
-    }
-}
-
-fn backlog_advice(group: Option<&str>, is_held: bool) -> String {
-    match group {
-        _ if is_held => "while a restore holds its retention: run kelda topic release".to_owned(),
-        Some(group) => {
-            format!("of unsettled records: let consumer group {group} catch up, delete it")
-        }
-        None => "of unsettled records: let a consumer group read them".to_owned(),
     }
 }

@@ -15,6 +15,7 @@ mod consumer_groups;
 mod contract;
 mod directory;
 mod error;
+mod error_texts;
 mod log;
 mod maintenance;
 mod partition;
@@ -25,6 +26,7 @@ mod quotas;
 mod read;
 mod readiness;
 mod route;
+mod schemas;
 mod space;
 mod stats;
 mod timing;
@@ -68,9 +70,10 @@ pub use produce::{PendingProduce, Producer, restore::Restorer};
 pub use proof::{Proof, Visibility, may};
 pub use quotas::{Cost, Quotas, Throttle, Throttled};
 pub use read::{
-    PartitionReader, Reader,
+    Matches, PartitionReader, Reader,
     pages::{Page, PageRecord},
 };
+pub use schemas::{DECODED_BYTES_MAX, InvalidRecords, SchemaAdmin, SchemaError};
 pub use stats::Stats;
 pub use topics::TopicAdmin;
 
@@ -177,6 +180,7 @@ pub struct Broker {
     registrar: Arc<Registrar>,
     status: Arc<NodeStatus>,
     stats: Arc<Stats>,
+    schemas: Arc<SchemaAdmin>,
 }
 
 impl Broker {
@@ -203,6 +207,11 @@ impl Broker {
     /// Manages topics.
     pub fn topics(&self) -> &Arc<TopicAdmin> {
         &self.topics
+    }
+
+    /// Manages the schemas of topics.
+    pub fn schemas(&self) -> &Arc<SchemaAdmin> {
+        &self.schemas
     }
 
     /// Places and moves replicas, and drains and removes nodes.

@@ -111,6 +111,7 @@ fn create(partitions: Vec<ReplicaSet>) -> Command {
         partitions,
         config: None,
         machine: MachineKind::Log.into(),
+        schema: None,
     })
 }
 
@@ -207,6 +208,7 @@ async fn a_third_machine_is_opened_found_described_and_deleted_as_a_log_is() {
         partitions: on(1),
         config: None,
         machine: partition::COUNTER,
+        schema: None,
     };
     let open = OpenTopic {
         name: TOPIC.to_owned(),

@@ -9,7 +9,7 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet};
 
 use super::{
     AccessAdmin, Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader,
-    Registrar, Resources, Restorer, Stats, Threads, TopicAdmin,
+    Registrar, Resources, Restorer, SchemaAdmin, Stats, Threads, TopicAdmin,
     access::follow::follow,
     audit::AuditWriter,
     blocking::Decompression,
@@ -114,7 +114,7 @@ impl Broker {
             Capacity::new(config.in_flight_bytes_max, storage.clone(), raft_groups(), metrics());
         let producer = shared(Producer::new(
             lookup(), Arc::new(forwarder), capacity, reader.clone(), raft_groups(), readiness(),
-            metrics(), decompression,
+            metrics(), decompression.clone(),
         ));
         let placement = shared(Placement::new(
             catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
@@ -131,6 +131,8 @@ impl Broker {
             catalog(), raft_groups(), lookup(), placement(), readiness(), storage.clone(),
             resources.start_time_ms, config.tells_cluster_id,
         ));
+        let stats = shared(Stats::new(resources, lookup(), status()));
+        let schemas = SchemaAdmin::new(lookup(), topics(), stats(), readiness(), decompression);
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
@@ -147,7 +149,8 @@ impl Broker {
             consumer_groups: Arc::new(consumer_groups),
             registrar: Arc::new(Registrar::new(catalog(), raft_groups())),
             status: status(),
-            stats: Arc::new(Stats::new(resources, lookup(), status())),
+            stats: stats(),
+            schemas: Arc::new(schemas),
         }
     }
 

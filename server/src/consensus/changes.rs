@@ -220,6 +220,8 @@ fn rejected(rejection: Rejection) -> CatalogRejection {
         Rejection::NodeInUse { partitions } => (Reason::NodeInUse, partitions as u64),
         Rejection::NodeGivenPartitions { version } => (Reason::NodeGivenPartitions, version),
         Rejection::LastNode => (Reason::LastNode, 0),
+        Rejection::SchemaChanged => (Reason::SchemaChanged, 0),
+        Rejection::SchemaLimitReached { limit } => (Reason::SchemaLimitReached, limit as u64),
         Rejection::ProtocolTooNew { protocol } => (Reason::ProtocolTooNew, protocol.into()),
         Rejection::NodeTooOld { protocol } => (Reason::NodeTooOld, protocol.into()),
     };
@@ -250,6 +252,10 @@ fn from_rejected(rejection: CatalogRejection) -> Rejection {
             version: rejection.number,
         },
         Reason::LastNode => Rejection::LastNode,
+        Reason::SchemaChanged => Rejection::SchemaChanged,
+        Reason::SchemaLimitReached => Rejection::SchemaLimitReached {
+            limit: usize::try_from(rejection.number).unwrap_or(usize::MAX),
+        },
         Reason::ProtocolTooNew => Rejection::ProtocolTooNew {
             protocol: u32::try_from(rejection.number).unwrap_or(u32::MAX),
         },
@@ -285,6 +291,8 @@ mod tests {
             Err(Rejection::NodeInUse { partitions: 8 }.into()),
             Err(Rejection::NodeGivenPartitions { version: 6 }.into()),
             Err(Rejection::LastNode.into()),
+            Err(Rejection::SchemaChanged.into()),
+            Err(Rejection::SchemaLimitReached { limit: 4 }.into()),
             Err(Rejection::ProtocolTooNew { protocol: 2 }.into()),
             Err(Rejection::NodeTooOld { protocol: 2 }.into()),
             Err(ChangeError::NoLeader),

@@ -51,7 +51,7 @@ use connect::{connector, endpoint};
 use lane::LaneSender;
 
 /// Most bytes of a message between nodes: a request of a client, or a snapshot of the fullest catalog.
-pub const MESSAGE_BYTES_MAX: usize = 3 * REQUEST_BYTES_MAX;
+pub const MESSAGE_BYTES_MAX: usize = 5 * REQUEST_BYTES_MAX;
 
 /// A channel to one node that says who calls.
 pub type PeerChannel = InterceptedService<Channel, Credentials>;

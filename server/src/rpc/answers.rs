@@ -45,6 +45,11 @@ impl List {
         Self(answer)
     }
 
+    /// Waits for the room of so many bytes.
+    pub(super) async fn of_bytes<T>(request: &Request<T>, bytes: usize) -> Self {
+        Self::of(request, bytes.div_ceil(ELEMENT_BYTES)).await
+    }
+
     /// The answer as it was made. It keeps the room that it still needs until it is sent.
     pub(super) fn made<T: Message>(self, made: Result<T, Error>) -> Result<Response<T>, Status> {
         let made = made.map_err(|error| status(&error))?;

@@ -54,7 +54,17 @@ audited! { it;
         replication_factor: it.replication_factor,
         config: it.config,
         validate_only: it.validate_only,
+        schema: it.schema.as_ref().map(schema),
+        schema_config: it.schema_config.map(schema_config),
     }
+    UpdateSchemaRequest {
+        topic: text(&it.topic),
+        schema: it.schema.as_ref().map(schema),
+        config: it.config.map(schema_config),
+        replace: it.replace,
+        validate_only: it.validate_only,
+    }
+    DeleteSchemaRequest { topic: text(&it.topic) }
     UpdateTopicRequest {
         topic: text(&it.name),
         partition_count: it.partition_count,
@@ -81,6 +91,7 @@ audited! { it;
         config: it.config,
         paused: it.paused.map(switch),
         skip_damaged: it.skip_damaged.map(switch),
+        filter: it.filter.as_deref().map(|it| if it.is_empty() { "(none)" } else { text(it) }),
     }
     DeleteGroupRequest { group: text(&it.group) }
     ResetGroupsPartitionRequest { partition: it.partition }
@@ -109,6 +120,15 @@ audited! { it;
     ImportGroupRequest { group: it.page.as_ref().map(|it| text(&it.group)) }
     FinishRestoreRequest { topic: text(&it.topic) }
     ReleaseTopicRequest { topic: text(&it.topic) }
+}
+
+fn schema(schema: &v1::Schema) -> Value {
+    json!({ "message_name": text(&schema.message_name), "bytes": schema.descriptor_set.len() })
+}
+
+fn schema_config(config: v1::SchemaConfig) -> Value {
+    let validation = (config.validation != 0).then(|| config.validation().to_string());
+    json!({ "validation": validation, "allow_unknown_fields": config.allow_unknown_fields })
 }
 
 fn previewed(reset: &v1::OffsetReset) -> String {

@@ -15,7 +15,7 @@ use super::{
     status::status,
 };
 use crate::{
-    broker::{Restorer, Throttle, TopicAdmin, may},
+    broker::{Restorer, SchemaAdmin, Throttle, TopicAdmin, may},
     middleware::Client,
     types::TopicId,
 };
@@ -25,6 +25,7 @@ pub(super) struct Backup {
     pub(super) groups: ConsumerGroupService,
     pub(super) topics: Arc<TopicAdmin>,
     pub(super) restorer: Arc<Restorer>,
+    pub(super) schemas: Arc<SchemaAdmin>,
 }
 
 #[tonic::async_trait]
@@ -63,9 +64,10 @@ impl BackupService for Backup {
     ) -> Answered<v1::BeginRestoreResponse> {
         audit(&request);
         let proof = on_name(&request, &request.get_ref().name).await?;
+        let client = Client::of(request.extensions());
         let begun = self
-            .topics
-            .begin_restore(&proof, request.into_inner())
+            .schemas
+            .begin_restore(&proof, request.into_inner(), &client)
             .await;
         respond(begun.map(|it| v1::BeginRestoreResponse { topic: Some(it) }))
     }

@@ -38,6 +38,7 @@ mod reflection;
 mod relay;
 mod reused;
 mod routes;
+mod schemas;
 mod serve;
 mod server;
 mod socket;

@@ -44,6 +44,7 @@ pub(super) fn request(request: v1::ProduceRequest) -> Result<Produce, Error> {
         topic: request.topic,
         partition: request.partition.map(PartitionNumber),
         content: checks.take(content(request.payload)),
+        json_values: request.json_values,
         acks: checks.take(acks(request.acks)),
         session: request.session.map(|session| Session {
             id: session.id,
@@ -113,6 +114,7 @@ pub(super) fn append(stream: &OpenStream, append: ProduceAppend) -> Result<Produ
         topic: stream.topic.clone(),
         partition: append.partition.map(PartitionNumber),
         content: checks.take(content(append.payload.map(Payload::from))),
+        json_values: false,
         acks: stream.acks,
         session,
         expected_offset: append.expected_offset,

@@ -170,6 +170,7 @@ impl Opening {
                 })
                 .collect(),
             topic_id: terms.topic_id.0,
+            schema_version: terms.schema_version,
         };
         let open = Open {
             proof,
@@ -252,6 +253,10 @@ impl Open {
     }
 
     fn ack(&self, correlation_id: u64, produced: Result<Produced, Error>) -> ProduceAck {
+        let invalid_records = match &produced {
+            Err(Error::InvalidRecords(invalid)) => invalid.listed.clone(),
+            _ => Vec::new(),
+        };
         let result = match produced.map_err(|error| self.proof.visibility().redact(error)) {
             Ok(produced) => produce_ack::Result::Ok(produce_messages::produced(produced)),
             Err(error) => produce_ack::Result::Error(item(&in_stream(error))),
@@ -260,6 +265,7 @@ impl Open {
             correlation_id,
             result: Some(result),
             throttled_ms: 0,
+            invalid_records,
         }
     }
 

@@ -21,6 +21,7 @@ use kelda_proto::{
         consume_service_server,
         group_service_server::{self, GroupServiceServer},
         produce_service_server,
+        schema_service_server::{self, SchemaServiceServer},
         stats_service_server::{self, StatsServiceServer},
         topic_service_server::{self, TopicServiceServer},
     },
@@ -42,6 +43,7 @@ use super::{
     health_list::{self, HealthList},
     produce::Produce,
     reflection::{self, Boxed},
+    schemas::Schemas,
     stats::StatsApi,
     status::unimplemented,
     topics::Topics,
@@ -56,7 +58,7 @@ pub(super) const REFLECTION_V1: &str = "grpc.reflection.v1.ServerReflection";
 pub(super) const REFLECTION_V1ALPHA: &str = "grpc.reflection.v1alpha.ServerReflection";
 
 /// The services that health knows.
-const SERVICE_NAMES: [&str; 8] = [
+const SERVICE_NAMES: [&str; 9] = [
     produce_service_server::SERVICE_NAME,
     consume_service_server::SERVICE_NAME,
     group_service_server::SERVICE_NAME,
@@ -65,6 +67,7 @@ const SERVICE_NAMES: [&str; 8] = [
     backup_service_server::SERVICE_NAME,
     auth_service_server::SERVICE_NAME,
     stats_service_server::SERVICE_NAME,
+    schema_service_server::SERVICE_NAME,
 ];
 
 /// All gRPC services of a node. A clone costs one reference.
@@ -82,6 +85,7 @@ struct Services {
     backup: BackupServiceServer<Backup>,
     auth: AuthServiceServer<Auth>,
     stats: StatsServiceServer<StatsApi>,
+    schemas: SchemaServiceServer<Schemas>,
     health: HealthServer<HealthService>,
     health_list: HealthList,
     reflection_v1: Boxed,
@@ -116,13 +120,8 @@ impl Routes {
             groups: groups.clone(),
             topics: Arc::clone(broker.topics()),
             restorer: Arc::clone(broker.restorer()),
+            schemas: Arc::clone(broker.schemas()),
         });
-        let topics = Topics {
-            consumer_groups: Arc::clone(broker.consumer_groups()),
-            topics: Arc::clone(broker.topics()),
-            reader: broker.reader().clone(),
-            catalog: broker.catalog().clone(),
-        };
         let auth = AuthServiceServer::new(Auth {
             access: Arc::clone(broker.access()),
         });
@@ -147,17 +146,28 @@ impl Routes {
                 groups: GroupServiceServer::new(groups)
                     .max_decoding_message_size(GROUP_REQUEST_BYTES_MAX),
                 // As GetStatus says to all clients; tonic would take less.
-                topics: TopicServiceServer::new(topics)
+                topics: TopicServiceServer::new(topics(broker))
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
                 cluster: ClusterServiceServer::new(cluster)
                     .max_decoding_message_size(REQUEST_BYTES_MAX),
                 stats: StatsApi::server(broker.stats()),
+                schemas: Schemas::server(broker.schemas()),
                 health,
                 health_list,
                 reflection_v1,
                 reflection_v1alpha,
             }),
         }
+    }
+}
+
+fn topics(broker: &Broker) -> Topics {
+    Topics {
+        consumer_groups: Arc::clone(broker.consumer_groups()),
+        topics: Arc::clone(broker.topics()),
+        schemas: Arc::clone(broker.schemas()),
+        reader: broker.reader().clone(),
+        catalog: broker.catalog().clone(),
     }
 }
 
@@ -190,6 +200,9 @@ impl Service<Request<ReceiveBody<Body>>> for Routes {
             }
             stats_service_server::SERVICE_NAME => {
                 services.stats.clone().call(request.map(Single::new))
+            }
+            schema_service_server::SERVICE_NAME => {
+                services.schemas.clone().call(request.map(Single::new))
             }
             cluster_service_server::SERVICE_NAME => services.cluster.clone().call(request),
             _ if request.uri().path() == health_list::PATH => services.health_list.call(request),

@@ -22,7 +22,7 @@ use super::{
     status::{of_old_request, status},
 };
 use crate::{
-    broker::{ConsumerGroups, Error, Proof, Reader, TopicAdmin, Visibility, may},
+    broker::{ConsumerGroups, Error, Proof, Reader, SchemaAdmin, TopicAdmin, Visibility, may},
     consensus::CatalogGroup,
     middleware::Client,
     types::{PartitionNumber, TopicId},
@@ -34,6 +34,7 @@ pub(super) const PAGE_SIZE_MAX: i32 = 1000;
 /// Manages topics.
 pub(super) struct Topics {
     pub(super) topics: Arc<TopicAdmin>,
+    pub(super) schemas: Arc<SchemaAdmin>,
     pub(super) consumer_groups: Arc<ConsumerGroups>,
     pub(super) reader: Reader,
     pub(super) catalog: CatalogGroup,
@@ -191,14 +192,10 @@ impl TopicService for Topics {
         // Before anything is done: whoever has no time to wait for the answer has changed nothing.
         let partitions = convert::size(request.get_ref().partition_count);
         let list = List::of(&request, partitions).await;
-        let request = request.into_inner();
-        let created = self.topics.create_topic(
-            &proof,
-            request.partition_count,
-            request.replication_factor,
-            request.config.unwrap_or_default(),
-            request.validate_only,
-        );
+        let client = Client::of(request.extensions());
+        let created = self
+            .schemas
+            .create_topic(&proof, request.into_inner(), &client);
         let created = created.await;
         list.made(created.map(|topic| CreateTopicResponse { topic: Some(topic) }))
     }

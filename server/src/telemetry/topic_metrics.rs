@@ -14,6 +14,12 @@ use crate::types::{Amount, lock::Shared as _};
 /// Label of the rest. No topic or consumer group can have this name.
 pub(super) const OTHER: &str = "(other)";
 
+/// A label with its values.
+type Label = (&'static str, [&'static str; 2]);
+
+const DIRECTIONS: Label = ("direction", ["in", "out"]);
+const OUTCOMES: Label = ("outcome", ["counted", "refused"]);
+
 /// Which way records go, seen from the broker.
 #[derive(Clone, Copy, Debug)]
 pub enum Direction {
@@ -35,6 +41,8 @@ pub struct TopicMetrics {
 struct Counts {
     records: [AtomicU64; 2],
     bytes: [AtomicU64; 2],
+    /// Not by direction, but by [`OUTCOMES`].
+    invalid: [AtomicU64; 2],
 }
 
 impl TopicMetrics {
@@ -48,23 +56,39 @@ impl TopicMetrics {
         instruments.observe_counters(
             "kelda.topic.records",
             "Number of records that the clients of this node produced and consumed.",
-            move |series| read.show(series, |counts| &counts.records),
+            move |series| read.show(series, DIRECTIONS, |counts| &counts.records),
         );
         let read = Arc::clone(&topics);
         instruments.observe_counters(
             "kelda.topic.bytes",
             "Payload bytes that the clients of this node produced and consumed.",
-            move |series| read.show(series, |counts| &counts.bytes),
+            move |series| read.show(series, DIRECTIONS, |counts| &counts.bytes),
+        );
+        let read = Arc::clone(&topics);
+        instruments.observe_counters(
+            "kelda.topic.invalid_records",
+            "Number of produced records that did not fit the schema of their topic.",
+            move |series| read.show(series, OUTCOMES, |counts| &counts.invalid),
         );
         topics
     }
 
     /// Counts records of a topic that exists.
     pub fn add(&self, topic: &str, direction: Direction, amount: Amount) {
-        let add = |counts: &Counts| {
+        self.count(topic, |counts| {
             counts.records[direction as usize].fetch_add(amount.records, Relaxed);
             counts.bytes[direction as usize].fetch_add(amount.bytes, Relaxed);
-        };
+        });
+    }
+
+    /// Counts records that do not fit the schema of their topic.
+    pub fn add_invalid(&self, topic: &str, are_refused: bool, records: u64) {
+        self.count(topic, |counts| {
+            counts.invalid[usize::from(are_refused)].fetch_add(records, Relaxed);
+        });
+    }
+
+    fn count(&self, topic: &str, add: impl Fn(&Counts)) {
         let named = self.named.reading();
         match named.get(topic) {
             Some(counts) => return add(counts),
@@ -83,12 +107,17 @@ impl TopicMetrics {
         self.named.writing().retain(|topic, _| exists(topic));
     }
 
-    fn show(&self, series: &Series<'_>, pick: fn(&Counts) -> &[AtomicU64; 2]) {
+    fn show(
+        &self,
+        series: &Series<'_>,
+        (label, values): Label,
+        pick: fn(&Counts) -> &[AtomicU64; 2],
+    ) {
         let named = self.named.reading();
         let named = named.iter().map(|(topic, counts)| (topic.as_str(), counts));
         for (topic, counts) in named.chain([(OTHER, &self.other)]) {
-            for (direction, count) in ["in", "out"].into_iter().zip(pick(counts)) {
-                let labels = [("topic", topic), ("direction", direction)];
+            for (value, count) in values.into_iter().zip(pick(counts)) {
+                let labels = [("topic", topic), (label, value)];
                 series.show(count.load(Relaxed) as f64, &labels);
             }
         }

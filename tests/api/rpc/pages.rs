@@ -143,6 +143,7 @@ async fn reflection_lists_the_services_in_both_versions() {
         "kelda.v1.GroupService",
         "kelda.v1.AuthService",
         "kelda.v1.BackupService",
+        "kelda.v1.SchemaService",
         "kelda.v1.StatsService",
         "kelda.v1.TopicService",
         "kelda.v1.ClusterService",

@@ -36,6 +36,7 @@ fn beginning() -> v1::BeginRestoreRequest {
         source: Some(source),
         replication_factor: 0,
         restore_id: RESTORE_ID,
+        schema_versions: Vec::new(),
     }
 }
 

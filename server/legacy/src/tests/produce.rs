@@ -231,6 +231,7 @@ fn an_offset_that_is_not_known_is_minus_one() {
             correlation_id: 9,
             result: Some(new::produce_ack::Result::Ok(sent)),
             throttled_ms: 5,
+            invalid_records: Vec::new(),
         });
         let expected = got::Message::Ack(got::Ack {
             correlation_id: 9,
@@ -257,6 +258,7 @@ fn a_welcome_has_the_limits_of_the_broker() {
             last_sequence: 2,
         }],
         topic_id: 7,
+        schema_version: 1,
     });
     let expected = got::Message::Welcome(got::Welcome {
         window: 32,

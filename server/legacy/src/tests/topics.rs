@@ -36,6 +36,7 @@ fn partitions_have_the_ids_of_their_replicas_and_minus_one_for_what_is_not_known
         create_time,
         partitions: vec![new::PartitionInfo::default(), known],
         restore: None,
+        schema: None,
     });
     let sent = new::GetTopicResponse { topic };
     let unknown = old::Partition {

@@ -9,6 +9,7 @@ mod recent;
 mod recovery;
 mod replicas;
 mod restore;
+mod schemas;
 mod stored;
 mod topics;
 
@@ -18,12 +19,14 @@ use std::sync::Arc;
 
 pub use growth::home;
 use kelda_proto::internal::v1::{
-    CatalogCommand, MachineKind, PartitionRecovery, TopicGrowth, catalog_command::Command,
+    CatalogCommand, CatalogSchema, MachineKind, PartitionRecovery, TopicGrowth,
+    catalog_command::Command,
 };
 use kelda_proto::v1::{TopicConfig, TopicRestore};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, quota};
 use recent::Recent;
 use rpds::RedBlackTreeMapSync;
+use schemas::DescriptorSets;
 
 use super::{access::Access, protocol::FIRST};
 
@@ -31,6 +34,7 @@ pub use description::{
     ADDRESS_BYTES_MAX, NODE_NAME_BYTES_MAX, validate_node, validate_node_name, validate_rack,
 };
 pub use restore::SOURCE_ID_MAX;
+pub use schemas::{CLUSTER_SCHEMA_BYTES_MAX, DESCRIPTOR_SET_ROW, TOPIC_SCHEMA_BYTES_MAX};
 
 // A catalog that is full to all limits still fits into one message between nodes, which a node that is far behind needs.
 
@@ -57,6 +61,7 @@ pub struct Catalog {
     /// Rates per second.
     quotas: Arc<BTreeMap<quota::Key, i64>>,
     access: Access,
+    descriptor_sets: DescriptorSets,
     next_node_id: u64,
     next_topic_id: u64,
     next_group_id: u64,
@@ -115,6 +120,8 @@ pub struct Topic {
     pub restore: Option<TopicRestore>,
     /// The last times that it got more partitions, oldest first.
     pub growths: Vec<TopicGrowth>,
+    /// Only if it has ever had a schema; see [`Topic::current_schema`].
+    pub schema: Option<Arc<CatalogSchema>>,
 }
 
 /// A partition of a topic.
@@ -247,6 +254,15 @@ pub enum Rejection {
         /// The limit.
         limit: usize,
     },
+    /// Somebody else changed the topic's schema.
+    #[error("the schema has changed: compare with it again")]
+    SchemaChanged,
+    /// The topic or the cluster has no room for a schema.
+    #[error("the limit of {limit} for schemas is reached")]
+    SchemaLimitReached {
+        /// The limit.
+        limit: usize,
+    },
     /// The command is not one that a broker proposes.
     #[error("malformed command: {0}")]
     Malformed(&'static str),
@@ -277,6 +293,7 @@ impl Default for Catalog {
             recent: Recent::default(),
             quotas: Arc::default(),
             access: Access::default(),
+            descriptor_sets: DescriptorSets::default(),
             next_node_id: 1,
             next_topic_id: 1,
             // 0 is the catalog's own group.
@@ -400,6 +417,7 @@ impl Catalog {
             Some(Command::AdvanceRestore(advance)) => self.advance_restore(advance),
             Some(Command::OpenTopic(open)) => self.open(open),
             Some(Command::UpdateTopic(update)) => self.update(update, command.time_ms),
+            Some(Command::SetSchema(set)) => self.set_schema(set),
             Some(Command::DeleteTopic(delete)) => self.delete(delete),
             Some(Command::AddPartitions(add)) => self.add_partitions(add, command.time_ms),
             Some(Command::ResetPartition(reset)) => self.reset_partition(RaftGroupId(reset.group)),

@@ -1,6 +1,6 @@
 //! The catalog as it is stored and sent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kelda_proto::internal::v1::{CatalogNode, CatalogPartition, CatalogState, CatalogTopic};
@@ -48,7 +48,12 @@ impl Catalog {
             catalog.restore_node(node)?;
         }
         let mut topic_ids = BTreeSet::new();
-        for topic in state.topics {
+        let sets = state.descriptor_sets.into_iter();
+        let sets: BTreeMap<_, _> = sets.map(|it| (it.sha256, it.encoded)).collect();
+        for mut topic in state.topics {
+            for version in topic.schema.iter_mut().flat_map(|it| &mut it.versions) {
+                version.descriptor_set = sets.get(&version.sha256).cloned().unwrap_or_default();
+            }
             ensure(topic_ids.insert(topic.id), "two topics with the same id")?;
             catalog.restore_topic(topic)?;
         }
@@ -64,11 +69,12 @@ impl Catalog {
             topics: self.topics.values().map(|it| it.state()).collect(),
             tokens: self.access.tokens().map(Into::into).collect(),
             grants: self.access.grants().map(|it| (&it).into()).collect(),
+            descriptor_sets: self.descriptor_sets.state(),
             ..self.state_without_rows()
         }
     }
 
-    /// Returns the state without topics, tokens and grants, each of which is stored as a row.
+    /// Returns the state without topics, tokens, grants and descriptor sets, each of which is stored as a row.
     pub fn state_without_rows(&self) -> CatalogState {
         CatalogState {
             cluster_id: self.cluster_id.clone(),
@@ -76,6 +82,7 @@ impl Catalog {
             topics: Vec::new(),
             tokens: Vec::new(),
             grants: Vec::new(),
+            descriptor_sets: Vec::new(),
             access_version: self.access.version(),
             next_node_id: self.next_node_id,
             next_topic_id: self.next_topic_id,
@@ -125,6 +132,7 @@ impl Catalog {
         for (number, partition) in (0..).map(PartitionNumber).zip(stored.partitions) {
             partitions.push(self.restore_partition(&name, number, &partition)?);
         }
+        let schema = self.descriptor_sets.replace(None, stored.schema.as_ref());
         let topic = Topic {
             id: TopicId(stored.id),
             name: stored.name,
@@ -138,6 +146,7 @@ impl Catalog {
             machine: stored.machine,
             restore: stored.restore,
             growths: stored.growths,
+            schema: schema.map_err(|_| Invalid("schema not valid"))?,
             partitions,
         };
         let is_new = !self.topics.contains_key(&name);
@@ -231,6 +240,7 @@ impl Topic {
             machine: self.machine,
             restore: self.restore,
             growths: self.growths.clone(),
+            schema: self.schema_state(),
         }
     }
 }

@@ -40,6 +40,7 @@ impl Catalog {
             return Err(Rejection::TopicExists);
         }
         self.check_partitions(0, &create.partitions)?;
+        let schema = self.descriptor_sets.replace(None, create.schema.as_ref())?;
         let id = TopicId(self.next_topic_id);
         self.next_topic_id += 1;
         let mut topic = Topic {
@@ -53,6 +54,7 @@ impl Catalog {
             machine: create.machine,
             restore: None,
             growths: Vec::new(),
+            schema,
         };
         let name: Arc<str> = create.name.as_str().into();
         self.grow(&name, &mut topic, &create.partitions);
@@ -111,6 +113,8 @@ impl Catalog {
             .iter()
             .map(|partition| partition.group)
             .collect();
+        let schema = topic.schema.clone();
+        self.descriptor_sets.replace(schema.as_deref(), None)?;
         self.remove_topic(&delete.name);
         self.delete_quotas_of(&delete.name);
         for group in &groups {

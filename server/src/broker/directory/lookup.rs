@@ -20,7 +20,9 @@ use tokio::{
 
 use super::{Directory, Known};
 use crate::{
-    broker::{Error, catalog, directory::TopicHandle, timing::CATCH_UP_TIMEOUT},
+    broker::{
+        Error, catalog, directory::TopicHandle, schemas::SchemaCache, timing::CATCH_UP_TIMEOUT,
+    },
     consensus::{CatalogGroup, CatalogView, Groups},
     types::{PartitionNumber, TopicId},
 };
@@ -38,6 +40,7 @@ pub(in crate::broker) struct TopicLookup {
     /// Whether a current leader has confirmed the catalog here. Until then, the directory may lack the newest topics.
     is_current: AtomicBool,
     started: Instant,
+    schemas: SchemaCache,
 }
 
 impl TopicLookup {
@@ -53,6 +56,7 @@ impl TopicLookup {
             raft_groups,
             is_current: AtomicBool::new(is_current),
             started: Instant::now(),
+            schemas: SchemaCache::default(),
         }
     }
 
@@ -70,6 +74,11 @@ impl TopicLookup {
     /// The catalog may be ahead of the directory.
     pub(in crate::broker) fn catalog(&self) -> CatalogView {
         self.catalog.view()
+    }
+
+    /// The compiled schemas of the topics.
+    pub(in crate::broker) fn schemas(&self) -> &SchemaCache {
+        &self.schemas
     }
 
     /// From now on, a topic that the directory lacks does not exist.

@@ -8,8 +8,13 @@ pub(super) mod unkeyed;
 
 #[cfg(test)]
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{ops::Deref, sync::Arc, time::Duration};
+use std::{
+    ops::Deref,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
+use kelda_proto::v1::ValidationStats;
 use rpds::HashTrieMapSync;
 use tokio::{sync::watch, time::sleep};
 use unkeyed::Unkeyed;
@@ -44,6 +49,8 @@ pub(in crate::broker) struct TopicHandle {
     /// By number.
     partitions: Vec<Slot>,
     pub(in crate::broker) unkeyed: Arc<Unkeyed>,
+    /// The records that this node has checked against the newest version of the schema.
+    pub(in crate::broker) validation: Arc<Mutex<ValidationStats>>,
     /// Number of reads of a slot: the work of calls about many of them.
     #[cfg(test)]
     pub(super) slot_reads: AtomicUsize,
@@ -157,7 +164,9 @@ impl TopicHandle {
         partitions: Vec<Slot>,
         old: Option<&Self>,
     ) -> Self {
+        let same_schema = old.filter(|old| old.topic.schema_version() == topic.schema_version());
         Self {
+            validation: same_schema.map_or_else(Arc::default, |old| Arc::clone(&old.validation)),
             config: Effective::of(&topic.config),
             topic,
             partitions,

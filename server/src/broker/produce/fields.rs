@@ -2,7 +2,7 @@
 
 use kelda_proto::limits::{IDEMPOTENCY_KEY_BYTES_MAX, SESSION_ID_BYTES_MAX};
 
-use crate::broker::{Acks, OpenStream, Produce, Violation};
+use crate::broker::{Acks, Content, OpenStream, Produce, Violation};
 
 /// Collects what does not hold.
 #[derive(Default)]
@@ -51,6 +51,12 @@ impl Produce {
         }
         let is_offset = self.expected_offset.is_none_or(|offset| offset >= 0);
         rules.require(is_offset, "expected_offset", "must not be negative");
+        let is_packed = matches!(self.content, Content::Batch(_));
+        rules.require(
+            !(self.json_values && is_packed),
+            "json_values",
+            "needs a record_set",
+        );
         rules.0
     }
 
@@ -87,7 +93,7 @@ impl OpenStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::{Content, Session};
+    use crate::broker::Session;
 
     fn fields(violations: &[Violation]) -> Vec<&str> {
         violations.iter().map(|found| &*found.field).collect()
@@ -99,6 +105,7 @@ mod tests {
             topic: String::new(),
             partition: None,
             content: Content::default(),
+            json_values: false,
             acks: Acks::None,
             session: Some(Session {
                 id: "x".repeat(65),

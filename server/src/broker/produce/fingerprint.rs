@@ -103,6 +103,7 @@ mod tests {
             topic: "orders".to_owned(),
             partition: None,
             content: Content::Records(vec![record]),
+            json_values: false,
             acks: Acks::Quorum,
             session: None,
             expected_offset: None,

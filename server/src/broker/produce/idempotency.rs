@@ -143,7 +143,7 @@ impl Producer {
     }
 
     /// Answers repeats from the state of the partitions here, so that they need no space, and queues the other batches.
-    async fn queue_unknown(
+    pub(super) async fn queue_unknown(
         &self,
         topic: &TopicHandle,
         batches: Vec<PartitionBatch>,

@@ -14,6 +14,7 @@ mod repeat;
 pub(super) mod restore;
 mod streams;
 mod traced;
+mod typed;
 pub(super) mod validate;
 pub(super) mod wide;
 
@@ -27,6 +28,7 @@ use outcome::{Conditions, PendingBatch};
 use pending::{Origin, Pending};
 use tokio::task::coop::consume_budget;
 use traced::Contexts;
+use typed::Judged;
 use validate::{PartitionBatch, Spread};
 use wide::Pacer;
 
@@ -178,21 +180,16 @@ impl Producer {
         let in_flight = unplaced.then(|| topic.unkeyed.begin_produce());
         let conditions = Conditions::take(&mut call, session_owner, idempotency);
         let mut contexts = Contexts::new(&self.metrics, origin);
-        let is_empty = matches!(&call.content, Content::Batch(it) if it.record_count == 0);
-        let batches = match (origin, idempotency, call.partition) {
-            (Origin::Node, Some(_), Some(home)) if is_empty => vec![PartitionBatch::claim(home)],
-            (_, stamp, partition) => {
-                validate::partition_batches(
-                    &topic,
-                    Spread { partition, stamp },
-                    call.content,
-                    &self.decompression,
-                    client,
-                    &mut contexts,
-                )
-                .await?
-            }
-        };
+        let (batches, refusal) = self
+            .batches(
+                &topic,
+                &mut call,
+                idempotency,
+                origin,
+                client,
+                &mut contexts,
+            )
+            .await?;
         // Only once: by the leader's clock, a forwarded batch could be refused after the others are stored.
         if origin == Origin::Client {
             let now_ms = || self.raft_groups.peers().clocks().now_ms();
@@ -201,13 +198,16 @@ impl Producer {
         let counts = batches.iter().map(|it| it.batch.summary.record_count);
         let mut span = contexts.send_span(&call.topic, counts);
         let trace = span.trace();
-        let queued = match idempotency {
-            Some(stamp) => {
-                // Boxed, so that it does not make every produce larger.
-                Box::pin(self.queue_once(&topic, batches, (stamp, &conditions), origin, trace))
+        let queued = match (refusal, idempotency) {
+            (Some(refusal), _) => {
+                self.refuse_unless_stored(&topic, batches, &conditions, refusal)
                     .await
             }
-            None => {
+            (None, Some(stamp)) => {
+                self.queue_once(&topic, batches, (stamp, &conditions), origin, trace)
+                    .await
+            }
+            (None, None) => {
                 self.queue(&topic, batches, &conditions, origin, trace)
                     .await
             }
@@ -223,6 +223,40 @@ impl Producer {
             span,
             _in_flight: in_flight,
             metrics: Arc::clone(&self.metrics),
+        })
+    }
+
+    /// Takes the records out of a produce, and checks them. A refusal by the schema is not an error yet: it may be a repeat.
+    async fn batches(
+        &self,
+        topic: &Arc<TopicHandle>,
+        call: &mut Produce,
+        idempotency: Option<IdempotencyStamp>,
+        origin: Origin,
+        client: &Client,
+        contexts: &mut Contexts,
+    ) -> Result<Judged, Error> {
+        let content = std::mem::take(&mut call.content);
+        let is_empty = matches!(&content, Content::Batch(it) if it.record_count == 0);
+        let spread = Spread {
+            partition: call.partition,
+            stamp: idempotency,
+        };
+        Ok(match (origin, idempotency, call.partition) {
+            (Origin::Node, Some(_), Some(home)) if is_empty => {
+                (vec![PartitionBatch::claim(home)], None)
+            }
+            (Origin::Client, ..) if topic.topic.current_schema().is_some() => {
+                self.typed_batches(topic, spread, (content, call.json_values), client, contexts)
+                    .await?
+            }
+            _ => {
+                let (work, none) = (&self.decompression, &mut None);
+                let batches = validate::partition_batches(
+                    topic, spread, content, work, client, contexts, none,
+                );
+                (batches.await?, None)
+            }
         })
     }
 

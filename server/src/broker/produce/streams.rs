@@ -50,6 +50,7 @@ impl Producer {
             limits: limits(topic, node_limits(&self.raft_groups)),
             partition_count: topic.partition_count(),
             last_sequences,
+            schema_version: topic.topic.schema_version(),
             topic_id: topic.topic.id,
         })
     }
@@ -93,6 +94,7 @@ fn limits(topic: &TopicHandle, node: v1::Limits) -> v1::Limits {
     v1::Limits {
         record_bytes_max: count(topic.config.record_bytes_max),
         batch_bytes_max: count(topic.config.batch_bytes_max),
+        validates_records: topic.topic.enforces_schema(),
         ..node
     }
 }

@@ -21,6 +21,7 @@ fn responded(responses: Vec<Result<Placed, Failure>>) -> PendingProduce {
         machine: 0,
         restore: None,
         growths: Vec::new(),
+        schema: None,
     });
     let part = |(number, responded)| {
         let (sender, response) = oneshot::channel();

@@ -18,6 +18,7 @@ use crate::{
         Content, Error,
         blocking::{Decompression, run_blocking},
         directory::TopicHandle,
+        schemas::checker::Checker,
     },
     machine::{catalog::home, topic_config::Effective},
     middleware::Client,
@@ -65,7 +66,7 @@ fn rules(config: &Effective) -> Rules {
     }
 }
 
-/// Checks `content` and splits it by partition, in ascending order of partition.
+/// Checks `content` and splits it by partition, in ascending order of partition. `checker` sees the values of a packed batch.
 pub(super) async fn partition_batches(
     topic: &Arc<TopicHandle>,
     spread: Spread,
@@ -73,6 +74,7 @@ pub(super) async fn partition_batches(
     decompression: &Decompression,
     client: &Client,
     contexts: &mut Contexts,
+    checker: &mut Option<Box<Checker>>,
 ) -> Result<Vec<PartitionBatch>, Error> {
     let rules = rules(&topic.config);
     match content {
@@ -80,7 +82,8 @@ pub(super) async fn partition_batches(
             let partition = spread
                 .partition
                 .unwrap_or_else(|| spread.unkeyed(topic, packed.records.len()));
-            let batch = check_packed(packed, rules, decompression, client, contexts).await?;
+            let batch =
+                check_packed(packed, rules, decompression, client, contexts, checker).await?;
             Ok(vec![PartitionBatch {
                 partition,
                 batch,
@@ -192,7 +195,7 @@ pub(super) fn no_records() -> batch::Summary {
 }
 
 /// Packs the records of one partition, each with its position in the request.
-fn pack(records: &[(u32, &v1::LogRecord)], rules: &Rules) -> Result<Checked, Error> {
+pub(super) fn pack(records: &[(u32, &v1::LogRecord)], rules: &Rules) -> Result<Checked, Error> {
     if records.len() > rules.batch_records_max {
         return Err(refused(&batch::Error::TooManyRecords {
             limit: rules.batch_records_max,
@@ -237,6 +240,7 @@ async fn check_packed(
     decompression: &Decompression,
     client: &Client,
     contexts: &mut Contexts,
+    checker: &mut Option<Box<Checker>>,
 ) -> Result<Checked, Error> {
     let compressed = !matches!(
         packed.compression(),
@@ -246,19 +250,28 @@ async fn check_packed(
         packed.records = Bytes::copy_from_slice(&packed.records);
     }
     let takes_long = packed.records.len() > INLINE_CHECK_BYTES_MAX;
-    let mut seen = std::mem::take(contexts);
+    let is_costly = checker
+        .as_ref()
+        .is_some_and(|it| it.takes_long(packed.records.len()));
+    let (mut seen, mut values) = (std::mem::take(contexts), checker.take());
     let check = move || {
-        let summary = batch::check_each(&packed, &rules, |record| seen.see_encoded(record));
-        (summary, packed, seen)
+        let mut pass = values.as_mut().map(|it| it.pass());
+        let summary = batch::check_each(&packed, &rules, |record| {
+            seen.see_encoded(record);
+            if let Some(pass) = &mut pass {
+                pass.check(batch::value_of(record));
+            }
+        });
+        (summary, packed, seen, values)
     };
-    let (summary, packed, seen) = if compressed {
+    let (summary, packed, seen, values) = if compressed || is_costly {
         decompression.run(client, check).await?
     } else if takes_long {
         run_blocking(check).await?
     } else {
         check()
     };
-    *contexts = seen;
+    (*contexts, *checker) = (seen, values);
     let summary = summary.map_err(|error| refused_in("batch", &error))?;
     Ok(Checked {
         compression: match packed.compression() {

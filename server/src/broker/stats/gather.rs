@@ -23,12 +23,14 @@ pub(super) struct Gathered {
     pub(super) nodes: Vec<v1::NodeStats>,
     pub(super) missing_node_ids: Vec<u64>,
     pub(super) logs: Logs,
+    pub(super) validation: Vec<v1::ValidationStats>,
     pub(super) tables: BTreeMap<i32, MeasuredTable>,
 }
 
 impl Gathered {
     fn add(&mut self, response: MeasureResponse) {
         self.nodes.extend(response.node);
+        self.validation.extend(response.validation);
         for log in response.logs {
             let id = PartitionId::new(log.topic_id, log.partition);
             let is_newer = self
@@ -81,7 +83,10 @@ impl Stats {
 
     /// Answers for this node.
     pub async fn measure_here(&self, request: &MeasureRequest) -> MeasureResponse {
-        let mut response = MeasureResponse::default();
+        let mut response = MeasureResponse {
+            validation: self.validation_here(request).await,
+            ..MeasureResponse::default()
+        };
         // First, because it may wait: the counters should be as fresh as the response.
         if request.tables
             && let Some(snapshot) = self.recent_snapshot().await

@@ -5,6 +5,7 @@
 
 mod gather;
 mod lag;
+mod validation;
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 

@@ -10,14 +10,14 @@ use std::{sync::Arc, time::Duration};
 
 use kelda_proto::{
     GROUPS_TOPIC,
-    internal::v1::{MachineKind, ReplicaSet, catalog_command as command},
+    internal::v1::{CatalogSchema, MachineKind, ReplicaSet, catalog_command as command},
     limits::PARTITIONS_MAX,
     v1,
 };
 
 use crate::{
     broker::{
-        Error, Placement, Proof, Reader, Violation, Visibility, catalog,
+        Error, Placement, Proof, Reader, SchemaError, Violation, Visibility, catalog,
         contract::{count, describe_topic},
         directory::{TopicHandle, check_name, lookup::TopicLookup},
         may,
@@ -78,7 +78,7 @@ impl TopicAdmin {
         }
     }
 
-    /// Creates a topic, and waits until its partitions have leaders.
+    /// Creates a topic without a schema, and waits until its partitions have leaders.
     pub async fn create_topic(
         self: &Arc<Self>,
         proof: &Proof<may::Create>,
@@ -87,17 +87,33 @@ impl TopicAdmin {
         config: v1::TopicConfig,
         validate_only: bool,
     ) -> Result<v1::Topic, Error> {
-        let name = proof.name();
+        let request = v1::CreateTopicRequest {
+            partition_count,
+            replication_factor,
+            config: Some(config),
+            validate_only,
+            ..Default::default()
+        };
+        self.create_with_schema(proof, &request, None).await
+    }
+
+    /// `schema` is the checked form of that in the request.
+    pub(super) async fn create_with_schema(
+        self: &Arc<Self>,
+        proof: &Proof<may::Create>,
+        request: &v1::CreateTopicRequest,
+        schema: Option<CatalogSchema>,
+    ) -> Result<v1::Topic, Error> {
+        let (name, config) = (proof.name(), request.config.unwrap_or_default());
         creating::check_dead_letter_name(proof).await?;
         self.readiness.check()?;
-        let partition_count = if partition_count == 0 {
-            1
-        } else {
-            partition_count
+        let partition_count = match request.partition_count {
+            0 => 1,
+            asked => asked,
         };
         let mut violations = violations(topic_config::validate(&config));
         violations.extend(check_partition_count(partition_count).err());
-        violations.extend(check_replication_factor(replication_factor).err());
+        violations.extend(check_replication_factor(request.replication_factor).err());
         if !violations.is_empty() {
             if check_name(name).is_err() {
                 let rule = "must match [a-zA-Z0-9._-]{1,249} and not be . or ..";
@@ -108,7 +124,7 @@ impl TopicAdmin {
         check_name(name)?;
         check_not_own(name)?;
         self.placement.wait_for_joining_nodes().await;
-        let replicas = match replication_factor {
+        let replicas = match request.replication_factor {
             0 => self.default_replication_factor(),
             asked => asked,
         };
@@ -116,14 +132,15 @@ impl TopicAdmin {
             .placement
             .place_new(TopicId(0), partition_count, replicas)
             .await?;
-        if validate_only {
-            return self.would_create(name, config, &partitions);
+        if request.validate_only {
+            return self.would_create(name, config, &partitions, schema);
         }
         let create = command::CreateTopic {
             name: name.to_owned(),
             partitions,
             config: Some(config),
             machine: MachineKind::Log.into(),
+            schema,
         };
         self.create(name, command::Command::CreateTopic(create))
             .await?;
@@ -147,6 +164,7 @@ impl TopicAdmin {
             partitions: placing.await?,
             config: None,
             machine: machine.into(),
+            schema: None,
         };
         self.create(name, command::Command::CreateTopic(create))
             .await
@@ -395,6 +413,7 @@ impl TopicAdmin {
         name: &str,
         config: v1::TopicConfig,
         partitions: &[ReplicaSet],
+        schema: Option<CatalogSchema>,
     ) -> Result<v1::Topic, Error> {
         if self.lookup.directory().topic(name).is_ok() {
             return Err(Error::TopicExists {
@@ -410,6 +429,7 @@ impl TopicAdmin {
             create_time: None,
             partitions: Vec::new(),
             restore: None,
+            schema: schema.and_then(|it| it.current),
         })
     }
 }
@@ -458,6 +478,8 @@ fn rejected(name: &str, rejection: Rejection) -> Error {
         ),
         Rejection::LimitReached { limit } => Error::LimitReached { limit },
         Rejection::ProtocolTooNew { protocol } => Error::NotUpgraded { protocol },
+        Rejection::SchemaChanged => SchemaError::Changed.into(),
+        Rejection::SchemaLimitReached { limit } => SchemaError::LimitReached { limit }.into(),
         // No command of a topic is refused for the others.
         Rejection::UnknownNode
         | Rejection::ReplicasChanged { .. }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::BoxFuture};
 use kelda_proto::{
     internal::v1::{
-        MachineKind, RestoredLog,
+        CatalogSchema, MachineKind, RestoredLog,
         catalog_command::{AdvanceRestore, BeginRestore, Command, CreateTopic},
         read_request::Question,
     },
@@ -36,10 +36,11 @@ const SECONDS_MAX: i64 = 253_402_300_799;
 
 impl TopicAdmin {
     /// Creates a topic to restore into, or finds the one that this restore has created.
-    pub async fn begin_restore(
+    pub(in crate::broker) async fn begin_restore(
         self: &Arc<Self>,
         proof: &Proof<may::Manage>,
         request: v1::BeginRestoreRequest,
+        schema: Option<CatalogSchema>,
     ) -> Result<v1::Topic, Error> {
         proof.check_covers(&request.name)?;
         // An administrator may manage the audit log, but not create it.
@@ -49,7 +50,7 @@ impl TopicAdmin {
         let (name, source) = (&request.name, check_begin(&request)?);
         self.lookup.catch_up_soon().await?;
         if self.named(name, None).is_err() {
-            match self.create_restored(&request, source).boxed().await {
+            match self.create_restored(&request, source, schema).boxed().await {
                 Ok(()) => {}
                 Err(Error::TopicExists { .. }) => self.lookup.catch_up_soon().await?,
                 Err(error) => return Err(error),
@@ -71,6 +72,7 @@ impl TopicAdmin {
         self: &Arc<Self>,
         request: &v1::BeginRestoreRequest,
         source: &v1::Topic,
+        schema: Option<CatalogSchema>,
     ) -> Result<(), Error> {
         self.placement.wait_for_joining_nodes().await;
         let fits = |replicas: &i32| {
@@ -88,6 +90,7 @@ impl TopicAdmin {
                 .await?,
             config: source.config,
             machine: MachineKind::Log.into(),
+            schema,
         };
         let created = source.create_time.unwrap_or_default();
         let begin = BeginRestore {

@@ -1,4 +1,4 @@
-//! The catalog's machine. Each topic, token and grant is a row, so that a change writes no other.
+//! The catalog's machine. Each topic, token, grant and descriptor set is a row, so that a change writes no other.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -15,7 +15,7 @@ use crate::{
     },
     machine::{
         access::{GRANT_ROW, TOKEN_ROW},
-        catalog::{Catalog, Change, TopicRange},
+        catalog::{Catalog, Change, DESCRIPTOR_SET_ROW, TopicRange},
         protocol::PROTOCOL,
     },
     storage::{Applied, RaftGroupState},
@@ -46,6 +46,13 @@ impl CatalogMachine {
         self.catalog.state_without_rows().encode_to_vec().into()
     }
 
+    /// Writes the rows of the topics that have changed since `old`, and those of their descriptor sets.
+    fn write_topics(&self, old: &Catalog, changed: &[&str], applied: &mut Applied) {
+        let rows = &mut applied.state_rows;
+        rows.extend(changed.iter().map(|name| self.row(name)));
+        rows.extend(self.catalog.descriptor_set_rows(old, changed));
+    }
+
     fn row(&self, name: &str) -> (Bytes, Option<Bytes>) {
         let topic = self.catalog.topic(name);
         let topic = topic.map(|topic| topic.state().encode_to_vec().into());
@@ -63,6 +70,7 @@ impl Machine for CatalogMachine {
             match key.first() {
                 Some(&TOKEN_ROW) => catalog.tokens.push(whole(row, "token")?),
                 Some(&GRANT_ROW) => catalog.grants.push(whole(row, "grant")?),
+                Some(&DESCRIPTOR_SET_ROW) => catalog.descriptor_sets.push(whole(row, "schema")?),
                 _ => catalog.topics.push(whole(row, "topic")?),
             }
         }
@@ -76,14 +84,14 @@ impl Machine for CatalogMachine {
         applied: &mut Applied,
     ) -> Result<Reply, Invalid> {
         let command: stored::CatalogCommand = whole(&command.header, "command")?;
-        let before = self.catalog.version();
+        let old = self.catalog.clone();
         let reply = self.catalog.apply(&command);
         if self.catalog.protocol() > PROTOCOL {
             return Err(Invalid::Newer("command"));
         }
-        let changed = self.catalog.topics_changed_since(before).into_iter();
-        let rows = changed.flatten().map(|name| self.row(name));
-        applied.state_rows.extend(rows);
+        let changed = self.catalog.topics_changed_since(old.version());
+        let changed: Vec<_> = changed.into_iter().flatten().collect();
+        self.write_topics(&old, &changed, applied);
         if reply == Ok(Change::AccessChanged) {
             applied
                 .state_rows
@@ -126,8 +134,8 @@ impl Machine for CatalogMachine {
         let topics = both.flat_map(|catalog| catalog.topics_from(TopicRange::default()));
         let names: BTreeSet<&str> = topics.map(|topic| topic.name.as_str()).collect();
         let differs = |name: &&str| old.topic(name) != self.catalog.topic(name);
-        let rows = names.into_iter().filter(differs).map(|name| self.row(name));
-        applied.state_rows.extend(rows);
+        let changed: Vec<_> = names.into_iter().filter(differs).collect();
+        self.write_topics(&old, &changed, applied);
         let rows = self.catalog.access().rows_since(old.access());
         applied.state_rows.extend(rows);
         Ok(self.without_rows())

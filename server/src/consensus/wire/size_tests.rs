@@ -20,8 +20,8 @@ use prost::Message as _;
 use crate::{
     machine::access::{GRANTS_BYTES_MAX, GRANTS_MAX, TOKENS_BYTES_MAX, TOKENS_MAX},
     machine::catalog::{
-        ADDRESS_BYTES_MAX, CLUSTER_PARTITIONS_MAX, Catalog, NODE_NAME_BYTES_MAX, NODES_MAX,
-        QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
+        ADDRESS_BYTES_MAX, CLUSTER_PARTITIONS_MAX, CLUSTER_SCHEMA_BYTES_MAX, Catalog,
+        NODE_NAME_BYTES_MAX, NODES_MAX, QUOTAS_MAX, REPLICAS_MAX, TOPICS_MAX,
     },
     machine::protocol::PROTOCOL,
     machine::recovery::RECOVERIES_MAX,
@@ -79,6 +79,7 @@ fn topic(number: usize) -> CatalogTopic {
         partitions: (0..each).map(partition).collect(),
         replication_factor: 5,
         unopened: true,
+        schema: None,
         growths: (1..each)
             .map(|_| TopicGrowth {
                 partition_count_before: 10_000,
@@ -144,6 +145,7 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
         quotas: (0..QUOTAS_MAX).map(quota).collect(),
         tokens: (0..TOKENS_MAX).map(token).collect(),
         grants: (0..GRANTS_MAX).map(grant).collect(),
+        descriptor_sets: Vec::new(),
         access_version: COUNTER_MAX - 1,
         next_node_id: COUNTER_MAX,
         next_topic_id: COUNTER_MAX,
@@ -153,7 +155,9 @@ fn the_fullest_catalog_fits_into_a_message_to_a_node_that_is_far_behind() {
     };
     let full = Catalog::restore(catalog).expect("it is within all limits");
     assert_eq!(full.partition_count(), CLUSTER_PARTITIONS_MAX);
-    assert_fits(full.state().encode_to_vec());
+    // The catalog's own tests show that schemas add no more than this.
+    let schemas = vec![0; CLUSTER_SCHEMA_BYTES_MAX];
+    assert_fits([full.state().encode_to_vec(), schemas].concat());
 }
 
 #[test]

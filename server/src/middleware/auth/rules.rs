@@ -54,6 +54,7 @@ impl Rule {
             ("ProduceService", "ProduceStream")
             | ("ConsumeService", "Fetch" | "GetRecord" | "Consume" | "Subscribe")
             | ("TopicService", "GetTopic" | "ListOffsets")
+            | ("SchemaService", "GetSchema" | "ListSchemaVersions" | "DecodeValues")
             | ("GroupService", "Receive" | "FetchOffsets" | "DescribeGroup" | "DescribeRecord")
             | ("GroupService", "PreviewTrim" | "ListDeadLetters" | "PeekDeadLetter")
             | ("GroupService", "ListGroupRecords")
@@ -72,6 +73,7 @@ impl Rule {
 
             ("TopicService", "CreateTopic" | "UpdateTopic" | "DeleteTopic")
             | ("TopicService", "AddPartitions" | "DeleteRecords")
+            | ("SchemaService", "UpdateSchema" | "DeleteSchema")
             | ("GroupService", "UpdateGroup" | "DeleteGroup" | "CancelScheduled")
             | ("GroupService", "ResetOffsets" | "ResetGroupsPartition" | "DiscardDeadLetter")
             | ("GroupService", "RetryDeadLetters" | "RedriveDeadLetters" | "PurgeDeadLetters")

@@ -1,5 +1,7 @@
 //! Says an error of the broker in gRPC: the one place that turns [`broker::Error`](Error) into a status.
 
+mod schemas;
+
 use std::time::Duration;
 
 use kelda_legacy::old_form;
@@ -338,6 +340,20 @@ fn reply(error: &Error) -> Reply {
             .with("limit", limit)
             .with_quota("bytes for unsettled records"),
         Error::Group { group, refusal } => say(reason_of(refusal)).with("group", group),
+        Error::Schema(error) => schemas::of_schema(error),
+        Error::InvalidRecords(invalid) => schemas::of_records(invalid),
+        Error::InvalidFilter { line, column, .. } => say(ErrorReason::InvalidFilter)
+            .with("line", line)
+            .with("column", column),
+        Error::FilterFailed {
+            topic,
+            partition,
+            offset,
+            ..
+        } => say(ErrorReason::FilterFailed)
+            .with("topic", topic)
+            .with("partition", partition)
+            .with("offset", offset),
         Error::InPart(failure) => reply(failure).in_part(error.to_string()),
         Error::Remote(error) => Reply::from_item(error),
         Error::Internal { .. } => say(ErrorReason::Internal),
@@ -350,6 +366,7 @@ fn reason_of(refusal: &Refusal) -> ErrorReason {
         Refusal::OtherMode(_)
         | Refusal::NoMode
         | Refusal::OtherTopics
+        | Refusal::OtherFilter
         | Refusal::NoTopics
         | Refusal::SourceGone
         | Refusal::NotRead => ErrorReason::GroupMismatch,

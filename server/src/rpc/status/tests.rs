@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use kelda_proto::v1::GroupMode;
+use kelda_proto::v1::{GroupMode, RecordViolation, SchemaIncompatibility};
 use prost::Message as _;
 use tonic::Code;
 use tonic_types::{RpcStatusExt as _, StatusExt as _};
 
 use super::*;
 use crate::{
-    broker::Violation,
+    broker::{InvalidRecords, SchemaError, Violation},
     middleware::Exceeded,
     storage::Damage,
     types::{
@@ -27,6 +27,8 @@ fn errors() -> Vec<(Error, &'static str)> {
     let unknown_topic = |advice| Error::UnknownTopic { topic: topic(), advice };
     let out_of_order = |expected_sequence| Error::SequenceOutOfOrder { session: session(), sequence: 5, expected_sequence };
     let refused = |refusal| Error::Group { group: "workers".to_owned(), refusal };
+    let reason = SchemaIncompatibility { version: 1, path: "Order.id".to_owned(), rule: "NO_DELETE".to_owned(), cause: "is gone".to_owned() };
+    let record = RecordViolation { record_index: 2, field: "id".to_owned(), rule: "required".to_owned(), cause: "is missing".to_owned() };
     vec![
         (Error::InvalidFields(vec![Violation::new("topic", "must be given"), Violation::new("acks", "must be ACKS_QUORUM or ACKS_NONE")]),
             "invalid request: topic must be given; acks must be ACKS_QUORUM or ACKS_NONE"),
@@ -172,6 +174,22 @@ fn errors() -> Vec<(Error, &'static str)> {
             "consumer group workers cannot cancel the record: it has no deliver_at_ms, or that time has come"),
         (refused(Refusal::Limit { what: "members", limit: 1000 }),
             "consumer group workers would exceed the limit of 1000 members: use fewer, or delete some first"),
+        (SchemaError::Invalid("it is empty".to_owned()).into(),
+            "invalid schema: it is empty"),
+        (SchemaError::Incompatible { topic: topic(), reasons: vec![reason] }.into(),
+            "the schema cannot read earlier values of topic orders: Order.id: is gone [NO_DELETE]"),
+        (SchemaError::NotFound { topic: topic(), version: 0 }.into(),
+            "topic orders has no schema: give it one with kelda schema update"),
+        (SchemaError::Changed.into(),
+            "the topic's schema changed during the call, which had no effect: try again"),
+        (SchemaError::LimitReached { limit: 8 << 20 }.into(),
+            "the versions of a schema may take 8 MiB: drop the earlier ones with kelda schema update --replace"),
+        (Error::InvalidRecords(Box::new(InvalidRecords { topic: topic(), version: 1, count: 3, listed: vec![record] })),
+            "record 2 does not fit the schema of topic orders: id: is missing [required]; 3 records are invalid"),
+        (Error::InvalidFilter { line: 1, column: 7, message: "no such field".to_owned() },
+            "invalid filter: line 1, column 7: no such field"),
+        (Error::FilterFailed { topic: topic(), partition: PartitionNumber(1), offset: 5, cause: "overflow".to_owned() },
+            "the filter fails at offset 5 in partition 1 of topic orders: overflow; change the filter, or continue after this offset"),
         (Error::InPart(Box::new(Error::Overloaded { limit: "bytes" })),
             "too much is in flight (bytes): wait and try again; other records of the request may have been written"),
         (Error::Internal { detail: "bug".to_owned() },
@@ -230,7 +248,7 @@ fn every_error_has_a_reason_and_the_metadata_that_the_contract_promises() {
         assert_eq!(told(&forwarded), told(&call));
     }
     // Nodes alone hear NOT_A_MEMBER, and nobody UNSPECIFIED.
-    assert_eq!(reasons.len(), 59);
+    assert_eq!(reasons.len(), 65);
 }
 
 #[test]

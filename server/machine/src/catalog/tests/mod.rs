@@ -10,6 +10,7 @@ mod recent;
 mod recovery;
 mod reset;
 mod restore;
+mod schemas;
 
 use kelda_proto::internal::v1::{
     CatalogPartition, CatalogState, ReplicaSet,

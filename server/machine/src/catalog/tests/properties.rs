@@ -289,7 +289,7 @@ fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         2 => (id, "[a-c]").prop_map(|(id, address)| register(id, &format!("{address}:1"))),
         4 => (name(), replicas(), config(), 0..3_i32).prop_map(|(name, partitions, config, machine)| {
-            Command::CreateTopic(CreateTopic { name, partitions, config, machine })
+            Command::CreateTopic(CreateTopic { name, partitions, config, machine, schema: None })
         }),
         3 => (topic_id(), name(), mask, config()).prop_map(|(topic_id, name, mask, config)| {
             let update_mask = mask.into_iter().map(str::to_owned).collect();

@@ -19,6 +19,7 @@ fn only_a_table_is_reset_once_and_on_the_nodes_that_have_it_now() {
         partitions: sets(&[&[1], &[2]]),
         config: None,
         machine: MachineKind::Table.into(),
+        schema: None,
     });
     let moved = Command::MoveReplicas(MoveReplicas {
         topic: "tables".to_owned(),

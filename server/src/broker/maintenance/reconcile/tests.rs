@@ -73,6 +73,7 @@ impl Fixture {
             partitions: vec![ReplicaSet { nodes: vec![1] }],
             config: None,
             machine,
+            schema: None,
         };
         self.apply(CreateTopic(create)).await;
     }

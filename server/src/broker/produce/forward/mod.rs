@@ -417,6 +417,7 @@ fn append(key: &Key, pending: &Pending) -> v1::ProduceRequest {
         expected_offset: pending.expected_offset,
         // Its stamp goes beside it.
         idempotency_key: String::new(),
+        json_values: false,
     }
 }
 
