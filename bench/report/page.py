@@ -29,10 +29,9 @@ WIDTH = 140
 def render(results: dict[str, Result]) -> str:
     """The whole page."""
     cases = [case for chapter in CHAPTERS.values() for case in chapter]
-    if odd := set(results) - {case.name for case in cases}:
+    if odd := {case.name for case in cases} ^ set(results):
         names = ", ".join(sorted(odd))
-        raise ReportError(f"cases.py lacks these files of bench/results: {names}")
-    results = {case.name: Result([], []) for case in cases} | results
+        raise ReportError(f"only one of bench/results and cases.py has: {names}")
     runs = [run for case in cases for run in results[case.name].runs]
     machines = Machines(run["machine"] for run in runs if "machine" in run)
     blocks = [INTRODUCTION, _contents(results)]
@@ -83,7 +82,7 @@ def wrap(text: str) -> str:
 def section(case: Case, result: Result, machines: Machines) -> list[str]:
     """The paragraphs and tables of a case."""
     blocks = [f"### {case.name}", wrap(case.measures)]
-    blocks += [wrap(_origin(case, run, machines)) for run in result.runs] or ["**Not measured yet.**"]
+    blocks += [wrap(_origin(case, run, machines)) for run in result.runs]
     rest = result.figures
     if case.systems and (matched := [it for it in rest if it.name.partition(": ")[2] in (*case.systems, "ratio")]):
         blocks.append(_comparison(case.systems, matched))
@@ -107,7 +106,7 @@ def _contents(results: dict[str, Result]) -> str:
         return ", ".join(
             f"[{case.name}](#{case.name})"
             for case in chapter
-            if results[case.name].runs and any(it.missed for it in results[case.name].figures) == missed
+            if any(it.missed for it in results[case.name].figures) == missed
         )
 
     rows = [[name, links(it, False), links(it, True)] for name, it in CHAPTERS.items()]

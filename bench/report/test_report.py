@@ -128,8 +128,7 @@ class StoredResults(unittest.TestCase):
 
     def test_the_page_shows_every_verdict_of_the_benchmarks(self) -> None:
         for case in (case for chapter in CHAPTERS.values() for case in chapter):
-            file = RESULTS / f"{case.name}.json"
-            whole = json.loads(file.read_text("utf-8")) if file.exists() else {}
+            whole = json.loads((RESULTS / f"{case.name}.json").read_text("utf-8"))
             if "measures" not in whole:
                 continue
             runs = [whole, *whole.get("earlier", [])]
@@ -139,13 +138,6 @@ class StoredResults(unittest.TestCase):
             with self.subTest(case.name):
                 self.assertEqual(text.count(": met |"), verdicts.count(True))
                 self.assertEqual(text.count(": **missed** |"), verdicts.count(False))
-
-    def test_a_case_without_a_file_claims_no_goal(self) -> None:
-        results = load(RESULTS)
-        del results["security"]
-        text = page.render(results)
-        self.assertRegex(text, r"### security[^#]*Not measured yet")
-        self.assertNotIn("[security](#security)", text)
 
     def test_a_file_without_a_case_is_refused(self) -> None:
         results = load(RESULTS)
