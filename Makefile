@@ -13,7 +13,7 @@ ARGS ?=
 PROFILE ?= local
 # Seconds that each fuzz target runs.
 FUZZ_SECONDS ?= 10
-# How many seeds the simulation runs, with which faults (mixed, power, busy, far, rows or storm), and from which seed on.
+# How many seeds the simulation runs, with which faults (mixed, power, busy, far, rows, storm or large), and from which seed on.
 SEEDS ?= 50
 FAULTS ?= mixed
 FROM ?= 1

@@ -29,7 +29,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--system", choices=SYSTEMS, nargs="+", action="extend", help="default: all")
     parser.add_argument("--seconds", type=float, default=3, help="of each run; backlogs grow with it (default: 3)")
     parser.add_argument("--repeat", type=int, default=3, help="runs of each figure (default: 3)")
-    parser.add_argument("--jvm-warm-ups", type=int, default=3, help="uncounted runs of a load on Kafka (default: 3)")
+    parser.add_argument("--jvm-warm-ups", type=int, default=5, help="uncounted runs of a load on Kafka (default: 5)")
     parser.add_argument("--disk", type=Path, default=TARGET, help="directory on the disk to measure")
     parser.add_argument("--results", default=HERE.parent / "results", help="directory of peers.json; - only prints")
     arguments = parser.parse_args()
