@@ -40,6 +40,18 @@ impl Workspace {
         &self.kelda
     }
 
+    /// Drops the binary from the page cache.
+    pub(crate) fn evict_binary(&self) -> Result<()> {
+        let file = fs::File::open(&self.kelda)?;
+        file.sync_all()?;
+        Ok(rustix::fs::fadvise(
+            &file,
+            0,
+            None,
+            rustix::fs::Advice::DontNeed,
+        )?)
+    }
+
     /// A new directory on the disk, gone when it is dropped.
     pub(crate) fn directory(&self) -> Result<TempDir> {
         tempfile::Builder::new()

@@ -41,6 +41,9 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
         .earlier
         .as_ref()
         .context("name the binary to compare with: --earlier")?;
+    // Linux maps more pages of a binary that was just written than of one that it reads, and they count as resident.
+    earlier.evict_binary()?;
+    plan.workspace.evict_binary()?;
     let mut figures = Figures::default();
     for number in 0..plan.repeat {
         let mut round = Round {
