@@ -44,7 +44,8 @@ PEER_BOUNDS = {
     "60 % of the node's CPU time, with no hot spot (`perf`). One commit for an ack and the next lease, and fewer "
     "wake-ups, do not close the gap.",
     "7": "copies take half of the node's CPU time, most of it out of the page cache (`perf`). Kafka uses `sendfile`, "
-    "while Kelda verifies each checksum. Fuller packets gain about 7 %.",
+    "while Kelda verifies each checksum. The Go reader spends a quarter of its time on copies and a fifth on "
+    "garbage collection. Fuller packets gain about 7 %, and fewer copies in the reader do not close the gap.",
     "8": "the writer fills the page cache and then syncs, in turn. An early start of the writeback gains nothing.",
     "9": "one sync, as fast as a raw one, and CPU time that is spread evenly over gRPC, Raft and storage (`perf`). "
     "Fewer timers and allocations gain nothing measurable, and half as many wake-ups at most 5 %.",
@@ -189,6 +190,8 @@ MANY = (
         "One node with ten times the partitions, consumer groups, members or backlog, and ten times the work. Each "
         "figure is the cost of one unit, so a ratio of 1 is linear growth. Memory is the node's growth, which "
         "includes caches of a fixed size.",
+        "in mode `LOG`, each rebalance considers all members and partitions, although only those that it changes "
+        "are touched.",
         grids=(r"^(?P<row>each of .+?): (?P<column>.+) \[", BY_COLON),
     ),
     Case(
