@@ -71,7 +71,7 @@ test: tools ## Runs every Rust test that needs no root, a short simulation and t
 test-all: ## Runs the rest: linters, clients, browser, containers, cut networks, upgrades, fuzzing; installs its tools.
 	@BUILT=yes tools/steps 'install-all build-all | latest-release fuzz-build' \
 		'root-tests cookbook http h2spec tls python legacy workers oidc dashboards languages test_cluster compose-test install-test kubernetes | drivers lint doc install-git-test' \
-		'generate-check clients collector connect browser console conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check simulation'
+		'generate-check clients schemas collector connect browser console conformance-run fuzz | fmt-check buf deny lint-all tool-tests figures-check oracles simulation'
 
 one: tools ## Runs the tests that have T in their name, and builds no more than they need: make one T=name.
 	@[[ -n '$(T)' ]] || { echo "name a test, or a part of its name: make one T=acknowledged_records" >&2; exit 2; }
@@ -223,6 +223,16 @@ http: tools ## Runs the curl commands of docs/http.md word for word, and checks 
 	@tools/install curl jq
 	@$(BINARY)
 	tools/with-broker $(KELDA) timeout 300 tests/http.sh
+
+schemas: tools ## Runs the walk-through of docs/schemas.md word for word, and checks its output.
+	@tools/install buf clients curl
+	@$(BINARY)
+	tools/with-broker $(KELDA) timeout 600 tests/schemas.sh
+
+oracles: tools ## Compares typed topics with buf breaking, protovalidate-go, protobuf-es and CEL's conformance cases.
+	@tools/install buf clients
+	$(if $(BUILT),,cargo test --workspace --locked --no-run --quiet)
+	for oracle in tests/oracles/*/run; do echo "-- $$oracle"; $$oracle; done
 
 connect: tools ## Calls every method with connect-es and connect-go, some with buf curl, and validates the OpenAPI document.
 	@tools/install buf clients curl jq
