@@ -22,7 +22,7 @@ const SERVER: [&str; 6] = [
 const LINES_MAX: usize = 500;
 
 /// Names of libraries, as their paths start, and where they may be used. A name stands for all that start with it.
-const HOMES: [(&str, &[&str]); 16] = [
+const HOMES: [(&str, &[&str]); 20] = [
     ("jsonwebtoken", &["server/jwt"]),
     ("openraft", &["server/src/consensus"]),
     ("redb", &["server/storage"]),
@@ -47,7 +47,43 @@ const HOMES: [(&str, &[&str]); 16] = [
     ("kelda_rest", &["server/src/rpc", "cli/"]),
     // So a change of the console's files never compiles the server again.
     ("kelda_console", &["cli/", "console/"]),
-    ("prost_reflect", &["server/connect", "server/src/rpc/web"]),
+    (
+        "prost_reflect",
+        &[
+            "server/cel",
+            "server/connect",
+            "server/schema",
+            "server/validate",
+            "server/src/rpc/web",
+            "cli/src/commands/schema",
+        ],
+    ),
+    // Their verdicts may differ between releases, so no state machine may use them.
+    (
+        "kelda_cel",
+        &[
+            "server/cel",
+            "server/validate",
+            "server/src/broker",
+            "server/src/rpc",
+        ],
+    ),
+    (
+        "kelda_schema",
+        &[
+            "server/cel",
+            "server/schema",
+            "server/validate",
+            "server/src/broker",
+            "server/src/rpc",
+            "cli/",
+        ],
+    ),
+    (
+        "kelda_validate",
+        &["server/validate", "server/src/broker", "cli/"],
+    ),
+    ("regex_", &["server/cel"]),
     ("clap", &["server/src/config", "cli/"]),
     ("toml", &["server/src/config"]),
     (
