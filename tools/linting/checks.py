@@ -115,6 +115,13 @@ def javac(files: list[Path]) -> bool:
     return all(results)
 
 
+def buf_format(files: list[Path]) -> bool:
+    if not install("buf"):
+        return False
+    results = [run("buf", "format", "--diff", "--exit-code", file.name, cwd=file.parent) for file in files]
+    return all(results)
+
+
 def actionlint(files: list[Path]) -> bool:
     return run("actionlint", *files)
 
@@ -131,5 +138,6 @@ CHECKS: list[tuple[str, str, Callable[[list[Path]], bool]]] = [
     ("biome for TypeScript", "typescript", biome),
     ("tsc", "typescript", tsc),
     ("javac", "java", javac),
+    ("buf format", "proto", buf_format),
     ("actionlint", "workflow", actionlint),
 ]

@@ -49,6 +49,8 @@ CHECKED_ELSEWHERE = re.compile(
     | clients/python/(src|tests|examples|conformance|scripts)/.*\.pyi?""",
     re.VERBOSE,
 )
+# The protos of typed topics. They use what `buf lint` advises against, so only their format is checked.
+SCHEMA = re.compile(r"(bench|fuzz|server/(cel|schema|validate))/")
 WORKFLOW = re.compile(r"\.github/workflows/[^/]+\.ya?ml")
 TEST = re.compile(r"(^|/)(tests?/|test_[^/]*$|conftest\.py$)|[._]test\.\w+$")
 
@@ -114,7 +116,7 @@ def why_unchecked(path: Path, language: str | None) -> str | None:
         return "go vet needs a go.mod above it"
     if language == "rust" and not in_rust_workspace(path):
         return f"clippy sees only the targets of {', '.join(RUST_WORKSPACES)}"
-    if language == "proto":
+    if language == "proto" and not SCHEMA.match(path.as_posix()):
         return "buf lints only proto/"
     return None
 
