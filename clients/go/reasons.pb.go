@@ -45,8 +45,8 @@ const (
 	ErrSequenceOutOfOrder Reason = "SEQUENCE_OUT_OF_ORDER"
 	// The topic was deleted and another one of its name was created: offsets and sequences mean nothing there.
 	ErrTopicReplaced Reason = "TOPIC_REPLACED"
-	// The cluster has as many topics, partitions or quotas as it may have; a consumer group has as many members or partitions; or
-	// its coordinator has no room.
+	// The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
+	// partitions; or its coordinator has no room.
 	ErrLimitReached Reason = "LIMIT_REACHED"
 	// The replication factor is larger than the number of nodes.
 	ErrNotEnoughNodes Reason = "NOT_ENOUGH_NODES"
@@ -98,11 +98,12 @@ const (
 	ErrUnimplemented Reason = "UNIMPLEMENTED"
 	// The consumer group does not exist.
 	ErrUnknownGroup Reason = "UNKNOWN_GROUP"
-	// The consumer group has another mode or other topics than the call needs.
+	// The consumer group has another mode, other topics or another filter than the call needs.
 	ErrGroupMismatch Reason = "GROUP_MISMATCH"
 	// The consumer group has members, leases, or dead letters that are not written yet.
 	ErrGroupActive Reason = "GROUP_ACTIVE"
-	// The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it.
+	// The stream is no member any more: it was silent or stalled, another stream has resumed it, a reset has removed it, or the
+	// filter has changed.
 	ErrSessionEnded Reason = "SESSION_ENDED"
 	// Another process has joined with the same instance id.
 	ErrMemberFenced Reason = "MEMBER_FENCED"
@@ -152,6 +153,23 @@ const (
 	ErrIdempotencyKeyReused Reason = "IDEMPOTENCY_KEY_REUSED"
 	// A partition has no room for another idempotency key until older ones expire. Repeats are still recognised.
 	ErrTooManyIdempotencyKeys Reason = "TOO_MANY_IDEMPOTENCY_KEYS"
+	// The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce.
+	ErrInvalidSchema Reason = "INVALID_SCHEMA"
+	// The schema cannot read the values of an earlier version, for `count` reasons. google.rpc.BadRequest lists up to 10 of them.
+	ErrIncompatibleSchema Reason = "INCOMPATIBLE_SCHEMA"
+	// The topic has no schema, or not this version of it.
+	ErrSchemaNotFound Reason = "SCHEMA_NOT_FOUND"
+	// `count` records do not fit the topic's schema. The metadata has the first one's RecordViolation, google.rpc.BadRequest lists up
+	// to 10, and ProduceAck.invalid_records up to 1,000.
+	//
+	// The call wrote nothing, and used up neither its sequence nor its idempotency key. A repeat of a stored append is acknowledged
+	// as a duplicate, whatever the schema is by then. If an earlier attempt with the key stored only some shares, the message says
+	// so, and `grpc-retry-pushback-ms` is -1.
+	ErrInvalidRecord Reason = "INVALID_RECORD"
+	// The filter is no valid CEL, does not fit the schema, or is beyond a limit. `line` and `column` count from 1.
+	ErrInvalidFilter Reason = "INVALID_FILTER"
+	// The filter cannot be evaluated on the record at this offset.
+	ErrFilterFailed Reason = "FILTER_FAILED"
 	// A fault of the broker.
 	ErrInternal Reason = "INTERNAL"
 )

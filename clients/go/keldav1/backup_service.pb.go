@@ -123,9 +123,12 @@ type BeginRestoreRequest struct {
 	// Replicas of each partition: 1, 3 or 5. 0: as the source, or the most that this cluster has nodes for.
 	ReplicationFactor int32 `protobuf:"varint,3,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
 	// See TopicRestore.restore_id. Not 0.
-	RestoreId     uint64 `protobuf:"fixed64,4,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RestoreId uint64 `protobuf:"fixed64,4,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	// All versions of its schema as GetSchema returned them, oldest first, if and only if `source` has a schema. That gives the
+	// configuration. Restored records are not checked against them.
+	SchemaVersions []*SchemaVersion `protobuf:"bytes,5,rep,name=schema_versions,json=schemaVersions,proto3" json:"schema_versions,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BeginRestoreRequest) Reset() {
@@ -184,6 +187,13 @@ func (x *BeginRestoreRequest) GetRestoreId() uint64 {
 		return x.RestoreId
 	}
 	return 0
+}
+
+func (x *BeginRestoreRequest) GetSchemaVersions() []*SchemaVersion {
+	if x != nil {
+		return x.SchemaVersions
+	}
+	return nil
 }
 
 // The topic exists.
@@ -781,17 +791,18 @@ var File_kelda_v1_backup_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_backup_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dkelda/v1/backup_service.proto\x12\bkelda.v1\x1a\x14kelda/v1/group.proto\x1a\x1bkelda/v1/group_export.proto\x1a\x15kelda/v1/record.proto\x1a\x14kelda/v1/topic.proto\"*\n" +
+	"\x1dkelda/v1/backup_service.proto\x12\bkelda.v1\x1a\x14kelda/v1/group.proto\x1a\x1bkelda/v1/group_export.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"*\n" +
 	"\x12ExportGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"@\n" +
 	"\x13ExportGroupResponse\x12)\n" +
-	"\x04page\x18\x01 \x01(\v2\x15.kelda.v1.GroupExportR\x04page\"\xa0\x01\n" +
+	"\x04page\x18\x01 \x01(\v2\x15.kelda.v1.GroupExportR\x04page\"\xe2\x01\n" +
 	"\x13BeginRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x06source\x18\x02 \x01(\v2\x0f.kelda.v1.TopicR\x06source\x12-\n" +
 	"\x12replication_factor\x18\x03 \x01(\x05R\x11replicationFactor\x12\x1d\n" +
 	"\n" +
-	"restore_id\x18\x04 \x01(\x06R\trestoreId\"=\n" +
+	"restore_id\x18\x04 \x01(\x06R\trestoreId\x12@\n" +
+	"\x0fschema_versions\x18\x05 \x03(\v2\x17.kelda.v1.SchemaVersionR\x0eschemaVersions\"=\n" +
 	"\x14BeginRestoreResponse\x12%\n" +
 	"\x05topic\x18\x01 \x01(\v2\x0f.kelda.v1.TopicR\x05topic\"\xe2\x01\n" +
 	"\x15RestoreRecordsRequest\x12\x14\n" +
@@ -868,34 +879,36 @@ var file_kelda_v1_backup_service_proto_goTypes = []any{
 	(*ReleaseTopicResponse)(nil),   // 12: kelda.v1.ReleaseTopicResponse
 	(*GroupExport)(nil),            // 13: kelda.v1.GroupExport
 	(*Topic)(nil),                  // 14: kelda.v1.Topic
-	(*StoredBatch)(nil),            // 15: kelda.v1.StoredBatch
-	(*OffsetRange)(nil),            // 16: kelda.v1.OffsetRange
+	(*SchemaVersion)(nil),          // 15: kelda.v1.SchemaVersion
+	(*StoredBatch)(nil),            // 16: kelda.v1.StoredBatch
+	(*OffsetRange)(nil),            // 17: kelda.v1.OffsetRange
 }
 var file_kelda_v1_backup_service_proto_depIdxs = []int32{
 	13, // 0: kelda.v1.ExportGroupResponse.page:type_name -> kelda.v1.GroupExport
 	14, // 1: kelda.v1.BeginRestoreRequest.source:type_name -> kelda.v1.Topic
-	14, // 2: kelda.v1.BeginRestoreResponse.topic:type_name -> kelda.v1.Topic
-	5,  // 3: kelda.v1.RestoreRecordsRequest.batches:type_name -> kelda.v1.RestoredBatch
-	15, // 4: kelda.v1.RestoredBatch.stored:type_name -> kelda.v1.StoredBatch
-	16, // 5: kelda.v1.RestoredBatch.lost:type_name -> kelda.v1.OffsetRange
-	13, // 6: kelda.v1.ImportGroupRequest.page:type_name -> kelda.v1.GroupExport
-	0,  // 7: kelda.v1.BackupService.ExportGroup:input_type -> kelda.v1.ExportGroupRequest
-	2,  // 8: kelda.v1.BackupService.BeginRestore:input_type -> kelda.v1.BeginRestoreRequest
-	4,  // 9: kelda.v1.BackupService.RestoreRecords:input_type -> kelda.v1.RestoreRecordsRequest
-	7,  // 10: kelda.v1.BackupService.ImportGroup:input_type -> kelda.v1.ImportGroupRequest
-	9,  // 11: kelda.v1.BackupService.FinishRestore:input_type -> kelda.v1.FinishRestoreRequest
-	11, // 12: kelda.v1.BackupService.ReleaseTopic:input_type -> kelda.v1.ReleaseTopicRequest
-	1,  // 13: kelda.v1.BackupService.ExportGroup:output_type -> kelda.v1.ExportGroupResponse
-	3,  // 14: kelda.v1.BackupService.BeginRestore:output_type -> kelda.v1.BeginRestoreResponse
-	6,  // 15: kelda.v1.BackupService.RestoreRecords:output_type -> kelda.v1.RestoreRecordsResponse
-	8,  // 16: kelda.v1.BackupService.ImportGroup:output_type -> kelda.v1.ImportGroupResponse
-	10, // 17: kelda.v1.BackupService.FinishRestore:output_type -> kelda.v1.FinishRestoreResponse
-	12, // 18: kelda.v1.BackupService.ReleaseTopic:output_type -> kelda.v1.ReleaseTopicResponse
-	13, // [13:19] is the sub-list for method output_type
-	7,  // [7:13] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	15, // 2: kelda.v1.BeginRestoreRequest.schema_versions:type_name -> kelda.v1.SchemaVersion
+	14, // 3: kelda.v1.BeginRestoreResponse.topic:type_name -> kelda.v1.Topic
+	5,  // 4: kelda.v1.RestoreRecordsRequest.batches:type_name -> kelda.v1.RestoredBatch
+	16, // 5: kelda.v1.RestoredBatch.stored:type_name -> kelda.v1.StoredBatch
+	17, // 6: kelda.v1.RestoredBatch.lost:type_name -> kelda.v1.OffsetRange
+	13, // 7: kelda.v1.ImportGroupRequest.page:type_name -> kelda.v1.GroupExport
+	0,  // 8: kelda.v1.BackupService.ExportGroup:input_type -> kelda.v1.ExportGroupRequest
+	2,  // 9: kelda.v1.BackupService.BeginRestore:input_type -> kelda.v1.BeginRestoreRequest
+	4,  // 10: kelda.v1.BackupService.RestoreRecords:input_type -> kelda.v1.RestoreRecordsRequest
+	7,  // 11: kelda.v1.BackupService.ImportGroup:input_type -> kelda.v1.ImportGroupRequest
+	9,  // 12: kelda.v1.BackupService.FinishRestore:input_type -> kelda.v1.FinishRestoreRequest
+	11, // 13: kelda.v1.BackupService.ReleaseTopic:input_type -> kelda.v1.ReleaseTopicRequest
+	1,  // 14: kelda.v1.BackupService.ExportGroup:output_type -> kelda.v1.ExportGroupResponse
+	3,  // 15: kelda.v1.BackupService.BeginRestore:output_type -> kelda.v1.BeginRestoreResponse
+	6,  // 16: kelda.v1.BackupService.RestoreRecords:output_type -> kelda.v1.RestoreRecordsResponse
+	8,  // 17: kelda.v1.BackupService.ImportGroup:output_type -> kelda.v1.ImportGroupResponse
+	10, // 18: kelda.v1.BackupService.FinishRestore:output_type -> kelda.v1.FinishRestoreResponse
+	12, // 19: kelda.v1.BackupService.ReleaseTopic:output_type -> kelda.v1.ReleaseTopicResponse
+	14, // [14:20] is the sub-list for method output_type
+	8,  // [8:14] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_backup_service_proto_init() }
@@ -906,6 +919,7 @@ func file_kelda_v1_backup_service_proto_init() {
 	file_kelda_v1_group_proto_init()
 	file_kelda_v1_group_export_proto_init()
 	file_kelda_v1_record_proto_init()
+	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_backup_service_proto_msgTypes[5].OneofWrappers = []any{
 		(*RestoredBatch_Stored)(nil),

@@ -100,7 +100,16 @@ type FetchRequest struct {
 	// TOPIC_REPLACED instead of reading another topic's records. Absent: whichever topic has the name now.
 	TopicId *uint64 `protobuf:"varint,8,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
 	// If the first record wanted is damaged and no replica has it, answer with FetchResponse.gap instead of CORRUPT_DATA.
-	SkipDamaged   bool `protobuf:"varint,9,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
+	SkipDamaged bool `protobuf:"varint,9,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
+	// Only the records for which this CEL expression is true, at most 16 KiB. Empty: all. It sees key, headers, timestamp, partition,
+	// offset and value: the message of a typed topic, otherwise JSON. INVALID_FILTER names the line and column of a mistake.
+	//
+	// The answer comes with the first matches, whatever bytes_min says. Without any, it comes after wait_ms_max, or up to about a
+	// quarter of a second later while there are records to scan. next_offset is after the last scanned record. With
+	// RECORD_FORMAT_BATCHES, consecutive matches are packed anew, uncompressed. All scanned bytes count for quotas.
+	//
+	// If the filter fails on a record, the matches before it are returned first, and the next call fails with FILTER_FAILED.
+	Filter        string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,6 +207,13 @@ func (x *FetchRequest) GetSkipDamaged() bool {
 	return false
 }
 
+func (x *FetchRequest) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
 // Records of one partition.
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -214,7 +230,11 @@ type FetchResponse struct {
 	// Id of the topic. Offsets are valid only in this topic: save the id with them, and send it when you continue.
 	TopicId uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// With skip_damaged: the records that were skipped. Such an answer has no records, and next_offset is after the gap.
-	Gap           *ConsumeGap `protobuf:"bytes,7,opt,name=gap,proto3" json:"gap,omitempty"`
+	Gap *ConsumeGap `protobuf:"bytes,7,opt,name=gap,proto3" json:"gap,omitempty"`
+	// Whether the filter was applied. A client that gives one MUST check this, since an older node ignores it.
+	Filtered bool `protobuf:"varint,8,opt,name=filtered,proto3" json:"filtered,omitempty"`
+	// Newest version of the topic's schema. 0: it has none.
+	SchemaVersion int32 `protobuf:"varint,9,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +318,20 @@ func (x *FetchResponse) GetGap() *ConsumeGap {
 	return nil
 }
 
+func (x *FetchResponse) GetFiltered() bool {
+	if x != nil {
+		return x.Filtered
+	}
+	return false
+}
+
+func (x *FetchResponse) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
 // Asks for one record.
 type GetRecordRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -377,7 +411,9 @@ type GetRecordResponse struct {
 	// The record.
 	Record *ConsumedRecord `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	// Id of the topic.
-	TopicId       uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// As FetchResponse.schema_version.
+	SchemaVersion int32 `protobuf:"varint,3,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,6 +458,13 @@ func (x *GetRecordResponse) GetRecord() *ConsumedRecord {
 func (x *GetRecordResponse) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
+	}
+	return 0
+}
+
+func (x *GetRecordResponse) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
 	}
 	return 0
 }
@@ -518,7 +561,10 @@ type ConsumeRequest struct {
 	// with its next_offset, set this, and leave `start` out, so that it misses no record of partitions added in between.
 	AllPartitions bool `protobuf:"varint,10,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
 	// Go on after damaged records that no replica has, and say so with a ConsumeGap, instead of ending with CORRUPT_DATA.
-	SkipDamaged   bool `protobuf:"varint,11,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
+	SkipDamaged bool `protobuf:"varint,11,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
+	// As FetchRequest.filter. Heartbeats then also come while records flow, and their positions move past the records that do not
+	// match. If the filter fails on a record, the stream ends with FILTER_FAILED after that partition's earlier matches.
+	Filter        string `protobuf:"bytes,12,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -628,6 +674,13 @@ func (x *ConsumeRequest) GetSkipDamaged() bool {
 		return x.SkipDamaged
 	}
 	return false
+}
+
+func (x *ConsumeRequest) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
 }
 
 // A message to a consumer.
@@ -793,7 +846,11 @@ type ConsumeStarted struct {
 	// Longest silence of this stream.
 	HeartbeatIntervalMs int32 `protobuf:"varint,2,opt,name=heartbeat_interval_ms,json=heartbeatIntervalMs,proto3" json:"heartbeat_interval_ms,omitempty"`
 	// Id of the topic. The stream reads no other: if the topic is deleted and created again, it ends with an error.
-	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// As FetchResponse.filtered.
+	Filtered bool `protobuf:"varint,4,opt,name=filtered,proto3" json:"filtered,omitempty"`
+	// As FetchResponse.schema_version.
+	SchemaVersion int32 `protobuf:"varint,5,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -849,6 +906,20 @@ func (x *ConsumeStarted) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *ConsumeStarted) GetFiltered() bool {
+	if x != nil {
+		return x.Filtered
+	}
+	return false
+}
+
+func (x *ConsumeStarted) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
 // Records of one partition.
 type ConsumeRecords struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -865,7 +936,9 @@ type ConsumeRecords struct {
 	// As PartitionPosition.end_age_ms.
 	EndAgeMs int64 `protobuf:"varint,6,opt,name=end_age_ms,json=endAgeMs,proto3" json:"end_age_ms,omitempty"`
 	// As ConsumeHeartbeat.throttled_ms.
-	ThrottledMs   int64 `protobuf:"varint,7,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"`
+	ThrottledMs int64 `protobuf:"varint,7,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"`
+	// As FetchResponse.schema_version.
+	SchemaVersion int32 `protobuf:"varint,8,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -945,6 +1018,13 @@ func (x *ConsumeRecords) GetEndAgeMs() int64 {
 func (x *ConsumeRecords) GetThrottledMs() int64 {
 	if x != nil {
 		return x.ThrottledMs
+	}
+	return 0
+}
+
+func (x *ConsumeRecords) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
 	}
 	return 0
 }
@@ -1174,7 +1254,7 @@ var File_kelda_v1_consume_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ekelda/v1/consume_service.proto\x12\bkelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xcb\x02\n" +
+	"\x1ekelda/v1/consume_service.proto\x12\bkelda.v1\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\"\xe3\x02\n" +
 	"\fFetchRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12-\n" +
@@ -1184,8 +1264,10 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\tbytes_max\x18\x06 \x01(\x05R\bbytesMax\x12.\n" +
 	"\x06format\x18\a \x01(\x0e2\x16.kelda.v1.RecordFormatR\x06format\x12\x1e\n" +
 	"\btopic_id\x18\b \x01(\x04H\x00R\atopicId\x88\x01\x01\x12!\n" +
-	"\fskip_damaged\x18\t \x01(\bR\vskipDamagedB\v\n" +
-	"\t_topic_id\"\xa1\x02\n" +
+	"\fskip_damaged\x18\t \x01(\bR\vskipDamaged\x12\x16\n" +
+	"\x06filter\x18\n" +
+	" \x01(\tR\x06filterB\v\n" +
+	"\t_topic_id\"\xe4\x02\n" +
 	"\rFetchResponse\x122\n" +
 	"\arecords\x18\x01 \x03(\v2\x18.kelda.v1.ConsumedRecordR\arecords\x12/\n" +
 	"\abatches\x18\x02 \x03(\v2\x15.kelda.v1.StoredBatchR\abatches\x12\x1f\n" +
@@ -1195,22 +1277,25 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\n" +
 	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12&\n" +
-	"\x03gap\x18\a \x01(\v2\x14.kelda.v1.ConsumeGapR\x03gap\"\x8b\x01\n" +
+	"\x03gap\x18\a \x01(\v2\x14.kelda.v1.ConsumeGapR\x03gap\x12\x1a\n" +
+	"\bfiltered\x18\b \x01(\bR\bfiltered\x12%\n" +
+	"\x0eschema_version\x18\t \x01(\x05R\rschemaVersion\"\x8b\x01\n" +
 	"\x10GetRecordRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x1e\n" +
 	"\btopic_id\x18\x04 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
-	"\t_topic_id\"`\n" +
+	"\t_topic_id\"\x87\x01\n" +
 	"\x11GetRecordResponse\x120\n" +
 	"\x06record\x18\x01 \x01(\v2\x18.kelda.v1.ConsumedRecordR\x06record\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\x90\x01\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12%\n" +
+	"\x0eschema_version\x18\x03 \x01(\x05R\rschemaVersion\"\x90\x01\n" +
 	"\x0ePartitionStart\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12-\n" +
 	"\x05start\x18\x02 \x01(\v2\x17.kelda.v1.StartPositionR\x05start\x12\"\n" +
 	"\n" +
 	"end_offset\x18\x03 \x01(\x03H\x00R\tendOffset\x88\x01\x01B\r\n" +
-	"\v_end_offset\"\xf1\x03\n" +
+	"\v_end_offset\"\x89\x04\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x128\n" +
 	"\n" +
@@ -1225,7 +1310,8 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\btopic_id\x18\t \x01(\x04H\x00R\atopicId\x88\x01\x01\x12%\n" +
 	"\x0eall_partitions\x18\n" +
 	" \x01(\bR\rallPartitions\x12!\n" +
-	"\fskip_damaged\x18\v \x01(\bR\vskipDamagedB\v\n" +
+	"\fskip_damaged\x18\v \x01(\bR\vskipDamaged\x12\x16\n" +
+	"\x06filter\x18\f \x01(\tR\x06filterB\v\n" +
 	"\t_topic_id\"\xe5\x02\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\astarted\x18\x01 \x01(\v2\x18.kelda.v1.ConsumeStartedH\x00R\astarted\x124\n" +
@@ -1234,11 +1320,13 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"\x03gap\x18\x04 \x01(\v2\x14.kelda.v1.ConsumeGapH\x00R\x03gap\x12(\n" +
 	"\x03end\x18\x05 \x01(\v2\x14.kelda.v1.ConsumeEndH\x00R\x03end\x12M\n" +
 	"\x10partitions_added\x18\x06 \x01(\v2 .kelda.v1.ConsumePartitionsAddedH\x00R\x0fpartitionsAddedB\a\n" +
-	"\x05event\"\x9a\x01\n" +
+	"\x05event\"\xdd\x01\n" +
 	"\x0eConsumeStarted\x129\n" +
 	"\tpositions\x18\x01 \x03(\v2\x1b.kelda.v1.PartitionPositionR\tpositions\x122\n" +
 	"\x15heartbeat_interval_ms\x18\x02 \x01(\x05R\x13heartbeatIntervalMs\x12\x19\n" +
-	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"\x94\x02\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1a\n" +
+	"\bfiltered\x18\x04 \x01(\bR\bfiltered\x12%\n" +
+	"\x0eschema_version\x18\x05 \x01(\x05R\rschemaVersion\"\xbb\x02\n" +
 	"\x0eConsumeRecords\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x122\n" +
 	"\arecords\x18\x02 \x03(\v2\x18.kelda.v1.ConsumedRecordR\arecords\x12/\n" +
@@ -1249,7 +1337,8 @@ const file_kelda_v1_consume_service_proto_rawDesc = "" +
 	"end_offset\x18\x05 \x01(\x03R\tendOffset\x12\x1c\n" +
 	"\n" +
 	"end_age_ms\x18\x06 \x01(\x03R\bendAgeMs\x12!\n" +
-	"\fthrottled_ms\x18\a \x01(\x03R\vthrottledMs\"p\n" +
+	"\fthrottled_ms\x18\a \x01(\x03R\vthrottledMs\x12%\n" +
+	"\x0eschema_version\x18\b \x01(\x05R\rschemaVersion\"p\n" +
 	"\x10ConsumeHeartbeat\x129\n" +
 	"\tpositions\x18\x01 \x03(\v2\x1b.kelda.v1.PartitionPositionR\tpositions\x12!\n" +
 	"\fthrottled_ms\x18\x02 \x01(\x03R\vthrottledMs\"\x82\x01\n" +

@@ -37,6 +37,8 @@ const (
 	DeadLetterReason_DEAD_LETTER_REASON_REJECTED DeadLetterReason = 4
 	// Retention was about to delete it while it was scheduled, or waited for a retry.
 	DeadLetterReason_DEAD_LETTER_REASON_RETENTION DeadLetterReason = 5
+	// ConsumerGroup.filter failed on it. RetryDeadLetters applies the present filter to it again.
+	DeadLetterReason_DEAD_LETTER_REASON_FILTER_FAILED DeadLetterReason = 6
 )
 
 // Enum value maps for DeadLetterReason.
@@ -48,6 +50,7 @@ var (
 		3: "DEAD_LETTER_REASON_MEMBER_LOST",
 		4: "DEAD_LETTER_REASON_REJECTED",
 		5: "DEAD_LETTER_REASON_RETENTION",
+		6: "DEAD_LETTER_REASON_FILTER_FAILED",
 	}
 	DeadLetterReason_value = map[string]int32{
 		"DEAD_LETTER_REASON_UNSPECIFIED":   0,
@@ -56,6 +59,7 @@ var (
 		"DEAD_LETTER_REASON_MEMBER_LOST":   3,
 		"DEAD_LETTER_REASON_REJECTED":      4,
 		"DEAD_LETTER_REASON_RETENTION":     5,
+		"DEAD_LETTER_REASON_FILTER_FAILED": 6,
 	}
 )
 
@@ -104,7 +108,7 @@ type DeadLetter struct {
 	Record *LogRecord `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	// Why.
 	Reason DeadLetterReason `protobuf:"varint,3,opt,name=reason,proto3,enum=kelda.v1.DeadLetterReason" json:"reason,omitempty"`
-	// Settlement.detail.
+	// Settlement.detail, or why the filter failed.
 	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	// How many times it was delivered.
 	Attempts int32 `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`
@@ -117,7 +121,9 @@ type DeadLetter struct {
 	// When it was appended there, or its deliver_at_ms if that is later.
 	DueTimeMs int64 `protobuf:"varint,9,opt,name=due_time_ms,json=dueTimeMs,proto3" json:"due_time_ms,omitempty"`
 	// When it became a dead letter.
-	DeadTimeMs    int64 `protobuf:"varint,10,opt,name=dead_time_ms,json=deadTimeMs,proto3" json:"dead_time_ms,omitempty"`
+	DeadTimeMs int64 `protobuf:"varint,10,opt,name=dead_time_ms,json=deadTimeMs,proto3" json:"dead_time_ms,omitempty"`
+	// Newest version of the schema of source_topic. 0: it has none, or the caller may not see that topic.
+	SchemaVersion int32 `protobuf:"varint,11,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -218,6 +224,13 @@ func (x *DeadLetter) GetDueTimeMs() int64 {
 func (x *DeadLetter) GetDeadTimeMs() int64 {
 	if x != nil {
 		return x.DeadTimeMs
+	}
+	return 0
+}
+
+func (x *DeadLetter) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
 	}
 	return 0
 }
@@ -1131,7 +1144,7 @@ var File_kelda_v1_dead_letter_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_dead_letter_proto_rawDesc = "" +
 	"\n" +
-	"\x1akelda/v1/dead_letter.proto\x12\bkelda.v1\x1a\x15kelda/v1/record.proto\"\xee\x02\n" +
+	"\x1akelda/v1/dead_letter.proto\x12\bkelda.v1\x1a\x15kelda/v1/record.proto\"\x95\x03\n" +
 	"\n" +
 	"DeadLetter\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12+\n" +
@@ -1145,7 +1158,8 @@ const file_kelda_v1_dead_letter_proto_rawDesc = "" +
 	"\vdue_time_ms\x18\t \x01(\x03R\tdueTimeMs\x12 \n" +
 	"\fdead_time_ms\x18\n" +
 	" \x01(\x03R\n" +
-	"deadTimeMs\"\xd5\x01\n" +
+	"deadTimeMs\x12%\n" +
+	"\x0eschema_version\x18\v \x01(\x05R\rschemaVersion\"\xd5\x01\n" +
 	"\x10DeadLetterFilter\x122\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1a.kelda.v1.DeadLetterReasonR\x06reason\x12\x15\n" +
 	"\x03key\x18\x02 \x01(\fH\x00R\x03key\x88\x01\x01\x12'\n" +
@@ -1230,14 +1244,15 @@ const file_kelda_v1_dead_letter_proto_rawDesc = "" +
 	"\a_offsetB\v\n" +
 	"\t_topic_id\"9\n" +
 	"\x19DiscardDeadLetterResponse\x12\x1c\n" +
-	"\tdiscarded\x18\x01 \x01(\bR\tdiscarded*\xe2\x01\n" +
+	"\tdiscarded\x18\x01 \x01(\bR\tdiscarded*\x88\x02\n" +
 	"\x10DeadLetterReason\x12\"\n" +
 	"\x1eDEAD_LETTER_REASON_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19DEAD_LETTER_REASON_NACKED\x10\x01\x12$\n" +
 	" DEAD_LETTER_REASON_LEASE_EXPIRED\x10\x02\x12\"\n" +
 	"\x1eDEAD_LETTER_REASON_MEMBER_LOST\x10\x03\x12\x1f\n" +
 	"\x1bDEAD_LETTER_REASON_REJECTED\x10\x04\x12 \n" +
-	"\x1cDEAD_LETTER_REASON_RETENTION\x10\x05Bd\n" +
+	"\x1cDEAD_LETTER_REASON_RETENTION\x10\x05\x12$\n" +
+	" DEAD_LETTER_REASON_FILTER_FAILED\x10\x06Bd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
 
 var (

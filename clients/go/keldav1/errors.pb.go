@@ -77,8 +77,8 @@ const (
 	ErrorReason_ERROR_REASON_SEQUENCE_OUT_OF_ORDER ErrorReason = 18
 	// The topic was deleted and another one of its name was created: offsets and sequences mean nothing there.
 	ErrorReason_ERROR_REASON_TOPIC_REPLACED ErrorReason = 19
-	// The cluster has as many topics, partitions or quotas as it may have; a consumer group has as many members or partitions; or
-	// its coordinator has no room.
+	// The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
+	// partitions; or its coordinator has no room.
 	ErrorReason_ERROR_REASON_LIMIT_REACHED ErrorReason = 20
 	// The replication factor is larger than the number of nodes.
 	ErrorReason_ERROR_REASON_NOT_ENOUGH_NODES ErrorReason = 21
@@ -130,11 +130,12 @@ const (
 	ErrorReason_ERROR_REASON_UNIMPLEMENTED ErrorReason = 41
 	// The consumer group does not exist.
 	ErrorReason_ERROR_REASON_UNKNOWN_GROUP ErrorReason = 44
-	// The consumer group has another mode or other topics than the call needs.
+	// The consumer group has another mode, other topics or another filter than the call needs.
 	ErrorReason_ERROR_REASON_GROUP_MISMATCH ErrorReason = 45
 	// The consumer group has members, leases, or dead letters that are not written yet.
 	ErrorReason_ERROR_REASON_GROUP_ACTIVE ErrorReason = 46
-	// The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it.
+	// The stream is no member any more: it was silent or stalled, another stream has resumed it, a reset has removed it, or the
+	// filter has changed.
 	ErrorReason_ERROR_REASON_SESSION_ENDED ErrorReason = 47
 	// Another process has joined with the same instance id.
 	ErrorReason_ERROR_REASON_MEMBER_FENCED ErrorReason = 48
@@ -184,6 +185,23 @@ const (
 	ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED ErrorReason = 70
 	// A partition has no room for another idempotency key until older ones expire. Repeats are still recognised.
 	ErrorReason_ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS ErrorReason = 71
+	// The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce.
+	ErrorReason_ERROR_REASON_INVALID_SCHEMA ErrorReason = 72
+	// The schema cannot read the values of an earlier version, for `count` reasons. google.rpc.BadRequest lists up to 10 of them.
+	ErrorReason_ERROR_REASON_INCOMPATIBLE_SCHEMA ErrorReason = 73
+	// The topic has no schema, or not this version of it.
+	ErrorReason_ERROR_REASON_SCHEMA_NOT_FOUND ErrorReason = 74
+	// `count` records do not fit the topic's schema. The metadata has the first one's RecordViolation, google.rpc.BadRequest lists up
+	// to 10, and ProduceAck.invalid_records up to 1,000.
+	//
+	// The call wrote nothing, and used up neither its sequence nor its idempotency key. A repeat of a stored append is acknowledged
+	// as a duplicate, whatever the schema is by then. If an earlier attempt with the key stored only some shares, the message says
+	// so, and `grpc-retry-pushback-ms` is -1.
+	ErrorReason_ERROR_REASON_INVALID_RECORD ErrorReason = 75
+	// The filter is no valid CEL, does not fit the schema, or is beyond a limit. `line` and `column` count from 1.
+	ErrorReason_ERROR_REASON_INVALID_FILTER ErrorReason = 76
+	// The filter cannot be evaluated on the record at this offset.
+	ErrorReason_ERROR_REASON_FILTER_FAILED ErrorReason = 77
 	// A fault of the broker.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 42
 )
@@ -262,6 +280,12 @@ var (
 		69: "ERROR_REASON_ORIGIN_NOT_ALLOWED",
 		70: "ERROR_REASON_IDEMPOTENCY_KEY_REUSED",
 		71: "ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS",
+		72: "ERROR_REASON_INVALID_SCHEMA",
+		73: "ERROR_REASON_INCOMPATIBLE_SCHEMA",
+		74: "ERROR_REASON_SCHEMA_NOT_FOUND",
+		75: "ERROR_REASON_INVALID_RECORD",
+		76: "ERROR_REASON_INVALID_FILTER",
+		77: "ERROR_REASON_FILTER_FAILED",
 		42: "ERROR_REASON_INTERNAL",
 	}
 	ErrorReason_value = map[string]int32{
@@ -336,6 +360,12 @@ var (
 		"ERROR_REASON_ORIGIN_NOT_ALLOWED":        69,
 		"ERROR_REASON_IDEMPOTENCY_KEY_REUSED":    70,
 		"ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS": 71,
+		"ERROR_REASON_INVALID_SCHEMA":            72,
+		"ERROR_REASON_INCOMPATIBLE_SCHEMA":       73,
+		"ERROR_REASON_SCHEMA_NOT_FOUND":          74,
+		"ERROR_REASON_INVALID_RECORD":            75,
+		"ERROR_REASON_INVALID_FILTER":            76,
+		"ERROR_REASON_FILTER_FAILED":             77,
 		"ERROR_REASON_INTERNAL":                  42,
 	}
 )
@@ -469,7 +499,7 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1c\n" +
 	"\tretryable\x18\x02 \x01(\bR\tretryable\x12\x16\n" +
 	"\x06advice\x18\x03 \x01(\tR\x06advice\x12\x1a\n" +
-	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\x9dA\n" +
+	"\bmetadata\x18\x04 \x03(\tR\bmetadata*\xbcG\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12S\n" +
 	"\x1aERROR_REASON_INVALID_FIELD\x10\x01\x1a3\xa2\xbb\x18/\n" +
@@ -620,7 +650,19 @@ const file_kelda_v1_errors_proto_rawDesc = "" +
 	"#ERROR_REASON_IDEMPOTENCY_KEY_REUSED\x10F\x1aO\xa2\xbb\x18K\n" +
 	"\x10INVALID_ARGUMENT\x1a7repeat the first request unchanged, or choose a new key\x12\xb7\x01\n" +
 	"&ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS\x10G\x1a\x8a\x01\xa2\xbb\x18\x85\x01\n" +
-	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aTwait and repeat the call; send more records with each key, or use a producer session\"\x05topic\"\tpartition\"\x05limit\x12P\n" +
+	"\x12RESOURCE_EXHAUSTED\x10\x01\x1aTwait and repeat the call; send more records with each key, or use a producer session\"\x05topic\"\tpartition\"\x05limit\x12_\n" +
+	"\x1bERROR_REASON_INVALID_SCHEMA\x10H\x1a>\xa2\xbb\x18:\n" +
+	"\x10INVALID_ARGUMENT\x1a&correct the schema as the message says\x12\x9a\x01\n" +
+	" ERROR_REASON_INCOMPATIBLE_SCHEMA\x10I\x1at\xa2\xbb\x18p\n" +
+	"\x13FAILED_PRECONDITION\x1aCkeep the old fields as they are, or reserve their numbers and names\"\x05topic\"\x05count\"\x06fields\x12j\n" +
+	"\x1dERROR_REASON_SCHEMA_NOT_FOUND\x10J\x1aG\xa2\xbb\x18C\n" +
+	"\tNOT_FOUND\x1a&list its versions, or give it a schema\"\x05topic\"\aversion\x12\xab\x01\n" +
+	"\x1bERROR_REASON_INVALID_RECORD\x10K\x1a\x89\x01\xa2\xbb\x18\x84\x01\n" +
+	"\x10INVALID_ARGUMENT\x1a6correct these records, or send the others without them\"\frecord_index\"\x05field\"\x04rule\"\x05cause\"\x05count\"\aversion\"\x06fields\x12}\n" +
+	"\x1bERROR_REASON_INVALID_FILTER\x10L\x1a\\\xa2\xbb\x18X\n" +
+	"\x10INVALID_ARGUMENT\x1a6correct the filter at the place that the message names\"\x04line\"\x06column\x12\x85\x01\n" +
+	"\x1aERROR_REASON_FILTER_FAILED\x10M\x1ae\xa2\xbb\x18a\n" +
+	"\x13FAILED_PRECONDITION\x1a0change the filter, or continue after this offset\"\x05topic\"\tpartition\"\x06offset\x12P\n" +
 	"\x15ERROR_REASON_INTERNAL\x10*\x1a5\xa2\xbb\x181\n" +
 	"\bINTERNAL\x1a%report it; the broker's log says more:Q\n" +
 	"\x05error\x12!.google.protobuf.EnumValueOptions\x18\xb4\x87\x03 \x01(\v2\x16.kelda.v1.ErrorOptionsR\x05errorBd\n" +

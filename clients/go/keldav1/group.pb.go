@@ -161,7 +161,7 @@ const (
 	ThrottleReason_THROTTLE_REASON_PAUSED ThrottleReason = 3
 	// QueueConfig.breaker_percent has paused the consumer group.
 	ThrottleReason_THROTTLE_REASON_BREAKER ThrottleReason = 4
-	// A partition cannot be read, or dead letters cannot be written. The broker keeps trying.
+	// A partition cannot be read, the filter does not fit its topic, or dead letters cannot be written. The broker keeps trying.
 	ThrottleReason_THROTTLE_REASON_UNAVAILABLE ThrottleReason = 5
 	// The consumer group has no room for more partitions.
 	ThrottleReason_THROTTLE_REASON_PARTITION_LIMIT ThrottleReason = 6
@@ -392,7 +392,7 @@ type GroupRecords struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// The records in ascending order, with RECORD_FORMAT_RECORDS. In a queue their offsets need not be consecutive.
+	// The records in ascending order, with RECORD_FORMAT_RECORDS. In a queue, or with a filter, their offsets may have gaps.
 	Records []*ConsumedRecord `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// The batches, with RECORD_FORMAT_BATCHES. Skip the records below first_offset.
 	Batches []*StoredBatch `protobuf:"bytes,3,rep,name=batches,proto3" json:"batches,omitempty"`
@@ -409,7 +409,11 @@ type GroupRecords struct {
 	// Queues: time that was left of the lease when this was sent.
 	LeaseLeftMs int64 `protobuf:"varint,9,opt,name=lease_left_ms,json=leaseLeftMs,proto3" json:"lease_left_ms,omitempty"`
 	// The credit that this message has used; no bytes while a stream does not limit them. Send it back to get as much again.
-	Credit        *Credit `protobuf:"bytes,10,opt,name=credit,proto3" json:"credit,omitempty"`
+	Credit *Credit `protobuf:"bytes,10,opt,name=credit,proto3" json:"credit,omitempty"`
+	// As FetchResponse.schema_version.
+	SchemaVersion int32 `protobuf:"varint,11,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
+	// Id of the topic.
+	TopicId       uint64 `protobuf:"varint,12,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -512,6 +516,20 @@ func (x *GroupRecords) GetCredit() *Credit {
 		return x.Credit
 	}
 	return nil
+}
+
+func (x *GroupRecords) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return 0
+}
+
+func (x *GroupRecords) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
 }
 
 // Allows the broker to send more. Credits add up; a stream starts with none. A negative number, or a sum above 2^62, ends the
@@ -1072,7 +1090,7 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\x0f_retry_delay_msB\x15\n" +
 	"\x13_retry_delay_ms_maxB\x11\n" +
 	"\x0f_window_recordsB\x12\n" +
-	"\x10_breaker_percent\"\xea\x02\n" +
+	"\x10_breaker_percent\"\xac\x03\n" +
 	"\fGroupRecords\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x122\n" +
 	"\arecords\x18\x02 \x03(\v2\x18.kelda.v1.ConsumedRecordR\arecords\x12/\n" +
@@ -1085,7 +1103,9 @@ const file_kelda_v1_group_proto_rawDesc = "" +
 	"\blease_id\x18\b \x01(\x04R\aleaseId\x12\"\n" +
 	"\rlease_left_ms\x18\t \x01(\x03R\vleaseLeftMs\x12(\n" +
 	"\x06credit\x18\n" +
-	" \x01(\v2\x10.kelda.v1.CreditR\x06credit\"8\n" +
+	" \x01(\v2\x10.kelda.v1.CreditR\x06credit\x12%\n" +
+	"\x0eschema_version\x18\v \x01(\x05R\rschemaVersion\x12\x19\n" +
+	"\btopic_id\x18\f \x01(\x04R\atopicId\"8\n" +
 	"\x06Credit\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x03R\arecords\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"O\n" +

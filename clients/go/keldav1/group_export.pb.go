@@ -52,7 +52,9 @@ type GroupExport struct {
 	// When that topic was created, which tells it from one with the same id in another cluster.
 	DeadLetterCreateTimeMs int64 `protobuf:"varint,2,opt,name=dead_letter_create_time_ms,json=deadLetterCreateTimeMs,proto3" json:"dead_letter_create_time_ms,omitempty"`
 	// Dead letters that are redriven or purged.
-	Redriven      []*OffsetRange `protobuf:"bytes,14,rep,name=redriven,proto3" json:"redriven,omitempty"`
+	Redriven []*OffsetRange `protobuf:"bytes,14,rep,name=redriven,proto3" json:"redriven,omitempty"`
+	// As ConsumerGroup.filter.
+	Filter        string `protobuf:"bytes,15,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,6 +187,13 @@ func (x *GroupExport) GetRedriven() []*OffsetRange {
 	return nil
 }
 
+func (x *GroupExport) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
 // A partition of an exported consumer group.
 type ExportedPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -212,6 +221,8 @@ type ExportedPartition struct {
 	Records []*ExportedRecord `protobuf:"bytes,11,rep,name=records,proto3" json:"records,omitempty"`
 	// Dead letters from before an earlier restore name their record only below this offset. Absent: there was no such restore.
 	RestoredEndOffset *int64 `protobuf:"varint,12,opt,name=restored_end_offset,json=restoredEndOffset,proto3,oneof" json:"restored_end_offset,omitempty"`
+	// LOG: the records before this offset that did not match the filter are counted.
+	FilteredEndOffset int64 `protobuf:"varint,13,opt,name=filtered_end_offset,json=filteredEndOffset,proto3" json:"filtered_end_offset,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -326,6 +337,13 @@ func (x *ExportedPartition) GetRecords() []*ExportedRecord {
 func (x *ExportedPartition) GetRestoredEndOffset() int64 {
 	if x != nil && x.RestoredEndOffset != nil {
 		return *x.RestoredEndOffset
+	}
+	return 0
+}
+
+func (x *ExportedPartition) GetFilteredEndOffset() int64 {
+	if x != nil {
+		return x.FilteredEndOffset
 	}
 	return 0
 }
@@ -562,7 +580,7 @@ var File_kelda_v1_group_export_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\n" +
-	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xe3\x04\n" +
+	"\x1bkelda/v1/group_export.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x1ckelda/v1/group_service.proto\x1a\x15kelda/v1/record.proto\"\xfb\x04\n" +
 	"\vGroupExport\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12'\n" +
 	"\x04mode\x18\x03 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -580,7 +598,8 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"partitions\x12/\n" +
 	"\x14dead_letter_topic_id\x18\r \x01(\x04R\x11deadLetterTopicId\x12:\n" +
 	"\x1adead_letter_create_time_ms\x18\x02 \x01(\x03R\x16deadLetterCreateTimeMs\x121\n" +
-	"\bredriven\x18\x0e \x03(\v2\x15.kelda.v1.OffsetRangeR\bredriven\"\x94\x04\n" +
+	"\bredriven\x18\x0e \x03(\v2\x15.kelda.v1.OffsetRangeR\bredriven\x12\x16\n" +
+	"\x06filter\x18\x0f \x01(\tR\x06filter\"\xc4\x04\n" +
 	"\x11ExportedPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x1c\n" +
@@ -594,7 +613,8 @@ const file_kelda_v1_group_export_proto_rawDesc = "" +
 	"\aendings\x18\n" +
 	" \x03(\v2\x18.kelda.v1.ExportedEndingR\aendings\x122\n" +
 	"\arecords\x18\v \x03(\v2\x18.kelda.v1.ExportedRecordR\arecords\x123\n" +
-	"\x13restored_end_offset\x18\f \x01(\x03H\x02R\x11restoredEndOffset\x88\x01\x01B\t\n" +
+	"\x13restored_end_offset\x18\f \x01(\x03H\x02R\x11restoredEndOffset\x88\x01\x01\x12.\n" +
+	"\x13filtered_end_offset\x18\r \x01(\x03R\x11filteredEndOffsetB\t\n" +
 	"\a_offsetB\x12\n" +
 	"\x10_lost_end_offsetB\x16\n" +
 	"\x14_restored_end_offset\"\x7f\n" +

@@ -113,6 +113,8 @@ const (
 	RecordState_RECORD_STATE_PASSED RecordState = 13
 	// It was damaged, and the consumer group skipped it.
 	RecordState_RECORD_STATE_DAMAGED RecordState = 14
+	// It did not match ConsumerGroup.filter. Once the filter has changed or the log has deleted the record, it is PASSED.
+	RecordState_RECORD_STATE_FILTERED RecordState = 15
 )
 
 // Enum value maps for RecordState.
@@ -133,6 +135,7 @@ var (
 		12: "RECORD_STATE_DROPPED",
 		13: "RECORD_STATE_PASSED",
 		14: "RECORD_STATE_DAMAGED",
+		15: "RECORD_STATE_FILTERED",
 	}
 	RecordState_value = map[string]int32{
 		"RECORD_STATE_UNSPECIFIED": 0,
@@ -150,6 +153,7 @@ var (
 		"RECORD_STATE_DROPPED":     12,
 		"RECORD_STATE_PASSED":      13,
 		"RECORD_STATE_DAMAGED":     14,
+		"RECORD_STATE_FILTERED":    15,
 	}
 )
 
@@ -196,7 +200,9 @@ type ReceiveRequest struct {
 	// Most records: 1 to 1,000. 0: 1. The answer has at most about 1 MiB.
 	RecordsMax int32 `protobuf:"varint,6,opt,name=records_max,json=recordsMax,proto3" json:"records_max,omitempty"`
 	// How long to wait for the first record: 1 to 60,000. 0: 1,000. A very short wait may end before the log is read.
-	WaitMsMax     int32 `protobuf:"varint,7,opt,name=wait_ms_max,json=waitMsMax,proto3" json:"wait_ms_max,omitempty"`
+	WaitMsMax int32 `protobuf:"varint,7,opt,name=wait_ms_max,json=waitMsMax,proto3" json:"wait_ms_max,omitempty"`
+	// As SubscribeHello.filter.
+	Filter        string `protobuf:"bytes,8,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +286,13 @@ func (x *ReceiveRequest) GetWaitMsMax() int32 {
 	return 0
 }
 
+func (x *ReceiveRequest) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
+}
+
 // Records of a queue.
 type ReceiveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -288,7 +301,9 @@ type ReceiveResponse struct {
 	// Records that were skipped.
 	Gaps []*GroupGap `protobuf:"bytes,2,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	// If there are no records: why any are held back.
-	Throttles     []*GroupThrottle `protobuf:"bytes,3,rep,name=throttles,proto3" json:"throttles,omitempty"`
+	Throttles []*GroupThrottle `protobuf:"bytes,3,rep,name=throttles,proto3" json:"throttles,omitempty"`
+	// Whether the request named a filter, and the consumer group has it. An older node ignores the filter, and never sets this.
+	Filtered      bool `protobuf:"varint,4,opt,name=filtered,proto3" json:"filtered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -342,6 +357,13 @@ func (x *ReceiveResponse) GetThrottles() []*GroupThrottle {
 		return x.Throttles
 	}
 	return nil
+}
+
+func (x *ReceiveResponse) GetFiltered() bool {
+	if x != nil {
+		return x.Filtered
+	}
+	return false
 }
 
 // Settles records.
@@ -583,7 +605,14 @@ type ConsumerGroup struct {
 	AddedPrefixes []string `protobuf:"bytes,7,rep,name=added_prefixes,json=addedPrefixes,proto3" json:"added_prefixes,omitempty"`
 	// Whether it drops damaged records that no replica has, instead of waiting with THROTTLE_REASON_DAMAGED. A member gets a
 	// GroupGap for them. Calls that read dead letters drop damaged ones, instead of failing with CORRUPT_DATA.
-	SkipDamaged   bool `protobuf:"varint,8,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
+	SkipDamaged bool `protobuf:"varint,8,opt,name=skip_damaged,json=skipDamaged,proto3" json:"skip_damaged,omitempty"`
+	// Members get only the records that match; see FetchRequest.filter. Empty: all. The others need no settlement and no commit: in
+	// the mode LOG, the broker moves the committed offset past them within about a second after the matches before them are committed.
+	//
+	// In a queue, a record on which the filter fails becomes a dead letter. In the mode LOG it ends the stream with FILTER_FAILED, once
+	// the matches before it are committed, or after 5 seconds. If the filter does not fit a schema that comes later, that topic waits
+	// with THROTTLE_REASON_UNAVAILABLE.
+	Filter        string `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -672,6 +701,13 @@ func (x *ConsumerGroup) GetSkipDamaged() bool {
 		return x.SkipDamaged
 	}
 	return false
+}
+
+func (x *ConsumerGroup) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
 }
 
 // Asks for a page of consumer groups.
@@ -985,7 +1021,9 @@ type GroupCounts struct {
 	// Queues: deliveries after RetryDeadLetters.
 	RedeliveriesRedriven int64 `protobuf:"varint,12,opt,name=redeliveries_redriven,json=redeliveriesRedriven,proto3" json:"redeliveries_redriven,omitempty"`
 	// Damaged records and dead letters that were dropped; see ConsumerGroup.skip_damaged.
-	Damaged       int64 `protobuf:"varint,13,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Damaged int64 `protobuf:"varint,13,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// Records that did not match ConsumerGroup.filter.
+	Filtered      int64 `protobuf:"varint,14,opt,name=filtered,proto3" json:"filtered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1107,6 +1145,13 @@ func (x *GroupCounts) GetRedeliveriesRedriven() int64 {
 func (x *GroupCounts) GetDamaged() int64 {
 	if x != nil {
 		return x.Damaged
+	}
+	return 0
+}
+
+func (x *GroupCounts) GetFiltered() int64 {
+	if x != nil {
+		return x.Filtered
 	}
 	return 0
 }
@@ -1388,7 +1433,10 @@ type UpdateGroupRequest struct {
 	// Queues: stop or resume deliveries. Leased records can still be settled.
 	Paused *bool `protobuf:"varint,4,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	// See ConsumerGroup.skip_damaged.
-	SkipDamaged   *bool `protobuf:"varint,5,opt,name=skip_damaged,json=skipDamaged,proto3,oneof" json:"skip_damaged,omitempty"`
+	SkipDamaged *bool `protobuf:"varint,5,opt,name=skip_damaged,json=skipDamaged,proto3,oneof" json:"skip_damaged,omitempty"`
+	// ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. In the mode LOG, the streams end with
+	// SESSION_ENDED, and their members resume at the committed offsets.
+	Filter        *string `protobuf:"bytes,6,opt,name=filter,proto3,oneof" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1456,6 +1504,13 @@ func (x *UpdateGroupRequest) GetSkipDamaged() bool {
 		return *x.SkipDamaged
 	}
 	return false
+}
+
+func (x *UpdateGroupRequest) GetFilter() string {
+	if x != nil && x.Filter != nil {
+		return *x.Filter
+	}
+	return ""
 }
 
 // The consumer group is changed.
@@ -2265,8 +2320,8 @@ type ListGroupRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Consumer group.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// Only those in this state; not PENDING, DONE or PASSED. Unspecified: SCHEDULED, BLOCKED, READY, LEASED and DELAYED. For the
-	// other states it remembers the last 256 ranges in all.
+	// Only those in this state; not PENDING, DONE, PASSED or FILTERED. Unspecified: SCHEDULED, BLOCKED, READY, LEASED and DELAYED.
+	// For the other states it remembers the last 256 ranges in all.
 	State RecordState `protobuf:"varint,2,opt,name=state,proto3,enum=kelda.v1.RecordState" json:"state,omitempty"`
 	// Most entries: 1 to 1,000. 0: 100.
 	PageSize int32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
@@ -2741,7 +2796,7 @@ var File_kelda_v1_group_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\x1a\x1ckelda/v1/topic_service.proto\"\x9d\x02\n" +
+	"\x1ckelda/v1/group_service.proto\x12\bkelda.v1\x1a\x1akelda/v1/dead_letter.proto\x1a\x14kelda/v1/group.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/record.proto\x1a\x18kelda/v1/subscribe.proto\x1a\x1ckelda/v1/topic_service.proto\"\xb5\x02\n" +
 	"\x0eReceiveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -2750,11 +2805,13 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06config\x18\x05 \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12\x1f\n" +
 	"\vrecords_max\x18\x06 \x01(\x05R\n" +
 	"recordsMax\x12\x1e\n" +
-	"\vwait_ms_max\x18\a \x01(\x05R\twaitMsMax\"\xa0\x01\n" +
+	"\vwait_ms_max\x18\a \x01(\x05R\twaitMsMax\x12\x16\n" +
+	"\x06filter\x18\b \x01(\tR\x06filter\"\xbc\x01\n" +
 	"\x0fReceiveResponse\x12.\n" +
 	"\x06leases\x18\x01 \x03(\v2\x16.kelda.v1.GroupRecordsR\x06leases\x12&\n" +
 	"\x04gaps\x18\x02 \x03(\v2\x12.kelda.v1.GroupGapR\x04gaps\x125\n" +
-	"\tthrottles\x18\x03 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\"]\n" +
+	"\tthrottles\x18\x03 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\x12\x1a\n" +
+	"\bfiltered\x18\x04 \x01(\bR\bfiltered\"]\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\vsettlements\x18\x02 \x03(\v2\x14.kelda.v1.SettlementR\vsettlements\"B\n" +
@@ -2767,7 +2824,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06offset\x18\x04 \x01(\x03R\x06offset\x12\x1e\n" +
 	"\btopic_id\x18\x05 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
 	"\t_topic_id\"\x19\n" +
-	"\x17CancelScheduledResponse\"\xaf\x02\n" +
+	"\x17CancelScheduledResponse\"\xc7\x02\n" +
 	"\rConsumerGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x13.kelda.v1.GroupModeR\x04mode\x12-\n" +
@@ -2776,7 +2833,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\fmember_count\x18\x05 \x01(\x05R\vmemberCount\x12\x16\n" +
 	"\x06paused\x18\x06 \x01(\bR\x06paused\x12%\n" +
 	"\x0eadded_prefixes\x18\a \x03(\tR\raddedPrefixes\x12!\n" +
-	"\fskip_damaged\x18\b \x01(\bR\vskipDamaged\"g\n" +
+	"\fskip_damaged\x18\b \x01(\bR\vskipDamaged\x12\x16\n" +
+	"\x06filter\x18\t \x01(\tR\x06filter\"g\n" +
 	"\x11ListGroupsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -2798,7 +2856,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x06counts\x18\x05 \x01(\v2\x15.kelda.v1.GroupCountsR\x06counts\x125\n" +
 	"\tthrottles\x18\x06 \x03(\v2\x17.kelda.v1.GroupThrottleR\tthrottles\x123\n" +
 	"\x15coordinator_partition\x18\a \x01(\x05R\x14coordinatorPartition\x12%\n" +
-	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\"\x85\x04\n" +
+	"\x0ecoordinator_id\x18\b \x01(\x04R\rcoordinatorId\"\xa1\x04\n" +
 	"\vGroupCounts\x12\x1e\n" +
 	"\n" +
 	"rebalances\x18\x01 \x01(\x03R\n" +
@@ -2815,7 +2873,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	" \x01(\x03R\x16redeliveriesMemberLost\x123\n" +
 	"\x15redeliveries_released\x18\v \x01(\x03R\x14redeliveriesReleased\x123\n" +
 	"\x15redeliveries_redriven\x18\f \x01(\x03R\x14redeliveriesRedriven\x12\x18\n" +
-	"\adamaged\x18\r \x01(\x03R\adamaged\"\xee\x02\n" +
+	"\adamaged\x18\r \x01(\x03R\adamaged\x12\x1a\n" +
+	"\bfiltered\x18\x0e \x01(\x03R\bfiltered\"\xee\x02\n" +
 	"\vGroupMember\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1b\n" +
 	"\tis_static\x18\x02 \x01(\bR\bisStatic\x12+\n" +
@@ -2841,15 +2900,17 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x10log_start_offset\x18\n" +
 	" \x01(\x03H\x00R\x0elogStartOffset\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\v \x01(\x04R\atopicIdB\x13\n" +
-	"\x11_log_start_offset\"\xe9\x01\n" +
+	"\x11_log_start_offset\"\x91\x02\n" +
 	"\x12UpdateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12-\n" +
 	"\x06config\x18\x03 \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12\x1b\n" +
 	"\x06paused\x18\x04 \x01(\bH\x00R\x06paused\x88\x01\x01\x12&\n" +
-	"\fskip_damaged\x18\x05 \x01(\bH\x01R\vskipDamaged\x88\x01\x01B\t\n" +
+	"\fskip_damaged\x18\x05 \x01(\bH\x01R\vskipDamaged\x88\x01\x01\x12\x1b\n" +
+	"\x06filter\x18\x06 \x01(\tH\x02R\x06filter\x88\x01\x01B\t\n" +
 	"\a_pausedB\x0f\n" +
-	"\r_skip_damaged\"D\n" +
+	"\r_skip_damagedB\t\n" +
+	"\a_filter\"D\n" +
 	"\x13UpdateGroupResponse\x12-\n" +
 	"\x05group\x18\x01 \x01(\v2\x17.kelda.v1.ConsumerGroupR\x05group\"*\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
@@ -2947,7 +3008,7 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13MEMBER_STATE_ACTIVE\x10\x01\x12\x1d\n" +
 	"\x19MEMBER_STATE_DISCONNECTED\x10\x02\x12\x18\n" +
-	"\x14MEMBER_STATE_STALLED\x10\x03*\x95\x03\n" +
+	"\x14MEMBER_STATE_STALLED\x10\x03*\xb0\x03\n" +
 	"\vRecordState\x12\x1c\n" +
 	"\x18RECORD_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14RECORD_STATE_PENDING\x10\x01\x12\x1a\n" +
@@ -2964,7 +3025,8 @@ const file_kelda_v1_group_service_proto_rawDesc = "" +
 	"\x11RECORD_STATE_LOST\x10\v\x12\x18\n" +
 	"\x14RECORD_STATE_DROPPED\x10\f\x12\x17\n" +
 	"\x13RECORD_STATE_PASSED\x10\r\x12\x18\n" +
-	"\x14RECORD_STATE_DAMAGED\x10\x0e2\x90\r\n" +
+	"\x14RECORD_STATE_DAMAGED\x10\x0e\x12\x19\n" +
+	"\x15RECORD_STATE_FILTERED\x10\x0f2\x90\r\n" +
 	"\fGroupService\x12>\n" +
 	"\aReceive\x12\x18.kelda.v1.ReceiveRequest\x1a\x19.kelda.v1.ReceiveResponse\x12;\n" +
 	"\x06Settle\x12\x17.kelda.v1.SettleRequest\x1a\x18.kelda.v1.SettleResponse\x12V\n" +

@@ -103,7 +103,8 @@ type GroupServiceClient interface {
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
 	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
 	// Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
-	// redriven nothing.
+	// redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
+	// dead letter stays.
 	RedriveDeadLetters(ctx context.Context, in *RedriveDeadLettersRequest, opts ...grpc.CallOption) (*RedriveDeadLettersResponse, error)
 	// Deletes dead letters, and any other records among them in their topic.
 	PurgeDeadLetters(ctx context.Context, in *PurgeDeadLettersRequest, opts ...grpc.CallOption) (*PurgeDeadLettersResponse, error)
@@ -382,7 +383,8 @@ type GroupServiceServer interface {
 	// Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
 	// redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
 	// Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
-	// redriven nothing.
+	// redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
+	// dead letter stays.
 	RedriveDeadLetters(context.Context, *RedriveDeadLettersRequest) (*RedriveDeadLettersResponse, error)
 	// Deletes dead letters, and any other records among them in their topic.
 	PurgeDeadLetters(context.Context, *PurgeDeadLettersRequest) (*PurgeDeadLettersResponse, error)

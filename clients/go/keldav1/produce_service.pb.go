@@ -182,8 +182,12 @@ type ProduceRequest struct {
 	// with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
 	// During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
 	IdempotencyKey string `protobuf:"bytes,9,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The values of the record_set are ProtoJSON. If the topic has a schema, the broker stores them as binary messages, and
+	// otherwise as they are. A value that cannot be encoded is an invalid record: VALIDATION_MODE_COUNT stores it as it is.
+	// Not with `batch`.
+	JsonValues    bool `protobuf:"varint,10,opt,name=json_values,json=jsonValues,proto3" json:"json_values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -288,6 +292,13 @@ func (x *ProduceRequest) GetIdempotencyKey() string {
 		return x.IdempotencyKey
 	}
 	return ""
+}
+
+func (x *ProduceRequest) GetJsonValues() bool {
+	if x != nil {
+		return x.JsonValues
+	}
+	return false
 }
 
 type isProduceRequest_Payload interface {
@@ -891,7 +902,9 @@ type ProduceWelcome struct {
 	LastSequences []*PartitionSequence `protobuf:"bytes,4,rep,name=last_sequences,json=lastSequences,proto3" json:"last_sequences,omitempty"`
 	// Id of the topic. The stream writes to no other: if the topic is deleted and created again, appends fail with
 	// TOPIC_REPLACED.
-	TopicId       uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Newest version of the topic's schema. 0: it has none.
+	SchemaVersion int32 `protobuf:"varint,6,opt,name=schema_version,json=schemaVersion,proto3" json:"schema_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -957,6 +970,13 @@ func (x *ProduceWelcome) GetLastSequences() []*PartitionSequence {
 func (x *ProduceWelcome) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ProduceWelcome) GetSchemaVersion() int32 {
+	if x != nil {
+		return x.SchemaVersion
 	}
 	return 0
 }
@@ -1152,9 +1172,11 @@ type ProduceAck struct {
 	//	*ProduceAck_Error
 	Result isProduceAck_Result `protobuf_oneof:"result"`
 	// Milliseconds that the stream was not read because of a Quota, since the ack before.
-	ThrottledMs   int64 `protobuf:"varint,4,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ThrottledMs int64 `protobuf:"varint,4,opt,name=throttled_ms,json=throttledMs,proto3" json:"throttled_ms,omitempty"`
+	// With the error INVALID_RECORD: the first 1,000 invalid records, in ascending order of index.
+	InvalidRecords []*RecordViolation `protobuf:"bytes,5,rep,name=invalid_records,json=invalidRecords,proto3" json:"invalid_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProduceAck) Reset() {
@@ -1226,6 +1248,13 @@ func (x *ProduceAck) GetThrottledMs() int64 {
 	return 0
 }
 
+func (x *ProduceAck) GetInvalidRecords() []*RecordViolation {
+	if x != nil {
+		return x.InvalidRecords
+	}
+	return nil
+}
+
 type isProduceAck_Result interface {
 	isProduceAck_Result()
 }
@@ -1248,11 +1277,11 @@ var File_kelda_v1_produce_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ekelda/v1/produce_service.proto\x12\bkelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/limits.proto\x1a\x15kelda/v1/record.proto\"S\n" +
+	"\x1ekelda/v1/produce_service.proto\x12\bkelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/limits.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\"S\n" +
 	"\x0fProducerSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x03R\bsequence\"\xb8\x03\n" +
+	"\bsequence\x18\x03 \x01(\x03R\bsequence\"\xd9\x03\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x124\n" +
@@ -1263,7 +1292,10 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\asession\x18\x06 \x01(\v2\x19.kelda.v1.ProducerSessionR\asession\x12,\n" +
 	"\x0fexpected_offset\x18\a \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x1e\n" +
 	"\btopic_id\x18\b \x01(\x04H\x03R\atopicId\x88\x01\x01\x12'\n" +
-	"\x0fidempotency_key\x18\t \x01(\tR\x0eidempotencyKeyB\t\n" +
+	"\x0fidempotency_key\x18\t \x01(\tR\x0eidempotencyKey\x12\x1f\n" +
+	"\vjson_values\x18\n" +
+	" \x01(\bR\n" +
+	"jsonValuesB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +
@@ -1310,13 +1342,14 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\fwith_updates\x18\a \x01(\bR\vwithUpdates\x12\x1f\n" +
 	"\vwide_window\x18\b \x01(\bR\n" +
 	"wideWindowB\v\n" +
-	"\t_topic_id\"\xda\x01\n" +
+	"\t_topic_id\"\x81\x02\n" +
 	"\x0eProduceWelcome\x12\x16\n" +
 	"\x06window\x18\x01 \x01(\x05R\x06window\x12(\n" +
 	"\x06limits\x18\x02 \x01(\v2\x10.kelda.v1.LimitsR\x06limits\x12'\n" +
 	"\x0fpartition_count\x18\x03 \x01(\x05R\x0epartitionCount\x12B\n" +
 	"\x0elast_sequences\x18\x04 \x03(\v2\x1b.kelda.v1.PartitionSequenceR\rlastSequences\x12\x19\n" +
-	"\btopic_id\x18\x05 \x01(\x04R\atopicId\"V\n" +
+	"\btopic_id\x18\x05 \x01(\x04R\atopicId\x12%\n" +
+	"\x0eschema_version\x18\x06 \x01(\x05R\rschemaVersion\"V\n" +
 	"\x11PartitionSequence\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12#\n" +
 	"\rlast_sequence\x18\x02 \x01(\x03R\flastSequence\"\xb5\x02\n" +
@@ -1331,13 +1364,14 @@ const file_kelda_v1_produce_service_proto_rawDesc = "" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +
-	"\x10_expected_offset\"\xb9\x01\n" +
+	"\x10_expected_offset\"\xfd\x01\n" +
 	"\n" +
 	"ProduceAck\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12+\n" +
 	"\x02ok\x18\x02 \x01(\v2\x19.kelda.v1.ProduceResponseH\x00R\x02ok\x12*\n" +
 	"\x05error\x18\x03 \x01(\v2\x12.google.rpc.StatusH\x00R\x05error\x12!\n" +
-	"\fthrottled_ms\x18\x04 \x01(\x03R\vthrottledMsB\b\n" +
+	"\fthrottled_ms\x18\x04 \x01(\x03R\vthrottledMs\x12B\n" +
+	"\x0finvalid_records\x18\x05 \x03(\v2\x19.kelda.v1.RecordViolationR\x0einvalidRecordsB\b\n" +
 	"\x06result*<\n" +
 	"\x04Acks\x12\x14\n" +
 	"\x10ACKS_UNSPECIFIED\x10\x00\x12\x0f\n" +
@@ -1381,6 +1415,7 @@ var file_kelda_v1_produce_service_proto_goTypes = []any{
 	(*RecordBatch)(nil),           // 15: kelda.v1.RecordBatch
 	(*Limits)(nil),                // 16: kelda.v1.Limits
 	(*status.Status)(nil),         // 17: google.rpc.Status
+	(*RecordViolation)(nil),       // 18: kelda.v1.RecordViolation
 }
 var file_kelda_v1_produce_service_proto_depIdxs = []int32{
 	14, // 0: kelda.v1.ProduceRequest.record_set:type_name -> kelda.v1.RecordSet
@@ -1403,15 +1438,16 @@ var file_kelda_v1_produce_service_proto_depIdxs = []int32{
 	15, // 17: kelda.v1.ProduceAppend.batch:type_name -> kelda.v1.RecordBatch
 	3,  // 18: kelda.v1.ProduceAck.ok:type_name -> kelda.v1.ProduceResponse
 	17, // 19: kelda.v1.ProduceAck.error:type_name -> google.rpc.Status
-	2,  // 20: kelda.v1.ProduceService.Produce:input_type -> kelda.v1.ProduceRequest
-	5,  // 21: kelda.v1.ProduceService.ProduceStream:input_type -> kelda.v1.ProduceStreamRequest
-	3,  // 22: kelda.v1.ProduceService.Produce:output_type -> kelda.v1.ProduceResponse
-	6,  // 23: kelda.v1.ProduceService.ProduceStream:output_type -> kelda.v1.ProduceStreamResponse
-	22, // [22:24] is the sub-list for method output_type
-	20, // [20:22] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	18, // 20: kelda.v1.ProduceAck.invalid_records:type_name -> kelda.v1.RecordViolation
+	2,  // 21: kelda.v1.ProduceService.Produce:input_type -> kelda.v1.ProduceRequest
+	5,  // 22: kelda.v1.ProduceService.ProduceStream:input_type -> kelda.v1.ProduceStreamRequest
+	3,  // 23: kelda.v1.ProduceService.Produce:output_type -> kelda.v1.ProduceResponse
+	6,  // 24: kelda.v1.ProduceService.ProduceStream:output_type -> kelda.v1.ProduceStreamResponse
+	23, // [23:25] is the sub-list for method output_type
+	21, // [21:23] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_produce_service_proto_init() }
@@ -1421,6 +1457,7 @@ func file_kelda_v1_produce_service_proto_init() {
 	}
 	file_kelda_v1_limits_proto_init()
 	file_kelda_v1_record_proto_init()
+	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_produce_service_proto_msgTypes[1].OneofWrappers = []any{
 		(*ProduceRequest_RecordSet)(nil),
 		(*ProduceRequest_Batch)(nil),

@@ -218,7 +218,10 @@ type SubscribeHello struct {
 	// SubscribeWelcome.resume_token of the member's last stream.
 	ResumeToken string `protobuf:"bytes,15,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// Queues, with resume_token: the last GroupRecords.lease_id that the member has received. Its later leases are sent again.
-	LastLeaseId   uint64 `protobuf:"varint,16,opt,name=last_lease_id,json=lastLeaseId,proto3" json:"last_lease_id,omitempty"`
+	LastLeaseId uint64 `protobuf:"varint,16,opt,name=last_lease_id,json=lastLeaseId,proto3" json:"last_lease_id,omitempty"`
+	// ConsumerGroup.filter of the consumer group that this hello creates. If it exists with another filter, or with none:
+	// GROUP_MISMATCH, unless this hello has a resume_token. Empty: whichever it has.
+	Filter        string `protobuf:"bytes,17,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,6 +366,13 @@ func (x *SubscribeHello) GetLastLeaseId() uint64 {
 		return x.LastLeaseId
 	}
 	return 0
+}
+
+func (x *SubscribeHello) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
 }
 
 // Stores offsets. An offset below the stored one is taken, but changes nothing. A commit that comes before the last one is
@@ -786,7 +796,9 @@ type SubscribeWelcome struct {
 	// Queues: the configuration, with defaults filled in.
 	Config *QueueConfig `protobuf:"bytes,8,opt,name=config,proto3" json:"config,omitempty"`
 	// What the broker accepts.
-	Limits        *GroupLimits `protobuf:"bytes,9,opt,name=limits,proto3" json:"limits,omitempty"`
+	Limits *GroupLimits `protobuf:"bytes,9,opt,name=limits,proto3" json:"limits,omitempty"`
+	// ConsumerGroup.filter. A member that names one MUST compare it in its first welcome, since an older node ignores it.
+	Filter        string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -882,6 +894,13 @@ func (x *SubscribeWelcome) GetLimits() *GroupLimits {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *SubscribeWelcome) GetFilter() string {
+	if x != nil {
+		return x.Filter
+	}
+	return ""
 }
 
 // Limits of consumer groups.
@@ -1411,7 +1430,7 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\vrevoke_done\x18\x05 \x01(\v2\x1d.kelda.v1.SubscribeRevokeDoneH\x00R\n" +
 	"revokeDone\x129\n" +
 	"\theartbeat\x18\x06 \x01(\v2\x19.kelda.v1.MemberHeartbeatH\x00R\theartbeatB\t\n" +
-	"\amessage\"\x81\x05\n" +
+	"\amessage\"\x99\x05\n" +
 	"\x0eSubscribeHello\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12-\n" +
 	"\x06topics\x18\x02 \x01(\v2\x15.kelda.v1.GroupTopicsR\x06topics\x12'\n" +
@@ -1430,7 +1449,8 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\x06format\x18\r \x01(\x0e2\x16.kelda.v1.RecordFormatR\x06format\x12%\n" +
 	"\x0eclient_version\x18\x0e \x01(\tR\rclientVersion\x12!\n" +
 	"\fresume_token\x18\x0f \x01(\tR\vresumeToken\x12\"\n" +
-	"\rlast_lease_id\x18\x10 \x01(\x04R\vlastLeaseId\"i\n" +
+	"\rlast_lease_id\x18\x10 \x01(\x04R\vlastLeaseId\x12\x16\n" +
+	"\x06filter\x18\x11 \x01(\tR\x06filter\"i\n" +
 	"\x0fSubscribeCommit\x12%\n" +
 	"\x0ecorrelation_id\x18\x01 \x01(\x04R\rcorrelationId\x12/\n" +
 	"\aoffsets\x18\x02 \x03(\v2\x15.kelda.v1.GroupOffsetR\aoffsets\"p\n" +
@@ -1452,7 +1472,7 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\x03gap\x18\a \x01(\v2\x12.kelda.v1.GroupGapH\x00R\x03gap\x127\n" +
 	"\tthrottled\x18\b \x01(\v2\x17.kelda.v1.GroupThrottleH\x00R\tthrottled\x120\n" +
 	"\x05drain\x18\t \x01(\v2\x18.kelda.v1.SubscribeDrainH\x00R\x05drainB\a\n" +
-	"\x05event\"\xe3\x02\n" +
+	"\x05event\"\xfb\x02\n" +
 	"\x10SubscribeWelcome\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12!\n" +
@@ -1462,7 +1482,9 @@ const file_kelda_v1_subscribe_proto_rawDesc = "" +
 	"\x15heartbeat_interval_ms\x18\x06 \x01(\x05R\x13heartbeatIntervalMs\x12$\n" +
 	"\x0esilence_ms_max\x18\a \x01(\x05R\fsilenceMsMax\x12-\n" +
 	"\x06config\x18\b \x01(\v2\x15.kelda.v1.QueueConfigR\x06config\x12-\n" +
-	"\x06limits\x18\t \x01(\v2\x15.kelda.v1.GroupLimitsR\x06limits\"\xad\x01\n" +
+	"\x06limits\x18\t \x01(\v2\x15.kelda.v1.GroupLimitsR\x06limits\x12\x16\n" +
+	"\x06filter\x18\n" +
+	" \x01(\tR\x06filter\"\xad\x01\n" +
 	"\vGroupLimits\x12\x1f\n" +
 	"\vmembers_max\x18\x01 \x01(\x05R\n" +
 	"membersMax\x12%\n" +

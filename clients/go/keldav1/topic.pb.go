@@ -166,7 +166,9 @@ type Topic struct {
 	// The partitions in ascending order; only where a call says so.
 	Partitions []*PartitionInfo `protobuf:"bytes,7,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Only if it comes from a backup. Then create_time is that of the original.
-	Restore       *TopicRestore `protobuf:"bytes,8,opt,name=restore,proto3" json:"restore,omitempty"`
+	Restore *TopicRestore `protobuf:"bytes,8,opt,name=restore,proto3" json:"restore,omitempty"`
+	// Only if it has a schema; see SchemaService.
+	Schema        *SchemaSummary `protobuf:"bytes,9,opt,name=schema,proto3" json:"schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +255,13 @@ func (x *Topic) GetPartitions() []*PartitionInfo {
 func (x *Topic) GetRestore() *TopicRestore {
 	if x != nil {
 		return x.Restore
+	}
+	return nil
+}
+
+func (x *Topic) GetSchema() *SchemaSummary {
+	if x != nil {
+		return x.Schema
 	}
 	return nil
 }
@@ -584,7 +593,7 @@ var File_kelda_v1_topic_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
-	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xda\x02\n" +
+	"\x14kelda/v1/topic.proto\x12\bkelda.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15kelda/v1/schema.proto\"\x8b\x03\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
@@ -596,7 +605,8 @@ const file_kelda_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\a \x03(\v2\x17.kelda.v1.PartitionInfoR\n" +
 	"partitions\x120\n" +
-	"\arestore\x18\b \x01(\v2\x16.kelda.v1.TopicRestoreR\arestore\"\xa7\x01\n" +
+	"\arestore\x18\b \x01(\v2\x16.kelda.v1.TopicRestoreR\arestore\x12/\n" +
+	"\x06schema\x18\t \x01(\v2\x17.kelda.v1.SchemaSummaryR\x06schema\"\xa7\x01\n" +
 	"\fTopicRestore\x12,\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x16.kelda.v1.RestoreStateR\x05state\x12\x1d\n" +
 	"\n" +
@@ -673,20 +683,22 @@ var file_kelda_v1_topic_proto_goTypes = []any{
 	(*PartitionInfo)(nil),         // 5: kelda.v1.PartitionInfo
 	(*Replica)(nil),               // 6: kelda.v1.Replica
 	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*SchemaSummary)(nil),         // 8: kelda.v1.SchemaSummary
 }
 var file_kelda_v1_topic_proto_depIdxs = []int32{
 	4, // 0: kelda.v1.Topic.config:type_name -> kelda.v1.TopicConfig
 	7, // 1: kelda.v1.Topic.create_time:type_name -> google.protobuf.Timestamp
 	5, // 2: kelda.v1.Topic.partitions:type_name -> kelda.v1.PartitionInfo
 	3, // 3: kelda.v1.Topic.restore:type_name -> kelda.v1.TopicRestore
-	0, // 4: kelda.v1.TopicRestore.state:type_name -> kelda.v1.RestoreState
-	6, // 5: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
-	1, // 6: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	8, // 4: kelda.v1.Topic.schema:type_name -> kelda.v1.SchemaSummary
+	0, // 5: kelda.v1.TopicRestore.state:type_name -> kelda.v1.RestoreState
+	6, // 6: kelda.v1.PartitionInfo.replicas:type_name -> kelda.v1.Replica
+	1, // 7: kelda.v1.Replica.state:type_name -> kelda.v1.ReplicaState
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_topic_proto_init() }
@@ -694,6 +706,7 @@ func file_kelda_v1_topic_proto_init() {
 	if File_kelda_v1_topic_proto != nil {
 		return
 	}
+	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_topic_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_topic_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kelda_v1_topic_proto_msgTypes[4].OneofWrappers = []any{}

@@ -34,7 +34,12 @@ type CreateTopicRequest struct {
 	// Configuration.
 	Config *TopicConfig `protobuf:"bytes,4,opt,name=config,proto3" json:"config,omitempty"`
 	// Check everything, create nothing.
-	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Version 1 of its schema, in force from the first record. A node of a release without this field ignores it, so the client
+	// MUST check that the response has Topic.schema. Newer nodes fail with UNIMPLEMENTED until all nodes are upgraded.
+	Schema *Schema `protobuf:"bytes,6,opt,name=schema,proto3" json:"schema,omitempty"`
+	// Needs `schema`.
+	SchemaConfig  *SchemaConfig `protobuf:"bytes,7,opt,name=schema_config,json=schemaConfig,proto3" json:"schema_config,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,6 +107,20 @@ func (x *CreateTopicRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *CreateTopicRequest) GetSchema() *Schema {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
+}
+
+func (x *CreateTopicRequest) GetSchemaConfig() *SchemaConfig {
+	if x != nil {
+		return x.SchemaConfig
+	}
+	return nil
 }
 
 // The new topic.
@@ -1132,13 +1151,15 @@ var File_kelda_v1_topic_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_topic_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/topic_service.proto\x12\bkelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x14kelda/v1/topic.proto\"\xd4\x01\n" +
+	"\x1ckelda/v1/topic_service.proto\x12\bkelda.v1\x1a google/protobuf/field_mask.proto\x1a\x17kelda/v1/position.proto\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"\xbb\x02\n" +
 	"\x12CreateTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fpartition_count\x18\x02 \x01(\x05R\x0epartitionCount\x12-\n" +
 	"\x12replication_factor\x18\x03 \x01(\x05R\x11replicationFactor\x12-\n" +
 	"\x06config\x18\x04 \x01(\v2\x15.kelda.v1.TopicConfigR\x06config\x12#\n" +
-	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\"<\n" +
+	"\rvalidate_only\x18\x05 \x01(\bR\fvalidateOnly\x12(\n" +
+	"\x06schema\x18\x06 \x01(\v2\x10.kelda.v1.SchemaR\x06schema\x12;\n" +
+	"\rschema_config\x18\a \x01(\v2\x16.kelda.v1.SchemaConfigR\fschemaConfig\"<\n" +
 	"\x13CreateTopicResponse\x12%\n" +
 	"\x05topic\x18\x01 \x01(\v2\x0f.kelda.v1.TopicR\x05topic\"R\n" +
 	"\x0fGetTopicRequest\x12\x12\n" +
@@ -1255,44 +1276,48 @@ var file_kelda_v1_topic_service_proto_goTypes = []any{
 	(*PartitionTrim)(nil),         // 16: kelda.v1.PartitionTrim
 	(*DeleteRecordsResponse)(nil), // 17: kelda.v1.DeleteRecordsResponse
 	(*TopicConfig)(nil),           // 18: kelda.v1.TopicConfig
-	(*Topic)(nil),                 // 19: kelda.v1.Topic
-	(*fieldmaskpb.FieldMask)(nil), // 20: google.protobuf.FieldMask
-	(*StartPosition)(nil),         // 21: kelda.v1.StartPosition
+	(*Schema)(nil),                // 19: kelda.v1.Schema
+	(*SchemaConfig)(nil),          // 20: kelda.v1.SchemaConfig
+	(*Topic)(nil),                 // 21: kelda.v1.Topic
+	(*fieldmaskpb.FieldMask)(nil), // 22: google.protobuf.FieldMask
+	(*StartPosition)(nil),         // 23: kelda.v1.StartPosition
 }
 var file_kelda_v1_topic_service_proto_depIdxs = []int32{
 	18, // 0: kelda.v1.CreateTopicRequest.config:type_name -> kelda.v1.TopicConfig
-	19, // 1: kelda.v1.CreateTopicResponse.topic:type_name -> kelda.v1.Topic
-	19, // 2: kelda.v1.GetTopicResponse.topic:type_name -> kelda.v1.Topic
-	19, // 3: kelda.v1.ListTopicsResponse.topics:type_name -> kelda.v1.Topic
-	18, // 4: kelda.v1.UpdateTopicRequest.config:type_name -> kelda.v1.TopicConfig
-	20, // 5: kelda.v1.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	19, // 6: kelda.v1.UpdateTopicResponse.topic:type_name -> kelda.v1.Topic
-	19, // 7: kelda.v1.AddPartitionsResponse.topic:type_name -> kelda.v1.Topic
-	21, // 8: kelda.v1.ListOffsetsRequest.position:type_name -> kelda.v1.StartPosition
-	14, // 9: kelda.v1.ListOffsetsResponse.offsets:type_name -> kelda.v1.PartitionOffset
-	16, // 10: kelda.v1.DeleteRecordsRequest.partitions:type_name -> kelda.v1.PartitionTrim
-	14, // 11: kelda.v1.DeleteRecordsResponse.offsets:type_name -> kelda.v1.PartitionOffset
-	0,  // 12: kelda.v1.TopicService.CreateTopic:input_type -> kelda.v1.CreateTopicRequest
-	2,  // 13: kelda.v1.TopicService.GetTopic:input_type -> kelda.v1.GetTopicRequest
-	4,  // 14: kelda.v1.TopicService.ListTopics:input_type -> kelda.v1.ListTopicsRequest
-	6,  // 15: kelda.v1.TopicService.UpdateTopic:input_type -> kelda.v1.UpdateTopicRequest
-	8,  // 16: kelda.v1.TopicService.DeleteTopic:input_type -> kelda.v1.DeleteTopicRequest
-	10, // 17: kelda.v1.TopicService.AddPartitions:input_type -> kelda.v1.AddPartitionsRequest
-	12, // 18: kelda.v1.TopicService.ListOffsets:input_type -> kelda.v1.ListOffsetsRequest
-	15, // 19: kelda.v1.TopicService.DeleteRecords:input_type -> kelda.v1.DeleteRecordsRequest
-	1,  // 20: kelda.v1.TopicService.CreateTopic:output_type -> kelda.v1.CreateTopicResponse
-	3,  // 21: kelda.v1.TopicService.GetTopic:output_type -> kelda.v1.GetTopicResponse
-	5,  // 22: kelda.v1.TopicService.ListTopics:output_type -> kelda.v1.ListTopicsResponse
-	7,  // 23: kelda.v1.TopicService.UpdateTopic:output_type -> kelda.v1.UpdateTopicResponse
-	9,  // 24: kelda.v1.TopicService.DeleteTopic:output_type -> kelda.v1.DeleteTopicResponse
-	11, // 25: kelda.v1.TopicService.AddPartitions:output_type -> kelda.v1.AddPartitionsResponse
-	13, // 26: kelda.v1.TopicService.ListOffsets:output_type -> kelda.v1.ListOffsetsResponse
-	17, // 27: kelda.v1.TopicService.DeleteRecords:output_type -> kelda.v1.DeleteRecordsResponse
-	20, // [20:28] is the sub-list for method output_type
-	12, // [12:20] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	19, // 1: kelda.v1.CreateTopicRequest.schema:type_name -> kelda.v1.Schema
+	20, // 2: kelda.v1.CreateTopicRequest.schema_config:type_name -> kelda.v1.SchemaConfig
+	21, // 3: kelda.v1.CreateTopicResponse.topic:type_name -> kelda.v1.Topic
+	21, // 4: kelda.v1.GetTopicResponse.topic:type_name -> kelda.v1.Topic
+	21, // 5: kelda.v1.ListTopicsResponse.topics:type_name -> kelda.v1.Topic
+	18, // 6: kelda.v1.UpdateTopicRequest.config:type_name -> kelda.v1.TopicConfig
+	22, // 7: kelda.v1.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	21, // 8: kelda.v1.UpdateTopicResponse.topic:type_name -> kelda.v1.Topic
+	21, // 9: kelda.v1.AddPartitionsResponse.topic:type_name -> kelda.v1.Topic
+	23, // 10: kelda.v1.ListOffsetsRequest.position:type_name -> kelda.v1.StartPosition
+	14, // 11: kelda.v1.ListOffsetsResponse.offsets:type_name -> kelda.v1.PartitionOffset
+	16, // 12: kelda.v1.DeleteRecordsRequest.partitions:type_name -> kelda.v1.PartitionTrim
+	14, // 13: kelda.v1.DeleteRecordsResponse.offsets:type_name -> kelda.v1.PartitionOffset
+	0,  // 14: kelda.v1.TopicService.CreateTopic:input_type -> kelda.v1.CreateTopicRequest
+	2,  // 15: kelda.v1.TopicService.GetTopic:input_type -> kelda.v1.GetTopicRequest
+	4,  // 16: kelda.v1.TopicService.ListTopics:input_type -> kelda.v1.ListTopicsRequest
+	6,  // 17: kelda.v1.TopicService.UpdateTopic:input_type -> kelda.v1.UpdateTopicRequest
+	8,  // 18: kelda.v1.TopicService.DeleteTopic:input_type -> kelda.v1.DeleteTopicRequest
+	10, // 19: kelda.v1.TopicService.AddPartitions:input_type -> kelda.v1.AddPartitionsRequest
+	12, // 20: kelda.v1.TopicService.ListOffsets:input_type -> kelda.v1.ListOffsetsRequest
+	15, // 21: kelda.v1.TopicService.DeleteRecords:input_type -> kelda.v1.DeleteRecordsRequest
+	1,  // 22: kelda.v1.TopicService.CreateTopic:output_type -> kelda.v1.CreateTopicResponse
+	3,  // 23: kelda.v1.TopicService.GetTopic:output_type -> kelda.v1.GetTopicResponse
+	5,  // 24: kelda.v1.TopicService.ListTopics:output_type -> kelda.v1.ListTopicsResponse
+	7,  // 25: kelda.v1.TopicService.UpdateTopic:output_type -> kelda.v1.UpdateTopicResponse
+	9,  // 26: kelda.v1.TopicService.DeleteTopic:output_type -> kelda.v1.DeleteTopicResponse
+	11, // 27: kelda.v1.TopicService.AddPartitions:output_type -> kelda.v1.AddPartitionsResponse
+	13, // 28: kelda.v1.TopicService.ListOffsets:output_type -> kelda.v1.ListOffsetsResponse
+	17, // 29: kelda.v1.TopicService.DeleteRecords:output_type -> kelda.v1.DeleteRecordsResponse
+	22, // [22:30] is the sub-list for method output_type
+	14, // [14:22] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_topic_service_proto_init() }
@@ -1301,6 +1326,7 @@ func file_kelda_v1_topic_service_proto_init() {
 		return
 	}
 	file_kelda_v1_position_proto_init()
+	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_topic_proto_init()
 	file_kelda_v1_topic_service_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kelda_v1_topic_service_proto_msgTypes[6].OneofWrappers = []any{}

@@ -454,6 +454,8 @@ const DeadLetterReason_DEAD_LETTER_REASON_REJECTED = stubs.DeadLetterReason_DEAD
 
 const DeadLetterReason_DEAD_LETTER_REASON_RETENTION = stubs.DeadLetterReason_DEAD_LETTER_REASON_RETENTION
 
+const DeadLetterReason_DEAD_LETTER_REASON_FILTER_FAILED = stubs.DeadLetterReason_DEAD_LETTER_REASON_FILTER_FAILED
+
 var DeadLetterReason_name = stubs.DeadLetterReason_name
 
 var DeadLetterReason_value = stubs.DeadLetterReason_value
@@ -632,6 +634,18 @@ const ErrorReason_ERROR_REASON_IDEMPOTENCY_KEY_REUSED = stubs.ErrorReason_ERROR_
 
 const ErrorReason_ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS = stubs.ErrorReason_ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS
 
+const ErrorReason_ERROR_REASON_INVALID_SCHEMA = stubs.ErrorReason_ERROR_REASON_INVALID_SCHEMA
+
+const ErrorReason_ERROR_REASON_INCOMPATIBLE_SCHEMA = stubs.ErrorReason_ERROR_REASON_INCOMPATIBLE_SCHEMA
+
+const ErrorReason_ERROR_REASON_SCHEMA_NOT_FOUND = stubs.ErrorReason_ERROR_REASON_SCHEMA_NOT_FOUND
+
+const ErrorReason_ERROR_REASON_INVALID_RECORD = stubs.ErrorReason_ERROR_REASON_INVALID_RECORD
+
+const ErrorReason_ERROR_REASON_INVALID_FILTER = stubs.ErrorReason_ERROR_REASON_INVALID_FILTER
+
+const ErrorReason_ERROR_REASON_FILTER_FAILED = stubs.ErrorReason_ERROR_REASON_FILTER_FAILED
+
 const ErrorReason_ERROR_REASON_INTERNAL = stubs.ErrorReason_ERROR_REASON_INTERNAL
 
 var ErrorReason_name = stubs.ErrorReason_name
@@ -779,6 +793,8 @@ const RecordState_RECORD_STATE_DROPPED = stubs.RecordState_RECORD_STATE_DROPPED
 const RecordState_RECORD_STATE_PASSED = stubs.RecordState_RECORD_STATE_PASSED
 
 const RecordState_RECORD_STATE_DAMAGED = stubs.RecordState_RECORD_STATE_DAMAGED
+
+const RecordState_RECORD_STATE_FILTERED = stubs.RecordState_RECORD_STATE_FILTERED
 
 var RecordState_name = stubs.RecordState_name
 
@@ -1129,6 +1145,86 @@ type StoredBatch = stubs.StoredBatch
 type ConsumedRecord = stubs.ConsumedRecord
 
 var File_kelda_v1_record_proto = stubs.File_kelda_v1_record_proto
+
+type ValidationMode = stubs.ValidationMode
+
+const ValidationMode_VALIDATION_MODE_UNSPECIFIED = stubs.ValidationMode_VALIDATION_MODE_UNSPECIFIED
+
+const ValidationMode_VALIDATION_MODE_ENFORCE = stubs.ValidationMode_VALIDATION_MODE_ENFORCE
+
+const ValidationMode_VALIDATION_MODE_COUNT = stubs.ValidationMode_VALIDATION_MODE_COUNT
+
+var ValidationMode_name = stubs.ValidationMode_name
+
+var ValidationMode_value = stubs.ValidationMode_value
+
+type Schema = stubs.Schema
+
+type SchemaConfig = stubs.SchemaConfig
+
+type SchemaSummary = stubs.SchemaSummary
+
+type SchemaVersion = stubs.SchemaVersion
+
+type RecordViolation = stubs.RecordViolation
+
+type ValidationStats = stubs.ValidationStats
+
+var File_kelda_v1_schema_proto = stubs.File_kelda_v1_schema_proto
+
+type UpdateSchemaRequest = stubs.UpdateSchemaRequest
+
+type UpdateSchemaResponse = stubs.UpdateSchemaResponse
+
+type SchemaIncompatibility = stubs.SchemaIncompatibility
+
+type GetSchemaRequest = stubs.GetSchemaRequest
+
+type GetSchemaResponse = stubs.GetSchemaResponse
+
+type ListSchemaVersionsRequest = stubs.ListSchemaVersionsRequest
+
+type ListSchemaVersionsResponse = stubs.ListSchemaVersionsResponse
+
+type DeleteSchemaRequest = stubs.DeleteSchemaRequest
+
+type DeleteSchemaResponse = stubs.DeleteSchemaResponse
+
+type DecodeValuesRequest = stubs.DecodeValuesRequest
+
+type DecodeValuesResponse = stubs.DecodeValuesResponse
+
+type DecodedValue = stubs.DecodedValue
+
+type DecodedValue_Json = stubs.DecodedValue_Json
+
+type DecodedValue_Error = stubs.DecodedValue_Error
+
+var File_kelda_v1_schema_service_proto = stubs.File_kelda_v1_schema_service_proto
+
+const SchemaService_UpdateSchema_FullMethodName = stubs.SchemaService_UpdateSchema_FullMethodName
+
+const SchemaService_GetSchema_FullMethodName = stubs.SchemaService_GetSchema_FullMethodName
+
+const SchemaService_ListSchemaVersions_FullMethodName = stubs.SchemaService_ListSchemaVersions_FullMethodName
+
+const SchemaService_DeleteSchema_FullMethodName = stubs.SchemaService_DeleteSchema_FullMethodName
+
+const SchemaService_DecodeValues_FullMethodName = stubs.SchemaService_DecodeValues_FullMethodName
+
+type SchemaServiceClient = stubs.SchemaServiceClient
+
+var NewSchemaServiceClient = stubs.NewSchemaServiceClient
+
+type SchemaServiceServer = stubs.SchemaServiceServer
+
+type UnimplementedSchemaServiceServer = stubs.UnimplementedSchemaServiceServer
+
+type UnsafeSchemaServiceServer = stubs.UnsafeSchemaServiceServer
+
+var RegisterSchemaServiceServer = stubs.RegisterSchemaServiceServer
+
+var SchemaService_ServiceDesc = stubs.SchemaService_ServiceDesc
 
 type GetClusterStatsRequest = stubs.GetClusterStatsRequest
 

@@ -10,6 +10,7 @@ from google.protobuf.internal import containers as _containers
 from kelda.v1 import group_export_pb2 as _group_export_pb2
 from kelda.v1 import group_pb2 as _group_pb2
 from kelda.v1 import record_pb2 as _record_pb2
+from kelda.v1 import schema_pb2 as _schema_pb2
 from kelda.v1 import topic_pb2 as _topic_pb2
 import builtins as _builtins
 import sys
@@ -78,6 +79,7 @@ class BeginRestoreRequest(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     REPLICATION_FACTOR_FIELD_NUMBER: _builtins.int
     RESTORE_ID_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSIONS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name that it gets."""
     replication_factor: _builtins.int
@@ -88,6 +90,12 @@ class BeginRestoreRequest(_message.Message):
     def source(self) -> _topic_pb2.Topic:
         """The topic as GetTopic described it for the backup. Its id, partition_count, replication_factor, config and create_time count."""
 
+    @_builtins.property
+    def schema_versions(self) -> _containers.RepeatedCompositeFieldContainer[_schema_pb2.SchemaVersion]:
+        """All versions of its schema as GetSchema returned them, oldest first, if and only if `source` has a schema. That gives the
+        configuration. Restored records are not checked against them.
+        """
+
     def __init__(
         self,
         *,
@@ -95,10 +103,11 @@ class BeginRestoreRequest(_message.Message):
         source: _topic_pb2.Topic | None = ...,
         replication_factor: _builtins.int = ...,
         restore_id: _builtins.int = ...,
+        schema_versions: _abc.Iterable[_schema_pb2.SchemaVersion] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["source", b"source"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "replication_factor", b"replication_factor", "restore_id", b"restore_id", "source", b"source"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "replication_factor", b"replication_factor", "restore_id", b"restore_id", "schema_versions", b"schema_versions", "source", b"source"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

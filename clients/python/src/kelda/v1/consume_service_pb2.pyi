@@ -64,6 +64,7 @@ class FetchRequest(_message.Message):
     FORMAT_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -84,6 +85,16 @@ class FetchRequest(_message.Message):
     """
     skip_damaged: _builtins.bool
     """If the first record wanted is damaged and no replica has it, answer with FetchResponse.gap instead of CORRUPT_DATA."""
+    filter: _builtins.str
+    """Only the records for which this CEL expression is true, at most 16 KiB. Empty: all. It sees key, headers, timestamp, partition,
+    offset and value: the message of a typed topic, otherwise JSON. INVALID_FILTER names the line and column of a mistake.
+
+    The answer comes with the first matches, whatever bytes_min says. Without any, it comes after wait_ms_max, or up to about a
+    quarter of a second later while there are records to scan. next_offset is after the last scanned record. With
+    RECORD_FORMAT_BATCHES, consecutive matches are packed anew, uncompressed. All scanned bytes count for quotas.
+
+    If the filter fails on a record, the matches before it are returned first, and the next call fails with FILTER_FAILED.
+    """
     @_builtins.property
     def start(self) -> _position_pb2.StartPosition:
         """First record wanted. An offset must be in [log_start_offset, end_offset]; at end_offset the call waits."""
@@ -100,10 +111,11 @@ class FetchRequest(_message.Message):
         format: _record_pb2.RecordFormat.ValueType = ...,
         topic_id: _builtins.int | None = ...,
         skip_damaged: _builtins.bool = ...,
+        filter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "start", b"start", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "bytes_max", b"bytes_max", "bytes_min", b"bytes_min", "format", b"format", "partition", b"partition", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "bytes_max", b"bytes_max", "bytes_min", b"bytes_min", "filter", b"filter", "format", b"format", "partition", b"partition", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -124,6 +136,8 @@ class FetchResponse(_message.Message):
     END_OFFSET_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     GAP_FIELD_NUMBER: _builtins.int
+    FILTERED_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
     next_offset: _builtins.int
     """Offset to continue at."""
     log_start_offset: _builtins.int
@@ -132,6 +146,10 @@ class FetchResponse(_message.Message):
     """Offset after the newest committed record."""
     topic_id: _builtins.int
     """Id of the topic. Offsets are valid only in this topic: save the id with them, and send it when you continue."""
+    filtered: _builtins.bool
+    """Whether the filter was applied. A client that gives one MUST check this, since an older node ignores it."""
+    schema_version: _builtins.int
+    """Newest version of the topic's schema. 0: it has none."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]:
         """The records, with RECORD_FORMAT_RECORDS."""
@@ -154,10 +172,12 @@ class FetchResponse(_message.Message):
         end_offset: _builtins.int = ...,
         topic_id: _builtins.int = ...,
         gap: Global___ConsumeGap | None = ...,
+        filtered: _builtins.bool = ...,
+        schema_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["gap", b"gap"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_offset", b"end_offset", "gap", b"gap", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "records", b"records", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_offset", b"end_offset", "filtered", b"filtered", "gap", b"gap", "log_start_offset", b"log_start_offset", "next_offset", b"next_offset", "records", b"records", "schema_version", b"schema_version", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -207,8 +227,11 @@ class GetRecordResponse(_message.Message):
 
     RECORD_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
     topic_id: _builtins.int
     """Id of the topic."""
+    schema_version: _builtins.int
+    """As FetchResponse.schema_version."""
     @_builtins.property
     def record(self) -> _record_pb2.ConsumedRecord:
         """The record."""
@@ -218,10 +241,11 @@ class GetRecordResponse(_message.Message):
         *,
         record: _record_pb2.ConsumedRecord | None = ...,
         topic_id: _builtins.int = ...,
+        schema_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["record", b"record", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["record", b"record", "schema_version", b"schema_version", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -280,6 +304,7 @@ class ConsumeRequest(_message.Message):
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     ALL_PARTITIONS_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     follow: _builtins.bool
@@ -303,6 +328,10 @@ class ConsumeRequest(_message.Message):
     """
     skip_damaged: _builtins.bool
     """Go on after damaged records that no replica has, and say so with a ConsumeGap, instead of ending with CORRUPT_DATA."""
+    filter: _builtins.str
+    """As FetchRequest.filter. Heartbeats then also come while records flow, and their positions move past the records that do not
+    match. If the filter fails on a record, the stream ends with FILTER_FAILED after that partition's earlier matches.
+    """
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionStart]:
         """Partitions to read. None: all, as with all_partitions."""
@@ -325,10 +354,11 @@ class ConsumeRequest(_message.Message):
         topic_id: _builtins.int | None = ...,
         all_partitions: _builtins.bool = ...,
         skip_damaged: _builtins.bool = ...,
+        filter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "start", b"start", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "all_partitions", b"all_partitions", "follow", b"follow", "format", b"format", "heartbeat_interval_ms", b"heartbeat_interval_ms", "message_bytes_max", b"message_bytes_max", "on_out_of_range", b"on_out_of_range", "partitions", b"partitions", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "all_partitions", b"all_partitions", "filter", b"filter", "follow", b"follow", "format", b"format", "heartbeat_interval_ms", b"heartbeat_interval_ms", "message_bytes_max", b"message_bytes_max", "on_out_of_range", b"on_out_of_range", "partitions", b"partitions", "skip_damaged", b"skip_damaged", "start", b"start", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -401,10 +431,16 @@ class ConsumeStarted(_message.Message):
     POSITIONS_FIELD_NUMBER: _builtins.int
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    FILTERED_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
     heartbeat_interval_ms: _builtins.int
     """Longest silence of this stream."""
     topic_id: _builtins.int
     """Id of the topic. The stream reads no other: if the topic is deleted and created again, it ends with an error."""
+    filtered: _builtins.bool
+    """As FetchResponse.filtered."""
+    schema_version: _builtins.int
+    """As FetchResponse.schema_version."""
     @_builtins.property
     def positions(self) -> _containers.RepeatedCompositeFieldContainer[_position_pb2.PartitionPosition]:
         """Where each partition starts."""
@@ -415,10 +451,12 @@ class ConsumeStarted(_message.Message):
         positions: _abc.Iterable[_position_pb2.PartitionPosition] | None = ...,
         heartbeat_interval_ms: _builtins.int = ...,
         topic_id: _builtins.int = ...,
+        filtered: _builtins.bool = ...,
+        schema_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["heartbeat_interval_ms", b"heartbeat_interval_ms", "positions", b"positions", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filtered", b"filtered", "heartbeat_interval_ms", b"heartbeat_interval_ms", "positions", b"positions", "schema_version", b"schema_version", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -437,6 +475,7 @@ class ConsumeRecords(_message.Message):
     END_OFFSET_FIELD_NUMBER: _builtins.int
     END_AGE_MS_FIELD_NUMBER: _builtins.int
     THROTTLED_MS_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     next_offset: _builtins.int
@@ -447,6 +486,8 @@ class ConsumeRecords(_message.Message):
     """As PartitionPosition.end_age_ms."""
     throttled_ms: _builtins.int
     """As ConsumeHeartbeat.throttled_ms."""
+    schema_version: _builtins.int
+    """As FetchResponse.schema_version."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]:
         """The records, with RECORD_FORMAT_RECORDS."""
@@ -465,10 +506,11 @@ class ConsumeRecords(_message.Message):
         end_offset: _builtins.int = ...,
         end_age_ms: _builtins.int = ...,
         throttled_ms: _builtins.int = ...,
+        schema_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_age_ms", b"end_age_ms", "end_offset", b"end_offset", "next_offset", b"next_offset", "partition", b"partition", "records", b"records", "throttled_ms", b"throttled_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "end_age_ms", b"end_age_ms", "end_offset", b"end_offset", "next_offset", b"next_offset", "partition", b"partition", "records", b"records", "schema_version", b"schema_version", "throttled_ms", b"throttled_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from kelda.v1 import record_pb2 as kelda_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akelda/v1/dead_letter.proto\x12\x08kelda.v1\x1a\x15kelda/v1/record.proto\"\x81\x02\n\nDeadLetter\x12\x0e\n\x06offset\x18\x01 \x01(\x03\x12#\n\x06record\x18\x02 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12*\n\x06reason\x18\x03 \x01(\x0e\x32\x1a.kelda.v1.DeadLetterReason\x12\x0e\n\x06\x64\x65tail\x18\x04 \x01(\t\x12\x10\n\x08\x61ttempts\x18\x05 \x01(\x05\x12\x14\n\x0csource_topic\x18\x06 \x01(\t\x12\x18\n\x10source_partition\x18\x07 \x01(\x05\x12\x15\n\rsource_offset\x18\x08 \x01(\x03\x12\x13\n\x0b\x64ue_time_ms\x18\t \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_time_ms\x18\n \x01(\x03\"\xb0\x01\n\x10\x44\x65\x61\x64LetterFilter\x12*\n\x06reason\x18\x01 \x01(\x0e\x32\x1a.kelda.v1.DeadLetterReason\x12\x10\n\x03key\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x1a\n\rstart_time_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x18\n\x0b\x65nd_time_ms\x18\x04 \x01(\x03H\x02\x88\x01\x01\x42\x06\n\x04_keyB\x10\n\x0e_start_time_msB\x0e\n\x0c_end_time_ms\"\xa0\x01\n\x16ListDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12*\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.DeadLetterFilter\x12\x14\n\x0cstart_offset\x18\x03 \x01(\x03\x12\x11\n\tpage_size\x18\x04 \x01(\x05\x12\x15\n\x08topic_id\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\x81\x01\n\x17ListDeadLettersResponse\x12*\n\x0c\x64\x65\x61\x64_letters\x18\x01 \x03(\x0b\x32\x14.kelda.v1.DeadLetter\x12\x18\n\x0bnext_offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x42\x0e\n\x0c_next_offset\"Z\n\x15PeekDeadLetterRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"C\n\x16PeekDeadLetterResponse\x12)\n\x0b\x64\x65\x61\x64_letter\x18\x01 \x01(\x0b\x32\x14.kelda.v1.DeadLetter\"\xe3\x01\n\x19RedriveDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12*\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.DeadLetterFilter\x12\r\n\x05topic\x18\x03 \x01(\t\x12\x1a\n\x12records_per_second\x18\x04 \x01(\x05\x12\x14\n\x0cstart_offset\x18\x05 \x01(\x03\x12\x17\n\nend_offset\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x07 \x01(\x04H\x01\x88\x01\x01\x42\r\n\x0b_end_offsetB\x0b\n\t_topic_id\"\x9b\x01\n\x1aRedriveDeadLettersResponse\x12\x16\n\x0eredriven_count\x18\x01 \x01(\x03\x12\x15\n\rskipped_count\x18\x02 \x01(\x03\x12\x18\n\x0bnext_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nend_offset\x18\x04 \x01(\x03\x12\x10\n\x08topic_id\x18\x05 \x01(\x04\x42\x0e\n\x0c_next_offset\"\xd2\x01\n\x17RetryDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12*\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.DeadLetterFilter\x12\x1a\n\x12records_per_second\x18\x03 \x01(\x05\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x03\x12\x17\n\nend_offset\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x01\x88\x01\x01\x42\r\n\x0b_end_offsetB\x0b\n\t_topic_id\"\x98\x01\n\x18RetryDeadLettersResponse\x12\x15\n\rretried_count\x18\x01 \x01(\x03\x12\x15\n\rskipped_count\x18\x02 \x01(\x03\x12\x18\n\x0bnext_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nend_offset\x18\x04 \x01(\x03\x12\x10\n\x08topic_id\x18\x05 \x01(\x04\x42\x0e\n\x0c_next_offset\"t\n\x17PurgeDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x17\n\nend_offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x01\x88\x01\x01\x42\r\n\x0b_end_offsetB\x0b\n\t_topic_id\"0\n\x18PurgeDeadLettersResponse\x12\x14\n\x0cpurged_count\x18\x01 \x01(\x03\"m\n\x18\x44iscardDeadLetterRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x13\n\x06offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x01\x88\x01\x01\x42\t\n\x07_offsetB\x0b\n\t_topic_id\".\n\x19\x44iscardDeadLetterResponse\x12\x11\n\tdiscarded\x18\x01 \x01(\x08*\xe2\x01\n\x10\x44\x65\x61\x64LetterReason\x12\"\n\x1e\x44\x45\x41\x44_LETTER_REASON_UNSPECIFIED\x10\x00\x12\x1d\n\x19\x44\x45\x41\x44_LETTER_REASON_NACKED\x10\x01\x12$\n DEAD_LETTER_REASON_LEASE_EXPIRED\x10\x02\x12\"\n\x1e\x44\x45\x41\x44_LETTER_REASON_MEMBER_LOST\x10\x03\x12\x1f\n\x1b\x44\x45\x41\x44_LETTER_REASON_REJECTED\x10\x04\x12 \n\x1c\x44\x45\x41\x44_LETTER_REASON_RETENTION\x10\x05\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akelda/v1/dead_letter.proto\x12\x08kelda.v1\x1a\x15kelda/v1/record.proto\"\x99\x02\n\nDeadLetter\x12\x0e\n\x06offset\x18\x01 \x01(\x03\x12#\n\x06record\x18\x02 \x01(\x0b\x32\x13.kelda.v1.LogRecord\x12*\n\x06reason\x18\x03 \x01(\x0e\x32\x1a.kelda.v1.DeadLetterReason\x12\x0e\n\x06\x64\x65tail\x18\x04 \x01(\t\x12\x10\n\x08\x61ttempts\x18\x05 \x01(\x05\x12\x14\n\x0csource_topic\x18\x06 \x01(\t\x12\x18\n\x10source_partition\x18\x07 \x01(\x05\x12\x15\n\rsource_offset\x18\x08 \x01(\x03\x12\x13\n\x0b\x64ue_time_ms\x18\t \x01(\x03\x12\x14\n\x0c\x64\x65\x61\x64_time_ms\x18\n \x01(\x03\x12\x16\n\x0eschema_version\x18\x0b \x01(\x05\"\xb0\x01\n\x10\x44\x65\x61\x64LetterFilter\x12*\n\x06reason\x18\x01 \x01(\x0e\x32\x1a.kelda.v1.DeadLetterReason\x12\x10\n\x03key\x18\x02 \x01(\x0cH\x00\x88\x01\x01\x12\x1a\n\rstart_time_ms\x18\x03 \x01(\x03H\x01\x88\x01\x01\x12\x18\n\x0b\x65nd_time_ms\x18\x04 \x01(\x03H\x02\x88\x01\x01\x42\x06\n\x04_keyB\x10\n\x0e_start_time_msB\x0e\n\x0c_end_time_ms\"\xa0\x01\n\x16ListDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12*\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.DeadLetterFilter\x12\x14\n\x0cstart_offset\x18\x03 \x01(\x03\x12\x11\n\tpage_size\x18\x04 \x01(\x05\x12\x15\n\x08topic_id\x18\x05 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"\x81\x01\n\x17ListDeadLettersResponse\x12*\n\x0c\x64\x65\x61\x64_letters\x18\x01 \x03(\x0b\x32\x14.kelda.v1.DeadLetter\x12\x18\n\x0bnext_offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x10\n\x08topic_id\x18\x03 \x01(\x04\x42\x0e\n\x0c_next_offset\"Z\n\x15PeekDeadLetterRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"C\n\x16PeekDeadLetterResponse\x12)\n\x0b\x64\x65\x61\x64_letter\x18\x01 \x01(\x0b\x32\x14.kelda.v1.DeadLetter\"\xe3\x01\n\x19RedriveDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12*\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.DeadLetterFilter\x12\r\n\x05topic\x18\x03 \x01(\t\x12\x1a\n\x12records_per_second\x18\x04 \x01(\x05\x12\x14\n\x0cstart_offset\x18\x05 \x01(\x03\x12\x17\n\nend_offset\x18\x06 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x07 \x01(\x04H\x01\x88\x01\x01\x42\r\n\x0b_end_offsetB\x0b\n\t_topic_id\"\x9b\x01\n\x1aRedriveDeadLettersResponse\x12\x16\n\x0eredriven_count\x18\x01 \x01(\x03\x12\x15\n\rskipped_count\x18\x02 \x01(\x03\x12\x18\n\x0bnext_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nend_offset\x18\x04 \x01(\x03\x12\x10\n\x08topic_id\x18\x05 \x01(\x04\x42\x0e\n\x0c_next_offset\"\xd2\x01\n\x17RetryDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12*\n\x06\x66ilter\x18\x02 \x01(\x0b\x32\x1a.kelda.v1.DeadLetterFilter\x12\x1a\n\x12records_per_second\x18\x03 \x01(\x05\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x03\x12\x17\n\nend_offset\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x06 \x01(\x04H\x01\x88\x01\x01\x42\r\n\x0b_end_offsetB\x0b\n\t_topic_id\"\x98\x01\n\x18RetryDeadLettersResponse\x12\x15\n\rretried_count\x18\x01 \x01(\x03\x12\x15\n\rskipped_count\x18\x02 \x01(\x03\x12\x18\n\x0bnext_offset\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nend_offset\x18\x04 \x01(\x03\x12\x10\n\x08topic_id\x18\x05 \x01(\x04\x42\x0e\n\x0c_next_offset\"t\n\x17PurgeDeadLettersRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x17\n\nend_offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x01\x88\x01\x01\x42\r\n\x0b_end_offsetB\x0b\n\t_topic_id\"0\n\x18PurgeDeadLettersResponse\x12\x14\n\x0cpurged_count\x18\x01 \x01(\x03\"m\n\x18\x44iscardDeadLetterRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x13\n\x06offset\x18\x02 \x01(\x03H\x00\x88\x01\x01\x12\x15\n\x08topic_id\x18\x03 \x01(\x04H\x01\x88\x01\x01\x42\t\n\x07_offsetB\x0b\n\t_topic_id\".\n\x19\x44iscardDeadLetterResponse\x12\x11\n\tdiscarded\x18\x01 \x01(\x08*\x88\x02\n\x10\x44\x65\x61\x64LetterReason\x12\"\n\x1e\x44\x45\x41\x44_LETTER_REASON_UNSPECIFIED\x10\x00\x12\x1d\n\x19\x44\x45\x41\x44_LETTER_REASON_NACKED\x10\x01\x12$\n DEAD_LETTER_REASON_LEASE_EXPIRED\x10\x02\x12\"\n\x1e\x44\x45\x41\x44_LETTER_REASON_MEMBER_LOST\x10\x03\x12\x1f\n\x1b\x44\x45\x41\x44_LETTER_REASON_REJECTED\x10\x04\x12 \n\x1c\x44\x45\x41\x44_LETTER_REASON_RETENTION\x10\x05\x12$\n DEAD_LETTER_REASON_FILTER_FAILED\x10\x06\x42\x64\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,34 +33,34 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.dead_letter_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_DEADLETTERREASON']._serialized_start=2042
-  _globals['_DEADLETTERREASON']._serialized_end=2268
+  _globals['_DEADLETTERREASON']._serialized_start=2066
+  _globals['_DEADLETTERREASON']._serialized_end=2330
   _globals['_DEADLETTER']._serialized_start=64
-  _globals['_DEADLETTER']._serialized_end=321
-  _globals['_DEADLETTERFILTER']._serialized_start=324
-  _globals['_DEADLETTERFILTER']._serialized_end=500
-  _globals['_LISTDEADLETTERSREQUEST']._serialized_start=503
-  _globals['_LISTDEADLETTERSREQUEST']._serialized_end=663
-  _globals['_LISTDEADLETTERSRESPONSE']._serialized_start=666
-  _globals['_LISTDEADLETTERSRESPONSE']._serialized_end=795
-  _globals['_PEEKDEADLETTERREQUEST']._serialized_start=797
-  _globals['_PEEKDEADLETTERREQUEST']._serialized_end=887
-  _globals['_PEEKDEADLETTERRESPONSE']._serialized_start=889
-  _globals['_PEEKDEADLETTERRESPONSE']._serialized_end=956
-  _globals['_REDRIVEDEADLETTERSREQUEST']._serialized_start=959
-  _globals['_REDRIVEDEADLETTERSREQUEST']._serialized_end=1186
-  _globals['_REDRIVEDEADLETTERSRESPONSE']._serialized_start=1189
-  _globals['_REDRIVEDEADLETTERSRESPONSE']._serialized_end=1344
-  _globals['_RETRYDEADLETTERSREQUEST']._serialized_start=1347
-  _globals['_RETRYDEADLETTERSREQUEST']._serialized_end=1557
-  _globals['_RETRYDEADLETTERSRESPONSE']._serialized_start=1560
-  _globals['_RETRYDEADLETTERSRESPONSE']._serialized_end=1712
-  _globals['_PURGEDEADLETTERSREQUEST']._serialized_start=1714
-  _globals['_PURGEDEADLETTERSREQUEST']._serialized_end=1830
-  _globals['_PURGEDEADLETTERSRESPONSE']._serialized_start=1832
-  _globals['_PURGEDEADLETTERSRESPONSE']._serialized_end=1880
-  _globals['_DISCARDDEADLETTERREQUEST']._serialized_start=1882
-  _globals['_DISCARDDEADLETTERREQUEST']._serialized_end=1991
-  _globals['_DISCARDDEADLETTERRESPONSE']._serialized_start=1993
-  _globals['_DISCARDDEADLETTERRESPONSE']._serialized_end=2039
+  _globals['_DEADLETTER']._serialized_end=345
+  _globals['_DEADLETTERFILTER']._serialized_start=348
+  _globals['_DEADLETTERFILTER']._serialized_end=524
+  _globals['_LISTDEADLETTERSREQUEST']._serialized_start=527
+  _globals['_LISTDEADLETTERSREQUEST']._serialized_end=687
+  _globals['_LISTDEADLETTERSRESPONSE']._serialized_start=690
+  _globals['_LISTDEADLETTERSRESPONSE']._serialized_end=819
+  _globals['_PEEKDEADLETTERREQUEST']._serialized_start=821
+  _globals['_PEEKDEADLETTERREQUEST']._serialized_end=911
+  _globals['_PEEKDEADLETTERRESPONSE']._serialized_start=913
+  _globals['_PEEKDEADLETTERRESPONSE']._serialized_end=980
+  _globals['_REDRIVEDEADLETTERSREQUEST']._serialized_start=983
+  _globals['_REDRIVEDEADLETTERSREQUEST']._serialized_end=1210
+  _globals['_REDRIVEDEADLETTERSRESPONSE']._serialized_start=1213
+  _globals['_REDRIVEDEADLETTERSRESPONSE']._serialized_end=1368
+  _globals['_RETRYDEADLETTERSREQUEST']._serialized_start=1371
+  _globals['_RETRYDEADLETTERSREQUEST']._serialized_end=1581
+  _globals['_RETRYDEADLETTERSRESPONSE']._serialized_start=1584
+  _globals['_RETRYDEADLETTERSRESPONSE']._serialized_end=1736
+  _globals['_PURGEDEADLETTERSREQUEST']._serialized_start=1738
+  _globals['_PURGEDEADLETTERSREQUEST']._serialized_end=1854
+  _globals['_PURGEDEADLETTERSRESPONSE']._serialized_start=1856
+  _globals['_PURGEDEADLETTERSRESPONSE']._serialized_end=1904
+  _globals['_DISCARDDEADLETTERREQUEST']._serialized_start=1906
+  _globals['_DISCARDDEADLETTERREQUEST']._serialized_end=2015
+  _globals['_DISCARDDEADLETTERRESPONSE']._serialized_start=2017
+  _globals['_DISCARDDEADLETTERRESPONSE']._serialized_end=2063
 # @@protoc_insertion_point(module_scope)

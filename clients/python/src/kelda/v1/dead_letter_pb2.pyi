@@ -38,6 +38,8 @@ class _DeadLetterReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Dead
     """A member rejected it."""
     DEAD_LETTER_REASON_RETENTION: _DeadLetterReason.ValueType  # 5
     """Retention was about to delete it while it was scheduled, or waited for a retry."""
+    DEAD_LETTER_REASON_FILTER_FAILED: _DeadLetterReason.ValueType  # 6
+    """ConsumerGroup.filter failed on it. RetryDeadLetters applies the present filter to it again."""
 
 class DeadLetterReason(_DeadLetterReason, metaclass=_DeadLetterReasonEnumTypeWrapper):
     """Why a record became a dead letter."""
@@ -54,6 +56,8 @@ DEAD_LETTER_REASON_REJECTED: DeadLetterReason.ValueType  # 4
 """A member rejected it."""
 DEAD_LETTER_REASON_RETENTION: DeadLetterReason.ValueType  # 5
 """Retention was about to delete it while it was scheduled, or waited for a retry."""
+DEAD_LETTER_REASON_FILTER_FAILED: DeadLetterReason.ValueType  # 6
+"""ConsumerGroup.filter failed on it. RetryDeadLetters applies the present filter to it again."""
 Global___DeadLetterReason: _TypeAlias = DeadLetterReason  # noqa: Y015
 
 @_typing.final
@@ -82,12 +86,13 @@ class DeadLetter(_message.Message):
     SOURCE_OFFSET_FIELD_NUMBER: _builtins.int
     DUE_TIME_MS_FIELD_NUMBER: _builtins.int
     DEAD_TIME_MS_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     """Its offset in the dead-letter topic."""
     reason: Global___DeadLetterReason.ValueType
     """Why."""
     detail: _builtins.str
-    """Settlement.detail."""
+    """Settlement.detail, or why the filter failed."""
     attempts: _builtins.int
     """How many times it was delivered."""
     source_topic: _builtins.str
@@ -100,6 +105,8 @@ class DeadLetter(_message.Message):
     """When it was appended there, or its deliver_at_ms if that is later."""
     dead_time_ms: _builtins.int
     """When it became a dead letter."""
+    schema_version: _builtins.int
+    """Newest version of the schema of source_topic. 0: it has none, or the caller may not see that topic."""
     @_builtins.property
     def record(self) -> _record_pb2.LogRecord:
         """The record, without the added headers, deliver_at_ms and ttl_ms."""
@@ -117,10 +124,11 @@ class DeadLetter(_message.Message):
         source_offset: _builtins.int = ...,
         due_time_ms: _builtins.int = ...,
         dead_time_ms: _builtins.int = ...,
+        schema_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["record", b"record"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts", b"attempts", "dead_time_ms", b"dead_time_ms", "detail", b"detail", "due_time_ms", b"due_time_ms", "offset", b"offset", "reason", b"reason", "record", b"record", "source_offset", b"source_offset", "source_partition", b"source_partition", "source_topic", b"source_topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempts", b"attempts", "dead_time_ms", b"dead_time_ms", "detail", b"detail", "due_time_ms", b"due_time_ms", "offset", b"offset", "reason", b"reason", "record", b"record", "schema_version", b"schema_version", "source_offset", b"source_offset", "source_partition", b"source_partition", "source_topic", b"source_topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

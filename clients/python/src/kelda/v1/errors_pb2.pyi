@@ -73,8 +73,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_TOPIC_REPLACED: _ErrorReason.ValueType  # 19
     """The topic was deleted and another one of its name was created: offsets and sequences mean nothing there."""
     ERROR_REASON_LIMIT_REACHED: _ErrorReason.ValueType  # 20
-    """The cluster has as many topics, partitions or quotas as it may have; a consumer group has as many members or partitions; or
-    its coordinator has no room.
+    """The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
+    partitions; or its coordinator has no room.
     """
     ERROR_REASON_NOT_ENOUGH_NODES: _ErrorReason.ValueType  # 21
     """The replication factor is larger than the number of nodes."""
@@ -131,11 +131,13 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_UNKNOWN_GROUP: _ErrorReason.ValueType  # 44
     """The consumer group does not exist."""
     ERROR_REASON_GROUP_MISMATCH: _ErrorReason.ValueType  # 45
-    """The consumer group has another mode or other topics than the call needs."""
+    """The consumer group has another mode, other topics or another filter than the call needs."""
     ERROR_REASON_GROUP_ACTIVE: _ErrorReason.ValueType  # 46
     """The consumer group has members, leases, or dead letters that are not written yet."""
     ERROR_REASON_SESSION_ENDED: _ErrorReason.ValueType  # 47
-    """The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it."""
+    """The stream is no member any more: it was silent or stalled, another stream has resumed it, a reset has removed it, or the
+    filter has changed.
+    """
     ERROR_REASON_MEMBER_FENCED: _ErrorReason.ValueType  # 48
     """Another process has joined with the same instance id."""
     ERROR_REASON_STALE_EPOCH: _ErrorReason.ValueType  # 49
@@ -184,6 +186,24 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The caller has used the idempotency key for other records, or another partition, of this topic."""
     ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS: _ErrorReason.ValueType  # 71
     """A partition has no room for another idempotency key until older ones expire. Repeats are still recognised."""
+    ERROR_REASON_INVALID_SCHEMA: _ErrorReason.ValueType  # 72
+    """The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce."""
+    ERROR_REASON_INCOMPATIBLE_SCHEMA: _ErrorReason.ValueType  # 73
+    """The schema cannot read the values of an earlier version, for `count` reasons. google.rpc.BadRequest lists up to 10 of them."""
+    ERROR_REASON_SCHEMA_NOT_FOUND: _ErrorReason.ValueType  # 74
+    """The topic has no schema, or not this version of it."""
+    ERROR_REASON_INVALID_RECORD: _ErrorReason.ValueType  # 75
+    """`count` records do not fit the topic's schema. The metadata has the first one's RecordViolation, google.rpc.BadRequest lists up
+    to 10, and ProduceAck.invalid_records up to 1,000.
+
+    The call wrote nothing, and used up neither its sequence nor its idempotency key. A repeat of a stored append is acknowledged
+    as a duplicate, whatever the schema is by then. If an earlier attempt with the key stored only some shares, the message says
+    so, and `grpc-retry-pushback-ms` is -1.
+    """
+    ERROR_REASON_INVALID_FILTER: _ErrorReason.ValueType  # 76
+    """The filter is no valid CEL, does not fit the schema, or is beyond a limit. `line` and `column` count from 1."""
+    ERROR_REASON_FILTER_FAILED: _ErrorReason.ValueType  # 77
+    """The filter cannot be evaluated on the record at this offset."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
     """A fault of the broker."""
 
@@ -245,8 +265,8 @@ the session or its epoch: the session expired, or the topic was created anew.
 ERROR_REASON_TOPIC_REPLACED: ErrorReason.ValueType  # 19
 """The topic was deleted and another one of its name was created: offsets and sequences mean nothing there."""
 ERROR_REASON_LIMIT_REACHED: ErrorReason.ValueType  # 20
-"""The cluster has as many topics, partitions or quotas as it may have; a consumer group has as many members or partitions; or
-its coordinator has no room.
+"""The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has as many members or
+partitions; or its coordinator has no room.
 """
 ERROR_REASON_NOT_ENOUGH_NODES: ErrorReason.ValueType  # 21
 """The replication factor is larger than the number of nodes."""
@@ -303,11 +323,13 @@ grpc-accept-encoding lists those it knows.
 ERROR_REASON_UNKNOWN_GROUP: ErrorReason.ValueType  # 44
 """The consumer group does not exist."""
 ERROR_REASON_GROUP_MISMATCH: ErrorReason.ValueType  # 45
-"""The consumer group has another mode or other topics than the call needs."""
+"""The consumer group has another mode, other topics or another filter than the call needs."""
 ERROR_REASON_GROUP_ACTIVE: ErrorReason.ValueType  # 46
 """The consumer group has members, leases, or dead letters that are not written yet."""
 ERROR_REASON_SESSION_ENDED: ErrorReason.ValueType  # 47
-"""The stream is no member any more: it was silent or stalled, another stream has resumed it, or a reset has removed it."""
+"""The stream is no member any more: it was silent or stalled, another stream has resumed it, a reset has removed it, or the
+filter has changed.
+"""
 ERROR_REASON_MEMBER_FENCED: ErrorReason.ValueType  # 48
 """Another process has joined with the same instance id."""
 ERROR_REASON_STALE_EPOCH: ErrorReason.ValueType  # 49
@@ -356,6 +378,24 @@ ERROR_REASON_IDEMPOTENCY_KEY_REUSED: ErrorReason.ValueType  # 70
 """The caller has used the idempotency key for other records, or another partition, of this topic."""
 ERROR_REASON_TOO_MANY_IDEMPOTENCY_KEYS: ErrorReason.ValueType  # 71
 """A partition has no room for another idempotency key until older ones expire. Repeats are still recognised."""
+ERROR_REASON_INVALID_SCHEMA: ErrorReason.ValueType  # 72
+"""The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker cannot enforce."""
+ERROR_REASON_INCOMPATIBLE_SCHEMA: ErrorReason.ValueType  # 73
+"""The schema cannot read the values of an earlier version, for `count` reasons. google.rpc.BadRequest lists up to 10 of them."""
+ERROR_REASON_SCHEMA_NOT_FOUND: ErrorReason.ValueType  # 74
+"""The topic has no schema, or not this version of it."""
+ERROR_REASON_INVALID_RECORD: ErrorReason.ValueType  # 75
+"""`count` records do not fit the topic's schema. The metadata has the first one's RecordViolation, google.rpc.BadRequest lists up
+to 10, and ProduceAck.invalid_records up to 1,000.
+
+The call wrote nothing, and used up neither its sequence nor its idempotency key. A repeat of a stored append is acknowledged
+as a duplicate, whatever the schema is by then. If an earlier attempt with the key stored only some shares, the message says
+so, and `grpc-retry-pushback-ms` is -1.
+"""
+ERROR_REASON_INVALID_FILTER: ErrorReason.ValueType  # 76
+"""The filter is no valid CEL, does not fit the schema, or is beyond a limit. `line` and `column` count from 1."""
+ERROR_REASON_FILTER_FAILED: ErrorReason.ValueType  # 77
+"""The filter cannot be evaluated on the record at this offset."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42
 """A fault of the broker."""
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015

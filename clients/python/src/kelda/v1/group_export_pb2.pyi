@@ -44,6 +44,7 @@ class GroupExport(_message.Message):
     DEAD_LETTER_TOPIC_ID_FIELD_NUMBER: _builtins.int
     DEAD_LETTER_CREATE_TIME_MS_FIELD_NUMBER: _builtins.int
     REDRIVEN_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name of the consumer group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -60,6 +61,8 @@ class GroupExport(_message.Message):
     """Id of the dead-letter topic that redriven and ExportedRecord.letter_offset refer to; 0: none."""
     dead_letter_create_time_ms: _builtins.int
     """When that topic was created, which tells it from one with the same id in another cluster."""
+    filter: _builtins.str
+    """As ConsumerGroup.filter."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Absent: it has only committed offsets."""
@@ -101,10 +104,11 @@ class GroupExport(_message.Message):
         dead_letter_topic_id: _builtins.int = ...,
         dead_letter_create_time_ms: _builtins.int = ...,
         redriven: _abc.Iterable[_group_pb2.OffsetRange] | None = ...,
+        filter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "counts", b"counts", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "epoch", b"epoch", "group", b"group", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "counts", b"counts", "dead_letter_create_time_ms", b"dead_letter_create_time_ms", "dead_letter_topic_id", b"dead_letter_topic_id", "epoch", b"epoch", "filter", b"filter", "group", b"group", "lease_id", b"lease_id", "mode", b"mode", "partitions", b"partitions", "paused", b"paused", "redriven", b"redriven", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -128,6 +132,7 @@ class ExportedPartition(_message.Message):
     ENDINGS_FIELD_NUMBER: _builtins.int
     RECORDS_FIELD_NUMBER: _builtins.int
     RESTORED_END_OFFSET_FIELD_NUMBER: _builtins.int
+    FILTERED_END_OFFSET_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     topic_id: _builtins.int
@@ -148,6 +153,8 @@ class ExportedPartition(_message.Message):
     """From this offset on, endings has every record that ended otherwise than done."""
     restored_end_offset: _builtins.int
     """Dead letters from before an earlier restore name their record only below this offset. Absent: there was no such restore."""
+    filtered_end_offset: _builtins.int
+    """LOG: the records before this offset that did not match the filter are counted."""
     @_builtins.property
     def endings(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExportedEnding]:
         """Oldest first. A later one overrides an earlier one."""
@@ -171,10 +178,11 @@ class ExportedPartition(_message.Message):
         endings: _abc.Iterable[Global___ExportedEnding] | None = ...,
         records: _abc.Iterable[Global___ExportedRecord] | None = ...,
         restored_end_offset: _builtins.int | None = ...,
+        filtered_end_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "lost_end_offset", b"lost_end_offset", "offset", b"offset", "restored_end_offset", b"restored_end_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "damaged_end_offset", b"damaged_end_offset", "endings", b"endings", "history_offset", b"history_offset", "lost_end_offset", b"lost_end_offset", "lost_records", b"lost_records", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "records", b"records", "restored_end_offset", b"restored_end_offset", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset", "_offset", b"_offset", "_restored_end_offset", b"_restored_end_offset", "damaged_end_offset", b"damaged_end_offset", "endings", b"endings", "filtered_end_offset", b"filtered_end_offset", "history_offset", b"history_offset", "lost_end_offset", b"lost_end_offset", "lost_records", b"lost_records", "metadata", b"metadata", "offset", b"offset", "partition", b"partition", "records", b"records", "restored_end_offset", b"restored_end_offset", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__lost_end_offset: _TypeAlias = _typing.Literal["lost_end_offset"]  # noqa: Y015
     _WhichOneofArgType__lost_end_offset: _TypeAlias = _typing.Literal["_lost_end_offset", b"_lost_end_offset"]  # noqa: Y015

@@ -112,7 +112,7 @@ class _ThrottleReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Thrott
     THROTTLE_REASON_BREAKER: _ThrottleReason.ValueType  # 4
     """QueueConfig.breaker_percent has paused the consumer group."""
     THROTTLE_REASON_UNAVAILABLE: _ThrottleReason.ValueType  # 5
-    """A partition cannot be read, or dead letters cannot be written. The broker keeps trying."""
+    """A partition cannot be read, the filter does not fit its topic, or dead letters cannot be written. The broker keeps trying."""
     THROTTLE_REASON_PARTITION_LIMIT: _ThrottleReason.ValueType  # 6
     """The consumer group has no room for more partitions."""
     THROTTLE_REASON_BUDGET_FULL: _ThrottleReason.ValueType  # 7
@@ -138,7 +138,7 @@ THROTTLE_REASON_PAUSED: ThrottleReason.ValueType  # 3
 THROTTLE_REASON_BREAKER: ThrottleReason.ValueType  # 4
 """QueueConfig.breaker_percent has paused the consumer group."""
 THROTTLE_REASON_UNAVAILABLE: ThrottleReason.ValueType  # 5
-"""A partition cannot be read, or dead letters cannot be written. The broker keeps trying."""
+"""A partition cannot be read, the filter does not fit its topic, or dead letters cannot be written. The broker keeps trying."""
 THROTTLE_REASON_PARTITION_LIMIT: ThrottleReason.ValueType  # 6
 """The consumer group has no room for more partitions."""
 THROTTLE_REASON_BUDGET_FULL: ThrottleReason.ValueType  # 7
@@ -276,6 +276,8 @@ class GroupRecords(_message.Message):
     LEASE_ID_FIELD_NUMBER: _builtins.int
     LEASE_LEFT_MS_FIELD_NUMBER: _builtins.int
     CREDIT_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     partition: _builtins.int
@@ -290,9 +292,13 @@ class GroupRecords(_message.Message):
     """Queues: the lease that holds these records, for their Settlement. Later leases have higher ids."""
     lease_left_ms: _builtins.int
     """Queues: time that was left of the lease when this was sent."""
+    schema_version: _builtins.int
+    """As FetchResponse.schema_version."""
+    topic_id: _builtins.int
+    """Id of the topic."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]:
-        """The records in ascending order, with RECORD_FORMAT_RECORDS. In a queue their offsets need not be consecutive."""
+        """The records in ascending order, with RECORD_FORMAT_RECORDS. In a queue, or with a filter, their offsets may have gaps."""
 
     @_builtins.property
     def batches(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.StoredBatch]:
@@ -315,10 +321,12 @@ class GroupRecords(_message.Message):
         lease_id: _builtins.int = ...,
         lease_left_ms: _builtins.int = ...,
         credit: Global___Credit | None = ...,
+        schema_version: _builtins.int = ...,
+        topic_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["credit", b"credit"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "credit", b"credit", "epoch", b"epoch", "first_offset", b"first_offset", "lease_id", b"lease_id", "lease_left_ms", b"lease_left_ms", "next_offset", b"next_offset", "partition", b"partition", "records", b"records", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batches", b"batches", "credit", b"credit", "epoch", b"epoch", "first_offset", b"first_offset", "lease_id", b"lease_id", "lease_left_ms", b"lease_left_ms", "next_offset", b"next_offset", "partition", b"partition", "records", b"records", "schema_version", b"schema_version", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

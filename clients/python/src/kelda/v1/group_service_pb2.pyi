@@ -91,6 +91,8 @@ class _RecordStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_RecordSta
     """
     RECORD_STATE_DAMAGED: _RecordState.ValueType  # 14
     """It was damaged, and the consumer group skipped it."""
+    RECORD_STATE_FILTERED: _RecordState.ValueType  # 15
+    """It did not match ConsumerGroup.filter. Once the filter has changed or the log has deleted the record, it is PASSED."""
 
 class RecordState(_RecordState, metaclass=_RecordStateEnumTypeWrapper):
     """State of a record in a consumer group."""
@@ -127,6 +129,8 @@ ended otherwise than done.
 """
 RECORD_STATE_DAMAGED: RecordState.ValueType  # 14
 """It was damaged, and the consumer group skipped it."""
+RECORD_STATE_FILTERED: RecordState.ValueType  # 15
+"""It did not match ConsumerGroup.filter. Once the filter has changed or the log has deleted the record, it is PASSED."""
 Global___RecordState: _TypeAlias = RecordState  # noqa: Y015
 
 @_typing.final
@@ -142,6 +146,7 @@ class ReceiveRequest(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     RECORDS_MAX_FIELD_NUMBER: _builtins.int
     WAIT_MS_MAX_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """As SubscribeHello.group."""
     mode: _group_pb2.GroupMode.ValueType
@@ -150,6 +155,8 @@ class ReceiveRequest(_message.Message):
     """Most records: 1 to 1,000. 0: 1. The answer has at most about 1 MiB."""
     wait_ms_max: _builtins.int
     """How long to wait for the first record: 1 to 60,000. 0: 1,000. A very short wait may end before the log is read."""
+    filter: _builtins.str
+    """As SubscribeHello.filter."""
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """As SubscribeHello.topics."""
@@ -172,10 +179,11 @@ class ReceiveRequest(_message.Message):
         config: _group_pb2.QueueConfig | None = ...,
         records_max: _builtins.int = ...,
         wait_ms_max: _builtins.int = ...,
+        filter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "start", b"start", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "group", b"group", "mode", b"mode", "records_max", b"records_max", "start", b"start", "topics", b"topics", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "filter", b"filter", "group", b"group", "mode", b"mode", "records_max", b"records_max", "start", b"start", "topics", b"topics", "wait_ms_max", b"wait_ms_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -190,6 +198,9 @@ class ReceiveResponse(_message.Message):
     LEASES_FIELD_NUMBER: _builtins.int
     GAPS_FIELD_NUMBER: _builtins.int
     THROTTLES_FIELD_NUMBER: _builtins.int
+    FILTERED_FIELD_NUMBER: _builtins.int
+    filtered: _builtins.bool
+    """Whether the request named a filter, and the consumer group has it. An older node ignores the filter, and never sets this."""
     @_builtins.property
     def leases(self) -> _containers.RepeatedCompositeFieldContainer[_group_pb2.GroupRecords]:
         """The records, by lease."""
@@ -208,10 +219,11 @@ class ReceiveResponse(_message.Message):
         leases: _abc.Iterable[_group_pb2.GroupRecords] | None = ...,
         gaps: _abc.Iterable[_group_pb2.GroupGap] | None = ...,
         throttles: _abc.Iterable[_group_pb2.GroupThrottle] | None = ...,
+        filtered: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["gaps", b"gaps", "leases", b"leases", "throttles", b"throttles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filtered", b"filtered", "gaps", b"gaps", "leases", b"leases", "throttles", b"throttles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -340,6 +352,7 @@ class ConsumerGroup(_message.Message):
     PAUSED_FIELD_NUMBER: _builtins.int
     ADDED_PREFIXES_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     mode: _group_pb2.GroupMode.ValueType
@@ -351,6 +364,14 @@ class ConsumerGroup(_message.Message):
     skip_damaged: _builtins.bool
     """Whether it drops damaged records that no replica has, instead of waiting with THROTTLE_REASON_DAMAGED. A member gets a
     GroupGap for them. Calls that read dead letters drop damaged ones, instead of failing with CORRUPT_DATA.
+    """
+    filter: _builtins.str
+    """Members get only the records that match; see FetchRequest.filter. Empty: all. The others need no settlement and no commit: in
+    the mode LOG, the broker moves the committed offset past them within about a second after the matches before them are committed.
+
+    In a queue, a record on which the filter fails becomes a dead letter. In the mode LOG it ends the stream with FILTER_FAILED, once
+    the matches before it are committed, or after 5 seconds. If the filter does not fit a schema that comes later, that topic waits
+    with THROTTLE_REASON_UNAVAILABLE.
     """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
@@ -375,10 +396,11 @@ class ConsumerGroup(_message.Message):
         paused: _builtins.bool = ...,
         added_prefixes: _abc.Iterable[_builtins.str] | None = ...,
         skip_damaged: _builtins.bool = ...,
+        filter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_prefixes", b"added_prefixes", "config", b"config", "filter", b"filter", "member_count", b"member_count", "mode", b"mode", "name", b"name", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -549,6 +571,7 @@ class GroupCounts(_message.Message):
     REDELIVERIES_RELEASED_FIELD_NUMBER: _builtins.int
     REDELIVERIES_REDRIVEN_FIELD_NUMBER: _builtins.int
     DAMAGED_FIELD_NUMBER: _builtins.int
+    FILTERED_FIELD_NUMBER: _builtins.int
     rebalances: _builtins.int
     """LOG: changes of members or topics that moved partitions."""
     acked: _builtins.int
@@ -575,6 +598,8 @@ class GroupCounts(_message.Message):
     """Queues: deliveries after RetryDeadLetters."""
     damaged: _builtins.int
     """Damaged records and dead letters that were dropped; see ConsumerGroup.skip_damaged."""
+    filtered: _builtins.int
+    """Records that did not match ConsumerGroup.filter."""
     def __init__(
         self,
         *,
@@ -591,10 +616,11 @@ class GroupCounts(_message.Message):
         redeliveries_released: _builtins.int = ...,
         redeliveries_redriven: _builtins.int = ...,
         damaged: _builtins.int = ...,
+        filtered: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acked", b"acked", "damaged", b"damaged", "dead_letters", b"dead_letters", "dropped", b"dropped", "expired", b"expired", "rebalances", b"rebalances", "redeliveries", b"redeliveries", "redeliveries_lease_expired", b"redeliveries_lease_expired", "redeliveries_member_lost", b"redeliveries_member_lost", "redeliveries_nacked", b"redeliveries_nacked", "redeliveries_redriven", b"redeliveries_redriven", "redeliveries_released", b"redeliveries_released", "skipped", b"skipped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acked", b"acked", "damaged", b"damaged", "dead_letters", b"dead_letters", "dropped", b"dropped", "expired", b"expired", "filtered", b"filtered", "rebalances", b"rebalances", "redeliveries", b"redeliveries", "redeliveries_lease_expired", b"redeliveries_lease_expired", "redeliveries_member_lost", b"redeliveries_member_lost", "redeliveries_nacked", b"redeliveries_nacked", "redeliveries_redriven", b"redeliveries_redriven", "redeliveries_released", b"redeliveries_released", "skipped", b"skipped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -739,12 +765,17 @@ class UpdateGroupRequest(_message.Message):
     CONFIG_FIELD_NUMBER: _builtins.int
     PAUSED_FIELD_NUMBER: _builtins.int
     SKIP_DAMAGED_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Consumer group."""
     paused: _builtins.bool
     """Queues: stop or resume deliveries. Leased records can still be settled."""
     skip_damaged: _builtins.bool
     """See ConsumerGroup.skip_damaged."""
+    filter: _builtins.str
+    """ConsumerGroup.filter; empty removes it. A queue keeps the records that it has read already. In the mode LOG, the streams end with
+    SESSION_ENDED, and their members resume at the committed offsets.
+    """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """Its topics. New ones are read from their oldest record; the position in all others that it had is forgotten. A member that
@@ -763,15 +794,20 @@ class UpdateGroupRequest(_message.Message):
         config: _group_pb2.QueueConfig | None = ...,
         paused: _builtins.bool | None = ...,
         skip_damaged: _builtins.bool | None = ...,
+        filter: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "group", b"group", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_filter", b"_filter", "_paused", b"_paused", "_skip_damaged", b"_skip_damaged", "config", b"config", "filter", b"filter", "group", b"group", "paused", b"paused", "skip_damaged", b"skip_damaged", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__filter: _TypeAlias = _typing.Literal["filter"]  # noqa: Y015
+    _WhichOneofArgType__filter: _TypeAlias = _typing.Literal["_filter", b"_filter"]  # noqa: Y015
     _WhichOneofReturnType__paused: _TypeAlias = _typing.Literal["paused"]  # noqa: Y015
     _WhichOneofArgType__paused: _TypeAlias = _typing.Literal["_paused", b"_paused"]  # noqa: Y015
     _WhichOneofReturnType__skip_damaged: _TypeAlias = _typing.Literal["skip_damaged"]  # noqa: Y015
     _WhichOneofArgType__skip_damaged: _TypeAlias = _typing.Literal["_skip_damaged", b"_skip_damaged"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__filter) -> _WhichOneofReturnType__filter | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__paused) -> _WhichOneofReturnType__paused | None: ...
     @_typing.overload
@@ -1183,8 +1219,8 @@ class ListGroupRecordsRequest(_message.Message):
     group: _builtins.str
     """Consumer group."""
     state: Global___RecordState.ValueType
-    """Only those in this state; not PENDING, DONE or PASSED. Unspecified: SCHEDULED, BLOCKED, READY, LEASED and DELAYED. For the
-    other states it remembers the last 256 ranges in all.
+    """Only those in this state; not PENDING, DONE, PASSED or FILTERED. Unspecified: SCHEDULED, BLOCKED, READY, LEASED and DELAYED.
+    For the other states it remembers the last 256 ranges in all.
     """
     page_size: _builtins.int
     """Most entries: 1 to 1,000. 0: 100."""

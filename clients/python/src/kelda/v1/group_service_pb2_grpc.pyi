@@ -99,7 +99,8 @@ class GroupServiceStub:
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
     redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
     Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
-    redriven nothing.
+    redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
+    dead letter stays.
     """
     PurgeDeadLetters: _grpc.UnaryUnaryMultiCallable[_dead_letter_pb2.PurgeDeadLettersRequest, _dead_letter_pb2.PurgeDeadLettersResponse]
     """Deletes dead letters, and any other records among them in their topic."""
@@ -178,7 +179,8 @@ class GroupServiceAsyncStub(GroupServiceStub):
     """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
     redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
     Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
-    redriven nothing.
+    redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
+    dead letter stays.
     """
     PurgeDeadLetters: _aio.UnaryUnaryMultiCallable[_dead_letter_pb2.PurgeDeadLettersRequest, _dead_letter_pb2.PurgeDeadLettersResponse]  # type: ignore[assignment]
     """Deletes dead letters, and any other records among them in their topic."""
@@ -362,7 +364,8 @@ class GroupServiceServicer(metaclass=_abc_1.ABCMeta):
         """Produces dead letters again, for about a second; repeat the call until it is complete. The broker remembers which are
         redriven, so an interrupted redrive may also start over. A failed step, or two redrives at once, may produce some twice.
         Redriven dead letters at the start of the topic are deleted. A quota ends a step early, or with QUOTA_EXCEEDED if it has
-        redriven nothing.
+        redriven nothing. If a topic's schema refuses a dead letter, the step fails with an INVALID_RECORD that names its offset; that
+        dead letter stays.
         """
 
     @_abc_1.abstractmethod

@@ -11,6 +11,7 @@ from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.rpc import status_pb2 as _status_pb2
 from kelda.v1 import limits_pb2 as _limits_pb2
 from kelda.v1 import record_pb2 as _record_pb2
+from kelda.v1 import schema_pb2 as _schema_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -108,6 +109,7 @@ class ProduceRequest(_message.Message):
     EXPECTED_OFFSET_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
+    JSON_VALUES_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic, which must exist."""
     partition: _builtins.int
@@ -134,6 +136,11 @@ class ProduceRequest(_message.Message):
     with IDEMPOTENCY_KEY_REUSED. Only the times and the trace headers of records in a record_set may differ.
     During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
     """
+    json_values: _builtins.bool
+    """The values of the record_set are ProtoJSON. If the topic has a schema, the broker stores them as binary messages, and
+    otherwise as they are. A value that cannot be encoded is an invalid record: VALIDATION_MODE_COUNT stores it as it is.
+    Not with `batch`.
+    """
     @_builtins.property
     def record_set(self) -> _record_pb2.RecordSet:
         """As they are, at least one. The broker packs those for one partition into a batch, so the limits of a batch hold."""
@@ -158,10 +165,11 @@ class ProduceRequest(_message.Message):
         expected_offset: _builtins.int | None = ...,
         topic_id: _builtins.int | None = ...,
         idempotency_key: _builtins.str = ...,
+        json_values: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_partition", b"_partition", "_topic_id", b"_topic_id", "batch", b"batch", "expected_offset", b"expected_offset", "partition", b"partition", "payload", b"payload", "record_set", b"record_set", "session", b"session", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_partition", b"_partition", "_topic_id", b"_topic_id", "acks", b"acks", "batch", b"batch", "expected_offset", b"expected_offset", "idempotency_key", b"idempotency_key", "partition", b"partition", "payload", b"payload", "record_set", b"record_set", "session", b"session", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset", "_partition", b"_partition", "_topic_id", b"_topic_id", "acks", b"acks", "batch", b"batch", "expected_offset", b"expected_offset", "idempotency_key", b"idempotency_key", "json_values", b"json_values", "partition", b"partition", "payload", b"payload", "record_set", b"record_set", "session", b"session", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__expected_offset: _TypeAlias = _typing.Literal["expected_offset"]  # noqa: Y015
     _WhichOneofArgType__expected_offset: _TypeAlias = _typing.Literal["_expected_offset", b"_expected_offset"]  # noqa: Y015
@@ -460,6 +468,7 @@ class ProduceWelcome(_message.Message):
     PARTITION_COUNT_FIELD_NUMBER: _builtins.int
     LAST_SEQUENCES_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    SCHEMA_VERSION_FIELD_NUMBER: _builtins.int
     window: _builtins.int
     """Appends that may be unacknowledged at any time. As few as 1 under a tight Quota of bytes."""
     partition_count: _builtins.int
@@ -468,6 +477,8 @@ class ProduceWelcome(_message.Message):
     """Id of the topic. The stream writes to no other: if the topic is deleted and created again, appends fail with
     TOPIC_REPLACED.
     """
+    schema_version: _builtins.int
+    """Newest version of the topic's schema. 0: it has none."""
     @_builtins.property
     def limits(self) -> _limits_pb2.Limits:
         """What the topic takes."""
@@ -484,10 +495,11 @@ class ProduceWelcome(_message.Message):
         partition_count: _builtins.int = ...,
         last_sequences: _abc.Iterable[Global___PartitionSequence] | None = ...,
         topic_id: _builtins.int = ...,
+        schema_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["limits", b"limits"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_sequences", b"last_sequences", "limits", b"limits", "partition_count", b"partition_count", "topic_id", b"topic_id", "window", b"window"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_sequences", b"last_sequences", "limits", b"limits", "partition_count", b"partition_count", "schema_version", b"schema_version", "topic_id", b"topic_id", "window", b"window"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -586,6 +598,7 @@ class ProduceAck(_message.Message):
     OK_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     THROTTLED_MS_FIELD_NUMBER: _builtins.int
+    INVALID_RECORDS_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
     """As in the append."""
     throttled_ms: _builtins.int
@@ -598,6 +611,10 @@ class ProduceAck(_message.Message):
     def error(self) -> _status_pb2.Status:
         """The append failed, or its outcome is not known: the status that Produce would have returned."""
 
+    @_builtins.property
+    def invalid_records(self) -> _containers.RepeatedCompositeFieldContainer[_schema_pb2.RecordViolation]:
+        """With the error INVALID_RECORD: the first 1,000 invalid records, in ascending order of index."""
+
     def __init__(
         self,
         *,
@@ -605,10 +622,11 @@ class ProduceAck(_message.Message):
         ok: Global___ProduceResponse | None = ...,
         error: _status_pb2.Status | None = ...,
         throttled_ms: _builtins.int = ...,
+        invalid_records: _abc.Iterable[_schema_pb2.RecordViolation] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "ok", b"ok", "result", b"result"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["correlation_id", b"correlation_id", "error", b"error", "ok", b"ok", "result", b"result", "throttled_ms", b"throttled_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["correlation_id", b"correlation_id", "error", b"error", "invalid_records", b"invalid_records", "ok", b"ok", "result", b"result", "throttled_ms", b"throttled_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["ok", "error"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015

@@ -103,6 +103,7 @@ class SubscribeHello(_message.Message):
     CLIENT_VERSION_FIELD_NUMBER: _builtins.int
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
     LAST_LEASE_ID_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name of the consumer group: [a-zA-Z0-9._-]{1,200}."""
     mode: _group_pb2.GroupMode.ValueType
@@ -136,6 +137,10 @@ class SubscribeHello(_message.Message):
     """SubscribeWelcome.resume_token of the member's last stream."""
     last_lease_id: _builtins.int
     """Queues, with resume_token: the last GroupRecords.lease_id that the member has received. Its later leases are sent again."""
+    filter: _builtins.str
+    """ConsumerGroup.filter of the consumer group that this hello creates. If it exists with another filter, or with none:
+    GROUP_MISMATCH, unless this hello has a resume_token. Empty: whichever it has.
+    """
     @_builtins.property
     def topics(self) -> _group_pb2.GroupTopics:
         """The topics that this member gets records of. The consumer group gains those that it lacks, and keeps them until
@@ -169,10 +174,11 @@ class SubscribeHello(_message.Message):
         client_version: _builtins.str = ...,
         resume_token: _builtins.str = ...,
         last_lease_id: _builtins.int = ...,
+        filter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "start", b"start", "topics", b"topics"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_version", b"client_version", "config", b"config", "format", b"format", "group", b"group", "instance_id", b"instance_id", "last_lease_id", b"last_lease_id", "member_id", b"member_id", "mode", b"mode", "partitions_max", b"partitions_max", "processing_timeout_ms", b"processing_timeout_ms", "rack", b"rack", "resume_token", b"resume_token", "revoke_timeout_ms", b"revoke_timeout_ms", "session_timeout_ms", b"session_timeout_ms", "start", b"start", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_version", b"client_version", "config", b"config", "filter", b"filter", "format", b"format", "group", b"group", "instance_id", b"instance_id", "last_lease_id", b"last_lease_id", "member_id", b"member_id", "mode", b"mode", "partitions_max", b"partitions_max", "processing_timeout_ms", b"processing_timeout_ms", "rack", b"rack", "resume_token", b"resume_token", "revoke_timeout_ms", b"revoke_timeout_ms", "session_timeout_ms", b"session_timeout_ms", "start", b"start", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -366,6 +372,7 @@ class SubscribeWelcome(_message.Message):
     SILENCE_MS_MAX_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
     LIMITS_FIELD_NUMBER: _builtins.int
+    FILTER_FIELD_NUMBER: _builtins.int
     member_id: _builtins.str
     """Id of the member."""
     epoch: _builtins.int
@@ -382,6 +389,8 @@ class SubscribeWelcome(_message.Message):
     """Both sides MUST send a message at least this often. At most 4,000."""
     silence_ms_max: _builtins.int
     """After so long without a message, the broker ends the stream, and the member MUST open a new one. At most 9,000."""
+    filter: _builtins.str
+    """ConsumerGroup.filter. A member that names one MUST compare it in its first welcome, since an older node ignores it."""
     @_builtins.property
     def config(self) -> _group_pb2.QueueConfig:
         """Queues: the configuration, with defaults filled in."""
@@ -402,10 +411,11 @@ class SubscribeWelcome(_message.Message):
         silence_ms_max: _builtins.int = ...,
         config: _group_pb2.QueueConfig | None = ...,
         limits: Global___GroupLimits | None = ...,
+        filter: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "limits", b"limits"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "epoch", b"epoch", "heartbeat_interval_ms", b"heartbeat_interval_ms", "limits", b"limits", "member_id", b"member_id", "mode", b"mode", "resume_token", b"resume_token", "resumed", b"resumed", "silence_ms_max", b"silence_ms_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "epoch", b"epoch", "filter", b"filter", "heartbeat_interval_ms", b"heartbeat_interval_ms", "limits", b"limits", "member_id", b"member_id", "mode", b"mode", "resume_token", b"resume_token", "resumed", b"resumed", "silence_ms_max", b"silence_ms_max"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

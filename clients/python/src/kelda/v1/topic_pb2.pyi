@@ -9,6 +9,7 @@ from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from kelda.v1 import schema_pb2 as _schema_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -98,6 +99,7 @@ class Topic(_message.Message):
     CREATE_TIME_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
     RESTORE_FIELD_NUMBER: _builtins.int
+    SCHEMA_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name: [a-zA-Z0-9._-]{1,249}, not "." or "..".
 
@@ -127,6 +129,10 @@ class Topic(_message.Message):
     def restore(self) -> Global___TopicRestore:
         """Only if it comes from a backup. Then create_time is that of the original."""
 
+    @_builtins.property
+    def schema(self) -> _schema_pb2.SchemaSummary:
+        """Only if it has a schema; see SchemaService."""
+
     def __init__(
         self,
         *,
@@ -138,10 +144,11 @@ class Topic(_message.Message):
         create_time: _timestamp_pb2.Timestamp | None = ...,
         partitions: _abc.Iterable[Global___PartitionInfo] | None = ...,
         restore: Global___TopicRestore | None = ...,
+        schema: _schema_pb2.SchemaSummary | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "restore", b"restore"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "restore", b"restore", "schema", b"schema"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "id", b"id", "name", b"name", "partition_count", b"partition_count", "partitions", b"partitions", "replication_factor", b"replication_factor", "restore", b"restore"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "create_time", b"create_time", "id", b"id", "name", b"name", "partition_count", b"partition_count", "partitions", b"partitions", "replication_factor", b"replication_factor", "restore", b"restore", "schema", b"schema"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,6 +9,7 @@ from google.protobuf import field_mask_pb2 as _field_mask_pb2
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from kelda.v1 import position_pb2 as _position_pb2
+from kelda.v1 import schema_pb2 as _schema_pb2
 from kelda.v1 import topic_pb2 as _topic_pb2
 import builtins as _builtins
 import sys
@@ -32,6 +33,8 @@ class CreateTopicRequest(_message.Message):
     REPLICATION_FACTOR_FIELD_NUMBER: _builtins.int
     CONFIG_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
+    SCHEMA_FIELD_NUMBER: _builtins.int
+    SCHEMA_CONFIG_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Name."""
     partition_count: _builtins.int
@@ -44,6 +47,16 @@ class CreateTopicRequest(_message.Message):
     def config(self) -> _topic_pb2.TopicConfig:
         """Configuration."""
 
+    @_builtins.property
+    def schema(self) -> _schema_pb2.Schema:
+        """Version 1 of its schema, in force from the first record. A node of a release without this field ignores it, so the client
+        MUST check that the response has Topic.schema. Newer nodes fail with UNIMPLEMENTED until all nodes are upgraded.
+        """
+
+    @_builtins.property
+    def schema_config(self) -> _schema_pb2.SchemaConfig:
+        """Needs `schema`."""
+
     def __init__(
         self,
         *,
@@ -52,10 +65,12 @@ class CreateTopicRequest(_message.Message):
         replication_factor: _builtins.int = ...,
         config: _topic_pb2.TopicConfig | None = ...,
         validate_only: _builtins.bool = ...,
+        schema: _schema_pb2.Schema | None = ...,
+        schema_config: _schema_pb2.SchemaConfig | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "schema", b"schema", "schema_config", b"schema_config"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "name", b"name", "partition_count", b"partition_count", "replication_factor", b"replication_factor", "validate_only", b"validate_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["config", b"config", "name", b"name", "partition_count", b"partition_count", "replication_factor", b"replication_factor", "schema", b"schema", "schema_config", b"schema_config", "validate_only", b"validate_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/consume_service.proto.
  */
 export const file_kelda_v1_consume_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5rZWxkYS92MS9jb25zdW1lX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIvUBCgxGZXRjaFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEiYKBXN0YXJ0GAMgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhITCgt3YWl0X21zX21heBgEIAEoBRIRCglieXRlc19taW4YBSABKAUSEQoJYnl0ZXNfbWF4GAYgASgFEiYKBmZvcm1hdBgHIAEoDjIWLmtlbGRhLnYxLlJlY29yZEZvcm1hdBIVCgh0b3BpY19pZBgIIAEoBEgAiAEBEhQKDHNraXBfZGFtYWdlZBgJIAEoCEILCglfdG9waWNfaWQi2gEKDUZldGNoUmVzcG9uc2USKQoHcmVjb3JkcxgBIAMoCzIYLmtlbGRhLnYxLkNvbnN1bWVkUmVjb3JkEiYKB2JhdGNoZXMYAiADKAsyFS5rZWxkYS52MS5TdG9yZWRCYXRjaBITCgtuZXh0X29mZnNldBgDIAEoAxIYChBsb2dfc3RhcnRfb2Zmc2V0GAQgASgDEhIKCmVuZF9vZmZzZXQYBSABKAMSEAoIdG9waWNfaWQYBiABKAQSIQoDZ2FwGAcgASgLMhQua2VsZGEudjEuQ29uc3VtZUdhcCJoChBHZXRSZWNvcmRSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSFQoIdG9waWNfaWQYBCABKARIAIgBAUILCglfdG9waWNfaWQiTwoRR2V0UmVjb3JkUmVzcG9uc2USKAoGcmVjb3JkGAEgASgLMhgua2VsZGEudjEuQ29uc3VtZWRSZWNvcmQSEAoIdG9waWNfaWQYAiABKAQicwoOUGFydGl0aW9uU3RhcnQSEQoJcGFydGl0aW9uGAEgASgFEiYKBXN0YXJ0GAIgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhIXCgplbmRfb2Zmc2V0GAMgASgDSACIAQFCDQoLX2VuZF9vZmZzZXQi7gIKDkNvbnN1bWVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEiwKCnBhcnRpdGlvbnMYAiADKAsyGC5rZWxkYS52MS5QYXJ0aXRpb25TdGFydBImCgVzdGFydBgDIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SDgoGZm9sbG93GAQgASgIEiYKBmZvcm1hdBgFIAEoDjIWLmtlbGRhLnYxLlJlY29yZEZvcm1hdBIzCg9vbl9vdXRfb2ZfcmFuZ2UYBiABKA4yGi5rZWxkYS52MS5PdXRPZlJhbmdlUG9saWN5Eh0KFWhlYXJ0YmVhdF9pbnRlcnZhbF9tcxgHIAEoBRIZChFtZXNzYWdlX2J5dGVzX21heBgIIAEoBRIVCgh0b3BpY19pZBgJIAEoBEgAiAEBEhYKDmFsbF9wYXJ0aXRpb25zGAogASgIEhQKDHNraXBfZGFtYWdlZBgLIAEoCEILCglfdG9waWNfaWQirQIKD0NvbnN1bWVSZXNwb25zZRIrCgdzdGFydGVkGAEgASgLMhgua2VsZGEudjEuQ29uc3VtZVN0YXJ0ZWRIABIrCgdyZWNvcmRzGAIgASgLMhgua2VsZGEudjEuQ29uc3VtZVJlY29yZHNIABIvCgloZWFydGJlYXQYAyABKAsyGi5rZWxkYS52MS5Db25zdW1lSGVhcnRiZWF0SAASIwoDZ2FwGAQgASgLMhQua2VsZGEudjEuQ29uc3VtZUdhcEgAEiMKA2VuZBgFIAEoCzIULmtlbGRhLnYxLkNvbnN1bWVFbmRIABI8ChBwYXJ0aXRpb25zX2FkZGVkGAYgASgLMiAua2VsZGEudjEuQ29uc3VtZVBhcnRpdGlvbnNBZGRlZEgAQgcKBWV2ZW50InEKDkNvbnN1bWVTdGFydGVkEi4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uEh0KFWhlYXJ0YmVhdF9pbnRlcnZhbF9tcxgCIAEoBRIQCgh0b3BpY19pZBgDIAEoBCLJAQoOQ29uc3VtZVJlY29yZHMSEQoJcGFydGl0aW9uGAEgASgFEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEwoLbmV4dF9vZmZzZXQYBCABKAMSEgoKZW5kX29mZnNldBgFIAEoAxISCgplbmRfYWdlX21zGAYgASgDEhQKDHRocm90dGxlZF9tcxgHIAEoAyJYChBDb25zdW1lSGVhcnRiZWF0Ei4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uEhQKDHRocm90dGxlZF9tcxgCIAEoAyJYCgpDb25zdW1lR2FwEhEKCXBhcnRpdGlvbhgBIAEoBRITCgtmcm9tX29mZnNldBgCIAEoAxIRCgl0b19vZmZzZXQYAyABKAMSDwoHZGFtYWdlZBgEIAEoCCI8CgpDb25zdW1lRW5kEi4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uIkgKFkNvbnN1bWVQYXJ0aXRpb25zQWRkZWQSLgoJcG9zaXRpb25zGAEgAygLMhsua2VsZGEudjEuUGFydGl0aW9uUG9zaXRpb24qlwEKEE91dE9mUmFuZ2VQb2xpY3kSIwofT1VUX09GX1JBTkdFX1BPTElDWV9VTlNQRUNJRklFRBAAEhwKGE9VVF9PRl9SQU5HRV9QT0xJQ1lfRkFJTBABEiAKHE9VVF9PRl9SQU5HRV9QT0xJQ1lfRUFSTElFU1QQAhIeChpPVVRfT0ZfUkFOR0VfUE9MSUNZX0xBVEVTVBADMpwCCg5Db25zdW1lU2VydmljZRI4CgVGZXRjaBIWLmtlbGRhLnYxLkZldGNoUmVxdWVzdBoXLmtlbGRhLnYxLkZldGNoUmVzcG9uc2USRAoJR2V0UmVjb3JkEhoua2VsZGEudjEuR2V0UmVjb3JkUmVxdWVzdBobLmtlbGRhLnYxLkdldFJlY29yZFJlc3BvbnNlEkAKB0NvbnN1bWUSGC5rZWxkYS52MS5Db25zdW1lUmVxdWVzdBoZLmtlbGRhLnYxLkNvbnN1bWVSZXNwb25zZTABEkgKCVN1YnNjcmliZRIaLmtlbGRhLnYxLlN1YnNjcmliZVJlcXVlc3QaGy5rZWxkYS52MS5TdWJzY3JpYmVSZXNwb25zZSgBMAFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
+  fileDesc("Ch5rZWxkYS92MS9jb25zdW1lX3NlcnZpY2UucHJvdG8SCGtlbGRhLnYxIoUCCgxGZXRjaFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEiYKBXN0YXJ0GAMgASgLMhcua2VsZGEudjEuU3RhcnRQb3NpdGlvbhITCgt3YWl0X21zX21heBgEIAEoBRIRCglieXRlc19taW4YBSABKAUSEQoJYnl0ZXNfbWF4GAYgASgFEiYKBmZvcm1hdBgHIAEoDjIWLmtlbGRhLnYxLlJlY29yZEZvcm1hdBIVCgh0b3BpY19pZBgIIAEoBEgAiAEBEhQKDHNraXBfZGFtYWdlZBgJIAEoCBIOCgZmaWx0ZXIYCiABKAlCCwoJX3RvcGljX2lkIoQCCg1GZXRjaFJlc3BvbnNlEikKB3JlY29yZHMYASADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAIgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEwoLbmV4dF9vZmZzZXQYAyABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgEIAEoAxISCgplbmRfb2Zmc2V0GAUgASgDEhAKCHRvcGljX2lkGAYgASgEEiEKA2dhcBgHIAEoCzIULmtlbGRhLnYxLkNvbnN1bWVHYXASEAoIZmlsdGVyZWQYCCABKAgSFgoOc2NoZW1hX3ZlcnNpb24YCSABKAUiaAoQR2V0UmVjb3JkUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGb2Zmc2V0GAMgASgDEhUKCHRvcGljX2lkGAQgASgESACIAQFCCwoJX3RvcGljX2lkImcKEUdldFJlY29yZFJlc3BvbnNlEigKBnJlY29yZBgBIAEoCzIYLmtlbGRhLnYxLkNvbnN1bWVkUmVjb3JkEhAKCHRvcGljX2lkGAIgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAMgASgFInMKDlBhcnRpdGlvblN0YXJ0EhEKCXBhcnRpdGlvbhgBIAEoBRImCgVzdGFydBgCIAEoCzIXLmtlbGRhLnYxLlN0YXJ0UG9zaXRpb24SFwoKZW5kX29mZnNldBgDIAEoA0gAiAEBQg0KC19lbmRfb2Zmc2V0Iv4CCg5Db25zdW1lUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIsCgpwYXJ0aXRpb25zGAIgAygLMhgua2VsZGEudjEuUGFydGl0aW9uU3RhcnQSJgoFc3RhcnQYAyABKAsyFy5rZWxkYS52MS5TdGFydFBvc2l0aW9uEg4KBmZvbGxvdxgEIAEoCBImCgZmb3JtYXQYBSABKA4yFi5rZWxkYS52MS5SZWNvcmRGb3JtYXQSMwoPb25fb3V0X29mX3JhbmdlGAYgASgOMhoua2VsZGEudjEuT3V0T2ZSYW5nZVBvbGljeRIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYByABKAUSGQoRbWVzc2FnZV9ieXRlc19tYXgYCCABKAUSFQoIdG9waWNfaWQYCSABKARIAIgBARIWCg5hbGxfcGFydGl0aW9ucxgKIAEoCBIUCgxza2lwX2RhbWFnZWQYCyABKAgSDgoGZmlsdGVyGAwgASgJQgsKCV90b3BpY19pZCKtAgoPQ29uc3VtZVJlc3BvbnNlEisKB3N0YXJ0ZWQYASABKAsyGC5rZWxkYS52MS5Db25zdW1lU3RhcnRlZEgAEisKB3JlY29yZHMYAiABKAsyGC5rZWxkYS52MS5Db25zdW1lUmVjb3Jkc0gAEi8KCWhlYXJ0YmVhdBgDIAEoCzIaLmtlbGRhLnYxLkNvbnN1bWVIZWFydGJlYXRIABIjCgNnYXAYBCABKAsyFC5rZWxkYS52MS5Db25zdW1lR2FwSAASIwoDZW5kGAUgASgLMhQua2VsZGEudjEuQ29uc3VtZUVuZEgAEjwKEHBhcnRpdGlvbnNfYWRkZWQYBiABKAsyIC5rZWxkYS52MS5Db25zdW1lUGFydGl0aW9uc0FkZGVkSABCBwoFZXZlbnQimwEKDkNvbnN1bWVTdGFydGVkEi4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uEh0KFWhlYXJ0YmVhdF9pbnRlcnZhbF9tcxgCIAEoBRIQCgh0b3BpY19pZBgDIAEoBBIQCghmaWx0ZXJlZBgEIAEoCBIWCg5zY2hlbWFfdmVyc2lvbhgFIAEoBSLhAQoOQ29uc3VtZVJlY29yZHMSEQoJcGFydGl0aW9uGAEgASgFEikKB3JlY29yZHMYAiADKAsyGC5rZWxkYS52MS5Db25zdW1lZFJlY29yZBImCgdiYXRjaGVzGAMgAygLMhUua2VsZGEudjEuU3RvcmVkQmF0Y2gSEwoLbmV4dF9vZmZzZXQYBCABKAMSEgoKZW5kX29mZnNldBgFIAEoAxISCgplbmRfYWdlX21zGAYgASgDEhQKDHRocm90dGxlZF9tcxgHIAEoAxIWCg5zY2hlbWFfdmVyc2lvbhgIIAEoBSJYChBDb25zdW1lSGVhcnRiZWF0Ei4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uEhQKDHRocm90dGxlZF9tcxgCIAEoAyJYCgpDb25zdW1lR2FwEhEKCXBhcnRpdGlvbhgBIAEoBRITCgtmcm9tX29mZnNldBgCIAEoAxIRCgl0b19vZmZzZXQYAyABKAMSDwoHZGFtYWdlZBgEIAEoCCI8CgpDb25zdW1lRW5kEi4KCXBvc2l0aW9ucxgBIAMoCzIbLmtlbGRhLnYxLlBhcnRpdGlvblBvc2l0aW9uIkgKFkNvbnN1bWVQYXJ0aXRpb25zQWRkZWQSLgoJcG9zaXRpb25zGAEgAygLMhsua2VsZGEudjEuUGFydGl0aW9uUG9zaXRpb24qlwEKEE91dE9mUmFuZ2VQb2xpY3kSIwofT1VUX09GX1JBTkdFX1BPTElDWV9VTlNQRUNJRklFRBAAEhwKGE9VVF9PRl9SQU5HRV9QT0xJQ1lfRkFJTBABEiAKHE9VVF9PRl9SQU5HRV9QT0xJQ1lfRUFSTElFU1QQAhIeChpPVVRfT0ZfUkFOR0VfUE9MSUNZX0xBVEVTVBADMpwCCg5Db25zdW1lU2VydmljZRI4CgVGZXRjaBIWLmtlbGRhLnYxLkZldGNoUmVxdWVzdBoXLmtlbGRhLnYxLkZldGNoUmVzcG9uc2USRAoJR2V0UmVjb3JkEhoua2VsZGEudjEuR2V0UmVjb3JkUmVxdWVzdBobLmtlbGRhLnYxLkdldFJlY29yZFJlc3BvbnNlEkAKB0NvbnN1bWUSGC5rZWxkYS52MS5Db25zdW1lUmVxdWVzdBoZLmtlbGRhLnYxLkNvbnN1bWVSZXNwb25zZTABEkgKCVN1YnNjcmliZRIaLmtlbGRhLnYxLlN1YnNjcmliZVJlcXVlc3QaGy5rZWxkYS52MS5TdWJzY3JpYmVSZXNwb25zZSgBMAFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_position, file_kelda_v1_record, file_kelda_v1_subscribe]);
 
 /**
  * Asks for records of one partition.
@@ -88,6 +88,20 @@ export type FetchRequest = Message<"kelda.v1.FetchRequest"> & {
    * @generated from field: bool skip_damaged = 9;
    */
   skipDamaged: boolean;
+
+  /**
+   * Only the records for which this CEL expression is true, at most 16 KiB. Empty: all. It sees key, headers, timestamp, partition,
+   * offset and value: the message of a typed topic, otherwise JSON. INVALID_FILTER names the line and column of a mistake.
+   *
+   * The answer comes with the first matches, whatever bytes_min says. Without any, it comes after wait_ms_max, or up to about a
+   * quarter of a second later while there are records to scan. next_offset is after the last scanned record. With
+   * RECORD_FORMAT_BATCHES, consecutive matches are packed anew, uncompressed. All scanned bytes count for quotas.
+   *
+   * If the filter fails on a record, the matches before it are returned first, and the next call fails with FILTER_FAILED.
+   *
+   * @generated from field: string filter = 10;
+   */
+  filter: string;
 };
 
 /**
@@ -151,6 +165,20 @@ export type FetchResponse = Message<"kelda.v1.FetchResponse"> & {
    * @generated from field: kelda.v1.ConsumeGap gap = 7;
    */
   gap?: ConsumeGap | undefined;
+
+  /**
+   * Whether the filter was applied. A client that gives one MUST check this, since an older node ignores it.
+   *
+   * @generated from field: bool filtered = 8;
+   */
+  filtered: boolean;
+
+  /**
+   * Newest version of the topic's schema. 0: it has none.
+   *
+   * @generated from field: int32 schema_version = 9;
+   */
+  schemaVersion: number;
 };
 
 /**
@@ -221,6 +249,13 @@ export type GetRecordResponse = Message<"kelda.v1.GetRecordResponse"> & {
    * @generated from field: uint64 topic_id = 2;
    */
   topicId: bigint;
+
+  /**
+   * As FetchResponse.schema_version.
+   *
+   * @generated from field: int32 schema_version = 3;
+   */
+  schemaVersion: number;
 };
 
 /**
@@ -351,6 +386,14 @@ export type ConsumeRequest = Message<"kelda.v1.ConsumeRequest"> & {
    * @generated from field: bool skip_damaged = 11;
    */
   skipDamaged: boolean;
+
+  /**
+   * As FetchRequest.filter. Heartbeats then also come while records flow, and their positions move past the records that do not
+   * match. If the filter fails on a record, the stream ends with FILTER_FAILED after that partition's earlier matches.
+   *
+   * @generated from field: string filter = 12;
+   */
+  filter: string;
 };
 
 /**
@@ -455,6 +498,20 @@ export type ConsumeStarted = Message<"kelda.v1.ConsumeStarted"> & {
    * @generated from field: uint64 topic_id = 3;
    */
   topicId: bigint;
+
+  /**
+   * As FetchResponse.filtered.
+   *
+   * @generated from field: bool filtered = 4;
+   */
+  filtered: boolean;
+
+  /**
+   * As FetchResponse.schema_version.
+   *
+   * @generated from field: int32 schema_version = 5;
+   */
+  schemaVersion: number;
 };
 
 /**
@@ -518,6 +575,13 @@ export type ConsumeRecords = Message<"kelda.v1.ConsumeRecords"> & {
    * @generated from field: int64 throttled_ms = 7;
    */
   throttledMs: bigint;
+
+  /**
+   * As FetchResponse.schema_version.
+   *
+   * @generated from field: int32 schema_version = 8;
+   */
+  schemaVersion: number;
 };
 
 /**

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/limits.proto.
  */
 export const file_kelda_v1_limits: GenFile = /*@__PURE__*/
-  fileDesc("ChVrZWxkYS92MS9saW1pdHMucHJvdG8SCGtlbGRhLnYxIocCCgZMaW1pdHMSGAoQcmVjb3JkX2J5dGVzX21heBgBIAEoBRIXCg9iYXRjaF9ieXRlc19tYXgYAiABKAUSGQoRcmVxdWVzdF9ieXRlc19tYXgYAyABKAUSGQoRYmF0Y2hfcmVjb3Jkc19tYXgYBCABKAUSGgoScmVjb3JkX2hlYWRlcnNfbWF4GAUgASgFEh4KFmRlY29tcHJlc3NlZF9ieXRlc19tYXgYBiABKAUSHgoWcGFydGl0aW9uX3Nlc3Npb25zX21heBgHIAEoBRIZChFzZXNzaW9uX2J5dGVzX21heBgIIAEoAxIdChV6c3RkX3dpbmRvd19ieXRlc19tYXgYCSABKAVCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw");
+  fileDesc("ChVrZWxkYS92MS9saW1pdHMucHJvdG8SCGtlbGRhLnYxIqICCgZMaW1pdHMSGAoQcmVjb3JkX2J5dGVzX21heBgBIAEoBRIXCg9iYXRjaF9ieXRlc19tYXgYAiABKAUSGQoRcmVxdWVzdF9ieXRlc19tYXgYAyABKAUSGQoRYmF0Y2hfcmVjb3Jkc19tYXgYBCABKAUSGgoScmVjb3JkX2hlYWRlcnNfbWF4GAUgASgFEh4KFmRlY29tcHJlc3NlZF9ieXRlc19tYXgYBiABKAUSHgoWcGFydGl0aW9uX3Nlc3Npb25zX21heBgHIAEoBRIZChFzZXNzaW9uX2J5dGVzX21heBgIIAEoAxIdChV6c3RkX3dpbmRvd19ieXRlc19tYXgYCSABKAUSGQoRdmFsaWRhdGVzX3JlY29yZHMYCiABKAhCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw");
 
 /**
  * What a broker accepts.
@@ -80,6 +80,13 @@ export type Limits = Message<"kelda.v1.Limits"> & {
    * @generated from field: int32 zstd_window_bytes_max = 9;
    */
   zstdWindowBytesMax: number;
+
+  /**
+   * Only in a produce stream: whether the topic refuses records that do not fit its schema.
+   *
+   * @generated from field: bool validates_records = 10;
+   */
+  validatesRecords: boolean;
 };
 
 /**
