@@ -1,6 +1,6 @@
 //! The client, and its calls.
 
-use kelda_client::v1::{CreateTopicRequest, Quota, QuotaKey, QuotaKind, QuotaScope};
+use kelda_client::v1::{self, CreateTopicRequest, Quota, QuotaKey, QuotaKind, QuotaScope};
 use kelda_client::{
     Client, Error, Identity, Member, MemberOptions, Options, ProducerOptions, Tls, Token,
 };
@@ -50,6 +50,7 @@ pub(crate) async fn call(client: &Client, request: Request) -> Answer {
         "create_topic" => {
             let create = CreateTopicRequest {
                 name: request.topic,
+                schema: request.schema.as_deref().map(schema),
                 partition_count: request.partitions.cast_signed(),
                 replication_factor: request.replication_factor,
                 ..Default::default()
@@ -80,9 +81,51 @@ pub(crate) async fn call(client: &Client, request: Request) -> Answer {
             let nodes = cluster.nodes().await?.into_iter();
             return Ok(json!({"nodes": nodes.map(|it| it.name).collect::<Value>()}));
         }
-        op => panic!("`{op}` is no operation"),
+        _ => return schema_call(client, request).await,
     }
     Ok(json!({}))
+}
+
+async fn schema_call(client: &Client, request: Request) -> Answer {
+    let (schemas, topic, topic_id) = (client.schemas(), request.topic, None);
+    Ok(match request.op.as_str() {
+        "update_schema" => {
+            let update = v1::UpdateSchemaRequest {
+                topic,
+                schema: request.schema.as_deref().map(schema),
+                ..Default::default()
+            };
+            let current = schemas.update(update).await?.current;
+            json!({"version": current.map(|it| it.version)})
+        }
+        "get_schema" => {
+            let get = v1::GetSchemaRequest {
+                topic,
+                ..Default::default()
+            };
+            let current = schemas.get(get).await?.current;
+            json!({"message": current.map(|it| it.message_name)})
+        }
+        "list_schema_versions" => {
+            let list = v1::ListSchemaVersionsRequest { topic, topic_id };
+            let versions = schemas.list(list).await?.versions;
+            json!({"versions": versions.len()})
+        }
+        "delete_schema" => {
+            schemas
+                .delete(v1::DeleteSchemaRequest { topic, topic_id })
+                .await?;
+            json!({})
+        }
+        op => panic!("`{op}` is no operation"),
+    })
+}
+
+fn schema(name: &str) -> v1::Schema {
+    v1::Schema {
+        descriptor_set: kelda_proto::DESCRIPTORS.into(),
+        message_name: format!("kelda.v1.{name}"),
+    }
 }
 
 fn quota_key(request: &Request) -> QuotaKey {

@@ -115,6 +115,7 @@ fn hello(request: &Request) -> SubscribeHello {
         processing_timeout_ms: request.processing_timeout_ms.unwrap_or_default(),
         revoke_timeout_ms: request.revoke_timeout_ms.unwrap_or_default(),
         instance_id: request.instance_id.clone().unwrap_or_default(),
+        filter: request.filter.clone().unwrap_or_default(),
         ..SubscribeHello::default()
     }
 }

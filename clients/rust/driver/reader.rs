@@ -33,6 +33,7 @@ impl Reading {
                 ..Default::default()
             },
         };
+        consume.filter = request.filter.clone().unwrap_or_default();
         consume.follow = request.follow == Some(true);
         if request.skip_gaps == Some(true) {
             consume.set_on_out_of_range(OutOfRangePolicy::Earliest);

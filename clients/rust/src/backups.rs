@@ -39,7 +39,11 @@ impl Client {
 impl Backups {
     /// Reads from one partition. Batches stay packed, and their checksums are not verified.
     pub async fn fetch(&self, request: v1::FetchRequest) -> Result<v1::FetchResponse, Error> {
-        call!(self, consume_service.fetch(request))
+        let response = call!(self, consume_service.fetch(request))?;
+        if !request.filter.is_empty() && !response.filtered {
+            return Err(Error::Unsupported { feature: "filter" });
+        }
+        Ok(response)
     }
 
     /// Returns all pages of a consumer group as of one instant.

@@ -27,7 +27,7 @@ use crate::topics::Topics;
 use crate::transport::Channel;
 
 /// Largest message either way: the largest request, and room for what is around its records.
-const MESSAGE_BYTES_MAX: usize = limits::REQUEST_BYTES_MAX + (1 << 20);
+pub(crate) const MESSAGE_BYTES_MAX: usize = limits::REQUEST_BYTES_MAX + (1 << 20);
 
 /// The transport enforces the deadline that the broker is told too, with an error that does not say so: by then our
 /// own, clear one has passed.

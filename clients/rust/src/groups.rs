@@ -79,15 +79,19 @@ impl Groups {
         Ok(call!(self.preview_trim(request)).await.result?.losses)
     }
 
-    /// Changes topics or configuration, pauses or resumes.
+    /// Changes topics, filter or configuration, pauses or resumes.
     pub async fn update(
         &self,
         request: v1::UpdateGroupRequest,
     ) -> Result<v1::ConsumerGroup, Error> {
         let response = call!(self.update_group(request)).await.result?;
-        response.group.ok_or(Error::Protocol {
+        let group = response.group.ok_or(Error::Protocol {
             detail: "an answer lacks its consumer group",
-        })
+        })?;
+        if !request.filter().is_empty() && group.filter.is_empty() {
+            return Err(Error::Unsupported { feature: "filter" });
+        }
+        Ok(group)
     }
 
     /// Deletes a consumer group with its offsets, but not its dead letters.
@@ -144,7 +148,13 @@ impl Groups {
     /// Leases records of a queue. Keep `wait_ms_max` below [`crate::Options::request_timeout`]. It is not repeated after
     /// an unknown outcome, since each lease costs its records an attempt.
     pub async fn receive(&self, request: v1::ReceiveRequest) -> Result<v1::ReceiveResponse, Error> {
-        call!(self.receive(request), Repeat::IfRefused).await.result
+        let response = call!(self.receive(request), Repeat::IfRefused)
+            .await
+            .result?;
+        if !request.filter.is_empty() && !response.filtered {
+            return Err(Error::Unsupported { feature: "filter" });
+        }
+        Ok(response)
     }
 
     /// Settles records that [`Groups::receive`] has leased.

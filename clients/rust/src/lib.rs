@@ -40,7 +40,7 @@
 //!
 //! - The messages of [`v1`] may gain fields, and its enums and oneofs variants. Build a message with `..Default::default()`, end
 //!   a struct pattern with `..`, and give a `match` a `_` arm.
-//! - [`Error`], [`Notice`] and [`StopReason`] may gain variants. A variant gains no fields.
+//! - [`Error`], [`Notice`] and [`StopReason`] may gain variants. A variant gains no fields. [`Violation`] may gain fields.
 //! - All other structs with public fields and all other enums, such as [`Options`] and [`Event`], gain nothing.
 //! - Any module may gain names. Import by name, since two glob imports can become ambiguous.
 
@@ -62,6 +62,7 @@ mod producer;
 mod random;
 mod reader;
 mod retry;
+mod schemas;
 mod test_broker;
 mod text;
 mod tls;
@@ -78,7 +79,7 @@ pub use backups::Backups;
 pub use client::{Client, Options};
 pub use cluster::Cluster;
 pub use consumer::{ConsumedRecord, Consumer, Event, PartitionPosition};
-pub use error::Error;
+pub use error::{Error, Violation};
 pub use groups::Groups;
 pub use kelda_proto::v1;
 pub use member::{
@@ -88,6 +89,7 @@ pub use position::Position;
 pub use producer::{Delivery, Producer, ProducerOptions, ProducerService, RecordPosition, Summary};
 pub use reader::{Gap, Reader, Record};
 pub use retry::Retry;
+pub use schemas::Schemas;
 pub use test_broker::TestBroker;
 pub use tls::{Identity, Tls};
 pub use token::Token;

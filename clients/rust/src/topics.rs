@@ -4,7 +4,7 @@ use kelda_proto::v1::{
     AddPartitionsRequest, AddPartitionsResponse, CreateTopicRequest, DeleteRecordsRequest,
     DeleteTopicRequest, ErrorReason, GetTopicRequest, ListOffsetsRequest, ListOffsetsResponse,
     ListTopicsRequest, PartitionOffset, PartitionTrim, StartPosition, Topic, TopicConfig,
-    UpdateTopicRequest,
+    UpdateSchemaRequest, UpdateTopicRequest,
 };
 
 use crate::client::{Called, Client, topic_service};
@@ -22,7 +22,7 @@ impl Topics {
         Topics { client }
     }
 
-    /// Creates a topic and returns it with its partitions.
+    /// Creates a topic and returns it with its partitions. After [`Error::Unsupported`], it exists without its schema.
     pub async fn create(&self, request: CreateTopicRequest) -> Result<Topic, Error> {
         let called = self
             .client
@@ -32,16 +32,41 @@ impl Topics {
             })
             .await;
         match called.result {
-            Ok(response) => given(response.topic),
+            Ok(response) => match given(response.topic)? {
+                Topic { schema: None, .. } if request.schema.is_some() => {
+                    Err(Error::Unsupported { feature: "schema" })
+                }
+                topic => Ok(topic),
+            },
             Err(error) if called.unsure && error.reason() == Some(ErrorReason::TopicExists) => {
                 let topic = self.get(&request.name).await?;
                 let wanted = (request.partition_count.max(1), request.replication_factor);
                 let ours = topic.partition_count == wanted.0
                     && (wanted.1 == 0 || topic.replication_factor == wanted.1)
                     && has(topic.config.unwrap_or_default(), request.config);
+                let ours = ours && self.has_schema(&topic, request).await?;
                 if ours { Ok(topic) } else { Err(error) }
             }
             Err(error) => Err(error),
+        }
+    }
+
+    /// Whether a topic has the schema that was asked for. Only the broker knows its canonical form.
+    async fn has_schema(&self, topic: &Topic, asked: CreateTopicRequest) -> Result<bool, Error> {
+        if topic.schema.is_none() || asked.schema.is_none() {
+            return Ok(topic.schema.is_none() && asked.schema.is_none());
+        }
+        let check = UpdateSchemaRequest {
+            topic: asked.name,
+            schema: asked.schema,
+            config: asked.schema_config,
+            validate_only: true,
+            ..Default::default()
+        };
+        // Seldom needed, and large for every create to carry along.
+        match Box::pin(self.client.schemas().update(check)).await {
+            Err(error) if error.retryable() => Err(error),
+            checked => Ok(checked.is_ok_and(|it| it.current == topic.schema)),
         }
     }
 

@@ -31,6 +31,7 @@ impl Messages {
         channel: Arc<Channel>,
         request: ConsumeRequest,
     ) -> Result<Opened, Error> {
+        let has_filter = !request.filter.is_empty();
         let mut service = consume_service(Channel::clone(&channel));
         let mut incoming = service.consume(request).await?.into_inner();
         let first = incoming.message().await?.ok_or_else(Error::ended)?;
@@ -43,6 +44,9 @@ impl Messages {
             return Err(Error::Protocol {
                 detail: "a heartbeat interval is not positive",
             });
+        }
+        if has_filter && !started.filtered {
+            return Err(Error::Unsupported { feature: "filter" });
         }
         let interval = Duration::from_millis(started.heartbeat_interval_ms.unsigned_abs().into());
         let messages = Messages {

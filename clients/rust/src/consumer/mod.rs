@@ -100,6 +100,7 @@ pub struct Consumer {
     credentials: CredentialsVersion,
     patience: Patience,
     throttled: Duration,
+    schema_version: i32,
 }
 
 /// It holds all that a cancelled [`Consumer::next`] must not lose.
@@ -130,6 +131,7 @@ impl Client {
             credentials: self.credentials_version(),
             patience,
             throttled: Duration::ZERO,
+            schema_version: 0,
         };
         while matches!(consumer.state, State::Opening(_)) {
             if let Err(error) = consumer.advance().await {
@@ -188,6 +190,11 @@ impl Consumer {
         self.throttled
     }
 
+    /// The newest version of the topic's schema, as of the last records. 0: it has none.
+    pub fn schema_version(&self) -> i32 {
+        self.schema_version
+    }
+
     /// Takes one step: opens a stream or takes its next message, which may be no event.
     async fn advance(&mut self) -> Result<Option<Event>, Error> {
         match &mut self.state {
@@ -195,6 +202,7 @@ impl Consumer {
                 let (generation, opened) = opening.await;
                 self.generation = generation;
                 let (messages, started) = opened?;
+                self.schema_version = started.schema_version;
                 self.progress.start(started)?;
                 self.progress.stop_early(&self.request);
                 self.state = State::Open(messages);
@@ -207,6 +215,9 @@ impl Consumer {
                     None => messages.next().await?,
                 };
                 self.throttled = self.throttled.saturating_add(throttled(&message));
+                if let Some(Message::Records(records)) = &message.event {
+                    self.schema_version = records.schema_version;
+                }
                 let event = self.progress.take(message)?;
                 self.patience.progressed();
                 Ok(event)

@@ -1,5 +1,7 @@
 //! What can go wrong, and whether to try again.
 
+mod violation;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -9,6 +11,8 @@ use kelda_proto::{ERROR_DOMAIN, batch, rpc};
 use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
+
+pub use violation::Violation;
 
 /// What went wrong with a call, a producer or a consumer.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -150,6 +154,12 @@ pub enum Error {
         /// What is wrong with it.
         detail: String,
     },
+    /// A node of an older release has carried the request out without a part of it.
+    #[error("the broker is too old, and has ignored the {feature}: upgrade all nodes")]
+    Unsupported {
+        /// `schema` or `filter`.
+        feature: &'static str,
+    },
 }
 
 impl Error {
@@ -179,6 +189,7 @@ impl Error {
             | Error::Unprocessed { .. }
             | Error::Lost { .. }
             | Error::Value { .. }
+            | Error::Unsupported { .. }
             | Error::ClientClosed
             | Error::Closed => false,
         }
@@ -203,6 +214,7 @@ impl Error {
                 | batch::Error::HeaderKeyTooLong { .. },
             ) => Code::InvalidArgument,
             Error::Batch(_) => Code::DataLoss,
+            Error::Unsupported { .. } => Code::Unimplemented,
             Error::Protocol { .. } => Code::Internal,
             Error::Abandoned { .. } | Error::Unprocessed { .. } => Code::Aborted,
             Error::Closed | Error::ClientClosed => Code::Cancelled,

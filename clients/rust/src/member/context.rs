@@ -25,8 +25,16 @@ pub enum StopReason {
     ExtensionLimit,
 }
 
+/// The topic of a job, as of the message that brought its records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source {
+    pub(super) topic_id: u64,
+    pub(super) schema_version: i32,
+}
+
 #[derive(Debug)]
 struct Facts {
+    source: Source,
     epoch: Option<u64>,
     /// In ascending order of offset; only of records that come again.
     last_causes: Vec<(u64, RedeliveryCause)>,
@@ -35,8 +43,13 @@ struct Facts {
 }
 
 impl JobContext {
-    pub(super) fn new(epoch: Option<u64>, last_causes: Vec<(u64, RedeliveryCause)>) -> Self {
+    pub(super) fn new(
+        source: Source,
+        epoch: Option<u64>,
+        last_causes: Vec<(u64, RedeliveryCause)>,
+    ) -> Self {
         JobContext(Arc::new(Facts {
+            source,
             epoch,
             last_causes,
             stop: Mutex::new(None),
@@ -47,6 +60,16 @@ impl JobContext {
     /// In LOG mode: the epoch in which the member got the partition. Each later owner has a higher one, so it is a fencing token.
     pub fn epoch(&self) -> Option<u64> {
         self.0.epoch
+    }
+
+    /// The id of the job's topic. 0 from an older broker.
+    pub fn topic_id(&self) -> u64 {
+        self.0.source.topic_id
+    }
+
+    /// The newest version of that topic's schema. 0: it has none.
+    pub fn schema_version(&self) -> i32 {
+        self.0.source.schema_version
     }
 
     /// In a queue: why the job's record at this offset comes again. None for a first delivery.

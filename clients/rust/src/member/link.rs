@@ -222,6 +222,8 @@ impl Stream {
 
     async fn open(channel: Arc<Channel>, hello: SubscribeHello) -> Result<Opened, Error> {
         let (outgoing, requests) = mpsc::channel(OUTGOING_MAX);
+        // An operator may change the filter later, so only the first welcome must have it.
+        let needs_filter = !hello.filter.is_empty() && hello.resume_token.is_empty();
         let message = Some(Message::Hello(hello));
         outgoing
             .try_send(SubscribeRequest { message })
@@ -239,6 +241,9 @@ impl Stream {
             return Err(Error::Protocol {
                 detail: "a heartbeat interval is not positive",
             });
+        }
+        if needs_filter && welcome.filter.is_empty() {
+            return Err(Error::Unsupported { feature: "filter" });
         }
         let silence_max = duration(welcome.silence_ms_max.into());
         let now = Instant::now();

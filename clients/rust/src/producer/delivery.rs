@@ -24,7 +24,15 @@ pub struct RecordPosition {
 pub(super) type Outcome = Result<RecordPosition, Error>;
 
 /// The same, as deliveries get it.
-type Told = Result<RecordPosition, Arc<Loss>>;
+#[derive(Clone, Debug)]
+pub(super) struct Told {
+    /// The records that were taken out, in ascending order.
+    pub(super) invalid: Option<Arc<[Invalid]>>,
+    pub(super) rest: Result<RecordPosition, Arc<Loss>>,
+}
+
+/// The index of a record, and its failure.
+type Invalid = (u64, Arc<Loss>);
 
 /// A promise to say what became of one record. Dropping it does not take the record back.
 ///
@@ -52,8 +60,12 @@ impl Future for Delivery {
     type Output = Result<RecordPosition, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let index = self.index;
-        let outcome = ready!(self.batch.poll_unpin(context)).map_err(|_| Error::Closed)?;
+        let told = ready!(self.batch.poll_unpin(context)).map_err(|_| Error::Closed)?;
+        let invalid = told.invalid.as_deref().unwrap_or_default();
+        let (outcome, index) = match invalid.binary_search_by_key(&self.index, |it| it.0) {
+            Ok(at) => (Err(Arc::clone(&invalid[at].1)), 0),
+            Err(before) => (told.rest, self.index - before as u64),
+        };
         let outcome = outcome.map_err(|loss| loss.show(self.is_seen.then_some(index)));
         Poll::Ready(outcome.map(|first| RecordPosition {
             offset: first.offset.map(|offset| offset + index),

@@ -14,6 +14,7 @@ use crate::error::Error;
 pub(super) struct Limits {
     rules: Rules,
     is_compressed: bool,
+    pub(super) validates_records: bool,
 }
 
 impl Limits {
@@ -31,6 +32,7 @@ impl Limits {
                 record_headers_max: limit(told.record_headers_max, defaults.record_headers_max),
                 ..defaults
             },
+            validates_records: told.validates_records,
             is_compressed: !matches!(
                 options.compression,
                 Compression::None | Compression::Unspecified

@@ -64,9 +64,12 @@ pub struct Summary {
 /// fails for good takes with it those sent behind it and not yet acknowledged, in all partitions
 /// ([`Error::Abandoned`]); then the producer goes on. It stops when its topic is gone, also if another one has its name, or a later producer takes its
 /// session over. Dropping it drops what is not yet acknowledged, and logs the loss: [`Producer::close`] first.
+///
+/// A record that does not fit the topic's schema fails alone: see [`Error::violation`].
 pub struct Producer {
     shared: Arc<Shared>,
     driver: AbortHandle,
+    schema_version: i32,
     /// Ready when the driver has ended.
     ended: future::Shared<BoxFuture<'static, ()>>,
 }
@@ -108,6 +111,7 @@ impl Client {
         Ok(Producer {
             shared,
             driver: driver.abort_handle(),
+            schema_version: welcome.schema_version,
             ended: driver.map(drop).boxed().shared(),
         })
     }
@@ -149,6 +153,11 @@ impl Producer {
         state.losses.take();
         let failure = state.unflushed.take().or_else(|| state.stopped.clone());
         failure.map_or(Ok(()), Err)
+    }
+
+    /// The version of the topic's schema when the producer was made. 0: it had none.
+    pub fn schema_version(&self) -> i32 {
+        self.schema_version
     }
 
     /// What was done so far.

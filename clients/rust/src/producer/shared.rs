@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 
 use super::accumulator::Accumulator;
 use super::limits::Limits;
-use super::losses::Losses;
+use super::losses::{Loss, Losses};
 use super::stream::Welcome;
 use super::{ProducerOptions, Summary};
 use crate::close::Parts;
@@ -119,6 +119,16 @@ impl Shared {
 }
 
 impl State {
+    /// Counts records that have failed.
+    pub(super) fn fail(&mut self, records: u64, error: Error) -> Arc<Loss> {
+        self.summary.failed += records;
+        self.summary
+            .first_error
+            .get_or_insert_with(|| error.clone());
+        self.unflushed.get_or_insert_with(|| error.clone());
+        self.losses.add(records, error)
+    }
+
     /// Whether records are taken.
     pub(super) fn check_open(&self) -> Result<(), Error> {
         match &self.stopped {

@@ -63,6 +63,7 @@ pub(super) struct Welcome {
     pub(super) limits: Limits,
     pub(super) partition_count: u32,
     pub(super) topic_id: u64,
+    pub(super) schema_version: i32,
     /// The session has appended in this epoch before.
     known: bool,
 }
@@ -254,6 +255,7 @@ fn welcome(first: ProduceStreamResponse) -> Result<Welcome, Error> {
         limits: welcome.limits.unwrap_or_default(),
         partition_count,
         topic_id: welcome.topic_id,
+        schema_version: welcome.schema_version,
         known: !welcome.last_sequences.is_empty(),
     })
 }

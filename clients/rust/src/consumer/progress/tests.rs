@@ -31,6 +31,7 @@ fn started(follow: bool, positions: Vec<v1::PartitionPosition>) -> Progress {
             positions,
             heartbeat_interval_ms,
             topic_id: 7,
+            ..Default::default()
         })
         .expect("valid positions");
     progress
@@ -53,8 +54,7 @@ fn batches(partition: i32, base: u64, count: u64) -> ConsumeResponse {
         batches: vec![stored],
         next_offset: (base + count).cast_signed(),
         end_offset: 100,
-        end_age_ms: 0,
-        throttled_ms: 0,
+        ..Default::default()
     }))
 }
 
@@ -171,6 +171,7 @@ fn without_following_a_resumed_stream_keeps_the_first_end() {
         positions: vec![at(0, 3, 9)],
         heartbeat_interval_ms: 100,
         topic_id: 7,
+        ..Default::default()
     };
     progress.start(again).expect("valid");
     assert_eq!(offsets(progress.take(batches(0, 3, 6))), [3]);

@@ -8,6 +8,7 @@ use kelda_proto::v1::{ConsumedRecord, GroupMode, GroupRecords, RedeliveryCause};
 use prost::Message as _;
 use tokio::time::Instant;
 
+use crate::member::context::Source;
 use crate::member::{Job, JobContext, JobRecord};
 
 /// Topic and partition.
@@ -37,6 +38,7 @@ pub(super) struct Chunk {
     pub(super) lease_id: u64,
     pub(super) records: VecDeque<ConsumedRecord>,
     epoch: u64,
+    source: Source,
     received_at: Instant,
 }
 
@@ -89,6 +91,10 @@ impl Backlog {
             lease_id: message.lease_id,
             records: message.records.into(),
             epoch: message.epoch,
+            source: Source {
+                topic_id: message.topic_id,
+                schema_version: message.schema_version,
+            },
             received_at: now,
         });
     }
@@ -151,7 +157,7 @@ impl Backlog {
         let causes = causes.filter(|it| it.1 != RedeliveryCause::Unspecified);
         let epoch = (mode == GroupMode::Log).then_some(chunk.epoch);
         let ticket = Arc::new(RunningJob {
-            context: JobContext::new(epoch, causes.collect()),
+            context: JobContext::new(chunk.source, epoch, causes.collect()),
             started_at: now,
             place: chunk.place.clone(),
             lease_id: chunk.lease_id,

@@ -7,7 +7,7 @@ use kelda_proto::v1::{LogRecord, RecordSet};
 use proptest::prelude::*;
 use prost::Message;
 
-use super::super::delivery::RecordPosition;
+use super::super::delivery::{RecordPosition, Told};
 use super::super::limits::Limits;
 use super::*;
 
@@ -148,7 +148,10 @@ fn a_delivery_counts_from_the_first_record_of_its_batch() {
         partition: 0,
         offset: Some(40),
     };
-    completion.expect("asked for").complete(Ok(first));
+    completion.expect("asked for").complete(Told {
+        invalid: None,
+        rest: Ok(first),
+    });
     let offset = Some(41);
     let expected = RecordPosition { offset, ..first };
     assert_eq!(delivery.now_or_never(), Some(Ok(expected)));

@@ -4,13 +4,14 @@
 mod reopen;
 mod results;
 
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use kelda_proto::v1::produce_ack::Result as AckResult;
-use kelda_proto::v1::{ErrorReason, ProduceAck};
+use kelda_proto::v1::{ErrorReason, ProduceAck, RecordViolation};
 use tokio::time::{Instant, timeout_at};
 
 use super::accumulator::Sealed;
@@ -18,7 +19,7 @@ use super::doubt::Doubt;
 use super::outbox::Outbox;
 use super::stream::{Answer, Stream};
 use super::target::Target;
-use super::wire::{pack, position};
+use super::wire::{pack, position, remove_invalid};
 use super::{ProducerOptions, Shared};
 use crate::client::{Client, FOREVER};
 use crate::connection::Pool;
@@ -150,8 +151,14 @@ impl Driver {
 
     /// Seals what is due and sends what the window allows.
     fn feed(&mut self, stream: &Stream, now: Instant) -> Result<(), Leave> {
+        if self.outbox.rewind(self.has_session(), now) {
+            return Err(Leave::GivenUp);
+        }
+        // Without sequences, later batches would pass one that is refused for its invalid records.
+        let is_serial = !self.has_session() && self.shared.lock().limits.validates_records;
+        let window = if is_serial { 1 } else { stream.window };
         loop {
-            while let Some(append) = self.outbox.next(stream.window, now) {
+            while let Some(append) = self.outbox.next(window, now) {
                 stream.append(append).map_err(broken)?;
             }
             match self.next_sealed(now) {
@@ -195,11 +202,15 @@ impl Driver {
     }
 
     fn admit(&mut self, sealed: Sealed, now: Instant) {
-        match pack(&sealed, self.target.options.compression) {
+        match pack(
+            &sealed.records,
+            sealed.record_count,
+            self.target.options.compression,
+        ) {
             Ok(batch) => self.outbox.admit(sealed, batch, now),
             Err(error) => {
                 let bytes = sealed.records.len();
-                self.resolve(sealed, bytes, Err(error.into()), false);
+                self.resolve(sealed, bytes, BTreeMap::new(), Err(error.into()), false);
             }
         }
     }
@@ -243,15 +254,33 @@ impl Driver {
                 }
                 None
             }
-            Some(AckResult::Error(error)) => self.take_error(id, error.into()),
+            Some(AckResult::Error(error)) => self.take_error(id, error.into(), ack.invalid_records),
             None => Some(Leave::Stop(Error::Protocol {
                 detail: "an ack has no result",
             })),
         }
     }
 
-    fn take_error(&mut self, correlation_id: u64, error: Error) -> Option<Leave> {
-        self.outbox.find(correlation_id)?.refusals += 1;
+    fn take_error(
+        &mut self,
+        correlation_id: u64,
+        error: Error,
+        violations: Vec<RecordViolation>,
+    ) -> Option<Leave> {
+        let entry = self.outbox.find(correlation_id)?;
+        entry.refusals += 1;
+        let is_recalled = match error.reason() {
+            Some(ErrorReason::InvalidRecord) => remove_invalid(entry, violations).is_some(),
+            Some(ErrorReason::SequenceOutOfOrder) => self.outbox.is_behind_invalid(correlation_id),
+            _ => false,
+        };
+        if is_recalled {
+            self.backoff.reset();
+            if let Some(empty) = self.outbox.recall(correlation_id) {
+                self.settle(empty, Err(error), false);
+            }
+            return None;
+        }
         let missing_predecessor = error.reason() == Some(ErrorReason::SequenceOutOfOrder)
             && self.outbox.has_predecessor(correlation_id);
         if error.retryable() || missing_predecessor {

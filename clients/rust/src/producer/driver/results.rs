@@ -1,11 +1,13 @@
 //! How batches get their results, and which of them fail together.
 
+use std::collections::BTreeMap;
+
 use tokio::time::Instant;
 
 use super::Driver;
 use crate::error::Error;
 use crate::producer::accumulator::Sealed;
-use crate::producer::delivery::Outcome;
+use crate::producer::delivery::{Outcome, Told};
 use crate::producer::outbox::Entry;
 
 impl Driver {
@@ -84,40 +86,40 @@ impl Driver {
             let sealed = self.shared.lock().accumulator.take_sealed();
             let Some(sealed) = sealed else { break };
             let bytes = sealed.records.len();
-            self.resolve(sealed, bytes, Err(error.clone()), false);
+            self.resolve(sealed, bytes, BTreeMap::new(), Err(error.clone()), false);
         }
         self.shared.lock().accumulator.forget_taken();
         self.shared.results.notify_waiters();
     }
 
     pub(super) fn settle(&self, entry: Entry, outcome: Outcome, duplicate: bool) {
-        self.resolve(entry.sealed, entry.bytes, outcome, duplicate);
+        self.resolve(entry.sealed, entry.bytes, entry.invalid, outcome, duplicate);
     }
 
-    /// Gives a batch its result.
-    pub(super) fn resolve(&self, sealed: Sealed, bytes: usize, outcome: Outcome, duplicate: bool) {
+    /// Gives a batch its result, and the records that were taken out of it their errors.
+    pub(super) fn resolve(
+        &self,
+        sealed: Sealed,
+        bytes: usize,
+        invalid: BTreeMap<u32, Error>,
+        outcome: Outcome,
+        duplicate: bool,
+    ) {
         let count = u64::from(sealed.record_count);
-        let outcome = {
-            let mut state = self.shared.lock();
-            state.accumulator.resolve(sealed.id, bytes);
-            match &outcome {
-                Ok(_) => {
-                    state.summary.acknowledged += count;
-                    state.summary.duplicates += if duplicate { count } else { 0 };
-                }
-                Err(error) => {
-                    state.summary.failed += count;
-                    state
-                        .summary
-                        .first_error
-                        .get_or_insert_with(|| error.clone());
-                    state.unflushed.get_or_insert_with(|| error.clone());
-                }
-            }
-            outcome.map_err(|error| state.losses.add(count, error))
-        };
+        let mut state = self.shared.lock();
+        state.accumulator.resolve(sealed.id, bytes);
+        if outcome.is_ok() {
+            state.summary.acknowledged += count;
+            state.summary.duplicates += if duplicate { count } else { 0 };
+        }
+        let invalid = (!invalid.is_empty()).then(|| {
+            let fail = |(index, error): (u32, Error)| (u64::from(index), state.fail(1, error));
+            invalid.into_iter().map(fail).collect()
+        });
+        let rest = outcome.map_err(|error| state.fail(count, error));
+        drop(state);
         if let Some(completion) = sealed.completion {
-            completion.complete(outcome);
+            completion.complete(Told { invalid, rest });
         }
         self.shared.results.notify_waiters();
     }

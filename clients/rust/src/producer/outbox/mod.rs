@@ -1,9 +1,12 @@
 //! Batches on their way: in which order they are sent, which of them wait for an ack, and which sequences they have.
 //!
-//! Pure bookkeeping: time is an argument. Sequences are given in the order of sealing and stay with a batch when it
+//! Pure bookkeeping: time is an argument. A batch gets its sequence when it is first sent, and keeps it when it
 //! is sent again, which is what lets the broker recognise it.
+//!
+//! A batch with invalid records is not written, and so neither are those behind it in its partition. They give their
+//! sequences back, and wait with all new batches until the others have their results.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use kelda_proto::v1::ProduceAppend;
@@ -11,6 +14,7 @@ use kelda_proto::{payload, v1::RecordBatch};
 use tokio::time::Instant;
 
 use super::accumulator::Sealed;
+use crate::error::Error;
 
 /// A partition idle for this long starts over in a new epoch: half the time after which the broker may forget its
 /// session, and then could not tell a lost session from a lost batch.
@@ -19,6 +23,8 @@ const SESSION_IDLE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 const RENEWAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
 /// A batch that was refused so many times is not late for a quota, though its repeats may use one up for ever.
 const REFUSALS_MAX: u32 = 3;
+/// For so many acks after invalid records, a partition has one batch in flight. Otherwise each refusal would waste a window.
+const CAUTIOUS_ACKS: u32 = 32;
 
 /// A batch without a result.
 #[derive(Debug)]
@@ -27,8 +33,10 @@ pub(super) struct Entry {
     pub(super) sealed: Sealed,
     /// Size of its records, not compressed.
     pub(super) bytes: usize,
-    batch: RecordBatch,
-    sequence: i64,
+    pub(super) batch: RecordBatch,
+    /// The records that were taken out of it, by their first index. `sealed` does not count them.
+    pub(super) invalid: BTreeMap<u32, Error>,
+    sequence: Option<i64>,
     /// Of its present stream.
     correlation_id: u64,
     /// How many times it was put on a stream.
@@ -44,7 +52,7 @@ struct Lane {
     used_at: Instant,
 }
 
-/// Batches in the order of their sealing. The first `sent` of them are on the present stream.
+/// Batches, each partition's in the order of their sealing. The first `sent` of them are on the present stream.
 pub(super) struct Outbox {
     entries: VecDeque<Entry>,
     sent: usize,
@@ -53,6 +61,11 @@ pub(super) struct Outbox {
     epoch: i32,
     renewed_at: Option<Instant>,
     silent_since: Option<Instant>,
+    /// The lowest sequence that each partition has given back.
+    rewinds: HashMap<u32, i64>,
+    /// An earlier stream carried one of those sequences, and that copy may still arrive.
+    has_stray_copy: bool,
+    cautious_acks: u32,
 }
 
 impl Outbox {
@@ -66,6 +79,9 @@ impl Outbox {
             epoch,
             renewed_at: None,
             silent_since: None,
+            rewinds: HashMap::new(),
+            has_stray_copy: false,
+            cautious_acks: 0,
         }
     }
 
@@ -84,10 +100,10 @@ impl Outbox {
             .is_some_and(|lane| now.saturating_duration_since(lane.used_at) > SESSION_IDLE_MAX)
     }
 
-    /// Queues a batch and gives it its sequence.
+    /// Queues a batch.
     pub(super) fn admit(&mut self, mut sealed: Sealed, batch: RecordBatch, now: Instant) {
         let bytes = std::mem::take(&mut sealed.records).len();
-        let sequence = self.next_sequence(sealed.partition, now);
+        self.lane(sealed.partition, now);
         sealed.born = self
             .renewed_at
             .map_or(sealed.born, |at| at.max(sealed.born));
@@ -95,7 +111,8 @@ impl Outbox {
             sealed,
             bytes,
             batch,
-            sequence,
+            invalid: BTreeMap::new(),
+            sequence: None,
             correlation_id: 0,
             sends: 0,
             refusals: 0,
@@ -108,7 +125,14 @@ impl Outbox {
         if self.sent >= window {
             return None;
         }
-        let entry = self.entries.get_mut(self.sent)?;
+        let mut entry = self.entries.remove(self.next_index()?)?;
+        let sequence = *entry.sequence.get_or_insert_with(|| {
+            let lane = self.lane(entry.sealed.partition, now);
+            lane.next_sequence += 1;
+            lane.next_sequence - 1
+        });
+        self.entries.insert(self.sent, entry);
+        let entry = &mut self.entries[self.sent];
         if self.sent == 0 {
             self.silent_since = Some(now);
         }
@@ -120,7 +144,7 @@ impl Outbox {
             correlation_id: entry.correlation_id,
             partition: Some(crate::topics::wire_partition(entry.sealed.partition)),
             payload: payload::batch(entry.batch.clone()),
-            sequence: entry.sequence,
+            sequence,
             expected_offset: None,
         })
     }
@@ -135,7 +159,48 @@ impl Outbox {
     pub(super) fn settle(&mut self, correlation_id: u64) -> Option<Entry> {
         let index = self.position(correlation_id)?;
         self.sent -= 1;
+        self.cautious_acks = self.cautious_acks.saturating_sub(1);
         self.entries.remove(index)
+    }
+
+    /// Whether a batch is behind one with invalid records.
+    pub(super) fn is_behind_invalid(&self, correlation_id: u64) -> bool {
+        self.position(correlation_id).is_some_and(|index| {
+            let entry = &self.entries[index];
+            let refused = self.rewinds.get(&entry.sealed.partition);
+            refused.is_some_and(|refused| entry.sequence > Some(*refused))
+        })
+    }
+
+    /// Takes back the sequence of a batch that is certainly not written. Returns the batch if no record is left in it.
+    pub(super) fn recall(&mut self, correlation_id: u64) -> Option<Entry> {
+        let mut entry = self.settle(correlation_id)?;
+        let sequence = entry.sequence.take().expect("it was sent");
+        self.rewinds
+            .entry(entry.sealed.partition)
+            .or_insert(sequence);
+        self.has_stray_copy |= entry.sends > 1;
+        self.cautious_acks = CAUTIOUS_ACKS;
+        if entry.sealed.record_count == 0 {
+            return Some(entry);
+        }
+        (entry.sends, entry.refusals) = (0, 0);
+        self.entries.push_back(entry);
+        None
+    }
+
+    /// Lets recalled batches go on once no batch has a sequence. True if that has begun a new epoch, which needs a new stream.
+    pub(super) fn rewind(&mut self, has_session: bool, now: Instant) -> bool {
+        if self.rewinds.is_empty() || self.entries.iter().any(|it| it.sequence.is_some()) {
+            return false;
+        }
+        let needs_epoch = self.has_stray_copy && has_session;
+        self.end_rewinds(now);
+        if needs_epoch {
+            self.epoch += 1;
+            self.lanes.clear();
+        }
+        needs_epoch
     }
 
     /// Whether an earlier batch of the same partition has no result, so that a broker which misses that one must
@@ -197,11 +262,9 @@ impl Outbox {
             .partition(|entry| entry.sends > 0 || entry.sealed.born + age <= now);
         self.sent = 0;
         self.epoch += 1;
+        self.entries = kept.into();
+        self.end_rewinds(now);
         self.lanes.clear();
-        for mut entry in kept {
-            entry.sequence = self.next_sequence(entry.sealed.partition, now);
-            self.entries.push_back(entry);
-        }
         lost
     }
 
@@ -229,15 +292,38 @@ impl Outbox {
             .map(|(index, _)| index)
     }
 
-    fn next_sequence(&mut self, partition: u32, now: Instant) -> i64 {
+    /// The first batch that may be sent. Repeats stand before the other batches of their partition.
+    fn next_index(&self) -> Option<usize> {
+        let is_cautious = self.cautious_acks > 0 && self.sent < self.entries.len();
+        let sent = self
+            .entries
+            .range(..if is_cautious { self.sent } else { 0 });
+        let busy: HashSet<_> = sent.map(|it| it.sealed.partition).collect();
+        let may_go = |entry: &Entry| {
+            entry.sequence.is_some()
+                || (self.rewinds.is_empty() && !busy.contains(&entry.sealed.partition))
+        };
+        Some(self.sent + self.entries.range(self.sent..).position(may_go)?)
+    }
+
+    fn end_rewinds(&mut self, now: Instant) {
+        self.has_stray_copy = false;
+        self.entries
+            .make_contiguous()
+            .sort_by_key(|it| it.sealed.id);
+        for (partition, sequence) in std::mem::take(&mut self.rewinds) {
+            self.lane(partition, now).next_sequence = sequence;
+        }
+    }
+
+    /// The lane of a partition that is used now.
+    fn lane(&mut self, partition: u32, now: Instant) -> &mut Lane {
         let lane = self.lanes.entry(partition).or_insert(Lane {
             next_sequence: 0,
             used_at: now,
         });
-        let sequence = lane.next_sequence;
-        lane.next_sequence += 1;
         lane.used_at = now;
-        sequence
+        lane
     }
 }
 

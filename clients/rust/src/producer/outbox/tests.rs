@@ -288,3 +288,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn recalled_batches_follow_one_by_one_and_need_an_epoch_only_after_a_lost_stream() {
+    for lost_streams in 0..2 {
+        let (mut outbox, now) = (Outbox::new(0), Instant::now());
+        (0..40).for_each(|id| admit(&mut outbox, id, 0, now));
+        drain(&mut outbox, 3 * lost_streams, now);
+        outbox.restart();
+        let sent = drain(&mut outbox, 3, now);
+        for index in [0, 2, 1] {
+            let id = sent[index].correlation_id;
+            assert!(!outbox.rewind(true, now));
+            assert_eq!(drain(&mut outbox, 3, now), []);
+            assert_eq!(outbox.is_behind_invalid(id), index > 0);
+            assert!(outbox.recall(id).is_none());
+        }
+        assert_eq!(outbox.rewind(true, now), lost_streams > 0);
+        assert_eq!(outbox.epoch(), i32::from(lost_streams > 0));
+        for number in 0..CAUTIOUS_ACKS {
+            let sent = drain(&mut outbox, 9, now);
+            assert_eq!((sent.len(), sent[0].sequence), (1, i64::from(number)));
+            let entry = outbox.settle(sent[0].correlation_id).expect("it is sent");
+            assert_eq!(entry.sealed.id, u64::from(number));
+        }
+        assert_eq!(drain(&mut outbox, 9, now).len(), 8);
+    }
+}

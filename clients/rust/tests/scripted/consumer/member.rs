@@ -12,7 +12,7 @@ use kelda_client::{Error, MemberOptions, Verdict};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{Node, Shared, Subscription, before_any_timeout, client, status};
+use crate::support::{Node, Script, Shared, Subscription, before_any_timeout, client, status};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const NEVER_MS: i32 = 600_000;
@@ -301,4 +301,39 @@ async fn a_log_handler_without_a_context_that_fails_during_the_shutdown_is_repor
     drop(stream);
     let ended = member.await.unwrap();
     assert!(matches!(ended, Err(Error::Unprocessed { .. })), "{ended:?}");
+}
+
+#[tokio::test]
+async fn a_broker_that_ignores_a_filter_or_a_schema_is_noticed() {
+    let shared = Shared::new(1);
+    shared.lock().scripts = [Script::End(1)].into();
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let ignored = |feature| Some(Error::Unsupported { feature });
+
+    let request = ConsumeRequest {
+        filter: "true".to_owned(),
+        heartbeat_interval_ms: NEVER_MS,
+        ..Default::default()
+    };
+    assert_eq!(client.reader(request).await.err(), ignored("filter"));
+
+    let hello = SubscribeHello {
+        filter: "true".to_owned(),
+        ..Default::default()
+    };
+    let member = client.member(hello, MemberOptions::default());
+    let member = tokio::spawn(member.run(|_| async { Verdict::Ack }, pending()));
+    let _stream = Subscription::accept(&shared, NEVER_MS).await;
+    let ended = timeout(PATIENCE, member).await.unwrap().unwrap();
+    assert_eq!(ended.err(), ignored("filter"));
+
+    let request = CreateTopicRequest {
+        schema: Some(Schema::default()),
+        ..Default::default()
+    };
+    assert_eq!(
+        client.topics().create(request).await.err(),
+        ignored("schema")
+    );
 }

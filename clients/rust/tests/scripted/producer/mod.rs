@@ -1,5 +1,6 @@
 //! Producers against a broker with scripted faults.
 
+mod invalid;
 mod limits;
 mod losses;
 mod servers;

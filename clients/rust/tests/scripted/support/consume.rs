@@ -106,6 +106,7 @@ impl ConsumeService for Shared {
                 }],
                 heartbeat_interval_ms: interval,
                 topic_id: 1,
+                ..Default::default()
             };
             let _ = answers.send(said(Event::Started(started))).await;
             for number in 0..batches as i64 {
@@ -178,7 +179,7 @@ fn two_records(base_offset: i64) -> Answer {
         next_offset: base_offset + 2,
         throttled_ms: 0,
         end_offset: 100,
-        end_age_ms: 0,
+        ..Default::default()
     }))
 }
 

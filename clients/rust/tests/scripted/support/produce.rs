@@ -93,6 +93,19 @@ impl ProduceService for Shared {
     }
 }
 
+/// Records with a negative timestamp are invalid. An ack names so few, that a batch needs several rounds.
+fn violations(packed: &RecordBatch) -> Vec<RecordViolation> {
+    let records = (0..).zip(batch::unpack(packed, 1 << 24).expect("checked"));
+    let invalid = records.filter(|(_, record)| record.timestamp_ms() < 0);
+    let named = invalid.map(|(record_index, record)| RecordViolation {
+        record_index,
+        field: "f".to_owned(),
+        rule: "r".to_owned(),
+        cause: record.timestamp_ms().to_string(),
+    });
+    named.take(2).collect()
+}
+
 fn said(message: Said) -> Answer {
     Ok(ProduceStreamResponse {
         message: Some(message),
@@ -118,6 +131,7 @@ impl Cluster {
             partition_count: self.partition_count,
             last_sequences: last_sequences.collect(),
             topic_id: 1,
+            schema_version: 0,
         })
     }
 
@@ -138,6 +152,10 @@ impl Cluster {
             }
             (None, Some(Fault::Pass) | None) => self.write(hello, append),
         };
+        let invalid_records = match (&result, &append.payload) {
+            (Err(ErrorReason::InvalidRecord), Some(Payload::Batch(packed))) => violations(packed),
+            _ => Vec::new(),
+        };
         let result = match result {
             Ok(response) => produce_ack::Result::Ok(response),
             Err(reason) => {
@@ -149,6 +167,7 @@ impl Cluster {
             correlation_id,
             result: Some(result),
             throttled_ms: 0,
+            invalid_records,
         }))
     }
 
@@ -162,6 +181,7 @@ impl Cluster {
             panic!("the client always packs");
         };
         batch::check(packed, &batch::Rules::default()).expect("the client packs as agreed");
+        let is_invalid = self.limits.validates_records && !violations(packed).is_empty();
         let log = self.logs.entry(partition).or_default();
         let end = log.len() as i64;
         let mut ack = PartitionAck {
@@ -189,13 +209,16 @@ impl Cluster {
             if let Some(base) = session.bases.get(sequence) {
                 ack.base_offset = Some(*base);
                 ack.duplicate = true;
-            } else {
+            } else if !is_invalid {
                 session.bases.push(end);
             }
         } else if hello.acks() == Acks::None {
             ack.base_offset = None;
         }
         if !ack.duplicate {
+            if is_invalid {
+                return Err(ErrorReason::InvalidRecord);
+            }
             let records = batch::unpack(packed, 1 << 24).expect("checked");
             log.extend(records);
         }

@@ -27,7 +27,9 @@ impl TopicService for Shared {
     }
 
     async fn create_topic(&self, _: Request<CreateTopicRequest>) -> Answer<CreateTopicResponse> {
-        Err(Status::unimplemented("no test needs it"))
+        // As an older node, it ignores a schema.
+        let topic = Some(Topic::default());
+        Ok(Response::new(CreateTopicResponse { topic }))
     }
 
     async fn get_topic(&self, _: Request<GetTopicRequest>) -> Answer<GetTopicResponse> {
