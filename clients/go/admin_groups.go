@@ -23,9 +23,12 @@ func (a Admin) DescribeGroup(ctx context.Context, group string) (*keldav1.Descri
 	return repeatable[keldav1.DescribeGroupResponse](ctx, a, keldav1.GroupService_DescribeGroup_FullMethodName, request)
 }
 
-// UpdateGroup changes the topics or the configuration of a consumer group, or pauses or resumes it.
+// UpdateGroup changes the topics, the filter or the configuration of a consumer group, or pauses or resumes it.
 func (a Admin) UpdateGroup(ctx context.Context, request *keldav1.UpdateGroupRequest) (*keldav1.ConsumerGroup, error) {
 	response, err := repeatable[keldav1.UpdateGroupResponse](ctx, a, keldav1.GroupService_UpdateGroup_FullMethodName, request)
+	if err == nil && request.GetFilter() != "" && response.GetGroup().GetFilter() == "" {
+		return nil, ignoredError("filter")
+	}
 	return response.GetGroup(), err
 }
 

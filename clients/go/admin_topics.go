@@ -8,8 +8,12 @@ import (
 )
 
 // CreateTopic creates a topic, and waits until its partitions have leaders. It fails with [ErrTopicExists].
+// If an older broker has created it without its schema, the error has the code Unimplemented.
 func (a Admin) CreateTopic(ctx context.Context, request *keldav1.CreateTopicRequest) (*keldav1.Topic, error) {
 	response, err := atMostOnce[keldav1.CreateTopicResponse](ctx, a, keldav1.TopicService_CreateTopic_FullMethodName, request)
+	if err == nil && request.GetSchema() != nil && response.GetTopic().GetSchema() == nil {
+		return nil, ignoredError("schema")
+	}
 	return response.GetTopic(), err
 }
 

@@ -2,6 +2,7 @@ package kelda
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +39,8 @@ func (d Delivery) Done() <-chan struct{} {
 //
 // After an error, the record may have been written, whatever the code: a batch whose ack was lost fails with the error that
 // keeps the producer from repeating it, such as Unauthenticated.
+//
+// The exception is [ErrInvalidRecord]: the record does not fit the schema, is not written, and fails alone. See [Violation].
 func (d Delivery) Wait(ctx context.Context) (Receipt, error) {
 	if d.batch == nil {
 		return Receipt{}, invalid("the delivery has no record: check the error of Send")
@@ -45,13 +48,14 @@ func (d Delivery) Wait(ctx context.Context) (Receipt, error) {
 	if err := d.batch.wait(ctx); err != nil {
 		return Receipt{}, err
 	}
-	if d.batch.err != nil {
+	offset, err := d.batch.result(d.index)
+	if err != nil {
 		if !d.batch.seen[d.index].Swap(true) {
 			d.batch.loss.records.Add(-1)
 		}
-		return Receipt{}, d.batch.err
+		return Receipt{}, err
 	}
-	return Receipt{Partition: d.batch.partition, Offset: d.batch.baseOffset + int64(d.index)}, nil
+	return Receipt{Partition: d.batch.partition, Offset: offset}, nil
 }
 
 // batch has records of one partition, which share one append and one result.
@@ -67,6 +71,8 @@ type batch struct {
 	shared  mem.Buffer
 	count   int
 	spans   []recordSpan
+	// invalid has the records that were taken out, in ascending order. Count does not include them.
+	invalid []invalidRecord
 
 	sequence int64
 	// correlationID is that on the present stream, or 0.
@@ -124,16 +130,41 @@ func isClosed(done <-chan struct{}) bool {
 	}
 }
 
-func (b *batch) resolve(baseOffset int64, err *Error) {
-	for _, span := range b.spans {
-		if err == nil {
-			span.SetAttributes(placeAttributes(b.partition, baseOffset+int64(span.index))...)
-		}
-		endSpan(span, err.orNil())
+// result returns the offset or the error of a record.
+func (b *batch) result(index int) (int64, *Error) {
+	before, isInvalid := slices.BinarySearchFunc(b.invalid, index, func(r invalidRecord, index int) int { return r.index - index })
+	if isInvalid {
+		return 0, b.invalid[before].err
 	}
+	return b.baseOffset + int64(index-before), b.err
+}
+
+// failure returns the error of some record, or nil.
+func (b *batch) failure() *Error {
+	if len(b.invalid) > 0 {
+		return b.invalid[0].err
+	}
+	return b.err
+}
+
+// setEncoded gives the present records back to the pool.
+func (b *batch) setEncoded(encoded []byte) {
 	if b.shared != nil {
 		b.shared.Free()
 	}
-	b.baseOffset, b.err, b.encoded, b.shared, b.spans = baseOffset, err, nil, nil, nil
+	b.encoded, b.shared = encoded, nil
+}
+
+func (b *batch) resolve(baseOffset int64, err *Error) {
+	b.baseOffset, b.err = baseOffset, err
+	for _, span := range b.spans {
+		offset, err := b.result(span.index)
+		if err == nil {
+			span.SetAttributes(placeAttributes(b.partition, offset)...)
+		}
+		endSpan(span, err.orNil())
+	}
+	b.setEncoded(nil)
+	b.spans = nil
 	close(b.done)
 }

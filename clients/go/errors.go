@@ -83,6 +83,9 @@ func fromStatus(encoded *statuspb.Status) *Error {
 			err.RetryAfter = max(retry.GetRetryDelay().AsDuration(), 0)
 		}
 	}
+	if err.Reason == ErrInvalidRecord {
+		err.cause = &Violation{Field: err.Metadata["field"], Rule: err.Metadata["rule"], Cause: err.Metadata["cause"]}
+	}
 	reasons := keldav1.ErrorReason(0).Descriptor().Values()
 	if known := reasons.ByName(protoreflect.Name("ERROR_REASON_" + err.Reason)); known != nil && known.Number() != 0 {
 		options, _ := proto.GetExtension(known.Options(), keldav1.E_Error).(*keldav1.ErrorOptions)
@@ -156,6 +159,10 @@ func closedError(what string) *Error {
 
 func protocolError(detail string) *Error {
 	return newError(codes.Internal, "the broker broke the protocol: %s", detail)
+}
+
+func ignoredError(feature string) *Error {
+	return newError(codes.Unimplemented, "the broker is too old, and has ignored the %s: upgrade all nodes", feature)
 }
 
 func silenceError(silence time.Duration) *Error {

@@ -103,6 +103,10 @@ func (o *opening) greet(r *route, hello *keldav1.SubscribeHello) error {
 	if welcome.GetHeartbeatIntervalMs() <= 0 || welcome.GetSilenceMsMax() <= 0 {
 		return protocolError("a subscribe stream did not begin with its heartbeat interval")
 	}
+	// An operator may change the filter later, so only the first welcome must have it.
+	if hello.GetFilter() != "" && hello.GetResumeToken() == "" && welcome.GetFilter() == "" {
+		return ignoredError("filter")
+	}
 	now, silenceMax := time.Now(), milliseconds(welcome.GetSilenceMsMax())
 	o.stream = &memberStream{
 		route:      r,

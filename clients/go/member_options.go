@@ -67,6 +67,12 @@ func WithGroupStart(start Start) MemberOption {
 	return func(c *memberConfig) { c.hello.Start = start.position }
 }
 
+// WithGroupFilter gives a new consumer group a CEL filter, such as "value.total > 100". If the consumer group exists with another
+// filter or with none, the member fails with [ErrGroupMismatch]: change it with [Admin.UpdateGroup].
+func WithGroupFilter(filter string) MemberOption {
+	return func(c *memberConfig) { c.hello.Filter = filter }
+}
+
 // WithInstanceID makes the member static: it keeps its partitions for the session timeout after it leaves, so a restart moves
 // none. Another member with this id ends this one with [ErrMemberFenced].
 func WithInstanceID(id string) MemberOption {

@@ -19,6 +19,9 @@ const (
 	flyingBytesMax = 8 << 20
 	// refusalsMax is the number of errors after which a batch is not late for a quota, although its repeats may use one up.
 	refusalsMax = 3
+	// cautiousAcks is for how many acks after invalid records a partition has one batch in flight. Otherwise each refusal would
+	// waste a window.
+	cautiousAcks = 32
 )
 
 // outbox gives batches their sequences and their results. It does no I/O and reads no clock.
@@ -26,6 +29,9 @@ const (
 // A batch keeps its sequence on every stream, so the broker recognises a repeat. One that fails leaves a hole, and its
 // sequence must never be used again: a later batch could be acked as its duplicate. So the outbox gives no more sequences,
 // lets the other batches that have one get their answers, and then starts over in the next epoch.
+//
+// A batch with invalid records is not written, and so neither are those behind it. They wait in the same way, but may use their
+// sequences again.
 type outbox struct {
 	accumulator
 	deliveryTimeout time.Duration
@@ -37,6 +43,9 @@ type outbox struct {
 	sequences map[int32]int64
 	epoch     int32
 	hasHole   bool
+	// isRewound is set when a partition takes sequences back, until nothing flies. caution counts cautiousAcks down.
+	isRewound bool
+	caution   int
 	// renewedAt is the last time that a quota has delayed the stream.
 	renewedAt time.Time
 	// unflushed has the failures that no flush has reported, or is nil. Unlogged has those that are not in the log yet.
@@ -81,7 +90,8 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 		}
 		bytes += len(b.encoded)
 	}
-	if o.hasHole || bytes >= flyingBytesMax {
+	o.isRewound = o.isRewound && len(o.flying) > 0
+	if o.hasHole || o.isRewound || bytes >= flyingBytesMax {
 		return nil, time.Time{}
 	}
 	if o.isEager && len(o.flying) == 0 {
@@ -94,7 +104,7 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 		if oldest != nil && o.isEager && o.mayLinger(b) && !hasStayed {
 			return false
 		}
-		return oldest == nil || o.sequences[b.partition]-oldest.sequence < recentSequences
+		return oldest == nil || o.caution == 0 && o.sequences[b.partition]-oldest.sequence < recentSequences
 	})
 	if b == nil {
 		return nil, dueAt
@@ -142,24 +152,35 @@ func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 	}
 	b := o.flying[i]
 	if ack.GetError() != nil {
-		return o.refuse(b, fromStatus(ack.GetError()))
+		return o.refuse(b, fromStatus(ack.GetError()), ack.GetInvalidRecords())
 	}
 	stored := ack.GetOk().GetPartitions()
 	if len(stored) != 1 || stored[0].BaseOffset == nil || stored[0].GetPartition() != b.partition || int(stored[0].GetRecordCount()) != b.count {
 		return protocolError("an ack is not about the batch that was sent")
 	}
 	o.land(b)
+	o.caution = max(o.caution-1, 0)
 	o.resolve(b, stored[0].GetBaseOffset(), nil)
 	return nil
 }
 
 // refuse takes the error of a flying batch.
-func (o *outbox) refuse(b *batch, err *Error) *Error {
+func (o *outbox) refuse(b *batch, err *Error, violations []*keldav1.RecordViolation) *Error {
 	b.refusals++
 	if err.Retryable || err.Reason == ErrProducerFenced {
 		return err
 	}
 	isOutOfOrder := err.Reason == ErrSequenceOutOfOrder && b.sequence > 0
+	if size := len(b.encoded); err.Reason == ErrInvalidRecord && b.removeInvalid(violations) {
+		o.bytes -= size - len(b.encoded)
+		o.sequences[b.partition], o.isRewound, o.caution = b.sequence, true, cautiousAcks
+		o.recall(b)
+		return nil
+	}
+	if isOutOfOrder && b.sequence > o.sequences[b.partition] {
+		o.recall(b)
+		return nil
+	}
 	if isOutOfOrder {
 		b.copies--
 		if o.oldestFlying(b.partition) != b {
@@ -179,6 +200,19 @@ func (o *outbox) refuse(b *batch, err *Error) *Error {
 		o.resolve(b, 0, newError(codes.Aborted, "the outcome is not known, because an earlier batch is missing").because(err))
 	}
 	return nil
+}
+
+// recall takes back a batch that had invalid records, or is behind one.
+func (o *outbox) recall(b *batch) {
+	o.land(b)
+	// A copy on an earlier stream may still arrive, and must not meet its sequence again.
+	o.hasHole = o.hasHole || b.copies > 1
+	b.copies, b.refusals = 0, 0
+	if b.count == 0 {
+		o.resolve(b, 0, nil)
+	} else {
+		o.putBack(b)
+	}
 }
 
 // deadline returns the end of a batch's delivery timeout.
@@ -221,9 +255,14 @@ func (o *outbox) fail(err *Error, matches func(*batch) bool) {
 }
 
 func (o *outbox) resolve(b *batch, baseOffset int64, err *Error) {
+	for _, record := range b.invalid {
+		o.unflushed, o.unlogged = o.unflushed.add(1, record.err), o.unlogged.add(1, record.err)
+	}
 	if err != nil {
 		o.unflushed, o.unlogged = o.unflushed.add(b.count, err), o.unlogged.add(b.count, err)
-		b.loss, b.seen = o.unflushed, make([]atomic.Bool, b.count)
+	}
+	if err != nil || len(b.invalid) > 0 {
+		b.loss, b.seen = o.unflushed, make([]atomic.Bool, b.count+len(b.invalid))
 	}
 	o.bytes -= len(b.encoded)
 	b.resolve(baseOffset, err)

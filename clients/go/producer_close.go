@@ -32,7 +32,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 		if err := b.wait(ctx); err != nil {
 			return err
 		}
-		failure = cmp.Or(failure, b.err)
+		failure = cmp.Or(failure, b.failure())
 	}
 	if lost := p.take(&p.outbox.unflushed); lost != nil {
 		return lost.first

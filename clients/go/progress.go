@@ -90,8 +90,26 @@ func (p *progress) take(message *keldav1.ConsumeResponse) *Error {
 		p.emit(step{partition: gap.Partition, nextOffset: c.next, gap: gap})
 	case *keldav1.ConsumeResponse_PartitionsAdded:
 		p.add(event.PartitionsAdded.GetPositions())
+	case *keldav1.ConsumeResponse_Heartbeat:
+		p.passAll(event.Heartbeat.GetPositions())
+	case *keldav1.ConsumeResponse_End:
+		p.passAll(event.End.GetPositions())
 	}
 	return nil
+}
+
+func (p *progress) passAll(positions []*keldav1.PartitionPosition) {
+	for _, position := range positions {
+		p.pass(position.GetPartition(), position.GetNextOffset())
+	}
+}
+
+// pass moves past the records before an offset, which the filter has left out.
+func (p *progress) pass(partition int32, offset int64) {
+	if c := p.cursors[partition]; p.first.GetFilter() != "" && c != nil && c.next < min(offset, c.stop) {
+		c.next = min(offset, c.stop)
+		p.emit(step{partition: partition, nextOffset: c.next})
+	}
 }
 
 // records unpacks one batch at a time, since a small message may decompress to very much.
@@ -111,13 +129,14 @@ func (p *progress) records(message *keldav1.ConsumeRecords) *Error {
 			return protocolError("an offset is out of range")
 		}
 		to := min(c.stop, base+int64(len(records)))
-		if c.next >= to {
-			continue
-		}
-		if c.next < base {
+		if c.next < min(base, to) && p.first.GetFilter() == "" {
 			return protocolError("records are missing without a gap")
 		}
-		records = records[c.next-base : to-base]
+		from := max(c.next, base)
+		if from >= to {
+			continue
+		}
+		records = records[from-base : to-base]
 		for i := range records {
 			if records[i].Timestamp.IsZero() {
 				records[i].Timestamp = time.UnixMilli(stored.GetAppendTimeMs())
@@ -128,5 +147,6 @@ func (p *progress) records(message *keldav1.ConsumeRecords) *Error {
 			return closedError("reader")
 		}
 	}
+	p.pass(message.GetPartition(), message.GetNextOffset())
 	return nil
 }

@@ -167,6 +167,9 @@ func (f *feed) open(ctx context.Context) (failure *Error) {
 		if f.started = first.GetStarted(); f.started.GetHeartbeatIntervalMs() <= 0 || len(f.started.GetPositions()) == 0 {
 			return protocolError("a consume stream did not begin with positions and heartbeat interval")
 		}
+		if f.first.GetFilter() != "" && !f.started.GetFiltered() {
+			return ignoredError("filter")
+		}
 		f.topicID = f.started.GetTopicId()
 		return nil
 	})
@@ -210,10 +213,7 @@ func (f *feed) serve(ctx context.Context) *Error {
 		if err != nil {
 			return r.explain(err)
 		}
-		if message.GetEnd() != nil {
-			return nil
-		}
-		if err := f.take(message); err != nil {
+		if err := f.take(message); err != nil || message.GetEnd() != nil {
 			return err
 		}
 		f.pauses = backoff{}

@@ -37,6 +37,7 @@ type readerConfig struct {
 	position         *Position
 	partitions       []int32
 	follow, skipGaps bool
+	filter           string
 	onGap            func(Gap)
 }
 
@@ -61,6 +62,12 @@ func WithFollow() ReaderOption {
 	return func(c *readerConfig) { c.follow = true }
 }
 
+// WithFilter reads only the records for which a CEL expression is true, such as "value.total > 100". The position also moves
+// past the others. The reader fails with [ErrInvalidFilter] when it opens, or with [ErrFilterFailed] at a record.
+func WithFilter(filter string) ReaderOption {
+	return func(c *readerConfig) { c.filter = filter }
+}
+
 // WithSkipGaps goes on at the oldest record if the one that is due has been deleted. By default the reader fails with
 // [ErrOffsetOutOfRange]. [Reader.Next] calls onGap for each gap, before the records after it. With nil, it logs the gap.
 func WithSkipGaps(onGap func(Gap)) ReaderOption {
@@ -73,6 +80,7 @@ func (c *readerConfig) request(topic string) *keldav1.ConsumeRequest {
 		Topic:               topic,
 		Start:               c.start.position,
 		Follow:              c.follow,
+		Filter:              c.filter,
 		Format:              keldav1.RecordFormat_RECORD_FORMAT_BATCHES,
 		HeartbeatIntervalMs: int32(heartbeatInterval.Milliseconds()),
 		AllPartitions:       len(c.partitions) == 0,

@@ -24,6 +24,8 @@ var compressions = map[string]kelda.Compression{
 	"gzip": kelda.CompressionGzip,
 }
 
+var schemas = map[string]*keldav1.Schema{"Header": kelda.SchemaOf(&keldav1.Header{}), "Topic": kelda.SchemaOf(&keldav1.Topic{})}
+
 func (d *driver) connect(r *request) (err error) {
 	options := []kelda.ClientOption{kelda.WithTokenFile(r.TokenFile)}
 	if r.CAFile != "" {
@@ -140,8 +142,20 @@ func administer(ctx context.Context, admin kelda.Admin, r *request) (object, err
 	switch r.Op {
 	case "create_topic":
 		request := &keldav1.CreateTopicRequest{Name: r.Topic, PartitionCount: r.Partitions, ReplicationFactor: r.ReplicationFactor}
+		request.Schema = schemas[r.Schema]
 		_, err := admin.CreateTopic(ctx, request)
 		return nil, err
+	case "update_schema":
+		updated, err := admin.UpdateSchema(ctx, &keldav1.UpdateSchemaRequest{Topic: r.Topic, Schema: schemas[r.Schema]})
+		return object{"version": updated.GetCurrent().GetVersion()}, err
+	case "get_schema":
+		found, err := admin.GetSchema(ctx, &keldav1.GetSchemaRequest{Topic: r.Topic})
+		return object{"message": found.GetCurrent().GetMessageName()}, err
+	case "list_schema_versions":
+		versions, err := admin.ListSchemaVersions(ctx, r.Topic)
+		return object{"versions": len(versions)}, err
+	case "delete_schema":
+		return nil, admin.DeleteSchema(ctx, r.Topic)
 	case "get_topic":
 		topic, err := admin.GetTopic(ctx, r.Topic)
 		return object{"partitions": topic.GetPartitionCount()}, err

@@ -26,6 +26,7 @@ type request struct {
 	Kind, Mode, Compression        string
 	Outcome, Traceparent           string
 	Position                       *string
+	Schema                         string
 	Servers                        []string
 	Key, Batch, Status             []byte
 	Records                        []record
@@ -34,7 +35,7 @@ type request struct {
 	Offset                         *int64
 	Count, Job                     int
 	Concurrency                    *int
-	Format, Text, Binary           string
+	Format, Text, Binary, Filter   string
 	Follow, Latest, Unwatched      bool
 	SkipGaps                       bool    `json:"skip_gaps"`
 	CAFile                         string  `json:"ca_file"`
@@ -144,6 +145,10 @@ func errorObject(err error) object {
 		if e.RetryAfter > 0 {
 			answer["retry_after_ms"] = e.RetryAfter.Milliseconds()
 		}
+	}
+	var v *kelda.Violation
+	if errors.As(err, &v) {
+		answer["violation"] = object{"field": v.Field, "rule": v.Rule, "cause": v.Cause}
 	}
 	return answer
 }

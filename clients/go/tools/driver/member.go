@@ -43,6 +43,7 @@ func (d *driver) runMember(ctx context.Context, r *request) (err error) {
 	options = with(options, kelda.WithExtensionLimit, duration(r.ExtensionLimitMs))
 	options = with(options, kelda.WithInstanceID, r.InstanceID)
 	options = with(options, kelda.WithPrefetch, r.PrefetchRecords)
+	options = append(options, kelda.WithGroupFilter(r.Filter))
 	if r.Mode == "log" {
 		options = append(options, kelda.WithAssignHandler(d.tell(r, "assigned")), kelda.WithRevokeHandler(d.tell(r, "revoked")))
 	}

@@ -65,7 +65,7 @@ type reader struct {
 
 func (d *driver) reader(ctx context.Context, r *request) (err error) {
 	opened := &reader{}
-	var options []kelda.ReaderOption
+	options := []kelda.ReaderOption{kelda.WithFilter(r.Filter)}
 	if r.Follow {
 		options = append(options, kelda.WithFollow())
 	}
