@@ -18,8 +18,10 @@ import kelda
 from kelda._member.work import EXTENSION_LIMIT
 from kelda.v1.quota_pb2 import QUOTA_SCOPE_TOPIC, QuotaKey
 from kelda.v1.record_pb2 import Header, LogRecord, RecordBatch, RecordSet
+from kelda.v1.topic_pb2 import Topic
 
 Json = dict[str, Any]
+SCHEMAS: Json = {"Header": Header, "Topic": Topic}
 
 
 def write(line: Json) -> None:
@@ -75,6 +77,7 @@ def show_error(error: Exception) -> Json:
         "retry_after_ms": None if error.retry_after is None else round(error.retry_after * 1000),
         "retryable": error.retryable,
         "message": str(error),
+        "violation": vars(error.violation) if isinstance(error, kelda.errors.InvalidRecordError) else None,
     }
 
 
@@ -153,8 +156,23 @@ class Driver:
 
     async def create_topic(self, request: Json) -> None:
         await self._client.admin.create_topic(
-            request["topic"], **options(request, "partitions", "replication_factor")
+            request["topic"],
+            schema=SCHEMAS.get(request.get("schema", "")),
+            **options(request, "partitions", "replication_factor"),
         )
+
+    async def update_schema(self, request: Json) -> Json:
+        updated = await self._client.admin.update_schema(request["topic"], SCHEMAS[request["schema"]])
+        return {"version": updated.current.version}
+
+    async def get_schema(self, request: Json) -> Json:
+        return {"message": (await self._client.admin.get_schema(request["topic"])).current.message_name}
+
+    async def list_schema_versions(self, request: Json) -> Json:
+        return {"versions": len(await self._client.admin.list_schema_versions(request["topic"]))}
+
+    async def delete_schema(self, request: Json) -> None:
+        await self._client.admin.delete_schema(request["topic"])
 
     async def get_topic(self, request: Json) -> Json:
         return {"partitions": (await self._client.admin.get_topic(request["topic"])).partition_count}
@@ -249,7 +267,7 @@ class Driver:
         gaps: list[kelda.Gap] = []
         on_gap = gaps.append if request.get("skip_gaps") else None
         reader = self._client.reader(
-            request["topic"], start=start, on_gap=on_gap, **options(request, "follow")
+            request["topic"], start=start, on_gap=on_gap, **options(request, "follow", "filter")
         )
         self._readers[request["name"]] = (await reader, gaps)
 
@@ -278,7 +296,7 @@ class Driver:
 
         given = options(request, "group", "mode", "concurrency", "instance_id", "extension_limit_ms")
         given |= options(request, "session_timeout_ms", "processing_timeout_ms", "revoke_timeout_ms")
-        given |= options(request, "lease_ms", "attempts_max", "retry_delay_ms")
+        given |= options(request, "lease_ms", "attempts_max", "retry_delay_ms", "filter")
         if request["mode"] == "log":
             given |= {"on_assign": partial(tell, "assigned"), "on_revoke": partial(tell, "revoked")}
         handle, count = partial(self._handle, request), request.get("batch_records")

@@ -28,12 +28,15 @@ for index, value in enumerate(errors["ErrorReason"].DESCRIPTOR.values):
     paragraphs += [f"Metadata: {keys}."] if keys else []
     doc = textwrap.indent("\n\n".join(textwrap.fill(text, 100) for text in paragraphs), "    ")
     names.append(name)
+    base = "ViolationError" if reason == "INVALID_RECORD" else "KeldaError"
     classes.append(
-        f'class {name}(KeldaError):\n    """{doc.lstrip()}\n    """\n\n    reason = "{reason}"\n'
+        f'class {name}({base}):\n    """{doc.lstrip()}\n    """\n\n    reason = "{reason}"\n'
         f"    code = StatusCode.{options.code}\n    retryable = {options.retryable}\n"
     )
 
 print("# Generated from errors.proto by scripts/reasons.py. DO NOT EDIT.\n")
-print("from grpc import StatusCode\n\nfrom kelda.errors._base import KeldaError\n\n__all__ = [")
+print(
+    "from grpc import StatusCode\n\nfrom kelda.errors._base import KeldaError, ViolationError\n\n__all__ = ["
+)
 print("".join(f'    "{name}",\n' for name in sorted(names)) + "]\n\n")
 print("\n\n".join(classes), end="")

@@ -80,6 +80,7 @@ class Broker:
         self.has_heartbeat = threading.Event()
         self.has_left = False
         self.partition_count = 2
+        self.append_count = 0
         # Each comes before the next ack.
         self.updates: deque[produce.ProduceUpdate] = deque()
         self._lock = threading.Lock()
@@ -101,6 +102,9 @@ class Broker:
         self._add("GroupService/ListGroups", unary, self._list_groups, groups.ListGroupsRequest)
         self._add("GroupService/ListDeadLetters", unary, self._list_letters, letters.ListDeadLettersRequest)
         self._add("GroupService/RetryDeadLetters", unary, self._retry, letters.RetryDeadLettersRequest)
+        # As an older node, it confirms no schema and no filter.
+        self._add("TopicService/CreateTopic", unary, self._delete, topics.CreateTopicRequest)
+        self._add("GroupService/UpdateGroup", unary, self._delete, groups.UpdateGroupRequest)
         self.address = f"127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}"
 
     def __enter__(self) -> "Broker":
@@ -200,11 +204,21 @@ class Broker:
     def _append(self, hello: produce.ProduceHello, append: produce.ProduceAppend) -> produce.ProduceAck:
         offsets, log = self.sessions[hello.session_epoch, append.partition], self.logs[append.partition]
         packed = append.batch
+        self.append_count += 1
         if len(packed.records) > LIMITS.batch_bytes_max or packed.record_count > LIMITS.batch_records_max:
             return produce.ProduceAck(error=status(errors.BatchTooLargeError))
         if append.sequence > len(offsets):
             return produce.ProduceAck(error=status(errors.SequenceOutOfOrderError))
         if append.sequence == len(offsets):
+            refusal = produce.ProduceAck(error=status(errors.InvalidRecordError))
+            for index, record in enumerate(batch.unpack(packed)):
+                # So few, that a batch needs several rounds.
+                if record.value.startswith(b"invalid") and len(refusal.invalid_records) < 2:
+                    refusal.invalid_records.add(
+                        record_index=index, field="f", rule="r", cause=record.value.decode()
+                    )
+            if refusal.invalid_records:
+                return refusal
             offsets.append(len(log))
             log.extend(batch.unpack(append.batch))
         ack = produce.ProduceAck()

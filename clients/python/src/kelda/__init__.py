@@ -25,6 +25,7 @@ from kelda._record import Record
 from kelda._values import json_value
 from kelda._version import __version__ as __version__
 from kelda.errors import KeldaError
+from kelda.errors._base import Violation
 
 __all__ = [
     "Admin",
@@ -45,6 +46,7 @@ __all__ = [
     "RejectError",
     "Start",
     "Tls",
+    "Violation",
     "batch",
     "errors",
     "json_value",

@@ -1,15 +1,20 @@
 from collections.abc import AsyncIterator, Iterable
 
+from google.protobuf.message import Message
+
 from kelda._net.transport import Transport
 from kelda._position import Start, start_position
+from kelda._schema import to_schema
 from kelda._watch import watch
-from kelda.errors._base import require_type
+from kelda.errors._base import ignored_error, require_type
 from kelda.v1 import cluster_service_pb2 as cluster
 from kelda.v1 import dead_letter_pb2 as letters
 from kelda.v1 import group_service_pb2 as groups
+from kelda.v1 import schema_service_pb2 as schemas
 from kelda.v1 import topic_service_pb2 as topics
 from kelda.v1.group_pb2 import GroupOffset
 from kelda.v1.quota_pb2 import Quota, QuotaInfo, QuotaKey
+from kelda.v1.schema_pb2 import Schema, SchemaConfig, SchemaVersion
 from kelda.v1.topic_pb2 import Topic, TopicConfig
 
 
@@ -36,12 +41,26 @@ class Admin:
         partitions: int = 1,
         replication_factor: int = 0,
         config: TopicConfig | None = None,
+        schema: type[Message] | Schema | None = None,
+        schema_config: SchemaConfig | None = None,
     ) -> Topic:
-        """Creates a topic. A replication factor of 0 is 3, or 1 in a smaller cluster. Not idempotent."""
+        """Creates a topic. A replication factor of 0 is 3, or 1 in a smaller cluster. Not idempotent.
+
+        `schema` may be a generated message class. If an older broker has created the topic without it, the
+        error has the code UNIMPLEMENTED.
+        """
         request = topics.CreateTopicRequest(
-            name=name, partition_count=partitions, replication_factor=replication_factor, config=config
+            name=name,
+            partition_count=partitions,
+            replication_factor=replication_factor,
+            config=config,
+            schema=to_schema(schema),
+            schema_config=schema_config,
         )
-        return (await self._call(lambda node: node.topics.CreateTopic, request, idempotent=False)).topic
+        topic = (await self._call(lambda node: node.topics.CreateTopic, request, idempotent=False)).topic
+        if schema is not None and not topic.HasField("schema"):
+            raise ignored_error("schema")
+        return topic
 
     async def get_topic(self, name: str) -> Topic:
         """Returns a topic with its partitions."""
@@ -67,6 +86,42 @@ class Admin:
         """Deletes a topic with all its records. Not idempotent."""
         request = topics.DeleteTopicRequest(name=name)
         await self._call(lambda node: node.topics.DeleteTopic, request, idempotent=False)
+
+    async def update_schema(
+        self,
+        topic: str,
+        schema: type[Message] | Schema | None = None,
+        *,
+        config: SchemaConfig | None = None,
+        validate_only: bool = False,
+        replace: bool = False,
+    ) -> schemas.UpdateSchemaResponse:
+        """Gives a topic its first schema, a new version, or another configuration.
+
+        `validate_only` only checks. `replace` deletes the earlier versions instead of comparing with them.
+        """
+        request = schemas.UpdateSchemaRequest(
+            topic=topic, schema=to_schema(schema), config=config, validate_only=validate_only, replace=replace
+        )
+        return await self._call(lambda node: node.schemas.UpdateSchema, request)
+
+    async def get_schema(
+        self, topic: str, version: int = 0, *, with_text: bool = False, with_stats: bool = False
+    ) -> schemas.GetSchemaResponse:
+        """Returns one version of a topic's schema, by default the newest."""
+        request = schemas.GetSchemaRequest(
+            topic=topic, version=version, with_text=with_text, with_stats=with_stats
+        )
+        return await self._call(lambda node: node.schemas.GetSchema, request)
+
+    async def list_schema_versions(self, topic: str) -> list[SchemaVersion]:
+        """Returns the versions of a topic's schema, oldest first and without their descriptor sets."""
+        request = schemas.ListSchemaVersionsRequest(topic=topic)
+        return list((await self._call(lambda node: node.schemas.ListSchemaVersions, request)).versions)
+
+    async def delete_schema(self, topic: str) -> None:
+        """Deletes all versions, so that the topic takes any bytes again."""
+        await self._call(lambda node: node.schemas.DeleteSchema, schemas.DeleteSchemaRequest(topic=topic))
 
     async def list_offsets(self, topic: str, position: Start = "latest") -> list[topics.PartitionOffset]:
         """Returns the offset of an end or a time in each partition."""
@@ -115,9 +170,12 @@ class Admin:
         return await self._call(lambda node: node.groups.DescribeRecord, request)
 
     async def update_group(self, request: groups.UpdateGroupRequest) -> groups.ConsumerGroup:
-        """Changes the topics or the configuration of a consumer group, or pauses or resumes it."""
+        """Changes topics, filter or configuration of a consumer group, or pauses or resumes it."""
         require_type(request, groups.UpdateGroupRequest, "request")
-        return (await self._call(lambda node: node.groups.UpdateGroup, request)).group
+        group = (await self._call(lambda node: node.groups.UpdateGroup, request)).group
+        if request.filter and not group.filter:
+            raise ignored_error("filter")
+        return group
 
     async def delete_group(self, group: str) -> None:
         """Deletes a consumer group, but not its dead letters. Not idempotent."""

@@ -157,6 +157,7 @@ class Client:
         follow: bool = False,
         partitions: Iterable[int] | None = None,
         on_gap: Callable[[Gap], object] | None = None,
+        filter: str | None = None,  # noqa: A002
     ) -> Reader:
         """Returns a reader. The opening fixes its start.
 
@@ -168,6 +169,8 @@ class Client:
             partitions: The partitions to read. None: all, and with `follow` also those that are added later.
             on_gap: If the next record is deleted, the reader calls this and goes on at the oldest record.
                 None: it raises `kelda.errors.OffsetOutOfRangeError` instead.
+            filter: A CEL expression, such as `value.total > 100`. The broker sends only the records that
+                match, and the position also moves past the others.
         """
         return Reader(
             self._transport,
@@ -177,6 +180,7 @@ class Client:
             follow=follow,
             partitions=partitions,
             on_gap=on_gap,
+            expression=filter,
         )
 
     def member(
@@ -202,6 +206,7 @@ class Client:
         reconnect_timeout: float | None = None,
         on_assign: Callback | None = None,
         on_revoke: Callback | None = None,
+        filter: str | None = None,  # noqa: A002
     ) -> Member:
         """Returns a member of a consumer group. The opening joins the consumer group, or creates it.
 
@@ -235,9 +240,12 @@ class Client:
                 may be async. No handler starts during a callback, and its exception ends the member.
             on_revoke: The same for partitions that the member gives up or has lost, after their last
                 handler. A rebalance and a close wait for it.
+            filter: The CEL filter of a new consumer group. If that exists with another filter or with none,
+                the opening raises `kelda.errors.GroupMismatchError`: change it with `Admin.update_group`.
         """
         require(mode in get_args(Mode), "mode must be log, queue or queue_by_key")
         require_type(group, str, "group")
+        require_type(filter, str | None, "filter")
         require(concurrency > 0 and buffer_bytes > 0, "concurrency and buffer_bytes must be above 0")
         require(prefetch is None or prefetch >= 0, "prefetch must not be negative")
         require(extension_limit is None or extension_limit > 0, "extension_limit must be above 0")
@@ -267,6 +275,7 @@ class Client:
             # Credit counts the compressed bytes of batches, and so would not bound the memory.
             format=RECORD_FORMAT_RECORDS,
             client_version=CLIENT_VERSION,
+            filter=filter or "",
         )
         limit = extension_limit or processing_ms / 1000 or EXTENSION_LIMIT
         settings = Settings(

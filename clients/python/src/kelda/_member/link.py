@@ -12,7 +12,7 @@ from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
 from kelda._resource import logger
 from kelda.errors import KeldaError
-from kelda.errors._base import protocol_error
+from kelda.errors._base import ignored_error, protocol_error
 from kelda.v1.subscribe_pb2 import SubscribeRequest, SubscribeResponse
 
 SubscribeStream = Stream[SubscribeRequest, SubscribeResponse]
@@ -88,6 +88,10 @@ class Link:
         if first.welcome.heartbeat_interval_ms <= 0 or first.welcome.silence_ms_max <= 0:
             stream.cancel()
             raise protocol_error("a subscribe stream did not begin with a welcome")
+        # An operator may change the filter later, so only the first welcome must have it.
+        if hello.hello.filter and not (hello.hello.resume_token or first.welcome.filter):
+            stream.cancel()
+            raise ignored_error("filter")
         self.stream = stream
         self.heartbeat_interval = first.welcome.heartbeat_interval_ms / 1000
         self.silence_max = first.welcome.silence_ms_max / 1000

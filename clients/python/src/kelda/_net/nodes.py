@@ -20,6 +20,7 @@ from kelda.v1.cluster_service_pb2_grpc import ClusterServiceStub
 from kelda.v1.consume_service_pb2_grpc import ConsumeServiceStub
 from kelda.v1.group_service_pb2_grpc import GroupServiceStub
 from kelda.v1.produce_service_pb2_grpc import ProduceServiceStub
+from kelda.v1.schema_service_pb2_grpc import SchemaServiceStub
 from kelda.v1.topic_service_pb2_grpc import TopicServiceStub
 
 AnyCall = TypeVar("AnyCall", bound=grpc.aio.Call)
@@ -88,6 +89,7 @@ class Node:
         self.consume = ConsumeServiceStub(self.channel)
         self.groups = GroupServiceStub(self.channel)
         self.produce = ProduceServiceStub(self.channel)
+        self.schemas = SchemaServiceStub(self.channel)
         self.topics = TopicServiceStub(self.channel)
 
     def start(self, start: Callable[[Metadata], AnyCall]) -> tuple[AnyCall, int]:

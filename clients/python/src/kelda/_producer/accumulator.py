@@ -124,7 +124,7 @@ class Accumulator:
             batch.count += 1
             self._bytes += size
             if span is not None:
-                batch.spans.append(span)
+                batch.spans[batch.count - 1] = span
             if batch.size >= self._batch_bytes or batch.count >= self._batch_records_max:
                 self._seal_full(batch)
             return Delivery(batch, batch.count - 1)

@@ -1,14 +1,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Generator
+from bisect import bisect_left
+from collections.abc import Generator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kelda import _tracing
 from kelda._net.process import PROCESS
 from kelda._producer.losses import Losses
-from kelda.errors import KeldaError
-from kelda.v1.record_pb2 import RecordBatch
+from kelda.batch import unpack
+from kelda.errors import InvalidRecordError, KeldaError
+from kelda.v1.record_pb2 import RecordBatch, RecordSet
+from kelda.v1.schema_pb2 import RecordViolation
 
 if TYPE_CHECKING:
     from opentelemetry.trace import Span
@@ -32,7 +35,7 @@ class Batch:
         self.records = bytearray()
         self.size = 0
         self.count = 0
-        self.spans: list[Span] = []
+        self.spans: dict[int, Span] = {}
         self.packed: RecordBatch | None = None
         self.sequence: int | None = None
         # An attempt got no clear answer, so the batch may be written.
@@ -45,6 +48,24 @@ class Batch:
         self.error: KeldaError | None = None
         # They count the batch until a caller has seen its error.
         self.losses: Losses | None = None
+        # The records that were taken out, by the index of their delivery. `count` does not include them.
+        self.invalid: dict[int, KeldaError] = {}
+        self.unseen: dict[int, Losses] = {}
+        # The indexes of the others, once some are taken out.
+        self._kept: list[int] = []
+
+    def remove_invalid(self, violations: Sequence[RecordViolation]) -> bool:
+        """Takes out the records that an ack names, if any. The others must be packed again."""
+        named = {it.record_index: it for it in violations if 0 <= it.record_index < self.count}
+        if not named:
+            return False
+        assert self.packed is not None
+        indexes = self._kept or range(self.count)
+        self.invalid.update((indexes[at], _invalid_record(it)) for at, it in named.items())
+        self._kept = [index for index in indexes if index not in self.invalid]
+        rest = [record for at, record in enumerate(unpack(self.packed)) if at not in named]
+        self.records, self.count = bytearray(RecordSet(records=rest).SerializeToString()), len(rest)
+        return True
 
     def resolve(self, result: int | KeldaError) -> None:
         """Takes the offset of the first record, or the error of all."""
@@ -52,19 +73,25 @@ class Batch:
             self.error = result
         else:
             self.base_offset = result
-        _tracing.end_sends(self.spans, self.partition, self.error)
+        for index, span in self.spans.items():
+            _tracing.end_sends([span], self.partition, self.invalid.get(index, self.error))
         # Deliveries keep the batch alive.
-        self.records, self.packed, self.spans = bytearray(), None, []
+        self.records, self.packed, self.spans = bytearray(), None, {}
         self.done.set()
 
-    def check(self) -> None:
-        """Raises the error, if there is one."""
+    def offset(self, index: int) -> int:
+        """Returns the offset of a record, or raises its error."""
+        if index in self.invalid:
+            if (losses := self.unseen.pop(index, None)) is not None:
+                losses.forget((self, index), 1)
+            raise self.invalid[index].with_traceback(None)
         if self.error is not None:
             losses, self.losses = self.losses, None
             if losses is not None:
                 losses.forget(self, self.count)
             # Many records share the error, and each raise would make its traceback longer.
             raise self.error.with_traceback(None)
+        return self.base_offset + (bisect_left(self._kept, index) if self.invalid else index)
 
 
 class Delivery:
@@ -72,6 +99,8 @@ class Delivery:
 
     The await raises a `kelda.errors.KeldaError` if the record has failed. Cancelling it does not take the
     record back. Nobody has to await a delivery: `Producer.flush` raises errors that nobody has seen.
+
+    A record that does not fit the topic's schema fails alone, with `kelda.errors.InvalidRecordError`.
     """
 
     __slots__ = ("_batch", "_index")
@@ -91,5 +120,11 @@ class Delivery:
         return self._receipt()
 
     def _receipt(self) -> Receipt:
-        self._batch.check()
-        return Receipt(self._batch.partition, self._batch.base_offset + self._index)
+        return Receipt(self._batch.partition, self._batch.offset(self._index))
+
+
+def _invalid_record(told: RecordViolation) -> KeldaError:
+    place = f"{told.field}: " if told.field else ""
+    error = InvalidRecordError(f"the record does not fit the schema: {place}{told.cause} ({told.rule})")
+    error.metadata = {"field": told.field, "rule": told.rule, "cause": told.cause}
+    return error

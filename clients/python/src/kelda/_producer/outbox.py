@@ -8,6 +8,9 @@ from kelda._producer.delivery import Batch
 _WINDOW_MAX = 32
 # More than 16 MiB that wait for a quota would hold up the other calls of the connection.
 _BYTES_MAX = 6 << 20
+# For so many acks after invalid records, a partition has one batch in flight. Otherwise each refusal would
+# waste a window.
+_CAUTIOUS_ACKS = 32
 
 
 class Outbox:
@@ -17,6 +20,9 @@ class Outbox:
     hole in the sequences of its partition, and a later batch with its sequence could be acked as its
     duplicate. So the epoch is spent then: it gives no more sequences, the batches that have one get their
     results, and the rest starts over in the next epoch.
+
+    A batch with invalid records is not written, and so neither are those behind it. They may use their
+    sequences again, once all of them are refused.
     """
 
     def __init__(self) -> None:
@@ -27,6 +33,8 @@ class Outbox:
         self._correlation_id = 0
         self._sequences: dict[int, int] = {}
         self._is_spent = False
+        self._caution = 0
+        self._is_rewound = False
 
     @property
     def is_flying(self) -> bool:
@@ -56,12 +64,15 @@ class Outbox:
             return None
         flying = set(self._flying.values())
         oldest: dict[int, int] = {}
+        self._is_rewound = self._is_rewound and any(it.sequence is not None for it in self.batches)
         for batch in self.batches:
             if batch.sequence is not None:
                 oldest.setdefault(batch.partition, batch.sequence)
             if batch in flying or (batch.sequence is None and self._is_spent):
                 continue
             if batch.sequence is None:
+                if self._is_rewound or (self._caution and batch.partition in oldest):
+                    continue
                 sequence = self._sequences.get(batch.partition, 0)
                 # Acks come in any order, so the window alone could let the broker forget the oldest.
                 if sequence - oldest.get(batch.partition, sequence) >= _WINDOW_MAX:
@@ -81,6 +92,22 @@ class Outbox:
     def succeed(self, batch: Batch) -> None:
         """Takes a batch out that is written."""
         self.batches.remove(batch)
+        self._caution = max(self._caution - 1, 0)
+
+    def is_behind_invalid(self, batch: Batch) -> bool:
+        """Whether an earlier batch of the partition has given its sequence back."""
+        return batch.sequence is not None and batch.sequence > self._sequences[batch.partition]
+
+    def recall(self, batch: Batch) -> None:
+        """Takes back the sequence of a batch that had invalid records, or is behind one."""
+        assert batch.sequence is not None
+        self._sequences[batch.partition] = min(self._sequences[batch.partition], batch.sequence)
+        self._is_rewound, self._caution = True, _CAUTIOUS_ACKS
+        # A copy on an earlier stream may still arrive, and must not meet its sequence again.
+        self._is_spent |= batch.is_unsure
+        batch.sequence, batch.is_unsure, batch.refusals = None, False, 0
+        if not batch.count:
+            self.batches.remove(batch)
 
     def fail(self, is_failed: Callable[[Batch], bool]) -> None:
         """Takes batches out that have failed for good. Those on the stream keep their place in its window."""

@@ -233,6 +233,9 @@ class Sender:
         if batch is None:
             return
         if message.ack.HasField("error"):
+            if batch.remove_invalid(message.ack.invalid_records):
+                self._repair(batch)
+                return
             self._refused(batch, KeldaError.from_status(message.ack.error))
             return
         base_offset = _base_offset(message.ack, batch)
@@ -241,9 +244,19 @@ class Sender:
         self._backoff.reset()
         self._failure = None
 
+    def _repair(self, batch: Batch) -> None:
+        self.outbox.recall(batch)
+        if batch.count:
+            self._pack(batch)
+        else:
+            self._resolve(batch, 0)
+
     def _refused(self, batch: Batch, error: KeldaError) -> None:
         batch.refusals += 1
         if isinstance(error, SequenceOutOfOrderError):
+            if self.outbox.is_behind_invalid(batch):
+                self.outbox.recall(batch)
+                return
             if self.outbox.has_predecessor(batch):
                 # The broker misses an earlier batch, whose own error is still to come.
                 error.retryable = True
@@ -285,6 +298,11 @@ class Sender:
             self._resolve(batch, error)
 
     def _resolve(self, batch: Batch, result: int | KeldaError) -> None:
+        for index, error in batch.invalid.items():
+            batch.unseen[index] = self.losses
+            self.losses.add((batch, index), 1, error)
+        if first := next(iter(batch.invalid.values()), None):
+            self._warnings.log("%d records for %s have failed: %s", len(batch.invalid), self.topic, first)
         self._accumulator.release(batch)
         batch.resolve(result)
         self.room.set()

@@ -40,7 +40,7 @@ class Progress:
         self._stops: dict[int, float] = {}
         # They stay packed until their turn: one message may decompress to gigabytes.
         self._batches: deque[StoredBatch] = deque()
-        self._partition = 0
+        self._partition = self._next_offset = 0
 
     @property
     def position(self) -> Position:
@@ -80,20 +80,27 @@ class Progress:
         if event == "records":
             self._partition = self._known(message.records.partition)
             self._batches.extend(message.records.batches)
+            self._next_offset = message.records.next_offset
         elif event == "gap":
             gap = message.gap
             self._offsets[self._known(gap.partition)] = gap.to_offset
             return Gap(gap.partition, gap.from_offset, gap.to_offset)
         elif event == "partitions_added":
             self._add(message.partitions_added.positions)
-        elif event == "end":
-            self.has_ended = True
+        elif event in ("heartbeat", "end"):
+            for position in (*message.heartbeat.positions, *message.end.positions):
+                self._pass(position.partition, position.next_offset)
+            if event == "end":
+                self.has_ended = True
         return None
 
     def unpack(self) -> bool:
         """Puts the wanted records of the next batch into `records`. Returns False if there is no batch."""
         partition, topic = self._partition, self._request.topic
         if not self._batches:
+            if self._next_offset:
+                self._pass(partition, self._next_offset)
+                self._next_offset = 0
             return False
         stored = self._batches.popleft()
         first, stop, time_ms = self._offsets[partition], self._stops[partition], stored.append_time_ms
@@ -117,6 +124,11 @@ class Progress:
             if position.partition not in self._offsets:
                 self._offsets[position.partition] = position.next_offset
                 self._stops[position.partition] = math.inf if self._request.follow else position.end_offset
+
+    def _pass(self, partition: int, offset: int) -> None:
+        """Moves past the records before an offset, which a filter has left out."""
+        reached = int(min(offset, self._stops[self._known(partition)]))
+        self._offsets[partition] = max(self._offsets[partition], reached)
 
     def _unfinished(self) -> list[int]:
         return [partition for partition, stop in self._stops.items() if self._offsets[partition] < stop]

@@ -13,7 +13,7 @@ from kelda._reader.progress import Gap, Progress
 from kelda._record import Record
 from kelda._resource import Resource, cancel, logger
 from kelda.errors import ClosedError, KeldaError
-from kelda.errors._base import protocol_error, require, require_type
+from kelda.errors._base import ignored_error, protocol_error, require, require_type
 from kelda.v1.consume_service_pb2 import OUT_OF_RANGE_POLICY_EARLIEST, ConsumeRequest, ConsumeResponse
 from kelda.v1.record_pb2 import RECORD_FORMAT_BATCHES
 
@@ -39,15 +39,17 @@ class Reader(Resource):
         follow: bool,
         partitions: Iterable[int] | None,
         on_gap: Callable[[Gap], object] | None,
+        expression: str | None,
     ) -> None:
         """@private"""  # noqa: D415
         require_type(topic, str, "topic")
+        require_type(expression, str | None, "filter")
         if on_gap is not None:
             check_function(on_gap, "on_gap")
             require(not is_async(on_gap), "on_gap must not be async")
         super().__init__(transport, registry)
         request = _request(topic, start, partitions)
-        request.follow = follow
+        request.follow, request.filter = follow, expression or ""
         if on_gap is not None:
             request.on_out_of_range = OUT_OF_RANGE_POLICY_EARLIEST
         self._topic = topic
@@ -149,6 +151,9 @@ class Reader(Resource):
         if first.started.heartbeat_interval_ms <= 0:
             stream.cancel()
             raise protocol_error("a consume stream did not begin with its start")
+        if request.filter and not first.started.filtered:
+            stream.cancel()
+            raise ignored_error("filter")
         self._stream = stream
         self._silence_max = first.started.heartbeat_interval_ms / 1000 * _SILENT_INTERVALS_MAX
         self._progress.start(first.started)

@@ -1,5 +1,6 @@
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from types import UnionType
 
 from google.protobuf.message import DecodeError
@@ -97,6 +98,27 @@ class UnsupportedRuntimeError(KeldaError, RuntimeError):
     code = StatusCode.FAILED_PRECONDITION
 
 
+@dataclass(frozen=True)
+class Violation:
+    """The first fault of a record that the schema of its topic refuses."""
+
+    field: str
+    """A path such as `items[2].sku`. It is empty for the value as a whole."""
+    rule: str
+    """The id of the rule, such as `string.min_len`."""
+    cause: str
+    """The cause in words."""
+
+
+class ViolationError(KeldaError):
+    """The base of the generated `InvalidRecordError`."""
+
+    @property
+    def violation(self) -> Violation:
+        """The fault of the record, which is not written."""
+        return Violation(*(self.metadata.get(key, "") for key in ("field", "rule", "cause")))
+
+
 _WITHOUT_REASON: dict[StatusCode, type[KeldaError]] = {
     kind.code: kind for kind in (TimedOutError, UnavailableError)
 }
@@ -112,6 +134,13 @@ def require_type(value: object, kind: type | UnionType, name: str) -> None:
     """Refuses an argument of another type."""
     if not isinstance(value, kind):
         raise WrongTypeError(f"{name} must be {getattr(kind, '__name__', kind)}, not {type(value).__name__}")
+
+
+def ignored_error(feature: str) -> KeldaError:
+    """Returns the error for a part of a request that the answer does not confirm."""
+    error = KeldaError(f"the broker is too old, and has ignored the {feature}: upgrade all nodes")
+    error.code = StatusCode.UNIMPLEMENTED
+    return error
 
 
 def protocol_error(detail: str) -> KeldaError:

@@ -2,7 +2,7 @@
 
 from grpc import StatusCode
 
-from kelda.errors._base import KeldaError
+from kelda.errors._base import KeldaError, ViolationError
 
 __all__ = [
     "AccessLimitReachedError",
@@ -21,11 +21,16 @@ __all__ = [
     "DecompressedTooLargeError",
     "DiskFullError",
     "ExpectedOffsetMismatchError",
+    "FilterFailedError",
     "GroupActiveError",
     "GroupMismatchError",
     "IdempotencyKeyReusedError",
+    "IncompatibleSchemaError",
     "InternalError",
     "InvalidFieldError",
+    "InvalidFilterError",
+    "InvalidRecordError",
+    "InvalidSchemaError",
     "InvalidTopicNameError",
     "LastNodeError",
     "LeaseLostError",
@@ -56,6 +61,7 @@ __all__ = [
     "RecoveryOutdatedError",
     "ReplicaBehindError",
     "ReplicasFullError",
+    "SchemaNotFoundError",
     "SequenceOutOfOrderError",
     "SessionEndedError",
     "SessionNotOwnedError",
@@ -373,8 +379,8 @@ class TopicReplacedError(KeldaError):
 class LimitReachedError(KeldaError):
     """LIMIT_REACHED.
 
-    The cluster has as many topics, partitions or quotas as it may have; a consumer group has as many
-    members or partitions; or its coordinator has no room.
+    The cluster has as many topics, partitions, quotas or schemas as it may have; a consumer group has
+    as many members or partitions; or its coordinator has no room.
 
     Advice: delete some first.
 
@@ -727,7 +733,7 @@ class UnknownGroupError(KeldaError):
 class GroupMismatchError(KeldaError):
     """GROUP_MISMATCH.
 
-    The consumer group has another mode or other topics than the call needs.
+    The consumer group has another mode, other topics or another filter than the call needs.
 
     Advice: use its mode and topics, update its topics, or choose another name.
 
@@ -757,8 +763,8 @@ class GroupActiveError(KeldaError):
 class SessionEndedError(KeldaError):
     """SESSION_ENDED.
 
-    The stream is no member any more: it was silent or stalled, another stream has resumed it, or a
-    reset has removed it.
+    The stream is no member any more: it was silent or stalled, another stream has resumed it, a reset
+    has removed it, or the filter has changed.
 
     Advice: subscribe again with the resume token; the welcome says whether the session goes on.
 
@@ -1112,6 +1118,101 @@ class TooManyIdempotencyKeysError(KeldaError):
     reason = "TOO_MANY_IDEMPOTENCY_KEYS"
     code = StatusCode.RESOURCE_EXHAUSTED
     retryable = True
+
+
+class InvalidSchemaError(KeldaError):
+    """INVALID_SCHEMA.
+
+    The descriptor set is malformed or beyond a limit, lacks the message, or has a rule that the broker
+    cannot enforce.
+
+    Advice: correct the schema as the message says.
+    """
+
+    reason = "INVALID_SCHEMA"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class IncompatibleSchemaError(KeldaError):
+    """INCOMPATIBLE_SCHEMA.
+
+    The schema cannot read the values of an earlier version, for `count` reasons. google.rpc.BadRequest
+    lists up to 10 of them.
+
+    Advice: keep the old fields as they are, or reserve their numbers and names.
+
+    Metadata: `topic`, `count`, `fields`.
+    """
+
+    reason = "INCOMPATIBLE_SCHEMA"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
+
+
+class SchemaNotFoundError(KeldaError):
+    """SCHEMA_NOT_FOUND.
+
+    The topic has no schema, or not this version of it.
+
+    Advice: list its versions, or give it a schema.
+
+    Metadata: `topic`, `version`.
+    """
+
+    reason = "SCHEMA_NOT_FOUND"
+    code = StatusCode.NOT_FOUND
+    retryable = False
+
+
+class InvalidRecordError(ViolationError):
+    """INVALID_RECORD.
+
+    `count` records do not fit the topic's schema. The metadata has the first one's RecordViolation,
+    google.rpc.BadRequest lists up to 10, and ProduceAck.invalid_records up to 1,000. The call wrote
+    nothing, and used up neither its sequence nor its idempotency key. A repeat of a stored append is
+    acknowledged as a duplicate, whatever the schema is by then. If an earlier attempt with the key
+    stored only some shares, the message says so, and `grpc-retry-pushback-ms` is -1.
+
+    Advice: correct these records, or send the others without them.
+
+    Metadata: `record_index`, `field`, `rule`, `cause`, `count`, `version`, `fields`.
+    """
+
+    reason = "INVALID_RECORD"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class InvalidFilterError(KeldaError):
+    """INVALID_FILTER.
+
+    The filter is no valid CEL, does not fit the schema, or is beyond a limit. `line` and `column` count
+    from 1.
+
+    Advice: correct the filter at the place that the message names.
+
+    Metadata: `line`, `column`.
+    """
+
+    reason = "INVALID_FILTER"
+    code = StatusCode.INVALID_ARGUMENT
+    retryable = False
+
+
+class FilterFailedError(KeldaError):
+    """FILTER_FAILED.
+
+    The filter cannot be evaluated on the record at this offset.
+
+    Advice: change the filter, or continue after this offset.
+
+    Metadata: `topic`, `partition`, `offset`.
+    """
+
+    reason = "FILTER_FAILED"
+    code = StatusCode.FAILED_PRECONDITION
+    retryable = False
 
 
 class InternalError(KeldaError):
