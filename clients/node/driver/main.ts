@@ -16,6 +16,7 @@ import {
   readJson,
   readProtobuf,
   readText,
+  schemaOf,
   unpackBatch,
 } from "@kelda/client";
 import {
@@ -24,6 +25,7 @@ import {
   QuotaScope,
   RecordBatchSchema,
   StatusSchema,
+  TopicSchema,
 } from "@kelda/client/proto";
 import { startBroker, type TestBroker } from "@kelda/client/testing";
 import { context, ROOT_CONTEXT, trace } from "@opentelemetry/api";
@@ -34,6 +36,8 @@ import { producerSettings } from "../src/producer/options.js";
 import { bytes, jsonError, jsonRecord, newRecord, parse, write } from "./json.js";
 import { finish, member, members } from "./member.js";
 import { get, type Request } from "./request.js";
+
+const TYPES = { Header: HeaderSchema, Topic: TopicSchema };
 
 let client: Client;
 let endsByItself = false;
@@ -159,12 +163,26 @@ const operations: Record<string, (request: Request) => unknown> = {
     };
     client = new Client({ servers, tls, tokenFile: token_file, timeoutMs: timeout_ms });
   },
-  async create_topic({ topic, partitions, replication_factor }) {
+  async create_topic({ topic, partitions, replication_factor, schema }) {
     await client.admin.topics.create({
       name: topic,
       partitionCount: partitions,
       replicationFactor: replication_factor,
+      schema: schema && schemaOf(TYPES[schema]),
     });
+  },
+  async update_schema({ topic, schema }) {
+    const request = { topic, schema: schema && schemaOf(TYPES[schema]) };
+    return { version: (await client.admin.schemas.update(request)).current?.version };
+  },
+  async get_schema({ topic }) {
+    return { message: (await client.admin.schemas.get({ topic })).current?.messageName };
+  },
+  async list_schema_versions({ topic }) {
+    return { versions: (await client.admin.schemas.listVersions({ topic })).versions.length };
+  },
+  async delete_schema({ topic }) {
+    await client.admin.schemas.delete({ topic });
   },
   async get_topic({ topic }) {
     return { partitions: (await client.admin.topics.get({ name: topic })).partitionCount };
@@ -217,6 +235,7 @@ const operations: Record<string, (request: Request) => unknown> = {
     const reader = await client.reader(request.topic, {
       from: start(request),
       follow: request.follow,
+      filter: request.filter,
       onGap: request.skip_gaps ? (gap) => gaps.push(gap) : undefined,
     });
     readers.set(request.name, { reader, gaps });

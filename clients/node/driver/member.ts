@@ -33,6 +33,7 @@ export async function member(client: Client, request: Request): Promise<void> {
     mode: request.mode.replaceAll("_", "-") as Mode,
     concurrency: request.concurrency,
     prefetchRecords: request.prefetch_records,
+    filter: request.filter,
     instanceId: request.instance_id,
     sessionTimeoutMs: request.session_timeout_ms,
     processingTimeoutMs: request.processing_timeout_ms,

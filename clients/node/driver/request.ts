@@ -18,13 +18,17 @@ type Required = Record<
   string
 > &
   Record<"id" | "partitions" | "replication_factor" | "per_second" | "count" | "job", number>;
-type Optional = Record<`${string}_file` | "position" | "traceparent" | "instance_id", string> &
+type Optional = Record<
+  `${string}_file` | "position" | "traceparent" | "instance_id" | "filter",
+  string
+> &
   Record<"follow" | "skip_gaps" | "latest" | "unwatched", boolean> &
   Record<"partition" | "offset" | "concurrency" | "attempts_max", number> &
   Record<`${string}_${"ms" | "bytes" | "records"}`, number> & { compression: Compression };
 export type Request = Required &
   Partial<Optional> & {
     format: "text" | "json" | "protobuf";
+    schema?: "Header" | "Topic";
     servers: string[];
     records: JsonRecord[];
   };

@@ -50,6 +50,16 @@ export interface ErrorDetails {
   cause?: unknown;
 }
 
+/** The first fault of a record that the schema of its topic refuses. */
+export interface Violation {
+  /** A path such as `items[2].sku`. It is empty for the value as a whole. */
+  field: string;
+  /** The id of the rule, such as `string.min_len`. */
+  rule: string;
+  /** The cause in words. */
+  cause: string;
+}
+
 /** An error of the broker, or of the client itself. Only those of the broker have a reason. */
 export class KeldaError extends Error {
   /** The name of this class. */
@@ -73,6 +83,12 @@ export class KeldaError extends Error {
     this.metadata = details.metadata ?? {};
     this.retryAfterMs = details.retryAfterMs;
     this.retryable = details.retryable ?? isRetryable(code, details.reason);
+  }
+
+  /** With the reason INVALID_RECORD: the fault of the record, which is not written. */
+  get violation(): Violation | undefined {
+    const { field = "", rule = "", cause = "" } = this.metadata;
+    return this.reason === "INVALID_RECORD" ? { field, rule, cause } : undefined;
   }
 
   /** Tells whether `error` is a KeldaError, and whether it has `reason` if one is given. */
@@ -99,6 +115,17 @@ export function codeName(code: number): Code {
 
 export function invalid(message: string): KeldaError {
   return new KeldaError("INVALID_ARGUMENT", message);
+}
+
+export function invalidRecord({ field, rule, cause }: Violation): KeldaError {
+  const message = `the record does not fit the schema: ${field && `${field}: `}${cause} (${rule})`;
+  const details = { reason: "INVALID_RECORD", metadata: { field, rule, cause }, retryable: false };
+  return new KeldaError("INVALID_ARGUMENT", message, details);
+}
+
+export function ignored(feature: "schema" | "filter"): KeldaError {
+  const message = `the broker is too old, and has ignored the ${feature}: upgrade all nodes`;
+  return new KeldaError("UNIMPLEMENTED", message);
 }
 
 export function protocolError(message: string): KeldaError {

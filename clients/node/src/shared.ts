@@ -4,10 +4,18 @@ export type { Admin } from "./admin/admin.js";
 export type { Cluster } from "./admin/cluster.js";
 export type { Groups } from "./admin/groups.js";
 export type { Quotas } from "./admin/quotas.js";
+export { type Schemas, schemaOf } from "./admin/schemas.js";
 export type { Topics } from "./admin/topics.js";
 export type { ClusterEvent } from "./admin/watch.js";
 export { partitionForKey } from "./batch/partitioner.js";
-export { CODES, type Code, type ErrorDetails, KeldaError, type Reason } from "./errors.js";
+export {
+  CODES,
+  type Code,
+  type ErrorDetails,
+  KeldaError,
+  type Reason,
+  type Violation,
+} from "./errors.js";
 export type { CallOptions, ConnectionOptions } from "./net/channel.js";
 export type { TokenSource } from "./net/token.js";
 export { Position, type Start } from "./position.js";

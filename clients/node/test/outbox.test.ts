@@ -1,14 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { unpack } from "../src/batch/codec.js";
 import { recordSize } from "../src/batch/writer.js";
-import { KeldaError, type NewRecord, partitionForKey } from "../src/index.js";
+import { KeldaError, type NewRecord, partitionForKey, readText } from "../src/index.js";
 import { producerSettings } from "../src/producer/options.js";
 import { Outbox, type OutboxOptions } from "../src/producer/outbox.js";
+import { RecordViolationSchema } from "../src/proto.js";
 import { status } from "./support.js";
 
 const noLeader = KeldaError.fromStatus(status(14, "NO_LEADER"));
 const malformed = KeldaError.fromStatus(status(3, "INVALID_FIELD"));
 const outOfOrder = KeldaError.fromStatus(status(9, "SEQUENCE_OUT_OF_ORDER"));
+const invalidRecord = KeldaError.fromStatus(status(3, "INVALID_RECORD"));
+const VIOLATION = { field: "f", rule: "r", cause: "c" };
+const violations = (...indexes: number[]) =>
+  indexes.map((recordIndex) => create(RecordViolationSchema, { recordIndex, ...VIOLATION }));
 const late = () => new KeldaError("DEADLINE_EXCEEDED", "late");
 
 /** By default, each record is a batch. */
@@ -168,4 +175,54 @@ test("a partition stays within 32 sequences of its oldest batch", () => {
   assert.deepEqual([sent(32), outbox.wakeAt(32)], [[], 1000]);
   outbox.acknowledge(1n, 0n);
   assert.deepEqual(sent(32), ["33:0/32"]);
+});
+
+test("invalid records fail alone over several refusals, and count until they are seen", async () => {
+  const { outbox, add, sent } = setUp({ batchBytes: 1000 });
+  const deliveries = [..."abcde"].map((value) => add(0, 0, { value }));
+  deliveries[0]?.result().catch(() => {});
+  assert.deepEqual(sent(), ["1:0/0"]);
+  outbox.refuse(1n, invalidRecord, violations(2));
+  assert.deepEqual(sent(), ["2:0/0"]);
+  outbox.refuse(2n, invalidRecord, violations(0, 2));
+  assert.deepEqual(sent(), ["3:0/0"]);
+  const rest = outbox.batches().flatMap((it) => unpack(it.packed("gzip")));
+  assert.deepEqual(rest.map(readText), ["b", "e"]);
+  outbox.acknowledge(3n, 7n);
+  assert.equal(outbox.losses.count, 2);
+  const results = deliveries.map((it) =>
+    it.result().then(
+      ({ offset }) => offset,
+      (error) => error.violation,
+    ),
+  );
+  assert.deepEqual(await Promise.all(results), [VIOLATION, 7n, VIOLATION, VIOLATION, 8n]);
+  assert.deepEqual([outbox.losses.count, outbox.bytes, outbox.epoch], [0, 0, 0]);
+});
+
+test("batches behind invalid records follow one by one, in a new epoch only after a lost stream", () => {
+  for (const lostStreams of [0, 1]) {
+    const { outbox, add, sent } = setUp();
+    const [, second] = [add(0), add(0), add(0)];
+    if (lostStreams) sent();
+    outbox.restart();
+    sent();
+    const id = (number: number) => BigInt(3 * lostStreams + number);
+    assert.equal(outbox.refuse(id(1), invalidRecord, violations(0)), false);
+    assert.equal(outbox.refuse(id(3), outOfOrder), false);
+    assert.deepEqual(sent(), []);
+    assert.equal(outbox.refuse(id(2), outOfOrder), false);
+    assert.deepEqual(sent(), [`${id(4)}:0/0`]);
+    assert.deepEqual([outbox.epoch, second.batch.sequence], [lostStreams, 0n]);
+    outbox.acknowledge(id(4), 0n);
+    assert.deepEqual(sent(), [`${id(5)}:0/1`]);
+  }
+});
+
+test("a refusal that names no record of the batch fails all of it", async () => {
+  const { outbox, add, sent } = setUp();
+  const delivery = add(0);
+  sent();
+  outbox.refuse(1n, invalidRecord, violations(1));
+  await assert.rejects(delivery.result(), invalidRecord);
 });

@@ -2,6 +2,7 @@ import type { Channel } from "../net/channel.js";
 import { Cluster } from "./cluster.js";
 import { Groups } from "./groups.js";
 import { Quotas } from "./quotas.js";
+import { Schemas } from "./schemas.js";
 import { Topics } from "./topics.js";
 
 /**
@@ -12,6 +13,8 @@ import { Topics } from "./topics.js";
 export class Admin {
   /** Topics and their offsets. */
   readonly topics: Topics;
+  /** The schemas of topics. */
+  readonly schemas: Schemas;
   /** Consumer groups and their dead letters. */
   readonly groups: Groups;
   /** Quotas. */
@@ -22,6 +25,7 @@ export class Admin {
   /** @internal */
   constructor(channel: Channel) {
     this.topics = new Topics(channel);
+    this.schemas = new Schemas(channel);
     this.groups = new Groups(channel);
     this.quotas = new Quotas(channel);
     this.cluster = new Cluster(channel);

@@ -1,6 +1,6 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { checkedMessage } from "../check/message.js";
-import { present } from "../errors.js";
+import { ignored, present } from "../errors.js";
 import {
   type DeadLetter,
   ListDeadLettersRequestSchema,
@@ -80,12 +80,14 @@ export class Groups {
     return (await this.#channel.call(method.previewTrim, request, options)).losses;
   }
 
-  /** Changes topics or configuration, pauses or resumes. */
+  /** Changes topics, filter or configuration, pauses or resumes. */
   async update(
     request: MessageInitShape<typeof UpdateGroupRequestSchema>,
     options?: CallOptions,
   ): Promise<ConsumerGroup> {
-    return present((await this.#channel.call(method.updateGroup, request, options)).group);
+    const { group } = await this.#channel.call(method.updateGroup, request, options);
+    if (request.filter && !group?.filter) throw ignored("filter");
+    return present(group);
   }
 
   /** Deletes a consumer group. It throws GROUP_ACTIVE while that has members or leases. */

@@ -1,6 +1,6 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { checkedMessage } from "../check/message.js";
-import { present } from "../errors.js";
+import { ignored, present } from "../errors.js";
 import type { Topic } from "../gen/kelda/v1/topic_pb.js";
 import {
   type AddPartitionsRequestSchema,
@@ -33,7 +33,9 @@ export class Topics {
     request: MessageInitShape<typeof CreateTopicRequestSchema>,
     options?: CallOptions,
   ): Promise<Topic> {
-    return present((await this.#channel.callOnce(method.createTopic, request, options)).topic);
+    const { topic } = await this.#channel.callOnce(method.createTopic, request, options);
+    if (request.schema && !topic?.schema) throw ignored("schema");
+    return present(topic);
   }
 
   /** Returns a topic with its partitions. It throws UNKNOWN_TOPIC if there is none. */

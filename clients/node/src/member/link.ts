@@ -1,4 +1,4 @@
-import { protocolError } from "../errors.js";
+import { ignored, protocolError } from "../errors.js";
 import { ConsumeService } from "../gen/kelda/v1/consume_service_pb.js";
 import type { SubscribeHello, SubscribeResponse } from "../gen/kelda/v1/subscribe_pb.js";
 import type { Call, Stream } from "../net/call.js";
@@ -30,6 +30,8 @@ export class Link {
     const { heartbeatIntervalMs, silenceMsMax } = event.value;
     if (heartbeatIntervalMs <= 0 || silenceMsMax <= 0)
       throw protocolError("a welcome has no intervals");
+    // An operator may change the filter later, so only the first welcome must have it.
+    if (hello.filter && !hello.resumeToken && !event.value.filter) throw ignored("filter");
     return new Link(stream, requests, heartbeatIntervalMs, silenceMsMax);
   }
 

@@ -30,6 +30,11 @@ export interface MemberOptions {
   prefetchRecords?: number | undefined;
   /** The member asks for no records while it holds so many bytes. Default 16 MiB. */
   bufferBytes?: number | undefined;
+  /**
+   * The CEL filter of a new consumer group. If that exists with another filter or with none, the
+   * member fails with GROUP_MISMATCH: change it with `admin.groups.update`.
+   */
+  filter?: string | undefined;
   /** Makes the member static: a restart within the session timeout moves no partition. */
   instanceId?: string | undefined;
   /** Milliseconds that a silent member keeps its partitions and leases. Default 10,000. */

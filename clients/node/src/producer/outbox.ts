@@ -1,6 +1,7 @@
 import { partitionForKey } from "../batch/partitioner.js";
 import { framedSize } from "../batch/writer.js";
 import { KeldaError } from "../errors.js";
+import type { RecordViolation } from "../gen/kelda/v1/schema_pb.js";
 import type { NewRecord } from "../record.js";
 import { Batch, BatchDelivery } from "./batch.js";
 import { Losses } from "./losses.js";
@@ -17,6 +18,11 @@ const LARGE_BATCHES_MAX = 8;
 const SMALL_BATCHES_BYTES = 1 << 20;
 /** The broker recognises the repeats of so many appends to a partition. */
 export const RECENT_MAX = 32;
+/**
+ * For so many acks after invalid records, a partition has one batch in flight. Otherwise each
+ * refusal would waste a window.
+ */
+const CAUTIOUS_ACKS = 32;
 
 export interface OutboxOptions {
   partitionCount: number;
@@ -33,6 +39,9 @@ export interface OutboxOptions {
  * A batch gets its sequence when it is first sent, and keeps it for all repeats. One that fails for
  * good leaves a hole. Then no new batch is sent until all sent ones have a result, and the session
  * starts over in the next epoch. So no sequence ever stands for two batches.
+ *
+ * A batch with invalid records is not written, and so neither are those behind it. They wait in the
+ * same way, but may use their sequences again.
  */
 export class Outbox {
   epoch = 0;
@@ -48,10 +57,13 @@ export class Outbox {
   #sent: Batch[] = [];
   /** By correlation id, those of them that are on the present stream. */
   readonly #inFlight = new Map<bigint, Batch>();
-  /** Batches that the broker has certainly not written. They wait for the next epoch. */
+  /** Batches that the broker has certainly not written. They wait until all sent ones have a result. */
   #parked: Batch[] = [];
   readonly #sequences = new Map<number, bigint>();
   #hasHole = false;
+  /** A partition has taken sequences back. */
+  #isRewound = false;
+  #caution = 0;
   #correlationId = 0n;
   #renewedAt = Number.NEGATIVE_INFINITY;
   /** The partition of records without a key. */
@@ -129,14 +141,22 @@ export class Outbox {
   acknowledge(correlationId: bigint, baseOffset: bigint): void {
     const batch = this.#take(correlationId);
     if (batch) this.#settle(batch, baseOffset);
+    this.#caution = Math.max(this.#caution - 1, 0);
     this.#mend();
   }
 
   /** Takes a negative ack. Returns whether all batches must be repeated on a new stream. */
-  refuse(correlationId: bigint, error: KeldaError): boolean {
+  refuse(correlationId: bigint, error: KeldaError, violations: RecordViolation[] = []): boolean {
     const batch = this.#inFlight.get(correlationId);
     if (!batch) return false;
     const isOutOfOrder = error.reason === "SEQUENCE_OUT_OF_ORDER";
+    const isBehindInvalid = batch.sequence > (this.#sequences.get(batch.partition) ?? 0n);
+    if (isOutOfOrder ? isBehindInvalid : violations.length > 0 && batch.removeInvalid(violations)) {
+      if (!isBehindInvalid) this.#sequences.set(batch.partition, batch.sequence);
+      this.#take(correlationId);
+      this.#recall(batch);
+      return false;
+    }
     const hasPredecessor = this.#sent.find((it) => it.partition === batch.partition) !== batch;
     if (error.retryable || (isOutOfOrder && hasPredecessor)) return true;
     this.#take(correlationId);
@@ -186,6 +206,17 @@ export class Outbox {
     return Math.min(this.#firstExpiry(), first ? this.#dueAt(first) : Number.POSITIVE_INFINITY);
   }
 
+  /** Takes back a batch that had invalid records, or is behind one. */
+  #recall(batch: Batch): void {
+    this.#isRewound = true;
+    this.#caution = CAUTIOUS_ACKS;
+    // A copy on an earlier stream may still arrive, and must not meet its sequence again.
+    this.#hasHole ||= batch.sends > 1;
+    if (batch.count > 0) this.#parked.push(batch);
+    else this.#settle(batch, 0n);
+    this.#mend();
+  }
+
   #endLongStay(now: number): void {
     this.#stickySince ??= now;
     const isSealed = this.#stickyBatch && !this.#isOpen(this.#stickyBatch);
@@ -207,7 +238,7 @@ export class Outbox {
   }
 
   #hasRoom(): boolean {
-    if (!this.#sent.every((it) => this.#staysRecent(it))) return false;
+    if (this.#isRewound || !this.#sent.every((it) => this.#staysRecent(it))) return false;
     const bytes = this.#sent.reduce((sum, batch) => sum + batch.writer.size, 0);
     return !this.#hasHole && (this.#sent.length < LARGE_BATCHES_MAX || bytes < SMALL_BATCHES_BYTES);
   }
@@ -220,6 +251,9 @@ export class Outbox {
   #dueAt(batch: Batch): number {
     const { bornAt, partition, isSticky } = batch;
     const { lingerMs } = this.options;
+    if (this.#caution > 0 && this.#sent.some((it) => it.partition === partition)) {
+      return Number.POSITIVE_INFINITY;
+    }
     if (!this.#isOpen(batch)) return bornAt;
     if (lingerMs !== undefined) return bornAt + lingerMs;
     if ((this.#sent[0]?.firstSentAt ?? bornAt) >= bornAt) return bornAt;
@@ -232,7 +266,9 @@ export class Outbox {
     let batch = this.#hasRoom() ? this.#firstDue() : undefined;
     if (batch && this.#dueAt(batch) > now) {
       const hasSealed = this.#queue.length > this.#open.size;
-      batch = hasSealed ? this.#queue.find((it) => !this.#isOpen(it)) : undefined;
+      batch = hasSealed
+        ? this.#queue.find((it) => !this.#isOpen(it) && this.#dueAt(it) <= now)
+        : undefined;
     }
     if (!batch) return undefined;
     this.#queue.splice(this.#queue.indexOf(batch), 1);
@@ -257,16 +293,19 @@ export class Outbox {
 
   #settle(batch: Batch, outcome: bigint | KeldaError): void {
     this.bytes -= batch.writer.size;
-    const unwatched = batch.writer.count - batch.watched;
-    if (KeldaError.is(outcome) && unwatched > 0) batch.loss = this.losses.add(outcome, unwatched);
-    batch.settle(outcome);
+    batch.settle(outcome, this.losses);
   }
 
   #mend(): void {
-    if (!this.#hasHole || this.#sent.length > 0) return;
+    if (!(this.#hasHole || this.#isRewound) || this.#sent.length > 0) return;
+    if (this.#hasHole) {
+      this.epoch++;
+      this.#sequences.clear();
+    }
     this.#hasHole = false;
-    this.epoch++;
-    this.#sequences.clear();
+    this.#isRewound = false;
+    // Acks come in any order, and batches may be born at the same time.
+    this.#parked.sort((a, b) => Number(a.sequence - b.sequence));
     for (const batch of this.#parked) batch.sends = 0;
     this.#queue = [...this.#parked, ...this.#queue].sort((a, b) => a.bornAt - b.bornAt);
     this.#parked = [];

@@ -236,7 +236,12 @@ export class Producer implements AsyncDisposable {
     const { writer, outcome } = delivery.batch;
     // Only a new batch changes what the sender has to do.
     if (writer.count === 1) this.#sender.wake();
-    if (endSpan) void outcome.promise.then((it) => endSpan(KeldaError.is(it) ? it : undefined));
+    if (endSpan) {
+      void outcome.promise.then((it) => {
+        const result = delivery.batch.resultOf(delivery.index, it);
+        endSpan(KeldaError.is(result) ? result : undefined);
+      });
+    }
     return delivery;
   }
 

@@ -119,12 +119,12 @@ export class Sender {
     this.parts.onShape({ limits, partitionCount });
   }
 
-  #take({ correlationId, result, throttledMs }: ProduceAck): void {
+  #take({ correlationId, result, throttledMs, invalidRecords }: ProduceAck): void {
     const { outbox } = this.parts;
     if (throttledMs > 0n) outbox.renew(performance.now());
     if (result.case === "error") {
       const error = KeldaError.fromStatus(result.value);
-      if (!outbox.refuse(correlationId, error)) return;
+      if (!outbox.refuse(correlationId, error, invalidRecords)) return;
       throw new KeldaError(error.code, error.message, { ...error, retryable: true });
     }
     const baseOffset = result.value?.partitions[0]?.baseOffset;
@@ -169,7 +169,8 @@ export class Sender {
     this.#timer = setTimeout(() => this.#tick(), Math.min(Math.max(delayMs, 1), TIMER_MS_MAX));
     // The end of the program cuts a linger short that nobody waits for.
     const isLingering = this.#link && outbox.inFlight === 0;
-    if (isLingering && outbox.batches().every((batch) => batch.watched === 0)) this.#timer.unref();
+    if (isLingering && outbox.batches().every((batch) => batch.watched.length === 0))
+      this.#timer.unref();
   }
 
   #feed({ stream, requests, window }: Link, now: number): void {

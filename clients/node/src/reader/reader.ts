@@ -10,7 +10,7 @@ import {
   SIGNAL,
   TEXT,
 } from "../check/options.js";
-import { invalid, KeldaError, protocolError } from "../errors.js";
+import { ignored, invalid, KeldaError, protocolError } from "../errors.js";
 import {
   type ConsumeRequest,
   ConsumeRequestSchema,
@@ -45,6 +45,8 @@ export interface ReaderOptions {
    * it, the reader fails with OFFSET_OUT_OF_RANGE.
    */
   onGap?: ((gap: Gap) => void) | undefined;
+  /** Reads only the records that match this CEL expression. The position also moves past the others. */
+  filter?: string | undefined;
   /** Ends the reader, which then throws the reason of the signal. */
   signal?: AbortSignal | undefined;
 }
@@ -53,6 +55,7 @@ const RULES: Rules<ReaderOptions> = {
   from: START,
   follow: BOOLEAN,
   partitions: arrayOf(PARTITION),
+  filter: TEXT,
   onGap: FUNCTION,
   signal: SIGNAL,
 };
@@ -197,6 +200,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     if (event.case !== "started" || event.value.heartbeatIntervalMs <= 0) {
       throw protocolError("a consume stream began without its start");
     }
+    if (request.filter && !event.value.filtered) throw ignored("filter");
     this.#silenceMsMax = event.value.heartbeatIntervalMs * SILENT_INTERVALS_MAX;
     this.#progress.start(event.value);
     return stream;
@@ -204,13 +208,14 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
 }
 
 function firstRequest(topic: string, options: ReaderOptions, isPacked: boolean): ConsumeRequest {
-  const { from = "earliest", follow = false, partitions, onGap } = options;
+  const { from = "earliest", follow = false, filter = "", partitions, onGap } = options;
   if (partitions?.length === 0) throw invalid("partitions must name at least one partition");
   const saved = from instanceof Position ? from : undefined;
   const named = partitions ?? [...(saved?.offsets.keys() ?? [])];
   return create(ConsumeRequestSchema, {
     topic,
     follow,
+    filter,
     topicId: saved?.topicId,
     start: from instanceof Position ? undefined : startPosition(from),
     partitions: named.map((partition) => partitionStart(partition, saved?.offsets.get(partition))),
