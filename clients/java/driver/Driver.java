@@ -16,13 +16,18 @@ import io.kelda.client.Position;
 import io.kelda.client.Producer;
 import io.kelda.client.Reader;
 import io.kelda.client.Receipt;
+import io.kelda.client.Schemas;
 import io.kelda.client.TestBroker;
 import io.kelda.v1.CreateTopicRequest;
+import io.kelda.v1.GetSchemaRequest;
+import io.kelda.v1.Header;
 import io.kelda.v1.QuotaKey;
 import io.kelda.v1.QuotaKind;
 import io.kelda.v1.QuotaScope;
 import io.kelda.v1.RecordBatch;
+import io.kelda.v1.Schema;
 import io.kelda.v1.Topic;
+import io.kelda.v1.UpdateSchemaRequest;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
 import io.opentelemetry.api.trace.TraceFlags;
@@ -100,15 +105,8 @@ public final class Driver {
     String name = Json.text(request, "name");
     switch (Json.text(request, "op")) {
       case "connect" -> client = connect(request);
-      case "create_topic" ->
-          client
-              .admin()
-              .createTopic(
-                  CreateTopicRequest.newBuilder()
-                      .setName(topic)
-                      .setPartitionCount(Json.integer(request, "partitions").orElse(0))
-                      .setReplicationFactor(Json.integer(request, "replication_factor").orElse(0))
-                      .build());
+      case "create_topic" -> createTopic(request);
+      case "delete_schema" -> client.admin().deleteSchema(topic);
       case "delete_topic" -> client.admin().deleteTopic(topic);
       case "set_quota" ->
           client.admin().setQuota(quota(request), request.get("per_second").getAsLong());
@@ -142,6 +140,18 @@ public final class Driver {
           Json.object(
               "partitions",
               client.admin().getTopic(Json.text(request, "topic")).getPartitionCount());
+      case "update_schema" -> {
+        var update = UpdateSchemaRequest.newBuilder().setTopic(Json.text(request, "topic"));
+        var updated = client.admin().updateSchema(update.setSchema(schema(request)).build());
+        yield Json.object("version", updated.getCurrent().getVersion());
+      }
+      case "get_schema" -> {
+        var get = GetSchemaRequest.newBuilder().setTopic(Json.text(request, "topic")).build();
+        yield Json.object("message", client.admin().getSchema(get).getCurrent().getMessageName());
+      }
+      case "list_schema_versions" ->
+          Json.object(
+              "versions", client.admin().listSchemaVersions(Json.text(request, "topic")).size());
       case "list_topics" -> {
         var topics = client.admin().listTopics(Json.text(request, "prefix"));
         yield Json.object("topics", topics.stream().map(Topic::getName).toList());
@@ -225,6 +235,19 @@ public final class Driver {
     return builder.build();
   }
 
+  private void createTopic(JsonObject request) {
+    var create = CreateTopicRequest.newBuilder().setName(Json.text(request, "topic"));
+    Json.integer(request, "partitions").ifPresent(create::setPartitionCount);
+    Json.integer(request, "replication_factor").ifPresent(create::setReplicationFactor);
+    Json.field(request, "schema").ifPresent(it -> create.setSchema(schema(request)));
+    client.admin().createTopic(create.build());
+  }
+
+  private static Schema schema(JsonObject request) {
+    boolean isHeader = Json.text(request, "schema").equals("Header");
+    return Schemas.of(isHeader ? Header.getDescriptor() : Topic.getDescriptor());
+  }
+
   private static QuotaKey quota(JsonObject request) {
     String kind = Json.text(request, "kind").toUpperCase(Locale.ROOT).replace('-', '_');
     return QuotaKey.newBuilder()
@@ -275,7 +298,7 @@ public final class Driver {
   }
 
   private Reader reader(JsonObject request) {
-    var builder = client.reader(Json.text(request, "topic"));
+    var builder = client.reader(Json.text(request, "topic")).filter(Json.text(request, "filter"));
     var seen = new ArrayList<JsonObject>();
     gaps.put(Json.text(request, "name"), seen);
     if (Json.flag(request, "follow")) {

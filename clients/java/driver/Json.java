@@ -118,6 +118,7 @@ final class Json {
         "metadata", error.metadata(),
         "retry_after_ms", error.retryDelay().map(Duration::toMillis).orElse(null),
         "retryable", error.isRetryable(),
+        "violation", error.violation().orElse(null),
         "message", error.getMessage());
   }
 }

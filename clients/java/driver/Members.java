@@ -38,7 +38,7 @@ final class Members {
     Json.millis(request, "retry_delay_ms").ifPresent(builder::retryDelay);
     Json.integer(request, "prefetch_records").ifPresent(builder::prefetch);
     Json.millis(request, "extension_limit_ms").ifPresent(builder::extensionLimit);
-    builder.instanceId(Json.text(request, "instance_id"));
+    builder.instanceId(Json.text(request, "instance_id")).filter(Json.text(request, "filter"));
     if (Json.text(request, "mode").equals("log")) {
       builder
           .onAssign(it -> announce(id, "assigned", it))

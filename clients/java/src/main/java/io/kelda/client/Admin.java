@@ -8,12 +8,15 @@ import io.kelda.v1.CreateTopicRequest;
 import io.kelda.v1.DeadLetter;
 import io.kelda.v1.DeleteGroupRequest;
 import io.kelda.v1.DeleteQuotaRequest;
+import io.kelda.v1.DeleteSchemaRequest;
 import io.kelda.v1.DeleteTopicRequest;
 import io.kelda.v1.DescribeGroupRequest;
 import io.kelda.v1.DescribeGroupResponse;
 import io.kelda.v1.DescribeRecordRequest;
 import io.kelda.v1.DescribeRecordResponse;
 import io.kelda.v1.ErrorReason;
+import io.kelda.v1.GetSchemaRequest;
+import io.kelda.v1.GetSchemaResponse;
 import io.kelda.v1.GetStatusRequest;
 import io.kelda.v1.GetStatusResponse;
 import io.kelda.v1.GetTopicRequest;
@@ -24,6 +27,7 @@ import io.kelda.v1.ListDeadLettersResponse;
 import io.kelda.v1.ListGroupsRequest;
 import io.kelda.v1.ListNodesRequest;
 import io.kelda.v1.ListQuotasRequest;
+import io.kelda.v1.ListSchemaVersionsRequest;
 import io.kelda.v1.ListTopicsRequest;
 import io.kelda.v1.PeekDeadLetterRequest;
 import io.kelda.v1.PreviewTrimRequest;
@@ -36,10 +40,14 @@ import io.kelda.v1.RedriveDeadLettersRequest;
 import io.kelda.v1.RedriveDeadLettersResponse;
 import io.kelda.v1.RetryDeadLettersRequest;
 import io.kelda.v1.RetryDeadLettersResponse;
+import io.kelda.v1.SchemaServiceGrpc;
+import io.kelda.v1.SchemaVersion;
 import io.kelda.v1.SetQuotaRequest;
 import io.kelda.v1.Topic;
 import io.kelda.v1.TopicServiceGrpc;
 import io.kelda.v1.UpdateGroupRequest;
+import io.kelda.v1.UpdateSchemaRequest;
+import io.kelda.v1.UpdateSchemaResponse;
 import io.kelda.v1.UpdateTopicRequest;
 import io.kelda.v1.WatchClusterResponse;
 import java.util.ArrayList;
@@ -76,14 +84,18 @@ public final class Admin {
   /**
    * Creates a topic, and waits until its partitions have leaders.
    *
-   * @param request name, size and configuration
+   * @param request name, size, configuration, and a schema from {@link Schemas#of}
    * @return the topic
    */
   public Topic createTopic(CreateTopicRequest request) {
     // After NO_LEADER, the broker has deleted the topic again.
     Predicate<KeldaException> isSafe =
         error -> hadNoEffect(error) || error.reason() == ErrorReason.ERROR_REASON_NO_LEADER;
-    return call(TopicServiceGrpc.getCreateTopicMethod(), request, isSafe).getTopic();
+    Topic topic = call(TopicServiceGrpc.getCreateTopicMethod(), request, isSafe).getTopic();
+    if (request.hasSchema() && !topic.hasSchema()) {
+      throw KeldaException.ignored("schema");
+    }
+    return topic;
   }
 
   /**
@@ -131,6 +143,46 @@ public final class Admin {
     call(
         TopicServiceGrpc.getDeleteTopicMethod(),
         DeleteTopicRequest.newBuilder().setName(name).build());
+  }
+
+  /**
+   * Gives a topic its first schema, a new version, or another configuration.
+   *
+   * @param request the topic, and a schema from {@link Schemas#of}; with {@code validate_only} the
+   *     call only checks
+   * @return the schema in force
+   */
+  public UpdateSchemaResponse updateSchema(UpdateSchemaRequest request) {
+    return repeat(SchemaServiceGrpc.getUpdateSchemaMethod(), request);
+  }
+
+  /**
+   * {@return one version of a schema}
+   *
+   * @param request the topic, and a version other than the newest
+   */
+  public GetSchemaResponse getSchema(GetSchemaRequest request) {
+    return repeat(SchemaServiceGrpc.getGetSchemaMethod(), request);
+  }
+
+  /**
+   * {@return the versions of a schema, oldest first and without their descriptor sets}
+   *
+   * @param topic name of the topic
+   */
+  public List<SchemaVersion> listSchemaVersions(String topic) {
+    var request = ListSchemaVersionsRequest.newBuilder().setTopic(topic).build();
+    return repeat(SchemaServiceGrpc.getListSchemaVersionsMethod(), request).getVersionsList();
+  }
+
+  /**
+   * Deletes all versions of a schema, so that the topic takes any bytes again.
+   *
+   * @param topic name of the topic
+   */
+  public void deleteSchema(String topic) {
+    var request = DeleteSchemaRequest.newBuilder().setTopic(topic).build();
+    repeat(SchemaServiceGrpc.getDeleteSchemaMethod(), request);
   }
 
   /**
@@ -184,7 +236,11 @@ public final class Admin {
    * @return the changed consumer group
    */
   public ConsumerGroup updateGroup(UpdateGroupRequest request) {
-    return repeat(GroupServiceGrpc.getUpdateGroupMethod(), request).getGroup();
+    ConsumerGroup group = repeat(GroupServiceGrpc.getUpdateGroupMethod(), request).getGroup();
+    if (!request.getFilter().isEmpty() && group.getFilter().isEmpty()) {
+      throw KeldaException.ignored("filter");
+    }
+    return group;
   }
 
   /**

@@ -10,6 +10,7 @@ import java.io.IOException;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
 
 /** Records for one partition, encoded as they come, and their results. */
 final class Batch {
@@ -26,9 +27,10 @@ final class Batch {
   /** Its first record could have gone to any partition. */
   boolean isSticky;
 
-  private final List<Result<Receipt>> results = new ArrayList<>();
+  private volatile List<Result<Receipt>> results = new ArrayList<>();
   private byte[] buffer = new byte[0];
   private int size;
+  private int invalidCount;
 
   Batch(long id, int partition, long now) {
     this.id = id;
@@ -71,7 +73,7 @@ final class Batch {
 
   /** Its share of the producer's buffer. */
   long weight() {
-    return size + (long) RECORD_OVERHEAD_BYTES * count();
+    return size + (long) RECORD_OVERHEAD_BYTES * (count() + invalidCount);
   }
 
   /** After this, the batch takes no more records. */
@@ -79,6 +81,30 @@ final class Batch {
     ByteString content = UnsafeByteOperations.unsafeWrap(buffer, 0, size);
     buffer = null;
     return Batches.packEncoded(content, count(), compression);
+  }
+
+  /**
+   * Fails some of the packed records, by their index. Returns the others; null if there are none.
+   */
+  RecordBatch removeInvalid(
+      RecordBatch packed, Map<Integer, KeldaException> errors, Compression compression) {
+    List<LogRecord> records = Batches.unpack(packed);
+    var rest = RecordSet.newBuilder();
+    var kept = new ArrayList<Result<Receipt>>();
+    for (int index = 0; index < records.size(); index++) {
+      if (errors.containsKey(index)) {
+        results.get(index).fail(errors.get(index));
+        invalidCount++;
+      } else {
+        rest.addRecords(records.get(index));
+        kept.add(results.get(index));
+      }
+    }
+    // A new list, because another thread may be counting the old one.
+    results = kept;
+    return kept.isEmpty()
+        ? null
+        : Batches.packEncoded(rest.build().toByteString(), kept.size(), compression);
   }
 
   void succeed(long baseOffset) {

@@ -9,6 +9,7 @@ import io.grpc.Status;
 import io.grpc.protobuf.StatusProto;
 import io.kelda.v1.ErrorReason;
 import io.kelda.v1.Errors;
+import io.kelda.v1.RecordViolation;
 import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
@@ -21,8 +22,9 @@ import java.util.Set;
  * <p>Match on {@link #reason()} or {@link #code()}, never on the message. Errors of the client have
  * no reason. Their codes are DEADLINE_EXCEEDED for a timeout, UNAVAILABLE without a connection,
  * CANCELLED after a close or an interrupt, DATA_LOSS for a damaged batch, INVALID_ARGUMENT for a
- * record, a value or a position that it refuses, FAILED_PRECONDITION for a missing codec, and
- * UNKNOWN if a close raises the exception of a handler or a listener, which is then the cause.
+ * record, a value or a position that it refuses, FAILED_PRECONDITION for a missing codec,
+ * UNIMPLEMENTED if an older broker has ignored a schema or a filter, and UNKNOWN if a close raises
+ * the exception of a handler or a listener, which is then the cause.
  */
 public final class KeldaException extends RuntimeException {
   private static final long serialVersionUID = 1;
@@ -119,6 +121,25 @@ public final class KeldaException extends RuntimeException {
     return new KeldaException(Status.Code.INVALID_ARGUMENT, message);
   }
 
+  static KeldaException invalidRecord(RecordViolation told) {
+    var info =
+        ErrorInfo.newBuilder()
+            .setDomain("kelda")
+            .setReason("INVALID_RECORD")
+            .putMetadata("field", told.getField())
+            .putMetadata("rule", told.getRule())
+            .putMetadata("cause", told.getCause());
+    String place = told.getField().isEmpty() ? "" : told.getField() + ": ";
+    String fault = place + told.getCause() + " (" + told.getRule() + ")";
+    String message = "the record does not fit the schema: " + fault;
+    return new KeldaException(Status.Code.INVALID_ARGUMENT, message, info.build(), null, null);
+  }
+
+  static KeldaException ignored(String feature) {
+    String message = "the broker is too old, and has ignored the " + feature;
+    return new KeldaException(Status.Code.UNIMPLEMENTED, message + ": upgrade all nodes");
+  }
+
   static KeldaException cancelled(String message) {
     return new KeldaException(Status.Code.CANCELLED, message);
   }
@@ -156,6 +177,18 @@ public final class KeldaException extends RuntimeException {
   /** {@return facts about the error; errors.proto lists the keys of each reason} */
   public Map<String, String> metadata() {
     return info.getMetadataMap();
+  }
+
+  /** {@return with the reason INVALID_RECORD, the fault of the record, which is not written} */
+  public Optional<Violation> violation() {
+    if (reason() != ErrorReason.ERROR_REASON_INVALID_RECORD) {
+      return Optional.empty();
+    }
+    return Optional.of(
+        new Violation(
+            info.getMetadataOrDefault("field", ""),
+            info.getMetadataOrDefault("rule", ""),
+            info.getMetadataOrDefault("cause", "")));
   }
 
   /** {@return how long the broker has asked to wait before the next attempt} */

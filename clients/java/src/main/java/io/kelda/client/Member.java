@@ -197,6 +197,18 @@ public final class Member implements AutoCloseable {
     }
 
     /**
+     * Gives a new consumer group a filter. If that exists with another filter or with none, the
+     * member fails with GROUP_MISMATCH: change it with {@link Admin#updateGroup}.
+     *
+     * @param expression in CEL, such as {@code value.total > 100}; empty for whichever it has
+     * @return this builder
+     */
+    public Builder filter(String expression) {
+      hello.setFilter(expression);
+      return this;
+    }
+
+    /**
      * Makes the member static: it keeps its partitions over a restart within the session timeout.
      *
      * @param id unique to this process; a later member with it ends this one with MEMBER_FENCED

@@ -210,6 +210,11 @@ final class MemberLoop {
       return null;
     }
     if (event != null && !wasOpen) {
+      // An operator may change the filter later, so only the first welcome must have it.
+      boolean needsFilter = welcome == null && !session.hello().getHello().getFilter().isEmpty();
+      if (needsFilter && event.getWelcome().getFilter().isEmpty()) {
+        throw KeldaException.ignored("filter");
+      }
       welcome = event.getWelcome();
       if (welcome.getHeartbeatIntervalMs() < 1 || welcome.getSilenceMsMax() < 1) {
         throw KeldaException.protocol("a subscribe stream did not begin with a welcome");

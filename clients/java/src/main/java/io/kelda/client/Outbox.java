@@ -6,8 +6,10 @@ import io.kelda.v1.RecordBatch;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 
 /**
  * Batches on their way, with their sequences. Pure bookkeeping: time is an argument.
@@ -16,6 +18,9 @@ import java.util.Map;
  * fails for good leaves a hole in its partition's sequences. The outbox then takes no new batch
  * until the others have their answers, and goes on in the next epoch. No sequence is used twice in
  * an epoch, so no batch can be acknowledged as the duplicate of another.
+ *
+ * <p>The exception is a batch with invalid records. It is not written, and so neither are those
+ * behind it. They may use their sequences again, once all of them are refused.
  */
 final class Outbox {
   /** The broker recognises the repeats of so many appends to a partition. */
@@ -30,12 +35,18 @@ final class Outbox {
   /** Quotas renew a timeout only so long: the broker forgets a session after 24 hours. */
   private static final long RENEWAL_MS_MAX = Duration.ofHours(6).toMillis();
 
+  /**
+   * For so many acks after invalid records, a partition has one batch in flight. Otherwise each
+   * refusal would waste a window.
+   */
+  private static final int CAUTIOUS_ACKS = 32;
+
   private static final long UNSENT = -1;
 
   /** A batch without a result. */
   static final class Entry {
     final Batch batch;
-    private final RecordBatch packed;
+    private RecordBatch packed;
     private long sequence;
     private long correlationId = UNSENT;
     private int refusals;
@@ -43,7 +54,7 @@ final class Outbox {
     /** An earlier stream may have written it. */
     private boolean isInDoubt;
 
-    /** It is certainly not written, and waits for the next epoch. */
+    /** It is certainly not written, and waits for a new sequence. */
     private boolean isParked;
 
     private Entry(Batch batch, RecordBatch packed) {
@@ -56,7 +67,7 @@ final class Outbox {
   enum Refusal {
     /** Everything has to be sent again on a new stream. */
     RESTART,
-    /** The batch is sent again in the next epoch. */
+    /** The batch is sent again with a new sequence. */
     PARKED,
     /** The batch is out of the outbox, and has failed for good. */
     FAILED
@@ -67,6 +78,10 @@ final class Outbox {
   private long nextCorrelationId;
   private int epoch;
   private boolean hasHole;
+  private int caution;
+
+  /** The partitions that have taken sequences back, until their batches have new ones. */
+  private final Set<Integer> rewound = new HashSet<>();
 
   int epoch() {
     return epoch;
@@ -79,6 +94,7 @@ final class Outbox {
   boolean hasRoom(int window) {
     long bytes = entries.stream().mapToLong(entry -> entry.packed.getRecords().size()).sum();
     return !hasHole
+        && rewound.isEmpty()
         && entries.size() < Math.min(window, BATCHES_MAX)
         && bytes < BYTES_MAX
         && entries.stream().allMatch(this::staysRecent);
@@ -100,6 +116,7 @@ final class Outbox {
     Entry entry =
         entries.stream()
             .filter(it -> it.correlationId == UNSENT && !it.isParked)
+            .filter(it -> caution == 0 || !hasPredecessor(it))
             .findFirst()
             .orElse(null);
     if (entry == null || sentCount() >= window) {
@@ -128,11 +145,39 @@ final class Outbox {
 
   void acknowledge(Entry entry) {
     entries.remove(entry);
+    caution = Math.max(caution - 1, 0);
+    renumber();
+  }
+
+  /**
+   * Fails these records of a batch, by their index. The batch is out of the outbox if it has no
+   * others.
+   */
+  void removeInvalid(Entry entry, Map<Integer, KeldaException> errors, Compression compression) {
+    int partition = entry.batch.partition;
+    entry.packed = entry.batch.removeInvalid(entry.packed, errors, compression);
+    sequences.put(partition, entry.sequence);
+    rewound.add(partition);
+    caution = CAUTIOUS_ACKS;
+    // Those on the stream wait for their own refusal.
+    entries.stream()
+        .filter(it -> it.batch.partition == partition && it.correlationId == UNSENT)
+        .forEach(this::recall);
+    recall(entry);
+    if (entry.packed == null) {
+      entries.remove(entry);
+    }
+    renumber();
   }
 
   Refusal refuse(Entry entry, KeldaException error) {
     entry.refusals++;
     boolean isOutOfOrder = error.reason() == ErrorReason.ERROR_REASON_SEQUENCE_OUT_OF_ORDER;
+    if (isOutOfOrder && entry.sequence > sequences.get(entry.batch.partition)) {
+      recall(entry);
+      renumber();
+      return Refusal.PARKED;
+    }
     if (error.isRetryable() || (isOutOfOrder && hasPredecessor(entry))) {
       return Refusal.RESTART;
     }
@@ -164,6 +209,7 @@ final class Outbox {
     hasHole = false;
     epoch++;
     sequences.clear();
+    rewound.clear();
     entries.forEach(this::number);
     return true;
   }
@@ -194,6 +240,26 @@ final class Outbox {
   private boolean hasPredecessor(Entry entry) {
     return entries.subList(0, entries.indexOf(entry)).stream()
         .anyMatch(other -> !other.isParked && other.batch.partition == entry.batch.partition);
+  }
+
+  private void recall(Entry entry) {
+    // A copy on an earlier stream may still arrive, and must not meet its sequence again.
+    hasHole |= entry.isInDoubt;
+    entry.isInDoubt = false;
+    entry.isParked = true;
+    entry.correlationId = UNSENT;
+    entry.refusals = 0;
+  }
+
+  private void renumber() {
+    if (rewound.isEmpty() || hasHole) {
+      return;
+    }
+    var recalled = entries.stream().filter(it -> rewound.contains(it.batch.partition)).toList();
+    if (recalled.stream().allMatch(entry -> entry.isParked)) {
+      recalled.forEach(this::number);
+      rewound.clear();
+    }
   }
 
   private void number(Entry entry) {

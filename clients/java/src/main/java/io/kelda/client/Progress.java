@@ -78,6 +78,9 @@ final class Progress {
   void take(ConsumeResponse response) {
     switch (response.getEventCase()) {
       case STARTED -> {
+        if (!first.getFilter().isEmpty() && !response.getStarted().getFiltered()) {
+          throw KeldaException.ignored("filter");
+        }
         topicId = response.getStarted().getTopicId();
         response.getStarted().getPositionsList().forEach(this::add);
       }

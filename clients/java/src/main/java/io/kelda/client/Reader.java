@@ -214,6 +214,17 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
     }
 
     /**
+     * Reads only the records that match. The position also moves past the others.
+     *
+     * @param expression in CEL, such as {@code value.total > 100}; empty for all records
+     * @return this builder
+     */
+    public Builder filter(String expression) {
+      request.setFilter(expression);
+      return this;
+    }
+
+    /**
      * Starts after the newest record.
      *
      * @return this builder

@@ -9,8 +9,10 @@ import io.kelda.v1.ProduceServiceGrpc;
 import io.kelda.v1.ProduceStreamRequest;
 import io.kelda.v1.ProduceStreamResponse;
 import io.kelda.v1.ProduceWelcome;
+import io.kelda.v1.RecordViolation;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.TreeMap;
 import java.util.UUID;
 
 /**
@@ -179,7 +181,7 @@ final class Sender implements Runnable {
       ProduceAck ack = answer.getAck();
       Outbox.Entry entry = outbox.find(ack.getCorrelationId());
       if (ack.hasError()) {
-        refused(entry, KeldaException.of(ack.getError()));
+        refused(entry, KeldaException.of(ack.getError()), ack.getInvalidRecordsList());
       } else {
         acknowledged(entry, ack.getOk());
       }
@@ -216,7 +218,18 @@ final class Sender implements Runnable {
     resolve(entry.batch);
   }
 
-  private void refused(Outbox.Entry entry, KeldaException error) {
+  private void refused(Outbox.Entry entry, KeldaException error, List<RecordViolation> violations) {
+    var named = new TreeMap<Integer, KeldaException>();
+    violations.forEach(it -> named.put(it.getRecordIndex(), KeldaException.invalidRecord(it)));
+    var errors = named.subMap(0, entry.batch.count());
+    if (!errors.isEmpty()) {
+      warn(errors.size(), errors.get(errors.firstKey()));
+      outbox.removeInvalid(entry, errors, compression);
+      if (entry.batch.count() == 0) {
+        resolve(entry.batch);
+      }
+      return;
+    }
     Outbox.Refusal refusal = outbox.refuse(entry, error);
     if (refusal == Outbox.Refusal.RESTART) {
       call.blame(error);
@@ -298,10 +311,13 @@ final class Sender implements Runnable {
   }
 
   private void fail(Batch batch, KeldaException error) {
-    log.warn(
-        "{} records for {} have failed: {}", batch.count(), hello.getTopic(), error.toString());
+    warn(batch.count(), error);
     batch.fail(error);
     resolve(batch);
+  }
+
+  private void warn(int count, KeldaException error) {
+    log.warn("{} records for {} have failed: {}", count, hello.getTopic(), error.toString());
   }
 
   /** After the futures are complete, so that they are when a flush returns. */

@@ -9,6 +9,7 @@ import io.kelda.client.Outbox.Refusal;
 import io.kelda.v1.RecordBatch;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import org.junit.jupiter.api.Test;
 
 class OutboxTest {
@@ -85,6 +86,66 @@ class OutboxTest {
     outbox.renew(500);
     assertEquals(List.of(), outbox.expire(499));
     assertEquals(500, outbox.waitsSince());
+  }
+
+  @Test
+  void invalidRecordsFailAloneOverSeveralRefusals() {
+    List<Result<Receipt>> results = admitValues("a", "b", "c", "d", "e");
+    assertEquals(List.of("0:0"), send(9));
+    Outbox.Entry entry = outbox.find(0);
+    long weight = entry.batch.weight();
+    outbox.removeInvalid(entry, Map.of(2, INVALID), Compression.GZIP);
+    assertEquals(List.of("0:0"), send(9));
+    outbox.removeInvalid(entry, Map.of(0, INVALID, 2, INVALID), Compression.GZIP);
+    var rest = List.of(Fixtures.record("k", "b"), Fixtures.record("k", "e"));
+    assertEquals(rest, Batches.unpack(outbox.next(9).getBatch()));
+    entry.batch.succeed(7);
+    var offsets =
+        results.stream().map(it -> it.isCompletedExceptionally() ? -1 : it.getNow(null).offset());
+    assertEquals(List.of(-1L, 7L, -1L, -1L, 8L), offsets.toList());
+    assertEquals(weight, entry.batch.weight());
+  }
+
+  @Test
+  void batchesBehindInvalidRecordsFollowOneByOneInTheSameEpoch() {
+    admitValues("bad");
+    admit(0, 0, 0);
+    send(3);
+    outbox.removeInvalid(outbox.find(0), Map.of(0, INVALID), Compression.NONE);
+    assertEquals(Refusal.PARKED, outbox.refuse(outbox.find(2), OUT_OF_ORDER));
+    assertFalse(outbox.hasRoom(9));
+    assertEquals(List.of(), send(9));
+    assertEquals(Refusal.PARKED, outbox.refuse(outbox.find(1), OUT_OF_ORDER));
+    assertFalse(outbox.advanceEpoch());
+    for (int sequence = 0; sequence < 3; sequence++) {
+      assertEquals(List.of("0:" + sequence), send(9));
+      outbox.acknowledge(outbox.find(3 + sequence));
+    }
+  }
+
+  @Test
+  void invalidRecordsAfterALostStreamNeedTheNextEpoch() {
+    admitValues("bad");
+    admit(0);
+    send(9);
+    outbox.restart();
+    send(9);
+    outbox.removeInvalid(outbox.find(2), Map.of(0, INVALID), Compression.NONE);
+    assertEquals(Refusal.PARKED, outbox.refuse(outbox.find(3), OUT_OF_ORDER));
+    assertTrue(outbox.advanceEpoch());
+    assertEquals(List.of("0:0"), send(9));
+  }
+
+  private List<Result<Receipt>> admitValues(String... values) {
+    var batch = new Batch(0, 0, 0);
+    var results = new ArrayList<Result<Receipt>>();
+    for (String value : values) {
+      Result<Receipt> result = Fixtures.result();
+      results.add(result);
+      batch.add(Fixtures.record("k", value), result);
+    }
+    outbox.admit(batch, batch.pack(Compression.GZIP));
+    return results;
   }
 
   /** Each batch is a millisecond younger than the one before. */
