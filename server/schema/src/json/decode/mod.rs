@@ -1,0 +1,193 @@
+//! From wire bytes to JSON.
+
+mod forms;
+mod slots;
+
+use std::collections::BTreeMap;
+
+use prost_reflect::{DescriptorPool, EnumDescriptor, Kind, MessageDescriptor};
+use serde::Serialize;
+
+use self::slots::{Slots, last};
+use super::{
+    Budget, JsonError, Result, TEXT_BYTES_MAX, VALUE_BYTES_MAX, member::Member, scalar,
+    well_known::is_null,
+};
+use crate::{
+    Schema,
+    wire::{self, Value},
+};
+
+struct Decoder<'a> {
+    pool: &'a DescriptorPool,
+    budget: Budget,
+    bytes_max: usize,
+    out: Vec<u8>,
+}
+
+/// Writes a message as one line of ProtoJSON, without the fields whose numbers its type has reserved.
+///
+/// # Errors
+/// If the bytes are no message of the type, or it has no JSON form. An unknown field is an error too: otherwise the message of
+/// another type would look like an empty one.
+pub fn decode(schema: &Schema, value: &[u8]) -> Result<String> {
+    decode_within(schema, value, TEXT_BYTES_MAX)
+}
+
+/// As [`decode()`], with a lower limit on the text.
+///
+/// # Errors
+/// Also if the text has more than `bytes_max`.
+pub fn decode_within(schema: &Schema, value: &[u8], bytes_max: usize) -> Result<String> {
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(JsonError::too_large());
+    }
+    let mut decoder = Decoder {
+        pool: schema.message().parent_pool(),
+        budget: Budget::new(value.len()),
+        bytes_max: bytes_max.min(TEXT_BYTES_MAX),
+        out: Vec::with_capacity(2 * value.len()),
+    };
+    decoder.message(schema.message(), &[Value::Bytes(value)])?;
+    Ok(String::from_utf8(decoder.out).expect("only text is written"))
+}
+
+impl Decoder<'_> {
+    /// Writes the members of an open object, and closes it.
+    fn members(&mut self, slots: &Slots<'_>) -> Result {
+        for (member, values) in slots.present() {
+            self.name(member.json_name());
+            self.field(member, values)
+                .map_err(|it| it.within(member.name()))?;
+        }
+        self.out.push(b'}');
+        Ok(())
+    }
+
+    fn field(&mut self, member: &Member, values: &[Value<'_>]) -> Result {
+        match member.entry() {
+            Some(entry) => self.map(entry, values),
+            None if member.is_list => self.list(member, values),
+            None => self.single(&member.kind, values),
+        }
+    }
+
+    fn list(&mut self, member: &Member, values: &[Value<'_>]) -> Result {
+        self.out.push(b'[');
+        let mut count = 0;
+        let mut item = |value: Value<'_>| {
+            self.separate();
+            count += 1;
+            let outcome = self.single(&member.kind, &[value]);
+            outcome.map_err(|it| it.within(&format!("[{}]", count - 1)))
+        };
+        for &value in values {
+            if value.wire_type() == member.wire_type {
+                item(value)?;
+            } else {
+                wire::packed(scalar::payload(value), member.wire_type)
+                    .try_for_each(|it| item(it?))?;
+            }
+        }
+        self.out.push(b']');
+        Ok(())
+    }
+
+    fn map(&mut self, entry: &MessageDescriptor, entries: &[Value<'_>]) -> Result {
+        let (keys, values) = (Member::fixed(entry, 1).kind, Member::fixed(entry, 2).kind);
+        let mut newest = BTreeMap::new();
+        for encoded in entries {
+            let key = last(Slots::read(entry, &[*encoded], &mut self.budget)?.values(1));
+            newest.insert((scalar::integer(&keys, key), scalar::text(key)?), encoded);
+        }
+        self.out.push(b'{');
+        for ((number, text), encoded) in newest {
+            let name = match keys {
+                Kind::String => text.to_owned(),
+                Kind::Bool => (number != 0).to_string(),
+                _ => number.to_string(),
+            };
+            self.name(&name);
+            // Read again, since the slots of all entries would take far more memory than their bytes.
+            let slots = Slots::read(entry, &[*encoded], &mut self.budget)?;
+            let outcome = self.single(&values, slots.values(2));
+            outcome.map_err(|it| it.within(&format!("[\"{name:.40}\"]")))?;
+        }
+        self.out.push(b'}');
+        Ok(())
+    }
+
+    /// One value: the parts of a message merge, the last scalar wins, and none stands for the default.
+    fn single(&mut self, kind: &Kind, values: &[Value<'_>]) -> Result {
+        let value = last(values);
+        let (bits, integer) = (scalar::bits(value), scalar::integer(kind, value));
+        match kind {
+            Kind::Message(message) => return self.message(message, values),
+            Kind::String => self.write(scalar::text(value)?),
+            Kind::Bytes => self.write(scalar::base64(scalar::payload(value))),
+            Kind::Bool => self.write(bits != 0),
+            Kind::Double => self.float(f64::from_bits(bits)),
+            Kind::Float => self.float(f32::from_bits(bits as u32)),
+            Kind::Enum(_) if is_null(kind) => self.out.extend(b"null"),
+            Kind::Enum(names) => self.enumeration(names, bits as i32),
+            _ if scalar::has_64_bits(kind) => self.write(integer.to_string()),
+            _ => self.write(integer),
+        }
+        self.check_size()
+    }
+
+    fn float(&mut self, number: impl Into<f64> + Serialize + Copy) {
+        let wide: f64 = number.into();
+        if wide.is_nan() {
+            self.write("NaN");
+        } else if wide.is_infinite() {
+            self.write(if wide > 0.0 { "Infinity" } else { "-Infinity" });
+        } else {
+            self.write(number);
+            if self.out.ends_with(b".0") {
+                self.out.truncate(self.out.len() - 2);
+            }
+        }
+    }
+
+    fn enumeration(&mut self, names: &EnumDescriptor, number: i32) {
+        // The first of several names is the usual one, but any is correct.
+        let proto = names.enum_descriptor_proto();
+        if proto.options.as_ref().is_some_and(|it| it.allow_alias())
+            && self.budget.spend(proto.value.len(), "aliases").is_ok()
+            && let Some(first) = proto.value.iter().find(|it| it.number() == number)
+        {
+            self.write(first.name());
+        } else if let Some(value) = names.get_value(number) {
+            self.write(value.name());
+        } else {
+            self.write(number);
+        }
+    }
+
+    fn name(&mut self, name: &str) {
+        self.separate();
+        self.write(name);
+        self.out.push(b':');
+    }
+
+    fn separate(&mut self) {
+        if !matches!(self.out.last(), Some(b'{' | b'[')) {
+            self.out.push(b',');
+        }
+    }
+
+    fn write(&mut self, scalar: impl Serialize) {
+        serde_json::to_writer(&mut self.out, &scalar).expect("a Vec takes all bytes");
+    }
+
+    fn check_size(&self) -> Result {
+        if self.out.len() > self.bytes_max {
+            return Err(JsonError::new(format!(
+                "the JSON is longer than {} bytes",
+                self.bytes_max
+            )));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,129 @@
+//! Values as [ProtoJSON](https://protobuf.dev/programming-guides/json/).
+//!
+//! Both directions go straight from text to wire bytes or back. They build no `DynamicMessage`, which can take two hundred times
+//! the bytes of its message, and whose limit on depth starts anew in each `Any`.
+
+mod cursor;
+mod decode;
+mod encode;
+mod member;
+mod scalar;
+mod template;
+#[cfg(test)]
+mod tests;
+mod well_known;
+
+use std::fmt;
+
+use kelda_proto::limits::RECORD_BYTES_MAX;
+
+pub use self::{
+    decode::{decode, decode_within},
+    encode::encode,
+    template::template,
+};
+use crate::wire;
+
+/// The largest encoded message.
+pub const VALUE_BYTES_MAX: usize = RECORD_BYTES_MAX;
+/// The longest JSON of one message.
+pub const TEXT_BYTES_MAX: usize = 16 << 20;
+
+/// An error may travel in a header, and quotes text of strangers.
+const ERROR_CHARACTERS_MAX: usize = 200;
+const STEPS_MIN: usize = 1 << 14;
+const STEPS_PER_BYTE: usize = 32;
+
+type Result<T = ()> = std::result::Result<T, JsonError>;
+
+/// Why a value cannot be converted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JsonError {
+    /// A path such as `items[2].price`, with the names of the `.proto` file. Empty for the whole message.
+    pub field: String,
+    pub message: String,
+}
+
+/// Bounds the stack, and the searches that would otherwise take quadratic time.
+struct Budget {
+    depth: usize,
+    steps: usize,
+}
+
+impl JsonError {
+    fn new(message: impl AsRef<str>) -> Self {
+        Self {
+            field: String::new(),
+            message: shortened(message.as_ref()),
+        }
+    }
+
+    /// Puts the name of a field, or an index in brackets, before the path.
+    fn within(mut self, step: &str) -> Self {
+        let needs_dot = !self.field.is_empty() && !self.field.starts_with('[');
+        let dot = if needs_dot { "." } else { "" };
+        self.field = shortened(&format!("{step}{dot}{}", self.field));
+        self
+    }
+
+    fn too_large() -> Self {
+        Self::new(format!(
+            "the message is larger than {VALUE_BYTES_MAX} bytes"
+        ))
+    }
+}
+
+impl fmt::Display for JsonError {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.field.as_str() {
+            "" => out.write_str(&self.message),
+            field => write!(out, "{field}: {}", self.message),
+        }
+    }
+}
+
+impl std::error::Error for JsonError {}
+
+impl From<wire::Error> for JsonError {
+    fn from(error: wire::Error) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
+impl Budget {
+    fn new(input_bytes: usize) -> Self {
+        Self {
+            depth: 0,
+            steps: STEPS_MIN + input_bytes * STEPS_PER_BYTE,
+        }
+    }
+
+    fn descend(&mut self) -> Result {
+        if self.depth > wire::DEPTH_MAX {
+            return Err(wire::Error::Depth.into());
+        }
+        self.depth += 1;
+        Ok(())
+    }
+
+    fn ascend(&mut self) {
+        self.depth -= 1;
+    }
+
+    fn spend(&mut self, steps: usize, cause: &str) -> Result {
+        let left = self.steps.checked_sub(steps);
+        self.steps =
+            left.ok_or_else(|| JsonError::new(format!("the message has too many {cause}")))?;
+        Ok(())
+    }
+}
+
+/// One line of bounded length.
+fn shortened(text: &str) -> String {
+    let mut characters = text
+        .chars()
+        .map(|it| if it.is_control() { '\u{fffd}' } else { it });
+    let mut start = String::from_iter(characters.by_ref().take(ERROR_CHARACTERS_MAX));
+    start.extend(characters.next().map(|_| '…'));
+    start
+}

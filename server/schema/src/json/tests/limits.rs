@@ -1,0 +1,81 @@
+use super::{ALL, again, compile, shown};
+use crate::{
+    json::{VALUE_BYTES_MAX, decode_within, encode, template},
+    wire::{Value, put},
+};
+
+const TOO_DEEP: &str = "nested more than 100 deep";
+
+fn nested([open, inner, close]: [&str; 3], depth: usize) -> String {
+    [&open.repeat(depth), inner, &close.repeat(depth)].concat()
+}
+
+#[test]
+fn depth_is_limited_in_both_directions_also_through_any() {
+    for parts in [
+        [r#"{"child":"#, "{}", "}"],
+        [r#"{"@type":"x/test.All","any":"#, "{}", "}"],
+    ] {
+        let json = |depth| nested(parts, depth).replacen(r#""@type":"x/test.All","#, "", 1);
+        assert_eq!(again(&ALL, &json(100)), json(100));
+        for depth in [101, 20_000] {
+            assert!(again(&ALL, &json(depth)).ends_with(TOO_DEEP));
+        }
+        let mut deeper = Vec::new();
+        put(
+            &mut deeper,
+            3,
+            Value::Bytes(&encode(&ALL, json(100).as_bytes()).unwrap()),
+        );
+        assert!(shown(&ALL, &deeper).ends_with(TOO_DEEP));
+    }
+    let lists = nested(["[", "", "]"], 100_000);
+    assert!(again(&ALL, &format!(r#"{{"value":{lists}}}"#)).ends_with(TOO_DEEP));
+    assert_eq!(again(&ALL, &format!(r#"{{"oldName":{lists}}}"#)), "{}");
+}
+
+#[test]
+fn messages_texts_and_errors_have_a_largest_size() {
+    let json = |bytes| format!(r#"{{"text":"{}"}}"#, "x".repeat(bytes));
+    let largest = encode(&ALL, json(VALUE_BYTES_MAX - 4).as_bytes()).unwrap();
+    assert!(again(&ALL, &json(VALUE_BYTES_MAX - 3)).contains("larger than"));
+    assert!(decode_within(&ALL, &largest, VALUE_BYTES_MAX + 7).is_ok());
+    assert!(decode_within(&ALL, &largest, VALUE_BYTES_MAX + 6).is_err());
+    assert!(shown(&ALL, &largest.repeat(2)).contains("larger than"));
+    let error = again(&ALL, &format!(r#"{{"{}":1}}"#, "a\\n".repeat(9000)));
+    assert!(error.len() < 500 && !error.contains('\n'), "{error}");
+}
+
+#[test]
+fn searches_that_would_take_quadratic_time_are_refused() {
+    let inner = format!(r#""text":"{}""#, "x".repeat(10_000));
+    let json = |depth| {
+        format!(
+            "{{{}}}",
+            nested([r#""any":{"#, &inner, r#","@type":"x/test.All"}"#], depth)
+        )
+    };
+    assert!(again(&ALL, &json(30)).starts_with('{'));
+    assert!(again(&ALL, &json(90)).contains("too many nested Any"));
+
+    let reserved =
+        String::from_iter((1..500).map(|it| format!("reserved {}; reserved 'a{it}';", 2 * it)));
+    let schema = compile(&format!("message M {{ {reserved} }}"), "M");
+    assert_eq!(shown(&schema, &[0x10, 0].repeat(10)), "{}");
+    assert!(shown(&schema, &[0x10, 0].repeat(1000)).contains("too many"));
+    assert!(
+        again(&schema, &format!("{{{}}}", [r#""a499":0"#; 1000].join(","))).contains("too many")
+    );
+}
+
+#[test]
+fn the_template_of_types_that_multiply_is_small() {
+    let fields =
+        |level| String::from_iter((1..20).map(|it| format!("optional M{level} f{it} = {it};")));
+    let messages =
+        String::from_iter((0..20).map(|it| format!("message M{it} {{ {} }}", fields(it + 1))));
+    let schema = compile(&format!("{messages} message M20 {{}}"), "M0");
+    let text = template(&schema);
+    assert!((1000..20_000).contains(&text.len()), "{}", text.len());
+    assert!(encode(&schema, text.as_bytes()).is_ok());
+}
